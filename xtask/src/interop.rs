@@ -1,11 +1,8 @@
 //! Runs the tests with real Kafka, two at a time, each in its own process.
-use crate::real_kafka;
-use crate::steps::output;
-use crate::test_programs::{self, Job, TestProgram};
+use crate::test_programs::{self, ALL_FILES, Job, TestProgram};
 use crate::test_task::Size;
-
-/// The harness itself. Its own tests need no Kafka.
-pub const LIBRARY: &str = "quorate_interop";
+use crate::tools::{self, Purpose};
+use crate::{maven, real_kafka};
 
 /// How many tests run at the same time. They mostly wait for timeouts, but starting a JVM uses a core for some seconds.
 const AT_ONCE: usize = 2;
@@ -34,12 +31,32 @@ const DRILLS_ONLY: [&str; 20] = [
     "brokers_with_a_snapshot_of_the_lost_part",
 ];
 
-/// The tests of a quick run, by file and function: brokers, tools and clients with one controller, and a quorum that
-/// loses its leader.
-const QUICK: [(&str, &str); 3] = [
-    ("broker_failures", ""),
-    ("brokers_and_tools", "brokers_of_4_4_0"),
-    ("quorum", "a_dynamic_quorum_survives"),
+/// Tests that compare a time with a limit, and need the processors for it. Nothing else runs next to them.
+const ALONE: [&str; 2] = ["balancer_large::", "own_changes::"];
+
+/// The tests of a quick run: brokers, tools and clients with one controller, and a quorum that loses its leader.
+const QUICK: [&str; 3] = [
+    "broker_failures::",
+    "brokers_and_tools::brokers_of_4_4_0",
+    "quorum::a_dynamic_quorum_survives",
+];
+
+/// Test files whose number of rounds can be set.
+const DRILLS: [&str; 14] = [
+    "verify::",
+    "brokers_and_tools::",
+    "quorum::",
+    "leader_loss::",
+    "lost_quorum_state::",
+    "membership::",
+    "snapshot_install::",
+    "mixed_quorum::",
+    "quorum_commands::",
+    "network_cuts::",
+    "migration::",
+    "partition_drills::",
+    "logins::",
+    "recover_brokers::",
 ];
 
 /// The Kafka releases that the quick tests start.
@@ -47,39 +64,50 @@ pub const QUICK_VERSIONS: [&str; 2] = ["4.3.0", "4.4.0"];
 
 /// Runs this step of `cargo xtask test`.
 pub fn ci(size: Size) -> Result<(), String> {
-    let quorate = real_kafka::binary_under_test()?;
-    println!("binary under test: {}", quorate.display());
-    let mut jobs = Vec::new();
-    // Those without Kafka are in the step `unit`.
-    let programs = test_programs::build()?.into_iter().filter(|it| it.is_in("interop"));
-    for program in programs.filter(|it| it.name != LIBRARY) {
-        for function in functions(&program)? {
-            let is_chosen = match size {
-                Size::Quick => QUICK
-                    .iter()
-                    .any(|(file, name)| program.name == *file && function.contains(name)),
-                Size::All => !DRILLS_ONLY.iter().any(|name| function.contains(name)),
-            };
-            if is_chosen {
-                let mut command = program.command();
-                command
-                    .args(["--exact", &function, "--nocapture"])
-                    .env("QUORATE_BIN", &quorate)
-                    .env("QUORATE_CACHE", crate::maven::cache_dir());
-                jobs.push(Job { name: format!("{}::{function}", program.name), command });
-            }
-        }
-    }
     if size == Size::All {
         println!("left to `cargo xtask drills`: tests named like {DRILLS_ONLY:?}");
     }
+    let jobs = jobs(|test| match size {
+        Size::Quick => starts_with_any(test, &QUICK),
+        Size::All => !DRILLS_ONLY.iter().any(|name| test.contains(name)),
+    })?;
     test_programs::run(jobs, AT_ONCE, "interop")
 }
 
-/// The names of a program's tests.
-fn functions(program: &TestProgram) -> Result<Vec<String>, String> {
-    let mut list = program.command();
-    list.args(["--list", "--format", "terse"]);
-    let listed = output(list)?;
-    Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+/// Runs all tests of quorums for twenty rounds, where CI runs only a few, and also all login tests.
+pub fn drills(filters: &[&str]) -> Result<(), String> {
+    tools::check(Purpose::Tests, false)?;
+    real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS)?;
+    let is_wanted = |test: &str| filters.is_empty() || filters.iter().any(|it| test.contains(it));
+    let mut jobs = jobs(|test| starts_with_any(test, &DRILLS) && is_wanted(test))?;
+    for job in &mut jobs {
+        job.command.env("QUORATE_DRILL_ROUNDS", "20");
+    }
+    test_programs::run(jobs, 1, "drills")
+}
+
+/// A job for each chosen test. Names have the form `file::function`.
+fn jobs(is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String> {
+    let quorate = real_kafka::binary_under_test()?;
+    println!("binary under test: {}", quorate.display());
+    let program = test_programs::build()?.into_iter().find(needs_kafka);
+    let program = program.ok_or("cargo built no tests with Kafka")?;
+    let job = |name: String| {
+        let mut command = program.command();
+        command
+            .args(["--exact", &name, "--nocapture"])
+            .env("QUORATE_BIN", &quorate)
+            .env("QUORATE_CACHE", maven::cache_dir());
+        Job { runs_alone: starts_with_any(&name, &ALONE), name, command }
+    };
+    Ok(program.tests()?.into_iter().filter(|it| is_chosen(it)).map(job).collect())
+}
+
+/// Whether this is the program with the tests that start Kafka.
+pub fn needs_kafka(program: &TestProgram) -> bool {
+    program.is_in("interop") && program.name == ALL_FILES
+}
+
+fn starts_with_any(test: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|it| test.starts_with(it))
 }

@@ -92,7 +92,7 @@ fn main() -> ExitCode {
             tools::check(Purpose::Kafka, install).and_then(|()| demo::demo(rest))
         }
         ["test", rest @ ..] => test_task::test(rest, install),
-        ["drills", rest @ ..] => test_task::drills(rest),
+        ["drills", rest @ ..] => interop::drills(rest),
         ["bench", "balancer", files @ ..] => balancer::bench(files),
         ["bench", rest @ ..] => real_kafka::bench(rest),
         ["fetch-kafka"] => real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS),

@@ -1,10 +1,15 @@
 //! Builds the workspace's test programs, and runs several at a time.
 use crate::steps::{self, cargo, output};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::Instant;
+
+/// The name of the program that has the files of a crate's `tests/` as its modules.
+pub const ALL_FILES: &str = "main";
 
 /// A test program that cargo has built.
 #[derive(Clone, Debug)]
@@ -27,6 +32,27 @@ impl TestProgram {
         let mut command = Command::new(&self.path);
         command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
         command
+    }
+
+    /// The full names of its tests.
+    pub fn tests(&self) -> Result<Vec<String>, String> {
+        let mut list = self.command();
+        list.args(["--list", "--format", "terse"]);
+        let listed = output(list)?;
+        Ok(listed.lines().filter_map(|it| it.strip_suffix(": test")).map(str::to_owned).collect())
+    }
+
+    /// Its tests, by their file in `tests/`. Those of a library are one group.
+    pub fn tests_by_file(&self) -> Result<BTreeMap<String, Vec<String>>, String> {
+        let mut files = BTreeMap::<String, Vec<String>>::new();
+        for test in self.tests()? {
+            let file = match test.split_once("::") {
+                Some((module, _)) if self.name == ALL_FILES => module,
+                _ => &self.name,
+            };
+            files.entry(file.to_owned()).or_default().push(test);
+        }
+        Ok(files)
     }
 }
 
@@ -58,39 +84,60 @@ pub fn build() -> Result<Vec<TestProgram>, String> {
 pub struct Job {
     pub name: String,
     pub command: Command,
+    /// It measures time, so no other job may take the processors.
+    pub runs_alone: bool,
 }
 
-/// Runs the jobs in this order, `at_once` at a time. A failed one does not stop the others. The error contains the output
-/// of each failed job. All outputs are in the folder `logs` of the target directory.
-pub fn run(mut jobs: Vec<Job>, at_once: usize, logs: &str) -> Result<(), String> {
+/// How many of the slowest jobs are listed at the end.
+const SLOWEST_SHOWN: usize = 5;
+
+/// A job that has ended. Its error is its output.
+struct Ended {
+    name: String,
+    seconds: u64,
+    result: Result<(), String>,
+}
+
+/// Runs the jobs in this order, `at_once` at a time, and then those that run alone. A failed one does not stop the others.
+/// The error contains the output of each failed job. All outputs are in the folder `logs` of the target directory.
+pub fn run(jobs: Vec<Job>, at_once: usize, logs: &str) -> Result<(), String> {
+    if jobs.is_empty() {
+        return Err("no test has such a name".to_owned());
+    }
     let logs = steps::target_directory()?.join(logs);
     fs::create_dir_all(&logs).map_err(|e| format!("cannot create {}: {e}", logs.display()))?;
     println!("{} runs, {at_once} at a time; their output is in {}", jobs.len(), logs.display());
-    jobs.reverse();
-    let (left, failed) = (Mutex::new(jobs), Mutex::new(Vec::new()));
-    let next = || left.lock().expect("no runner panics with the jobs").pop();
-    std::thread::scope(|scope| {
-        for _ in 0..at_once {
-            scope.spawn(|| {
-                while let Some(Job { name, command }) = next() {
-                    let start = Instant::now();
-                    let log = logs.join(format!("{}.log", name.replace("::", ".")));
-                    let result = run_one(command, log);
-                    let word = if result.is_ok() { "ok" } else { "FAILED" };
-                    println!("{word:6} {:4} s  {name}", start.elapsed().as_secs());
-                    if let Err(output) = result {
-                        let mut failed = failed.lock().expect("no runner panics with the failures");
-                        failed.push(format!("---- {name} ----\n{output}"));
-                    }
-                }
-            });
-        }
-    });
-    let failed = failed.into_inner().expect("no runner panicked");
+    let (alone, together) = jobs.into_iter().partition(|it| it.runs_alone);
+    let mut ended = run_together(together, at_once, &logs);
+    ended.extend(run_together(alone, 1, &logs));
+    ended.sort_by_key(|it| Reverse(it.seconds));
+    for Ended { name, seconds, .. } in ended.iter().take(SLOWEST_SHOWN) {
+        println!("slow   {seconds:4} s  {name}");
+    }
+    let report = |it: &Ended| Some(format!("---- {} ----\n{}", it.name, it.result.as_ref().err()?));
+    let failed: Vec<String> = ended.iter().filter_map(report).collect();
+    println!("{} passed, {} failed", ended.len() - failed.len(), failed.len());
     if failed.is_empty() {
         return Ok(());
     }
     Err(format!("{} runs failed:\n{}", failed.len(), failed.join("\n")))
+}
+
+fn run_together(jobs: Vec<Job>, at_once: usize, logs: &Path) -> Vec<Ended> {
+    let left = Mutex::new(jobs.into_iter());
+    let next = || left.lock().expect("no runner panics with the jobs").next();
+    let run = |Job { name, command, .. }| {
+        let start = Instant::now();
+        let result = run_one(command, logs.join(format!("{}.log", name.replace("::", "."))));
+        let seconds = start.elapsed().as_secs();
+        println!("{:6} {seconds:4} s  {name}", if result.is_ok() { "ok" } else { "FAILED" });
+        Ended { name, seconds, result }
+    };
+    std::thread::scope(|scope| {
+        let runner = |_| scope.spawn(|| std::iter::from_fn(next).map(run).collect::<Vec<_>>());
+        let runners: Vec<_> = (0..at_once).map(runner).collect();
+        runners.into_iter().flat_map(|it| it.join().expect("no runner panics")).collect()
+    })
 }
 
 fn run_one(mut command: Command, log: PathBuf) -> Result<(), String> {

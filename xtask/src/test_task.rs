@@ -70,13 +70,6 @@ const STEPS: &[Step] = &[
         run: sim::ci,
     },
     Step {
-        name: "boundaries",
-        what: "the fuzzer finds the known bugs with long names",
-        is_quick: false,
-        needs_kafka: false,
-        run: |_| boundaries(),
-    },
-    Step {
         name: "jars",
         what: "the Kafka jars are in the cache",
         is_quick: true,
@@ -192,30 +185,22 @@ fn clippy() -> Result<(), String> {
     run(cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"]))
 }
 
-/// How many test programs run at the same time. Many wait for a timeout or for a disk.
+/// How many files of tests run at the same time. Many wait for a timeout or for a disk.
 const UNIT_TESTS_AT_ONCE: usize = 2;
 
 /// The tests with Kafka are a later step, those with Kubernetes a task of their own.
 fn unit() -> Result<(), String> {
-    let is_unit = |it: &TestProgram| match it.is_in("interop") {
-        true => it.name == interop::LIBRARY,
-        false => !it.is_in("kube-tests"),
-    };
-    let programs = test_programs::build()?.into_iter().filter(is_unit);
-    let jobs = programs.map(|program| {
-        let mut command = program.command();
-        command.arg("--quiet");
+    let is_unit = |it: &TestProgram| !interop::needs_kafka(it) && !it.is_in("kube-tests");
+    let mut jobs = Vec::new();
+    for program in test_programs::build()?.into_iter().filter(is_unit) {
         let package = program.folder.file_name().unwrap_or_default().to_string_lossy();
-        Job { name: format!("{package}::{}", program.name), command }
-    });
-    test_programs::run(jobs.collect(), UNIT_TESTS_AT_ONCE, "unit")
-}
-
-/// Checks that the search finds planted bugs. The search without them is part of `unit`.
-fn boundaries() -> Result<(), String> {
-    let mut mutants = cargo(&["test", "--quiet", "--workspace", "--test", "mutants"]);
-    mutants.args(["--features", "quorate-fuzz/mutants"]);
-    run(mutants)
+        for (file, tests) in program.tests_by_file()? {
+            let mut command = program.command();
+            command.args(["--quiet", "--exact"]).args(tests);
+            jobs.push(Job { name: format!("{package}::{file}"), command, runs_alone: false });
+        }
+    }
+    test_programs::run(jobs, UNIT_TESTS_AT_ONCE, "unit")
 }
 
 /// Fetches the jars of the releases that the selected tests start.
@@ -224,40 +209,4 @@ fn jars(size: Size) -> Result<(), String> {
         Size::Quick => real_kafka::fetch_kafka(&interop::QUICK_VERSIONS),
         Size::All => real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS),
     }
-}
-
-/// Test files whose number of rounds can be set.
-const DRILLS: [&str; 14] = [
-    "verify",
-    "brokers_and_tools",
-    "quorum",
-    "leader_loss",
-    "lost_quorum_state",
-    "membership",
-    "snapshot_install",
-    "mixed_quorum",
-    "quorum_commands",
-    "network_cuts",
-    "migration",
-    "partition_drills",
-    "logins",
-    "recover_brokers",
-];
-
-/// Runs all tests of quorums for twenty rounds, where CI runs only a few, and also all login tests.
-pub fn drills(filters: &[&str]) -> Result<(), String> {
-    tools::check(Purpose::Tests, false)?;
-    real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS)?;
-    let quorate = real_kafka::build_release()?;
-    let tests = DRILLS.map(|name| ["--test", name]);
-    let mut command = cargo(&["test", "--package", "quorate-interop", "--no-fail-fast"]);
-    command
-        .args(tests.as_flattened())
-        .arg("--")
-        .args(["--nocapture", "--test-threads=1"])
-        .args(filters)
-        .env("QUORATE_DRILL_ROUNDS", "20")
-        .env("QUORATE_BIN", quorate)
-        .env("QUORATE_CACHE", maven::cache_dir());
-    run(command)
 }

@@ -115,6 +115,7 @@ pub fn tidy() -> Result<(), String> {
     let mut breaches = Vec::new();
     for package in packages {
         check_edges(package, &mut breaches);
+        check_tests_are_built(package, &mut breaches)?;
     }
     let root = crate::workspace_root();
     for (name, _) in LAYERS {
@@ -178,6 +179,26 @@ fn check_edges(package: &Value, breaches: &mut Vec<String>) {
             ));
         }
     }
+}
+
+/// A file in `tests/` that is neither a program nor a module of `tests/main.rs` would never run.
+fn check_tests_are_built(package: &Value, breaches: &mut Vec<String>) -> Result<(), String> {
+    let targets = package["targets"].as_array().into_iter().flatten();
+    let programs: Vec<&Path> =
+        targets.filter_map(|it| it["src_path"].as_str()).map(Path::new).collect();
+    let Some(main) = programs.iter().find(|it| it.ends_with("tests/main.rs")) else {
+        return Ok(());
+    };
+    let (modules, folder) = (read(main)?, main.with_file_name(""));
+    let mut files = Vec::new();
+    rust_files(&folder, &mut files)?;
+    for file in files.iter().filter(|it| it.parent() == Some(&folder)) {
+        let line = format!("mod {};", file.file_stem().unwrap_or_default().display());
+        if !programs.contains(&file.as_path()) && !modules.lines().any(|it| it == line) {
+            breaches.push(format!("{}: never runs; add `{line}` to tests/main.rs", file.display()));
+        }
+    }
+    Ok(())
 }
 
 fn check_sources(

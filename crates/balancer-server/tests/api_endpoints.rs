@@ -1,8 +1,6 @@
 //! Tests every endpoint with valid and invalid parameters, and the rules that apply to all endpoints.
 
-mod common;
-
-use common::{Fixture, settings};
+use crate::common::{Fixture, settings};
 use quorate_balancer::Request;
 use quorate_balancer::detect::{Finding, Problem};
 use quorate_balancer_server::Detected;

@@ -1,9 +1,7 @@
 //! Cruise Control's Python client (`cccli` in the package `cruise-control-client`) works with the REST API. This test
 //! runs only if the client is installed. The variable `CCCLI` can contain its path.
 
-mod common;
-
-use common::{Fixture, settings};
+use crate::common::{Fixture, settings};
 use std::process::{Command, Output};
 use std::time::Duration;
 use tokio::task::spawn_blocking;

@@ -2,15 +2,10 @@
 //! the real operations behind the REST API: brokers are emptied and deleted, the balancer restarts, and Strimzi's
 //! operator polls its old task.
 
-mod common;
-#[allow(dead_code, reason = "this test uses a part of the operator")]
-#[path = "strimzi/operator.rs"]
-mod operator;
-
-use common::client::Client;
-use common::simulated::{Kafka, Simulated};
-use common::{observation, settings};
-use operator::{Resource, State};
+use crate::common::client::Client;
+use crate::common::simulated::{Kafka, Simulated};
+use crate::common::{observation, settings};
+use crate::operator::{Resource, State};
 use quorate_balancer_server::Controls;
 use quorate_balancer_server::api::{ApiServer, ApiSettings};
 use quorate_base::NodeId;

@@ -1,9 +1,7 @@
 //! Connections to the REST API: encryption, accounts, limits, and a shutdown without lost responses.
 
-mod common;
-
-use common::client::read_response;
-use common::{Fixture, settings};
+use crate::common::client::read_response;
+use crate::common::{Fixture, settings};
 use quorate_balancer_server::api::{ApiServer, ApiSettings};
 use quorate_config::connection::{StoreSource, TlsSettings};
 use rcgen::{CertifiedKey, KeyPair};

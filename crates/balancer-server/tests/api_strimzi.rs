@@ -1,12 +1,8 @@
 //! Strimzi's operators with the REST API. The tests replay what real operators sent in each recorded situation, and
 //! check the result.
 
-mod common;
-#[path = "strimzi/operator.rs"]
-mod operator;
-
-use common::{Fixture, settings};
-use operator::{Resource, State, check_progress, has_both_loads};
+use crate::common::{Fixture, settings};
+use crate::operator::{Resource, State, check_progress, has_both_loads};
 use quorate_base::NodeId;
 use quorate_operations::Refused;
 use serde_json::{Value, json};

@@ -1,8 +1,6 @@
 //! The files and variables that Strimzi provides in Cruise Control's pod are enough to run the balancer there.
 
-mod common;
-
-use common::Fixture;
+use crate::common::Fixture;
 use quorate_balancer_server::api::ApiSettings;
 use quorate_balancer_server::strimzi::settings;
 use quorate_config::connection::{OutgoingSettings, Protocol};

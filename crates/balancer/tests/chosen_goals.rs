@@ -1,8 +1,6 @@
 //! Plans that use only some of the goals.
 
-mod common;
-
-use common::{Small, check_steps, load};
+use crate::common::{Small, check_steps, load};
 use quorate_balancer::{
     Cluster, Exclusions, Figure, Goal, Plan, Refusal, Request, Settings, Usage, plan,
 };

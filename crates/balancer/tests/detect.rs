@@ -1,8 +1,6 @@
 //! Tests each detector with a cluster in which it must find a problem, and one in which it must not.
 
-mod common;
-
-use common::{Small, load};
+use crate::common::{Small, load};
 use quorate_balancer::detect::{Facts, Healing, Kind, Problem, Rules, Watch, detect};
 use quorate_balancer::{
     Broker, BrokerState, Cluster, ClusterBuilder, Goal, Load, NewPartition, Request,

@@ -1,8 +1,6 @@
 //! Compares plans for small clusters with an exhaustive search for the minimum of moved data.
 
-mod common;
-
-use common::{Small, check_steps};
+use crate::common::{Small, check_steps};
 use quorate_balancer::{
     BrokerIndex, Cluster, Exclusions, Figure, Limits, Load, Request, Settings, Usage, plan,
 };

@@ -1,8 +1,6 @@
 //! Tests each of Cruise Control's goals at its limit: slightly inside, and slightly outside.
 
-mod common;
-
-use common::{Small, load};
+use crate::common::{Small, load};
 use quorate_balancer::{Goal, Load, Settings, View, score};
 
 fn violations(small: &Small, goal: Goal, settings: &Settings) -> usize {

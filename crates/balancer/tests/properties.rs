@@ -1,9 +1,7 @@
 //! Checks that hold for every plan, with random clusters that have offline brokers, empty brokers, several disks, and
 //! little free capacity.
 
-mod common;
-
-use common::check_steps;
+use crate::common::check_steps;
 use proptest::prelude::*;
 use quorate_balancer::synthetic::Synthetic;
 use quorate_balancer::{Cluster, Exclusions, Plan, Refusal, Request, Settings, plan};

@@ -1,9 +1,7 @@
 //! Requests that are not possible are refused with the numbers that an operator needs. Replicas that do not move have
 //! a reason.
 
-mod common;
-
-use common::{Small, load};
+use crate::common::{Small, load};
 use quorate_balancer::{
     Cluster, Exclusions, Figure, Plan, Reason, Refusal, Request, Settings, plan,
 };

@@ -1,8 +1,6 @@
 //! The advice to add or remove brokers.
 
-mod common;
-
-use common::{Small, load};
+use crate::common::{Small, load};
 use quorate_balancer::{Figure, Settings, Sizing};
 
 /// Brokers with a capacity of 1,000 each. Their limit is 800, and 700 for the CPU.

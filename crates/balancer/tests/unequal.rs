@@ -1,8 +1,6 @@
 //! Brokers whose capacities contradict each other: equal disks and processors, but different networks.
 
-mod common;
-
-use common::check_steps;
+use crate::common::check_steps;
 use quorate_balancer::synthetic::Synthetic;
 use quorate_balancer::{
     Cluster, Exclusions, Figure, Goal, Limits, Plan, Request, Settings, Usage, plan,

@@ -1,12 +1,11 @@
 //! `quorate backup` with several quorums, and with a quorum that has lost records.
 
-mod support;
-
+use crate::support;
+use crate::support::{Answer, Node, Server, quorate, wait_for};
 use quorate_client::{LiveOptions, Quorum};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
-use support::{Answer, Node, Server, quorate, wait_for};
 
 /// A controller that is a quorum of its own. All of them have the same cluster id.
 fn lone_quorum(id: i32) -> (Node, Server) {

@@ -1,10 +1,9 @@
 //! `quorate balance plan` on files.
 
-mod support;
-
+use crate::support;
+use crate::support::{quorate, wait_for};
 use std::fs;
 use std::process::{Command, Stdio};
-use support::{quorate, wait_for};
 
 /// Three brokers, and a fourth that has just joined. Each partition is 100 MB.
 fn cluster() -> String {

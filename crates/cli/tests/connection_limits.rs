@@ -1,12 +1,10 @@
 //! Limits of connections that are configured for the whole cluster, where they leave no room for anybody. They hold on
 //! all controllers at once, and are in their snapshots.
 
-mod support;
-
+use crate::support::three::{Controller, three};
+use crate::support::{Server, wait_for};
 use quorate_protocol::KStr;
 use quorate_protocol::messages::incremental_alter_configs_request::AlterableConfig;
-use support::three::{Controller, three};
-use support::{Server, wait_for};
 
 const LIMITS: [&str; 2] = ["max.connections", "max.connections.per.ip"];
 const SET: i8 = 0;

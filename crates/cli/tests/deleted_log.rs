@@ -1,14 +1,12 @@
 //! Somebody deletes the metadata log of a running controller.
 
-mod support;
-
+use crate::support::{Node, quorate, wait_for};
 use quorate_client::Admin;
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::AlterClientQuotasRequest;
 use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use std::cell::RefCell;
 use std::fs;
-use support::{Node, quorate, wait_for};
 
 #[test]
 fn changes_survive_deletion_of_log_under_running_controller() {

@@ -1,12 +1,10 @@
 //! Commands that documents and messages name within a sentence: there are such commands, with such options. Those in
 //! blocks are run by `interop/tests/guide.rs`.
 
-mod support;
-
+use crate::support::quorate;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use support::quorate;
 
 fn files(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder") {

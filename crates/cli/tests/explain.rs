@@ -1,8 +1,7 @@
 //! `quorate explain` over a running quorum and over its directory: the same answers, with who asked where an
 //! audit is.
 
-mod support;
-
+use crate::support::{Answer, Node, decides, quorate};
 use quorate_base::{NodeId, Prng, Uuid};
 use quorate_client::{Admin, NewTopic};
 use quorate_protocol::AnyRequest;
@@ -13,7 +12,6 @@ use quorate_protocol::messages::alter_partition_reassignments_request::{
 use quorate_testkit::SimulatedBroker;
 use serde_json::Value;
 use std::time::{Duration, Instant};
-use support::{Answer, Node, decides, quorate};
 
 fn register(address: &str, id: NodeId) -> SimulatedBroker {
     let mut prng = Prng::new(id.0.unsigned_abs().into());

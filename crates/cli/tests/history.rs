@@ -1,8 +1,7 @@
 //! The audit of three controllers and `quorate history` over it, across a failover: who changed what is
 //! found once, what was denied is found, what is secret is not.
 
-mod support;
-
+use crate::support::{Node, Server, decides, quorate};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, Connection, NewTopic, Options};
@@ -24,7 +23,6 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use support::{Node, Server, decides, quorate};
 
 /// Long enough for a loaded machine; reached only by a failing test.
 const DEADLINE: Duration = Duration::from_secs(60);

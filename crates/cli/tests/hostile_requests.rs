@@ -1,8 +1,7 @@
 //! What Kafka's controllers died of, and every request as Kafka writes it with bytes changed, against a
 //! running controller: it answers or closes that connection, goes on, and stays small.
 
-mod support;
-
+use crate::support::{Node, Server, quorate};
 use quorate_base::Prng;
 use quorate_client::{Admin, Connection, Options};
 use quorate_protocol::header::encode_request;
@@ -16,7 +15,6 @@ use quorate_testkit::vectors::vectors;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
-use support::{Node, Server, quorate};
 
 /// Long enough for a loaded machine; reached only by a failing test.
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -1,7 +1,6 @@
 //! `quorate.http.listener` of the real binary: readiness follows the quorum, numbers follow the cluster.
 
-mod support;
-
+use crate::support::{Node, Server, http_get, quorate};
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, NewTopic};
 use quorate_testkit::SimulatedBroker;
@@ -10,7 +9,6 @@ use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
-use support::{Node, Server, http_get, quorate};
 
 /// Long enough for a loaded machine; reached only by a failing test.
 const DEADLINE: Duration = Duration::from_secs(60);

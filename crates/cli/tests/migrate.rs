@@ -1,9 +1,7 @@
 //! `quorate migrate`, `status` and `quorum safe-to-stop` as their users see them: texts and exit codes. With Kafka's controllers it is
 //! tested in `interop`.
 
-mod support;
-
-use support::{Node, Server, quorate};
+use crate::support::{Node, Server, quorate};
 
 fn lone() -> (Node, Server, String) {
     let node = Node::dynamic(1);

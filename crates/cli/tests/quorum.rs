@@ -1,13 +1,12 @@
 //! `quorate quorum` as its users see it: texts and exit codes. With several nodes, and beside
 //! Kafka's own tool, it is tested in `interop`.
 
-mod support;
-
+use crate::support;
+use crate::support::{Node, quorate, quorate_with};
 use quorate_storage::{CommittedStore, FileDisk};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use support::{Node, quorate, quorate_with};
 
 fn formatted() -> Node {
     let node = Node::dynamic(1);

@@ -1,11 +1,9 @@
 //! `socket.request.max.bytes` limits requests. What followers receive from a leader is no request.
 
-mod support;
-
+use crate::support::three::{Controller, three};
+use crate::support::{Server, wait_for};
 use quorate_protocol::KStr;
 use quorate_protocol::messages::incremental_alter_configs_request::AlterableConfig;
-use support::three::{Controller, three};
-use support::{Server, wait_for};
 
 const LIMIT: usize = 20_000;
 

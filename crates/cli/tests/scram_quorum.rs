@@ -1,9 +1,7 @@
 //! Three controllers that know each other by password, which Kafka's cannot: the credentials are in the
 //! log that they have to agree on.
 
-mod support;
-
-use support::{DEADLINE, Node, Server, free_ports, http_get, quorate, wait_for};
+use crate::support::{DEADLINE, Node, Server, free_ports, http_get, quorate, wait_for};
 
 struct Controller {
     node: Node,

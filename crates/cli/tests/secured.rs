@@ -1,11 +1,9 @@
 //! The commands that ask a running quorum, where it is secured: by certificates, by passwords, by both.
 //! One controller has a listener for each.
 
-mod support;
-
+use crate::support::{Answer, Node, Server, quorate, quorate_with};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use std::path::{Path, PathBuf};
-use support::{Answer, Node, Server, quorate, quorate_with};
 use tempfile::TempDir;
 
 /// An authority with the files that it wrote, and clients' settings among them.

@@ -1,7 +1,6 @@
 //! `quorate server` as its operator sees it: the line, the exit codes, what it refuses.
 
-mod support;
-
+use crate::support::{Node, Server, quorate, quorate_limited};
 use quorate_protocol::header::{decode_response, encode_request};
 use quorate_protocol::messages::create_topics_request::CreatableTopic;
 use quorate_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest};
@@ -9,7 +8,6 @@ use quorate_protocol::{AnyRequest, AnyResponse};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
-use support::{Node, Server, quorate, quorate_limited};
 
 fn formatted() -> Node {
     let node = Node::dynamic(1);

@@ -1,12 +1,10 @@
 //! Three static controllers, restarted one after the other with a configuration that names no voters. Each comes back
 //! without its vote, and the last restart would end the quorum: the first one has to stop the roll.
 
-mod support;
-
+use crate::support::{Node, Server, http_get, quorate};
 use serde_json::Value;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
-use support::{Node, Server, http_get, quorate};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

@@ -1,7 +1,6 @@
 //! `quorate storage` as its users see it: files, texts, exit codes.
 
-mod support;
-
+use crate::support::{Answer, Node, quorate};
 use quorate_base::{NodeId, Uuid};
 use quorate_protocol::MetadataRecord;
 use quorate_storage::{
@@ -9,7 +8,6 @@ use quorate_storage::{
 };
 use std::path::Path;
 use std::sync::Arc;
-use support::{Answer, Node, quorate};
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM1Qk";
 

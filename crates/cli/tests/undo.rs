@@ -1,7 +1,6 @@
 //! `quorate undo` on a running controller: what it restores, and what it refuses.
 
-mod support;
-
+use crate::support::{Answer, DEADLINE, Node, Server, decides, quorate, wait_for};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, LiveImage, LiveOptions, NewTopic, Options, controller_addresses};
@@ -19,7 +18,6 @@ use quorate_protocol::messages::{
     DeleteAclsRequest, IncrementalAlterConfigsRequest,
 };
 use quorate_testkit::SimulatedBroker;
-use support::{Answer, DEADLINE, Node, Server, decides, quorate, wait_for};
 
 struct World {
     _node: Node,

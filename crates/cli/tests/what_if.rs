@@ -1,12 +1,10 @@
 //! `quorate what-if` over a running controller with a broker.
 
-mod support;
-
+use crate::support::{Node, decides, quorate};
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, NewTopic};
 use quorate_testkit::SimulatedBroker;
 use std::time::{Duration, Instant};
-use support::{Node, decides, quorate};
 
 /// Brokers read the metadata as observers of the quorum do, but to stop one is not without harm.
 #[test]

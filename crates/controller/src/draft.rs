@@ -3,6 +3,7 @@ use quorate_metadata::{ApplyError, Image, Replayer};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::MAX_BATCH_BYTES;
 use quorate_protocol::features::record_version;
+use quorate_protocol::mutants::skips_length_checks;
 use quorate_protocol::wire::Writer;
 
 /// Kafka's limit for records in one append.
@@ -105,7 +106,7 @@ impl Draft {
     pub(crate) fn try_push(&mut self, record: MetadataRecord) -> Result<(), ApplyError> {
         self.state.apply(&record)?;
         let version = record_version(&record, self.image().features.metadata_version());
-        if self.unwritable.is_none() && !cfg!(feature = "mutants") {
+        if self.unwritable.is_none() && !skips_length_checks() {
             self.unwritable = self.unwritable(&record, version);
         }
         self.records.push((record, version));

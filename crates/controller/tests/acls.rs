@@ -1,8 +1,6 @@
 //! CreateAcls, DeleteAcls and DescribeAcls, compared with responses of Kafka 4.4.0 unless a row says otherwise.
 
-mod desk;
-
-use desk::{Desk, name};
+use crate::desk::{Desk, name};
 use quorate_controller::decide::acls::{create_acls, delete_acls, describe_acls};
 use quorate_protocol::messages::create_acls_request::AclCreation;
 use quorate_protocol::messages::delete_acls_request::DeleteAclsFilter;

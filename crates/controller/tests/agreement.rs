@@ -1,15 +1,14 @@
 //! Whatever happens to an active controller, a standby that replays the committed log has the same image, and every
 //! acknowledged change is in it.
 
-mod world;
-
+use crate::world;
+use crate::world::{World, broker, config, supports};
 use quorate_base::{NodeId, Offset, Prng};
 use quorate_controller::{Controller, Event};
 use quorate_protocol::messages::*;
 use quorate_protocol::{AnyResponse, ControllerRequest, KStr};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use world::{World, broker, config, supports};
 
 const BROKERS: NodeId = NodeId(4);
 const STEPS: usize = 250;

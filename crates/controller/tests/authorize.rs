@@ -5,9 +5,7 @@
 //! operation permission` is one ACL in it, `Q type name principal address operation allowed` is one query with Kafka's
 //! decision.
 
-mod desk;
-
-use desk::Desk;
+use crate::desk::Desk;
 use quorate_base::{Now, Prng, Time, Uuid};
 use quorate_controller::decide::controllers::describe_cluster;
 use quorate_controller::{

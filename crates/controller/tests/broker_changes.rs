@@ -1,15 +1,12 @@
 //! Partition changes after brokers were fenced, returned or removed, and after directories failed. Random stories are
 //! in `kafka_decisions.rs`.
 
-mod desk;
-mod stage;
-
-use desk::{Desk, config, name};
+use crate::desk::{Desk, config, name};
+use crate::stage::*;
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::decide::{broker_changes, directories};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::messages::AssignReplicasToDirsRequest;
-use stage::*;
 
 fn assign(
     desk: &mut Desk,

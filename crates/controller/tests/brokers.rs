@@ -1,15 +1,13 @@
 //! Registration, heartbeats and unregistration of brokers. The rows of errors are in the order in which Kafka checks
 //! them: if possible, each request also has the errors of all later rows.
 
-mod world;
-
+use crate::world::{SESSION, Wants, World, broker, directory, error, supports};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::{Event, LogLevel};
 use quorate_protocol::messages::*;
 use quorate_protocol::records::{BrokerRegistrationChangeRecord, ProducerIdsRecord};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, KStr, MetadataRecord};
 use std::time::Duration;
-use world::{SESSION, Wants, World, broker, directory, error, supports};
 
 type Change = fn(&mut BrokerRegistrationRequest);
 

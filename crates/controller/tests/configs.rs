@@ -1,10 +1,8 @@
 //! IncrementalAlterConfigs and AlterConfigs. The rows are responses of Kafka 4.3.0 and 4.4.0 to the same requests,
 //! unless a row says otherwise.
 
-mod desk;
-mod world;
-
-use desk::{Desk, config, name};
+use crate::desk::{Desk, config, name};
+use crate::world;
 use quorate_controller::AuthorizerConfig;
 use quorate_controller::decide::configs::{
     alter_configs, incremental_alter_configs, set_new_topic_configs,

@@ -4,9 +4,7 @@
 //! in it, with `\N` for no value and `name=value@source;…` for synonyms. `R created` is followed by the configs in a
 //! response to CreateTopics, without type and synonyms.
 
-mod desk;
-
-use desk::{Desk, config, name};
+use crate::desk::{Desk, config, name};
 use quorate_controller::decide::describe_configs::describe_configs;
 use quorate_controller::decide::effective_configs::effective_new_topic_configs;
 use quorate_protocol::KStr;

@@ -1,9 +1,8 @@
 //! Valid, small requests that would keep the controller busy or use up its memory.
 
-mod desk;
-mod world;
-
-use desk::{Desk, name};
+use crate::desk::{Desk, name};
+use crate::world;
+use crate::world::World;
 use quorate_base::NodeId;
 use quorate_config::Secret;
 use quorate_controller::decide::acls::{create_acls, delete_acls};
@@ -27,7 +26,6 @@ use quorate_protocol::records::{
     AccessControlEntryRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, KStr};
-use world::World;
 
 fn described(desk: &mut Desk, resources: Vec<DescribeConfigsResource>) -> DescribeConfigsResponse {
     let request = DescribeConfigsRequest { resources, ..Default::default() };

@@ -1,10 +1,9 @@
 //! Explanations of partitions, from records of Quorate's and Kafka's decisions.
 
-mod desk;
-mod stage;
-mod stories;
-
-use desk::{Desk, config};
+use crate::desk;
+use crate::desk::{Desk, config};
+use crate::stage::*;
+use crate::stories::{STORIES, record};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::ControllerConfig;
 use quorate_controller::decide::{broker_changes, elections, isr, reassign};
@@ -21,9 +20,7 @@ use quorate_protocol::messages::{
 };
 use quorate_protocol::records::{BrokerRegistrationChangeRecord, RemoveTopicRecord};
 use quorate_protocol::{KStr, MetadataRecord};
-use stage::*;
 use std::collections::BTreeMap;
-use stories::{STORIES, record};
 
 /// The desk with the log of its decisions, which starts with a snapshot at offset 100.
 struct Told {

@@ -1,8 +1,8 @@
 //! UpdateFeatures, ApiVersions, registration of controllers and DescribeCluster. The messages are those of Kafka 4.3,
 //! which its tools print.
 
-mod world;
-
+use crate::world;
+use crate::world::{World, broker, config, error, feature_record, supports};
 use quorate_base::NodeId;
 use quorate_controller::Event;
 use quorate_metadata::ConfigResource;
@@ -10,7 +10,6 @@ use quorate_protocol::features::Feature;
 use quorate_protocol::messages::*;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, KStr, MetadataRecord};
 use std::collections::BTreeMap;
-use world::{World, broker, config, error, feature_record, supports};
 
 const UPGRADE: i8 = 1;
 const SAFE: i8 = 2;

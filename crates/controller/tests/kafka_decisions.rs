@@ -6,8 +6,7 @@
 //! step Kafka's records are applied, so that one difference does not cause others. Not compared: texts, topic ids,
 //! computed placements, and the order of partitions that one event changes.
 
-mod stories;
-
+use crate::stories::{STORIES, bytes, record};
 use quorate_base::{NodeId, Now, Prng, Uuid};
 use quorate_config::ControllerSettings;
 use quorate_controller::decide::{
@@ -19,7 +18,6 @@ use quorate_controller::{
 use quorate_metadata::Image;
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, MetadataRecord};
 use std::collections::BTreeMap;
-use stories::{STORIES, bytes, record};
 
 struct Story {
     image: Image,

@@ -1,7 +1,6 @@
 //! The controller from activation to resignation: which records it writes, when it responds, and what it drops.
 
-mod world;
-
+use crate::world::{SESSION, Wants, World, broker, config, feature_record};
 use quorate_base::{NodeId, Offset, OffsetAndEpoch, Time, Uuid};
 use quorate_controller::{
     Action, AuthorizerConfig, Controller, ControllerConfig, EnvelopeSender, Event, Principal,
@@ -17,7 +16,6 @@ use quorate_protocol::{
     AnyRequest, AnyResponse, ApiKey, ControllerRequest, ErrorCode, KStr, MetadataRecord,
 };
 use std::time::Duration;
-use world::{SESSION, Wants, World, broker, config, feature_record};
 
 fn begin(name: &str) -> MetadataRecord {
     BeginTransactionRecord { name: Some(KStr::from(name)), ..Default::default() }.into()

@@ -1,8 +1,6 @@
 //! No change locks the controllers out of each other: without a leader, nobody could take it back.
 
-mod desk;
-
-use desk::{Desk, name};
+use crate::desk::{Desk, name};
 use quorate_controller::decide::acls::{create_acls, delete_acls};
 use quorate_controller::decide::scram::alter_user_scram_credentials;
 use quorate_controller::{OwnLogin, Principal};

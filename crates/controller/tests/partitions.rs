@@ -1,10 +1,8 @@
 //! AlterPartition, ElectLeaders and reassignments. The rows of errors are in the order in which Kafka checks them: each
 //! request also has errors of later rows. Random stories are in `kafka_decisions.rs`.
 
-mod desk;
-mod stage;
-
-use desk::{Desk, config, name};
+use crate::desk::{Desk, config, name};
+use crate::stage::*;
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::decide::{elections, isr, reassign};
 use quorate_metadata::RecoveryState;
@@ -17,7 +15,6 @@ use quorate_protocol::messages::list_partition_reassignments_request::ListPartit
 use quorate_protocol::messages::*;
 use quorate_protocol::records::PartitionRecord;
 use quorate_protocol::{KStr, MetadataRecord};
-use stage::*;
 
 fn asked(isr: &[(NodeId, i64)]) -> PartitionData {
     let state = |(broker_id, broker_epoch): &(NodeId, i64)| BrokerState {

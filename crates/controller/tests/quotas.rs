@@ -1,8 +1,6 @@
 //! AlterClientQuotas, compared with responses of Kafka 4.4.0 unless a row says otherwise.
 
-mod desk;
-
-use desk::{Desk, name};
+use crate::desk::{Desk, name};
 use quorate_controller::decide::quotas::alter_client_quotas;
 use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use quorate_protocol::messages::*;

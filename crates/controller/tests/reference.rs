@@ -9,6 +9,6 @@ fn api_page_is_up_to_date() {
     let checked_in = std::fs::read_to_string(page).expect("docs/reference/apis.md exists");
     assert!(
         checked_in == quorate_controller::apis_page(),
-        "docs/reference/apis.md is stale: run UPDATE=1 cargo test -p quorate-controller --test reference"
+        "docs/reference/apis.md is stale: run UPDATE=1 cargo test -p quorate-controller reference::"
     );
 }

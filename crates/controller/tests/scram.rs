@@ -1,9 +1,8 @@
 //! AlterUserScramCredentials, compared with responses of Kafka 4.4.0 unless a row says otherwise.
 
-mod desk;
-
+use crate::desk;
+use crate::desk::{Desk, name};
 use bytes::Bytes;
-use desk::{Desk, name};
 use quorate_controller::decide::scram::{
     alter_user_scram_credentials, describe_user_scram_credentials, keys,
 };

@@ -1,7 +1,6 @@
 //! Bugs in decisions without a request: the process survives them, and does not repeat them in a loop.
 
-mod world;
-
+use crate::world::{SESSION, Wants, World, broker, config, feature_record};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::{Event, LogLevel};
 use quorate_protocol::features::Feature;
@@ -9,7 +8,6 @@ use quorate_protocol::messages::ControllerRegistrationRequest;
 use quorate_protocol::records::*;
 use quorate_protocol::{ControllerRequest, ErrorCode, MetadataRecord};
 use std::time::Duration;
-use world::{SESSION, Wants, World, broker, config, feature_record};
 
 /// No leader can be recorded for this partition any more, so each election is a decision that panics.
 fn unelectable(leader: i32) -> Vec<MetadataRecord> {

@@ -1,9 +1,8 @@
 //! Delegation tokens: errors, content and lifetime.
 
-mod desk;
-
+use crate::desk;
+use crate::desk::{Desk, NOW_MS, name};
 use bytes::Bytes;
-use desk::{Desk, NOW_MS, name};
 use quorate_config::Secret;
 use quorate_controller::decide::tokens::{
     PRINCIPAL_BYTES_MAX, RENEWERS_MAX, TOKENS_MAX, TOKENS_PER_OWNER_MAX, create_delegation_token,

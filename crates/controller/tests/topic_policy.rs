@@ -1,8 +1,7 @@
 //! `quorate.topic.policy.*`: each rule refuses one request with Kafka's POLICY_VIOLATION, and allows another.
 
-mod desk;
-
-use desk::{Desk, config, name};
+use crate::desk;
+use crate::desk::{Desk, config, name};
 use quorate_config::{Properties, TopicPolicy};
 use quorate_controller::decide::configs::incremental_alter_configs;
 use quorate_controller::decide::partitions::create_partitions;

@@ -1,9 +1,7 @@
 //! CreateTopics, DeleteTopics and CreatePartitions. The rows of errors are in the order in which Kafka checks them.
 //! `kafka_decisions.rs` compares random stories with Kafka's decisions.
 
-mod desk;
-
-use desk::{Desk, config, name};
+use crate::desk::{Desk, config, name};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::MutationQuotas;
 use quorate_controller::decide::{partitions, topics};

@@ -1,10 +1,10 @@
-//! The feature `mutants` removes the checks for long names. The search for boundary values must then find the errors
-//! that these checks prevent.
+//! Without the checks for long names, the search for boundary values must find the errors that these checks prevent.
 
 use quorate_fuzz::boundaries::search;
 
 #[test]
 fn names_that_are_too_long_are_found_in_records_and_in_refusals() {
+    quorate_protocol::mutants::skip_length_checks();
     let found = search().findings;
     for expected in ["a decided record is encodable", "impossible length"] {
         let times: usize =

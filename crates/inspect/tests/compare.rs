@@ -1,8 +1,6 @@
 //! Compares metadata states from directories and snapshots that real Kafka wrote.
 
-mod golden;
-
-use golden::Golden;
+use crate::golden::Golden;
 use quorate_client::Options;
 use quorate_inspect::{CompareError, Source, differences, load_pair};
 use std::time::Duration;

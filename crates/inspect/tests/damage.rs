@@ -1,9 +1,7 @@
 //! Damages copies of directories that real Kafka wrote. Each kind of damage has its own message.
 
-mod golden;
-
+use crate::golden::Golden;
 use bytes::Bytes;
-use golden::Golden;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, Uuid};
 use quorate_inspect::{InspectOptions, Severity, inspect};
 use quorate_protocol::MetadataRecord;

@@ -1,9 +1,7 @@
 //! Inspects directories that real Kafka wrote, from controllers and brokers of three releases, some of them killed.
 //! None may have a problem, and their content must agree.
 
-mod golden;
-
-use golden::{DIRECTORIES, Golden};
+use crate::golden::{DIRECTORIES, Golden};
 use quorate_base::OffsetAndEpoch;
 use quorate_inspect::{InspectOptions, Inspection, Severity, inspect};
 

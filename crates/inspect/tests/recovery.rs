@@ -1,9 +1,7 @@
 //! Runs `recover` on directories that real Kafka wrote, and checks what it chooses, writes and refuses.
 //! `interop/tests/recover.rs` checks that nodes start on the result.
 
-mod golden;
-
-use golden::Golden;
+use crate::golden::Golden;
 use quorate_base::{Attempt, CommittedMark, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_MARGIN, Uuid};
 use quorate_inspect::recover::{
     EndpointChange, ExecuteError, NewVoters, PRODUCER_ID_MARGIN, Plan, PlanError, Refusal, Request,

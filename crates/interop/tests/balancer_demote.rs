@@ -1,8 +1,7 @@
 //! A demoted broker leads nothing until it is added again: not after a restart, and no new partitions.
 
-mod balancer;
-
-use balancer::{Balancer, await_completed, balance, create_filled};
+use crate::balancer;
+use crate::balancer::{Balancer, await_completed, balance, create_filled};
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, ensure, wait_for};
 use std::time::Duration;

@@ -1,9 +1,7 @@
 //! Brokers whose settings keep transactions from working. The balancer names the setting, and works after the brokers are
 //! configured as its message says.
 
-mod balancer;
-
-use balancer::Balancer;
+use crate::balancer::Balancer;
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, ensure, wait_for};
 

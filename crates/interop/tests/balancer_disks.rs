@@ -1,8 +1,6 @@
 //! A broker with several log directories. The balancer empties one of them, fills it again, and relieves it when it is full.
 
-mod balancer;
-
-use balancer::{Balancer, await_completed, create_filled, partitions_on, start_task};
+use crate::balancer::{Balancer, await_completed, create_filled, partitions_on, start_task};
 use quorate_base::{NodeId, Uuid};
 use quorate_client::{Brokers, Options};
 use quorate_interop::{Cluster, Failure, KafkaVersion, TestResult, ensure, wait_for};

@@ -1,8 +1,7 @@
 //! The balancer while brokers are frozen or dead.
 
-mod balancer;
-
-use balancer::{
+use crate::balancer;
+use crate::balancer::{
     Balancer, await_completed, create_filled, moving, partitions_on, start_task, task_status,
     throttles,
 };

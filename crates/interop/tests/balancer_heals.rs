@@ -1,8 +1,6 @@
 //! Self-healing with real brokers: nobody requests the repairs.
 
-mod balancer;
-
-use balancer::{Balancer, create_filled, moving, partitions_on, throttles};
+use crate::balancer::{Balancer, create_filled, moving, partitions_on, throttles};
 use quorate_balancer::Forecast;
 use quorate_balancer_server::topic::HistoryTopic;
 use quorate_client::Options;

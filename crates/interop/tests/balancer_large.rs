@@ -1,8 +1,6 @@
 //! A cluster of 250 brokers: the first data moves within 5 seconds after the request.
 
-mod balancer;
-
-use balancer::{Balancer, moving};
+use crate::balancer::{Balancer, moving};
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Cluster, Controller, DEADLINE, Failure, KafkaVersion, ListeningBrokers, Replicas, TestResult,

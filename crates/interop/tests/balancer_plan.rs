@@ -1,8 +1,6 @@
 //! `quorate balance plan` reads a running cluster with Kafka's brokers.
 
-mod balancer;
-
-use balancer::{Traffic, brokers, create_filled, record};
+use crate::balancer::{Traffic, brokers, create_filled, record};
 use quorate_client::records::{Compression, Producer};
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{

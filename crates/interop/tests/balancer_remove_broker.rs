@@ -1,11 +1,9 @@
 //! A race with Strimzi's operator, which Cruise Control loses: brokers are emptied and deleted, the balancer restarts,
 //! and the operator requests the status of its task. Runs with Kafka's brokers.
 
-mod balancer;
-mod browser;
-
-use balancer::{Balancer, Traffic, create_filled, moving, partitions_on, throttles};
-use browser::Page;
+use crate::balancer::{Balancer, Traffic, create_filled, moving, partitions_on, throttles};
+use crate::browser;
+use crate::browser::Page;
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, WorkDir, ensure, wait_for};
 use std::time::{Duration, Instant};
 

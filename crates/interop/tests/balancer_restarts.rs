@@ -1,9 +1,7 @@
 //! The balancer's operations continue after its processes, the controller and brokers are killed or frozen at any time.
 //! Throttles of other administrators stay.
 
-mod balancer;
-
-use balancer::{
+use crate::balancer::{
     Balancer, Traffic, await_completed, balance, create_filled, moving, partitions_on, start_task,
     task_status, throttles,
 };

@@ -1,11 +1,8 @@
 //! Brokers that require TLS, a password and permissions. The balancer and `quorate verify` name the permission that their user
 //! does not have, and work as soon as it is granted.
 
-mod balancer;
-mod damage;
-
-use balancer::Balancer;
-use damage::{verify_at, write};
+use crate::balancer::Balancer;
+use crate::damage::{verify_at, write};
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, TestResult, Tool, ensure, free_port, wait_for,

@@ -1,9 +1,8 @@
 //! Runs the console in a real headless browser. It must show the state of the quorum on the leader and on a follower,
 //! and update itself.
 
-mod browser;
-
-use browser::{Page, chromium};
+use crate::browser;
+use crate::browser::{Page, chromium};
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Controller, DEADLINE, Failure, HeartbeatingBrokers, Quorum, TestResult, WorkDir, ensure,

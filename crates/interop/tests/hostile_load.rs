@@ -3,9 +3,7 @@
 //!
 //! CI runs it for some seconds. `QUORATE_SOAK_MINUTES=15` runs it longer, with a real broker of Kafka 4.4.0.
 
-mod attacks;
-
-use attacks::{Attacks, PASSWORD, USER};
+use crate::attacks::{Attacks, PASSWORD, USER};
 use quorate_interop::{
     Controller, HeartbeatingBrokers, KafkaVersion, Node, Quorum, QuorumBuilder, TestResult,
     TopicCreator, connections_ended, each_exactly_once, ensure,

@@ -2,9 +2,7 @@
 //! PLAIN and SCRAM, and tokens. Each successful login must get the right principal. Each failed one must get an error,
 //! be counted, and be logged once.
 
-mod identities;
-
-use identities::Identities;
+use crate::identities::Identities;
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, TestResult, connections_ended, ensure, free_port,

@@ -3,7 +3,6 @@
 //!
 //! `QUORATE_SHADOW_MINUTES=60` runs the load for an hour instead of some seconds.
 
-#[path = "shadow/churn.rs"]
 mod churn;
 
 use churn::Churn;

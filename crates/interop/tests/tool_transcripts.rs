@@ -1,7 +1,7 @@
 //! Kafka's tools must print the same with Quorate's controllers as with Kafka's. The expected output is in
 //! `transcripts/*.txt`.
 //!
-//! `QUORATE_ORACLE=java QUORATE_RECORD=all cargo test -p quorate-interop --test tool_transcripts` records all
+//! `QUORATE_ORACLE=java QUORATE_RECORD=all cargo test -p quorate-interop tool_transcripts::` records all
 //! transcripts again. Use names separated by commas instead of `all` to record only some.
 
 use quorate_base::Uuid;

@@ -1,9 +1,7 @@
 //! `quorate verify` with Kafka's brokers: healthy replicas are identical, and planted damage is found where it is.
 
-mod damage;
-
+use crate::damage::{COMPRESSIONS, brokers, change, crc32c, flip, segments, verify};
 use bytes::Bytes;
-use damage::{COMPRESSIONS, brokers, change, crc32c, flip, segments, verify};
 use quorate_client::records::{Compression, Producer, TopicRecord};
 use quorate_interop::{
     Cluster, DEADLINE, KafkaVersion, STOP_DEADLINE, TestResult, Tool, ensure, wait_for,

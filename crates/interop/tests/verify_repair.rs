@@ -1,10 +1,7 @@
 //! `quorate verify --repair`: bad copies are replaced by good ones, and every acknowledged record is still there.
 
-mod balancer;
-mod damage;
-
-use balancer::Balancer;
-use damage::{change, flip, numbers, segments, verify, write, write_at};
+use crate::balancer::Balancer;
+use crate::damage::{change, flip, numbers, segments, verify, write, write_at};
 use quorate_client::Admin;
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, Net, STOP_DEADLINE, TestResult, Tool, TopicView,

@@ -1,11 +1,8 @@
 //! A balancer compares all replicas on a schedule, and its metrics show what it found: also after a restart, and until the
 //! repair.
 
-mod balancer;
-mod damage;
-
-use balancer::Balancer;
-use damage::{change, flip, verify, write};
+use crate::balancer::Balancer;
+use crate::damage::{change, flip, verify, write};
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, TestResult, Tool, ensure, free_port,
     http_get, wait_for,

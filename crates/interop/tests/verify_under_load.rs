@@ -3,9 +3,7 @@
 //!
 //! `QUORATE_VERIFY_MINUTES=60` does this for an hour instead of some seconds.
 
-mod damage;
-
-use damage::{COMPRESSIONS, verify};
+use crate::damage::{COMPRESSIONS, verify};
 use quorate_base::Prng;
 use quorate_client::records::{Compression, Producer, TopicRecord};
 use quorate_client::{Admin, Brokers, ClientError, Options};

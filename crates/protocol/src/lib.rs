@@ -16,6 +16,7 @@ pub mod features;
 mod generated;
 pub mod header;
 mod kstr;
+pub mod mutants;
 mod principal;
 mod record;
 pub mod releases;

@@ -1,9 +1,7 @@
 //! A copy of a voter's directory runs next to the original, at another address.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::{UpdateRaftVoterRequest, update_raft_voter_request as update};
-use replica::*;
 
 /// Node 1 leads 2 and 3, and has committed its whole log.
 fn leader() -> Replica {

@@ -1,13 +1,11 @@
 //! The leader's address in responses: from the leader itself if it has reported one, else from the voter set.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::{BeginQuorumEpochResponse, EndQuorumEpochResponse};
 use quorate_protocol::messages::{
     FetchSnapshotResponse, begin_quorum_epoch_response, end_quorum_epoch_response,
     fetch_snapshot_response as snapshot,
 };
-use replica::*;
 
 const MOVED: (&str, u16) = ("moved", 7);
 /// The address of node 3 in the voter set.

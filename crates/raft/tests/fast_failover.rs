@@ -1,10 +1,8 @@
 //! Fast failover replaces a lost leader in tens of milliseconds: suspicion, support for another voter's suspicion, and
 //! elections that end as soon as they are decided.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::{VoteResponse, vote_response};
-use replica::*;
 
 fn refused(leader: i32, epoch: i32) -> PeerResponse {
     PeerResponse::Vote(VoteResponse {

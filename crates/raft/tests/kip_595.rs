@@ -1,8 +1,6 @@
 //! One of three voters, tested rule by rule (KIP-595 and 996). The test plays the other two.
 
-mod replica;
-
-use replica::*;
+use crate::replica::*;
 
 #[test]
 fn vote_is_persisted_before_it_is_given() {

@@ -1,12 +1,10 @@
 //! A leader's response to DescribeQuorum (KIP-595, KIP-836, KIP-853): the progress of each replica, and since when.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::{
     DescribeQuorumRequest, describe_quorum_request as describe,
     describe_quorum_response::PartitionData,
 };
-use replica::*;
 
 const WALL: i64 = 1_700_000_000_000;
 

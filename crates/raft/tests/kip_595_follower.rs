@@ -1,13 +1,11 @@
 //! KIP-595 for followers, observers and candidates: which nodes they call, what they use from responses, and what they
 //! ignore.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_base::Prng;
 use quorate_protocol::messages::{
     DescribeQuorumRequest, FetchSnapshotRequest, fetch_snapshot_request as snapshot,
 };
-use replica::*;
 
 fn from_leader(high_watermark: i64) -> fetch_response::PartitionData {
     fetch_response::PartitionData {

@@ -1,12 +1,10 @@
 //! KIP-595 for leaders: how they notify voters, what keeps them in office, and how they resign.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::{
     EndQuorumEpochResponse, FetchSnapshotRequest, end_quorum_epoch_response as end_answer,
     fetch_snapshot_request as snapshot,
 };
-use replica::*;
 
 /// Node 1 leads epoch 5 of these voters; its log ends at 11.
 fn leading(voters: &[NodeId]) -> Replica {

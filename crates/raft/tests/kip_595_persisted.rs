@@ -1,8 +1,6 @@
 //! KIP-595: the state that each change of role saves (epoch, leader and vote), and how long the new role lasts.
 
-mod replica;
-
-use replica::*;
+use crate::replica::*;
 
 /// Epoch, leader, and the candidate that got the vote.
 type Promise = (i32, Option<NodeId>, Option<NodeId>);

@@ -1,12 +1,10 @@
 //! Invalid responses: nothing in them is used, the peer is called again after a pause, and the cause is logged once.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::{
     BeginQuorumEpochResponse, EndQuorumEpochResponse, FetchSnapshotResponse,
     begin_quorum_epoch_response as begin, fetch_snapshot_response as snapshot,
 };
-use replica::*;
 
 fn lines<'a>(actions: &'a [Action]) -> Vec<&'a str> {
     let log = |action: &'a Action| match action {

@@ -1,9 +1,7 @@
 //! KIP-595: the role in which a replica starts, and the changes between roles.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use replica::*;
 
 fn started(state: ElectionState) -> Replica {
     replica(state)

@@ -1,9 +1,7 @@
 //! How a leader responds to a fetch position (KIP-595, KIP-630): with records, the point where the logs diverge, or a
 //! snapshot.
 
-mod replica;
-
-use replica::*;
+use crate::replica::*;
 
 #[derive(Debug, PartialEq)]
 enum Answer {

@@ -1,8 +1,7 @@
 //! KIP-853: when the voter set may change, and the responses to such requests. The flows themselves are in
 //! `transcripts/kip_853_*.txt`.
 
-mod support;
-
+use crate::support::{CLUSTER, Kind, World, directory};
 use quorate_base::{NodeId, Uuid};
 use quorate_protocol::messages::{
     AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request,
@@ -11,7 +10,6 @@ use quorate_protocol::messages::{
 use quorate_protocol::{AnyResponse, ErrorCode};
 use quorate_raft::PeerRequest;
 use std::time::Duration;
-use support::{CLUSTER, Kind, World, directory};
 
 fn add(id: impl Into<NodeId>, listener: &str) -> AddRaftVoterRequest {
     let id = id.into();

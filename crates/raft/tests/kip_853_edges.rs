@@ -1,14 +1,12 @@
 //! Special cases of KIP-853: nodes that cannot become voters, information that only leaders have, and the voter set
 //! that counts.
 
-mod support;
-
+use crate::support::{CLUSTER, Kind, World, directory};
 use quorate_base::NodeId;
 use quorate_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request};
 use quorate_protocol::{AnyResponse, ErrorCode};
 use quorate_raft::{PeerRequest, PeerResponse};
 use std::time::Duration;
-use support::{CLUSTER, Kind, World, directory};
 
 fn settled(kind: Kind, voters: &[NodeId]) -> (World, NodeId) {
     let mut world = World::new(kind, voters, 1);

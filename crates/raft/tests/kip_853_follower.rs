@@ -1,8 +1,7 @@
 //! KIP-853 and KIP-1186 for followers: they report changes of their own entry in the voter set, and join by themselves
 //! if that is configured.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::batch::encode_control_batch;
 use quorate_protocol::control::ControlRecord;
 use quorate_protocol::messages::{
@@ -11,7 +10,6 @@ use quorate_protocol::messages::{
     fetch_snapshot_response as chunk, update_raft_voter_response as update,
 };
 use quorate_raft::{Voter, VoterSet};
-use replica::*;
 
 fn second() -> Endpoint {
     Endpoint { name: "SECOND".into(), host: "n1".into(), port: 9094 }

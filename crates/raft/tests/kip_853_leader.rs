@@ -1,8 +1,7 @@
 //! KIP-853 for leaders, request by request: how a voter change affects the high watermark, the leader's term, and the
 //! response.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::batch::batches;
 use quorate_protocol::control::{ControlRecord, control_records};
 use quorate_protocol::messages::{
@@ -11,7 +10,6 @@ use quorate_protocol::messages::{
     update_raft_voter_request as update,
 };
 use quorate_raft::VoterSet;
-use replica::*;
 
 /// Node 1 leads epoch 5 of a dynamic quorum. Its log, including its first record, is synced on its own disk.
 fn leading(voters: &[NodeId]) -> Replica {

@@ -1,9 +1,7 @@
 //! KIP-996: pre-votes. The tests are named after the behaviours in Kafka's own tests.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::{VoteResponse, vote_response};
-use replica::*;
 
 fn empty() -> LogSummary {
     LogSummary::default()

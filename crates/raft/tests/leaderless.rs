@@ -1,13 +1,12 @@
 //! While there is no leader, the log reports since when, how the other controllers respond, and what to do.
 
-mod support;
-
+use crate::support;
+use crate::support::{Kind, Node, World, directory};
 use quorate_base::NodeId;
 use quorate_protocol::AnyResponse;
 use quorate_protocol::messages::{DescribeQuorumRequest, describe_quorum_request as describe};
 use quorate_raft::{PeerRequest, Voter, VoterSet};
 use std::time::Duration;
-use support::{Kind, Node, World, directory};
 
 /// Whether one log message of a node contains all of these parts.
 fn said(world: &World, id: i32, parts: &[&str]) -> bool {

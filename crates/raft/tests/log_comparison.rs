@@ -1,10 +1,8 @@
 //! A replica must not trust a wrong log or a wrong peer, whatever the mistake was: a disk that was formatted again, an
 //! old copy, or two quorums with one cluster id (docs/decisions/0007-logs-are-compared.md).
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::fetch_response::{EpochEndOffset, PartitionData, SnapshotId};
-use replica::*;
 
 /// Node 1 of voters 1, 2 and 3 in a dynamic quorum, with its log and its committed mark.
 fn restarted(committed: Option<OffsetAndEpoch>) -> Replica {

@@ -1,9 +1,7 @@
 //! The only voter of a quorum finds another quorum of its cluster: one of the two is a mistake.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::fetch_response::PartitionData;
-use replica::*;
 
 fn from(leader: NodeId, epoch: i32) -> PartitionData {
     PartitionData {

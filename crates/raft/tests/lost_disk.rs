@@ -1,11 +1,9 @@
 //! Disks are lost, one at a time, at kraft.version 0, where no directory ids show it
 //! (docs/decisions/0003-empty-log.md). The scenarios are in `transcripts/lost_disk_*.txt`.
 
-mod support;
-
+use crate::support::{Kind, World};
 use quorate_base::{NodeId, Prng, Uuid};
 use std::time::Duration;
-use support::{Kind, World};
 
 fn settle(world: &mut World) {
     // A replaced disk counts as lost until its voter knows that it holds everything.

@@ -1,9 +1,7 @@
 //! When a voter that lost its disk counts as caught up (docs/decisions/0003-empty-log.md). The test sends the leader's
 //! responses.
 
-mod replica;
-
-use replica::*;
+use crate::replica::*;
 
 /// Node 1, whose disk was lost before this start, with a log of epochs 2 and 4 up to offset 10. The other voters have
 /// responded. It follows 2 in epoch 5, and its first fetch is outstanding.

@@ -2,11 +2,9 @@
 //! Either the others were removed while this voter was away, or somebody formatted a lost disk again with its old
 //! directory id (`--initial-controllers 3@n3:9093:ITS-OLD-ID`).
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
-use replica::*;
 
 /// The tagged field in which Quorate's leaders name the voters that they have known.
 const VOTER_DIRECTORIES: u32 = 20_480;

@@ -1,9 +1,7 @@
 //! An old copy of the first voter's disk is put back: its log says that it is the only voter. The quorum that grew from it
 //! has other voters, and a longer log.
 
-mod replica;
-
-use replica::*;
+use crate::replica::*;
 
 /// Node 1 leads alone. The others are configured, and not up yet.
 fn alone(configured: &[i32]) -> Replica {

@@ -1,10 +1,8 @@
 //! Only a voter itself can acknowledge records: its fetches show the pass that the leader sent to its address.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::{UpdateRaftVoterRequest, update_raft_voter_request};
-use replica::*;
 use std::collections::BTreeMap;
 
 /// The tagged fields of each BeginQuorumEpoch request, by voter.

@@ -1,11 +1,10 @@
 //! Random failures: crashes, network cuts, lost messages, snapshots, and changes of the voter set. The safety rules are
 //! checked at every action. After the failures, all nodes agree again.
 
-mod support;
-
+use crate::support;
+use crate::support::{Kind, World};
 use quorate_base::{NodeId, Prng};
 use std::time::Duration;
-use support::{Kind, World};
 
 fn trouble(seed: u64) {
     let mut choice = Prng::new(seed ^ 0x5eed);

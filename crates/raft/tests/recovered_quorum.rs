@@ -1,12 +1,10 @@
 //! A replica that needs a snapshot follows a quorum whose epoch hostile requests have raised, but not one that was
 //! recovered without it.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_base::RECOVERY_EPOCH_MARGIN;
 use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
 use quorate_raft::Role;
-use replica::*;
 
 /// The tagged field of `recovered_quorum.rs`.
 const LAST_RECOVERY: u32 = 20_481;

@@ -1,10 +1,8 @@
 //! A voter that was cut off follows again soon after it is reachable.
 
-mod support;
-
+use crate::support::{Kind, World};
 use quorate_base::NodeId;
 use std::time::Duration;
-use support::{Kind, World};
 
 /// The time from the end of the network cut to that voter's first fetch at the leader.
 fn back_after(cut_ms: u64, seed: u64) -> Duration {

@@ -1,11 +1,9 @@
 //! Reports of voters to an earlier term of the same leader.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::batch::batches;
 use quorate_protocol::control::{ControlRecord, control_records};
 use quorate_protocol::messages::{UpdateRaftVoterRequest, update_raft_voter_request as update};
-use replica::*;
 
 fn report(id: NodeId, directory: Uuid, epoch: i32) -> PeerRequest {
     PeerRequest::UpdateRaftVoter(UpdateRaftVoterRequest {

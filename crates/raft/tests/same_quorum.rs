@@ -1,11 +1,9 @@
 //! Which leaders may replace committed records with a snapshot in a static quorum, whose voter set has no directory ids
 //! (docs/decisions/0007-logs-are-compared.md).
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
-use replica::*;
 
 /// The tagged field in which Quorate's leaders send the directories of static voters.
 const VOTER_DIRECTORIES: u32 = 20_480;

@@ -2,12 +2,10 @@
 //! observers, and what must be possible after it. The safety rules of `support/invariants.rs` are checked at every
 //! action.
 
-mod support;
-
+use crate::support::{Kind, World, directory};
 use quorate_base::{Epoch, NodeId, Offset, Prng, Time};
 use quorate_raft::Event;
 use std::time::Duration;
-use support::{Kind, World, directory};
 
 const SEEDS: u64 = 12;
 const LIMIT: Duration = Duration::from_secs(60);

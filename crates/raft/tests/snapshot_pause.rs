@@ -1,12 +1,10 @@
 //! A snapshot that cannot be stored, because the disk is full or the data is damaged.
 
-mod replica;
-
+use crate::replica::*;
 use fetch_response::{LeaderIdAndEpoch, PartitionData, SnapshotId};
 use quorate_protocol::messages::{
     FetchSnapshotRequest, FetchSnapshotResponse, fetch_snapshot_response as chunk,
 };
-use replica::*;
 
 const SNAPSHOT: OffsetAndEpoch = OffsetAndEpoch { offset: 5000, epoch: 4 };
 

@@ -1,11 +1,9 @@
 //! `controller.quorum.voters` was edited on some nodes only. There must never be two majorities.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::batch::encode_control_batch;
 use quorate_protocol::control::ControlRecord;
 use quorate_raft::LogLevel;
-use replica::*;
 
 const OLD: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const NEW: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];

@@ -1,8 +1,7 @@
-//! Scenarios as text: commands, and how the quorum reacts. `UPDATE=1 cargo test -p quorate-raft --test transcripts`
+//! Scenarios as text: commands, and how the quorum reacts. `UPDATE=1 cargo test -p quorate-raft transcripts::`
 //! rewrites the files. Commit a change only if you know its cause.
 
-mod support;
-
+use crate::support::{Kind, World, directory};
 use quorate_base::{NodeId, Time};
 use quorate_protocol::AnyResponse;
 use quorate_protocol::ErrorCode;
@@ -12,7 +11,6 @@ use quorate_protocol::messages::{
 use quorate_raft::{Event, PeerRequest, RequestId};
 use std::fmt::Write;
 use std::time::Duration;
-use support::{Kind, World, directory};
 
 struct Script {
     world: World,

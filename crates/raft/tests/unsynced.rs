@@ -1,12 +1,10 @@
 //! Records that a replica has only in memory must never count as acknowledged.
 
-mod replica;
-mod support;
-
+use crate::replica::*;
+use crate::support;
+use crate::support::{Kind, World, directory};
 use quorate_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request};
-use replica::*;
 use std::time::Duration;
-use support::{Kind, World, directory};
 
 /// Node 2 has just made node 1 a voter, but node 1 has not fetched that record yet. Its disk stalls for longer than the
 /// fetch timeout.

@@ -1,9 +1,7 @@
 //! The voter set: its members and their addresses.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_raft::{Voter, VoterSet};
-use replica::*;
 
 fn three() -> VoterSet {
     VoterSet::new([1, 2, 3].map(|id| voter(NodeId(id))))

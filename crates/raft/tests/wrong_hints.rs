@@ -1,11 +1,9 @@
 //! Any process that reaches the port can name leaders and epochs. That must not keep a replica from its leader for longer
 //! than the process sends requests.
 
-mod replica;
-
+use crate::replica::*;
 use quorate_protocol::messages::fetch_response::{EpochEndOffset, PartitionData, SnapshotId};
 use quorate_protocol::messages::{FetchSnapshotResponse, fetch_snapshot_response as snapshot};
-use replica::*;
 
 fn observer() -> Replica {
     let setup = Setup {

@@ -1,13 +1,12 @@
 //! Certificates: renewed or damaged while the server runs, expired, or from the wrong authority.
 
-mod support;
-
+use crate::support;
+use crate::support::{DEADLINE, NoUsers, TestEdge, limits};
 use quorate_node::RpcFailure;
 use quorate_server::net::security::Security;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use support::{DEADLINE, NoUsers, TestEdge, limits};
 use tempfile::TempDir;
 
 /// A certificate authority, and the files that it wrote.

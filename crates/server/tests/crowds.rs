@@ -1,14 +1,13 @@
 //! Clients that open as many connections as they can, from several addresses. Others must still get in.
 
-mod support;
-
+use crate::support;
+use crate::support::{Client, NoUsers, TestEdge, limits};
 use quorate_protocol::messages::{
     ApiVersionsRequest, FetchRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey};
 use quorate_server::net::security::Security;
 use std::time::{Duration, Instant};
-use support::{Client, NoUsers, TestEdge, limits};
 
 /// A listener CONTROLLER where users log in with a password.
 fn passwords() -> Security {

@@ -1,8 +1,8 @@
 //! Logins that start and never finish. Each TLS handshake costs the server a signature, and each login with a
 //! delegation token thousands of hashes. The same threads serve the quorum.
 
-mod support;
-
+use crate::support;
+use crate::support::{Client, NoUsers, TestEdge, limits};
 use quorate_base::NodeId;
 use quorate_protocol::header::encode_request;
 use quorate_protocol::messages::{
@@ -18,7 +18,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use support::{Client, NoUsers, TestEdge, limits};
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream};
 

@@ -575,7 +575,7 @@ fn the_reference_page_is_what_the_table_prints() {
     let checked_in = std::fs::read_to_string(page).expect("docs/reference/metrics.md exists");
     assert!(
         checked_in == reference::markdown(),
-        "docs/reference/metrics.md is stale: run UPDATE=1 cargo test -p quorate-server --test http"
+        "docs/reference/metrics.md is stale: run UPDATE=1 cargo test -p quorate-server http::"
     );
 }
 

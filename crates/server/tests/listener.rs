@@ -1,7 +1,6 @@
 //! The controller's listener with all kinds of clients, and a core that sends canned responses.
 
-mod support;
-
+use crate::support::{Client, TestEdge, limits};
 use bytes::Bytes;
 use quorate_base::{NodeId, Prng};
 use quorate_protocol::header::encode_request;
@@ -14,7 +13,6 @@ use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ErrorCode, Principal};
 use quorate_server::net::security::Security;
 use std::net::TcpStream;
 use std::time::Duration;
-use support::{Client, TestEdge, limits};
 
 fn api_versions() -> AnyRequest {
     AnyRequest::ApiVersions(ApiVersionsRequest {

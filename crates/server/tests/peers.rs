@@ -1,7 +1,6 @@
 //! Requests to other controllers: each has exactly one result, and the end of a peer's process is detected.
 
-mod support;
-
+use crate::support::{DEADLINE, TestEdge, limits, silent_core};
 use quorate_base::NodeId;
 use quorate_node::{Event, PeerAddress, RpcFailure};
 use quorate_protocol::messages::{CreateTopicsRequest, FetchRequest, VoteRequest};
@@ -14,7 +13,6 @@ use quorate_server::telemetry::Telemetry;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use support::{DEADLINE, TestEdge, limits, silent_core};
 use tokio::runtime::Runtime;
 
 struct Sender {

@@ -1,13 +1,11 @@
 //! The memory of parsed requests, which can be a hundred times the size of their frames.
 
-mod support;
-
+use crate::support::{TestEdge, limits};
 use quorate_protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
 use quorate_protocol::messages::create_topics_request::CreatableTopic;
 use quorate_protocol::messages::{AssignReplicasToDirsRequest, CreateTopicsRequest};
-use support::{TestEdge, limits};
 
 #[test]
 fn parsed_requests_share_a_budget() {

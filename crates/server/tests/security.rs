@@ -1,8 +1,8 @@
 //! Authentication on a connection: who is accepted, who is refused, and the responses. The client is the one that
 //! controllers use for each other.
 
-mod support;
-
+use crate::support;
+use crate::support::{Client, TestEdge, limits, vote};
 use quorate_node::RpcFailure;
 use quorate_protocol::messages::{
     ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest, VoteRequest,
@@ -13,7 +13,6 @@ use quorate_security::sasl::{Credentials, Hash, ScramSecret, TokenSecret};
 use quorate_server::net::security::Security;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use support::{Client, TestEdge, limits, vote};
 
 struct Users;
 

@@ -1,7 +1,6 @@
 //! The other files of a directory, compared with those that Apache Kafka 3.9.1 and 4.3.0 wrote.
 
-mod support;
-
+use crate::support::{CLUSTER, config, fixture, load_fixture, open};
 use bytes::Bytes;
 use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey, Uuid};
 use quorate_protocol::batch::{batches, encode_data_batch};
@@ -16,7 +15,6 @@ use quorate_storage::{
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use support::{CLUSTER, config, fixture, load_fixture, open};
 
 const NODES: [(&str, i32); 5] = [
     ("4.3.0/controller-1", 1),

@@ -1,9 +1,7 @@
 //! Retention on a directory that Apache Kafka wrote, with and without readers.
 
-mod support;
-
+use crate::support::{load_fixture, open};
 use quorate_storage::{Disk, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read};
-use support::{load_fixture, open};
 
 /// KIP-630: a snapshot that a follower is fetching is kept for another minute.
 #[test]

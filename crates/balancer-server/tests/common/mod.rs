@@ -1,5 +1,4 @@
 //! The REST API with operations that the test controls, and a client.
-#![allow(dead_code, reason = "each test file uses a part of this module")]
 
 pub mod client;
 pub mod operations;

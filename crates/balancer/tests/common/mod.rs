@@ -1,5 +1,4 @@
 //! Small hand-made clusters, and the checks for every plan.
-#![allow(dead_code, reason = "each test file uses a part")]
 
 use quorate_balancer::{
     Broker, BrokerState, Cluster, ClusterBuilder, Figure, Limits, Load, NewPartition, Plan,

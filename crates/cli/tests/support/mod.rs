@@ -1,5 +1,4 @@
 //! Runs the built binary.
-#![allow(dead_code, reason = "each test file uses a part of this module")]
 
 pub mod three;
 

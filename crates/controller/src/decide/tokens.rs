@@ -12,6 +12,7 @@ use quorate_protocol::messages::{
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, RenewDelegationTokenRequest,
     RenewDelegationTokenResponse,
 };
+use quorate_protocol::mutants::skips_length_checks;
 use quorate_protocol::records::RemoveDelegationTokenRecord;
 use quorate_protocol::{AnyResponse, ErrorCode, KStr, MetadataRecord};
 use sha2::Sha512;
@@ -110,7 +111,7 @@ fn check_people(people: &[String], renewers: &[CreatableRenewers]) -> Result<Vec
     let length = |it: &CreatableRenewers| it.principal_type.len() + 1 + it.principal_name.len();
     let fits = people.iter().map(String::len).chain(renewers.iter().map(length));
     let fits = fits.max().is_none_or(|longest| longest <= PRINCIPAL_BYTES_MAX);
-    if (!fits || renewers.len() > RENEWERS_MAX) && !cfg!(feature = "mutants") {
+    if (!fits || renewers.len() > RENEWERS_MAX) && !skips_length_checks() {
         return Err(ErrorCode::InvalidRequest);
     }
     let named = |it: &CreatableRenewers| format!("{}:{}", it.principal_type, it.principal_name);

@@ -1,5 +1,4 @@
 //! Tests single decisions: an image made of records, a request, and the result.
-#![allow(dead_code, reason = "each test file uses a part of this module")]
 
 use quorate_base::{NodeId, Now, Prng, Time, Uuid};
 use quorate_controller::{

@@ -1,5 +1,4 @@
 //! The topic `foo`, its partitions and the brokers they are on.
-#![allow(dead_code, reason = "each test file uses a part of this module")]
 
 use crate::desk::Desk;
 use quorate_base::{NodeId, Uuid};

@@ -1,5 +1,4 @@
 //! A controller with a simulated raft: a log that accepts appends at its end and commits on request.
-#![allow(dead_code, reason = "each test file uses a part of this module")]
 
 use quorate_base::{NodeId, Now, Offset, Time, Uuid};
 use quorate_controller::{

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 /// The directories: release and node.
-#[allow(dead_code, reason = "each test file uses a part of this module")]
 pub const DIRECTORIES: [&str; 9] = [
     "3.9.1/controller-1",
     "3.9.1/controller-2",

@@ -1,5 +1,4 @@
 //! A headless browser that shows a page, for the tests of consoles.
-#![allow(dead_code, reason = "each test uses a part")]
 
 use quorate_interop::{Failure, TestResult, ensure};
 use std::io::Write as _;

@@ -1,5 +1,4 @@
 //! Damage to the logs of stopped brokers, and `quorate verify`.
-#![allow(dead_code, reason = "each test uses a part")]
 
 use bytes::{Bytes, BytesMut};
 use quorate_base::NodeId;

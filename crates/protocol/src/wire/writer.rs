@@ -1,6 +1,7 @@
 use super::reader::MAX_STRING_BYTES;
 use super::{Struct, UnknownTags, WireError};
 use crate::KStr;
+use crate::mutants::skips_length_checks;
 use bytes::Bytes;
 use quorate_base::Uuid;
 
@@ -194,7 +195,7 @@ impl Writer {
         nullable: bool,
     ) -> Result<(), WireError> {
         match value {
-            Some(text) if text.len() > MAX_STRING_BYTES && !cfg!(feature = "mutants") => {
+            Some(text) if text.len() > MAX_STRING_BYTES && !skips_length_checks() => {
                 let end = text.floor_char_boundary(MAX_STRING_BYTES - CUT.len());
                 let kept = text.get(..end).unwrap_or_default();
                 self.string(&KStr::from([kept, CUT].concat()), flex)

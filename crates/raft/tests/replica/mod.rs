@@ -1,7 +1,5 @@
 //! One of three voters. The test plays the other two.
 
-#![allow(dead_code, unused_imports)]
-
 mod leader_log;
 
 pub use leader_log::*;

@@ -97,8 +97,4 @@ impl Invariants {
             self.committed_end = offset;
         }
     }
-
-    pub fn committed_end(&self) -> Offset {
-        self.committed_end
-    }
 }

@@ -1,8 +1,6 @@
 //! A simulated quorum: replicas of the real `Raft`, with a simulated clock, network and disks. Safety is checked at
 //! every action.
 
-#![allow(dead_code)]
-
 mod disk;
 mod invariants;
 mod requests;

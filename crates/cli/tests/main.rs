@@ -1,0 +1,29 @@
+//! The tests of this crate. They are one program, because each program takes seconds to compile and link.
+
+// Shared code.
+mod support;
+
+mod backup;
+mod balance;
+mod connection_limits;
+mod container;
+mod deleted_log;
+mod documents;
+mod dump;
+mod explain;
+mod fsck;
+mod history;
+mod hostile_requests;
+mod http;
+mod migrate;
+mod output;
+mod quorum;
+mod recover;
+mod request_limit;
+mod scram_quorum;
+mod secured;
+mod server;
+mod static_roll;
+mod storage;
+mod undo;
+mod what_if;

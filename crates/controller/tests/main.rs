@@ -1,0 +1,30 @@
+//! The tests of this crate. They are one program, because each program takes seconds to compile and link.
+
+// Shared code.
+mod desk;
+mod stage;
+mod stories;
+mod world;
+
+mod acls;
+mod agreement;
+mod authorize;
+mod broker_changes;
+mod brokers;
+mod configs;
+mod describe_configs;
+mod excess;
+mod explain;
+mod features;
+mod kafka_decisions;
+mod lifecycle;
+mod lockout;
+mod partition_change;
+mod partitions;
+mod quotas;
+mod reference;
+mod scram;
+mod survival;
+mod tokens;
+mod topic_policy;
+mod topics;

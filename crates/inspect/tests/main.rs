@@ -1,0 +1,9 @@
+//! The tests of this crate. They are one program, because each program takes seconds to compile and link.
+
+// Shared code.
+mod golden;
+
+mod compare;
+mod damage;
+mod golden_directories;
+mod recovery;

@@ -1,0 +1,4 @@
+//! The tests of this crate. They are one program, because each program takes seconds to compile and link.
+
+mod crash;
+mod retention;

@@ -1,0 +1,5 @@
+//! The tests of this crate. They are one program, because each program takes seconds to compile and link.
+
+mod forwarded_changes;
+mod single_voter;
+mod two_voters;

@@ -1,0 +1,13 @@
+//! The tests of this crate. They are one program, because each program takes seconds to compile and link.
+
+// Shared code.
+mod support;
+
+mod files;
+mod log;
+mod log_race;
+mod owner;
+mod power_cut;
+mod removed_files;
+mod replaced_log;
+mod retention;
