@@ -4,6 +4,7 @@ use crate::support::{Node, Server, http_get, quorate};
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, NewTopic};
 use quorate_testkit::SimulatedBroker;
+use quorate_testkit::free_port;
 use quorate_testkit::prometheus::Page;
 use serde_json::Value;
 use std::io::{Read, Write};
@@ -12,11 +13,6 @@ use std::time::{Duration, Instant};
 
 /// Long enough for a loaded machine; reached only by a failing test.
 const DEADLINE: Duration = Duration::from_secs(60);
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("an address").port()
-}
 
 fn get(port: u16, path: &str) -> Option<(u16, String)> {
     http_get(port, path, DEADLINE)

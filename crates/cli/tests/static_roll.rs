@@ -2,16 +2,11 @@
 //! without its vote, and the last restart would end the quorum: the first one has to stop the roll.
 
 use crate::support::{Node, Server, http_get, quorate};
+use quorate_testkit::free_port;
 use serde_json::Value;
-use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(60);
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("an address").port()
-}
 
 fn wait_for<T: std::fmt::Debug>(what: &str, look: impl Fn() -> T, is: impl Fn(&T) -> bool) -> T {
     let since = Instant::now();

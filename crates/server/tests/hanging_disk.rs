@@ -7,8 +7,9 @@ use quorate_server::run::run_on;
 use quorate_storage::{
     Disk, DiskFile, DiskLock, FileDisk, FormatSpec, InitialVoters, StorageError, format,
 };
+use quorate_testkit::free_port;
 use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
@@ -144,10 +145,6 @@ fn wait_for<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
         assert!(Instant::now() < deadline, "waited in vain until {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port").port()
 }
 
 /// Starts three voters in this process. They run until it ends.

@@ -3,11 +3,13 @@
 
 #[cfg(feature = "driver")]
 pub mod driver;
+mod ports;
 pub mod prometheus;
 pub mod requests;
 #[cfg(feature = "broker")]
 mod simulated_broker;
 pub mod vectors;
 
+pub use ports::free_port;
 #[cfg(feature = "broker")]
 pub use simulated_broker::SimulatedBroker;

@@ -6,7 +6,7 @@ use quorate_client::Admin;
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::ListPartitionReassignmentsRequest;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -25,9 +25,7 @@ pub const DEADLINE: Duration = Duration::from_secs(90);
 
 /// Ports that nobody listens on.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let open = |_| TcpListener::bind("127.0.0.1:0").expect("a port");
-    let sockets: Vec<TcpListener> = (0..count).map(open).collect();
-    sockets.iter().map(|it| it.local_addr().expect("an address").port()).collect()
+    (0..count).map(|_| quorate_testkit::free_port()).collect()
 }
 
 /// Asks again and again until there is an answer.
