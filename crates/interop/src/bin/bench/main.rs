@@ -1,13 +1,15 @@
-//! The benchmarks. All but the last run Quorate and Apache Kafka's own controller one after the other on the same machine.
+//! The benchmarks. The first three run Quorate and Apache Kafka's own controller one after the other on the same machine.
 //! Brokers are simulated there: they only register and send heartbeats, so that only the controller is measured.
 //!
 //! - `cargo xtask bench`: how fast topics are created.
 //! - `cargo xtask bench failover`: how long creates fail when the leader is lost.
 //! - `cargo xtask bench scale`: what many partitions cost.
 //! - `cargo xtask bench verify`: how fast `quorate verify` compares replicas, and what a producer notices.
+//! - `cargo xtask bench forwarded`: how long a topic creation takes through a real broker.
 #![forbid(unsafe_code)]
 
 mod failover;
+mod forwarded;
 mod scale;
 mod verify;
 
@@ -38,6 +40,7 @@ fn main() -> ExitCode {
             Some(plan) => plan.run(),
             None => return usage(),
         },
+        ["forwarded"] => forwarded::run(),
         ["scale", rest @ ..] => match scale::Plan::parse(rest) {
             Some(plan) => plan.run(),
             None => return usage(),
@@ -60,7 +63,7 @@ fn main() -> ExitCode {
 fn usage() -> ExitCode {
     eprintln!(
         "usage: bench [--only quorate|java]\n       bench failover [--only quorate|java] [--rounds N]\n       \
-         bench scale [--only quorate|java] [--partitions N]\n       bench verify [--megabytes N]"
+         bench scale [--only quorate|java] [--partitions N]\n       bench verify [--megabytes N]\n       bench forwarded"
     );
     ExitCode::from(2)
 }
