@@ -52,6 +52,48 @@ groups:
         annotations:
           summary: "Voter {{ $labels.node }} of {{ $labels.cluster }} has not caught up with the leader."
           runbook: docs/guide/monitor.md#quoratevoterbehind
+      - alert: QuorateSecondQuorum
+        expr: 'quorate_incident_active{job="quorate",kind="second_quorum"} == 1'
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has found another quorum with the same cluster id."
+          runbook: docs/guide/monitor.md#quoratesecondquorum
+      - alert: QuorateNoLeader
+        expr: 'quorate_incident_active{job="quorate",kind="no_leader"} == 1'
+        for: 1m
+        labels: { severity: warn }
+        annotations:
+          summary: "{{ $labels.instance }} cannot find a leader."
+          runbook: docs/guide/monitor.md#quoratenoleader
+      - alert: QuorateDuplicateNode
+        expr: 'quorate_incident_active{job="quorate",kind="duplicate_node"} == 1'
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} sees two processes with the same id."
+          runbook: docs/guide/monitor.md#quorateduplicatenode
+      - alert: QuorateLoginRefused
+        expr: 'quorate_incident_active{job="quorate",kind="login_refused"} == 1'
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot log in to another controller."
+          runbook: docs/guide/monitor.md#quorateloginrefused
+      - alert: QuorateControllersDenied
+        expr: 'quorate_incident_active{job="quorate",kind="controllers_denied"} == 1'
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has an authorizer that denies the controllers."
+          runbook: docs/guide/monitor.md#quoratecontrollersdenied
+      - alert: QuorateBrokerRejected
+        expr: 'quorate_incident_active{job="quorate",kind="broker_rejected"} == 1'
+        for: 1m
+        labels: { severity: warn }
+        annotations:
+          summary: "{{ $labels.instance }} does not let a broker register."
+          runbook: docs/guide/monitor.md#quoratebrokerrejected
       - alert: QuorateClocksDiffer
         expr: 'abs(quorate_clock_ahead_of_leader_seconds{job="quorate"}) > 1'
         for: 5m

@@ -541,6 +541,76 @@ tests:
             exp_annotations:
               summary: 'The clock of c2 differs by 90 s from that of the leading controller.'
               runbook: docs/guide/monitor.md#quorateclocksdiffer
+  - name: incidents
+    interval: 1m
+    input_series:
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="second_quorum"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="no_leader"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="duplicate_node"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="login_refused"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="controllers_denied"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_rejected"}', values: '0+0x10 1+0x10' }
+    alert_rule_test:
+      - alertname: QuorateSecondQuorum
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateSecondQuorum
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'second_quorum', severity: 'page' }
+            exp_annotations:
+              summary: 'c1 has found another quorum with the same cluster id.'
+              runbook: docs/guide/monitor.md#quoratesecondquorum
+      - alertname: QuorateNoLeader
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateNoLeader
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'no_leader', severity: 'warn' }
+            exp_annotations:
+              summary: 'c1 cannot find a leader.'
+              runbook: docs/guide/monitor.md#quoratenoleader
+      - alertname: QuorateDuplicateNode
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateDuplicateNode
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'duplicate_node', severity: 'page' }
+            exp_annotations:
+              summary: 'c1 sees two processes with the same id.'
+              runbook: docs/guide/monitor.md#quorateduplicatenode
+      - alertname: QuorateLoginRefused
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateLoginRefused
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'login_refused', severity: 'page' }
+            exp_annotations:
+              summary: 'c1 cannot log in to another controller.'
+              runbook: docs/guide/monitor.md#quorateloginrefused
+      - alertname: QuorateControllersDenied
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateControllersDenied
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'controllers_denied', severity: 'page' }
+            exp_annotations:
+              summary: 'c1 has an authorizer that denies the controllers.'
+              runbook: docs/guide/monitor.md#quoratecontrollersdenied
+      - alertname: QuorateBrokerRejected
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateBrokerRejected
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'broker_rejected', severity: 'warn' }
+            exp_annotations:
+              summary: 'c1 does not let a broker register.'
+              runbook: docs/guide/monitor.md#quoratebrokerrejected
   - name: replicas are missing
     interval: 1m
     input_series:

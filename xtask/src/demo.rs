@@ -86,7 +86,7 @@ fn show(cluster: &mut Cluster) -> Result<(), String> {
         cluster.leader_of_partition_0().ok().filter(|leader| *leader != victim)
     })?;
     say(&format!(
-        "partition 0 has a new leader after {:.1} s. Without quorate.fast.fencing, and with Apache Kafka's controllers, it \
+        "partition 0 has a new leader after {:.1} s. Without quorate.fast.fencing=on, and with Apache Kafka's controllers, it \
          takes nine seconds",
         killed.elapsed().as_secs_f64()
     ));

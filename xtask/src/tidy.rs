@@ -77,6 +77,7 @@ const PURE_MAY_USE: &[&str] = &[
     "serde",
     "serde_json",
     "sha2",
+    "strsim",
     "subtle",
     "thiserror",
     "zeroize",

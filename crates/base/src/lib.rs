@@ -1,4 +1,4 @@
-//! What every crate shares and none owns: ids, time, seeded randomness, UUIDs.
+//! What every crate shares and none owns: ids, time, seeded randomness, UUIDs, kinds of log lines.
 //!
 //! Nothing here knows of Kafka's bytes, and nothing here reads a clock: time is always handed in.
 #![forbid(unsafe_code)]
@@ -6,6 +6,7 @@
 mod attempt;
 mod calendar;
 mod ids;
+mod incident;
 mod prng;
 mod time;
 mod uuid;
@@ -16,6 +17,7 @@ pub use ids::{
     CommittedMark, Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP,
     RECOVERY_EPOCH_MARGIN, RESTORE_EPOCH_MARGIN, RESTORE_OFFSET_MARGIN, ReplicaKey,
 };
+pub use incident::{Incident, LogLevel};
 pub use prng::Prng;
 pub use time::{Now, Time};
 pub use uuid::{ParseUuidError, Uuid};

@@ -74,6 +74,7 @@ fn command() -> Command {
     Command::new("quorate")
         .version(env!("CARGO_PKG_VERSION"))
         .about("Apache Kafka's KRaft controller, and tools for its quorum and metadata")
+        .after_help(include_str!("questions.txt"))
         .max_term_width(HELP_WIDTH)
         .arg(profile::argument())
         .subcommand_required(true)

@@ -1,13 +1,15 @@
-//! `quorate status`: who runs what, and how far each is.
+//! `quorate status`: the controllers, and what needs attention.
 
 use crate::args::{Parsed, json, option};
 use crate::failure::Failure;
 use crate::output::printable;
-use crate::quorum::connection;
 use crate::quorum::leader::quorum_of;
 use crate::quorum::observe::observe;
+use crate::quorum::{connection, questions, raise, several};
 use clap::Command;
 use quorate_base::NodeId;
+use quorate_client::Quorum;
+use quorate_ops::health::{Health, health};
 use quorate_ops::{ObservedQuorum, Program};
 use quorate_protocol::features::MetadataVersion;
 use serde_json::{Value, json as object};
@@ -15,7 +17,7 @@ use serde_json::{Value, json as object};
 /// Describes the command line.
 pub fn command() -> Command {
     Command::new("status")
-        .about("Show each controller of a quorum: Kafka or Quorate, release, role, lag")
+        .about("Show the controllers, and what needs attention in the cluster")
         .args(connection())
         .args([
             json(),
@@ -39,10 +41,12 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             quorum.pause();
             continue;
         }
+        // Whoever waits for a node is in the middle of a restart, and knows that.
+        let health = wanted.is_none().then(|| examine(&quorum, &observed));
         if args.has("json") {
-            outln!("{}", as_json(&observed));
+            outln!("{}", as_json(&observed, health.as_ref()));
         } else {
-            out!("{}", text(&observed));
+            out!("{}{}", text(&observed), health.as_ref().map(health_text).unwrap_or_default());
         }
         return match missing {
             None => Ok(()),
@@ -51,6 +55,34 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             }
         };
     }
+}
+
+fn examine(quorum: &Quorum, observed: &ObservedQuorum) -> Health {
+    let mut health = health(observed, &questions::reports(observed, quorum.options()));
+    health.problems.splice(..0, several::warning(quorum, observed.known_addresses()));
+    let hint = quorum
+        .describe()
+        .ok()
+        .and_then(|mut it| raise::hint(&mut it, &quorum.addresses().join(",")));
+    health.facts.extend(hint.map(|it| ("upgrade", it)));
+    health
+}
+
+fn health_text(health: &Health) -> String {
+    let one_line = |text: &str| printable(&text.split_whitespace().collect::<Vec<_>>().join(" "));
+    let mut text = match (health.problems.is_empty(), health.unknown.is_empty()) {
+        (true, true) => "\nNothing needs attention.\n",
+        (true, false) => "\nNo problem was found, but not everything could be checked.\n",
+        (false, _) => "\nNeeds attention, the most urgent first:\n",
+    }
+    .to_owned();
+    text.extend(health.problems.iter().map(|it| format!("- {}\n", one_line(it))));
+    text.push('\n');
+    let unknown = health.unknown.iter().map(|it| ("not checked", it));
+    for (subject, fact) in health.facts.iter().map(|(subject, it)| (*subject, it)).chain(unknown) {
+        text += &format!("{subject:<18}{}\n", one_line(fact));
+    }
+    text
 }
 
 fn parse_wanted(text: &str) -> Result<(NodeId, Program), Failure> {
@@ -147,7 +179,7 @@ fn text(observed: &ObservedQuorum) -> String {
     heading + &rows.iter().map(line).collect::<String>()
 }
 
-fn as_json(observed: &ObservedQuorum) -> Value {
+fn as_json(observed: &ObservedQuorum, health: Option<&Health>) -> Value {
     let node = |id: &NodeId| {
         let replica = observed.replica(*id);
         let controller = observed.controllers.get(id);
@@ -165,6 +197,9 @@ fn as_json(observed: &ObservedQuorum) -> Value {
     let observers = observed.controllers.keys().filter(|id| !observed.voters.contains_key(id));
     object!({
         "clusterId": observed.cluster_id,
+        "problems": health.map(|it| &it.problems),
+        "notChecked": health.map(|it| &it.unknown),
+        "facts": health.map(|it| &it.facts),
         "static": observed.is_static(),
         "leaderId": observed.leader_id,
         "leaderEpoch": observed.leader_epoch,

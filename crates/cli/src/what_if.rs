@@ -12,7 +12,8 @@ use quorate_controller::ControllerConfig;
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
 use quorate_ops::what_if::{
-    Decommission, Fence, InvalidQuestion, TopicPartition, Upgrade, decommission, fence, upgrade,
+    Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, decommission, fence,
+    memory, upgrade,
 };
 use quorate_ops::{ObservedQuorum, StopController, stop_controller};
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ pub fn command() -> Command {
             option("upgrade", "RELEASE", "metadata.version and the features that go with it are raised (4.4, 4.1-IV1)"),
             option("decommission", "ID,...", "These brokers leave for good; also rack=NAME"),
             option("stop-controller", "ID", "This controller stops; needs a running quorum"),
+            option("partitions", "N", "The cluster has so many partitions: estimates a controller's memory; needs no cluster"),
             bootstrap(),
             option("dir", "DIR", "A controller's log directory, running or not, or a backup").conflicts_with("bootstrap"),
             option(
@@ -51,7 +53,8 @@ pub fn command() -> Command {
         .after_help("Exit codes: 0 no obstacle found, 1 an obstacle, or it failed, 2 wrong usage")
 }
 
-const QUESTIONS: [&str; 5] = ["stop", "fence", "upgrade", "decommission", "stop-controller"];
+const QUESTIONS: [&str; 6] =
+    ["stop", "fence", "upgrade", "decommission", "stop-controller", "partitions"];
 
 /// How long a running quorum may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -65,6 +68,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     // Clap lets through exactly one.
     let question = QUESTIONS.into_iter().find(|it| parsed.has(it)).unwrap_or_default();
     let value = parsed.value(question).unwrap_or_default();
+    if question == "partitions" {
+        return estimate_memory(parsed, value);
+    }
     if matches!(question, "upgrade" | "stop-controller") {
         parsed.refuse(&["list"], "with this question: no partitions are listed")?;
     }
@@ -110,6 +116,23 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         true => Ok(()),
         false => Err(Failure { message: String::new(), exit_code: 1 }),
     }
+}
+
+fn estimate_memory(parsed: &Parsed, partitions: &str) -> Result<(), Failure> {
+    parsed.refuse(&["list", "dir", "config"], "with --partitions: no metadata is read")?;
+    let count = partitions.replace([',', '_'], "").parse();
+    let count =
+        count.map_err(|_| Failure::usage(format!("--partitions: {partitions} is not a number")))?;
+    let Memory { idle_mib, planned_mib } = memory(count);
+    if parsed.has("json") {
+        outln!("{:#}", json!({ "idle_mib": idle_mib, "planned_mib": planned_mib }));
+    } else {
+        outln!(
+            "With {count} partitions of three replicas, an idle controller uses about {idle_mib} MiB. Give it {planned_mib} MiB, for \
+             large changes and snapshots. This is an estimate from measurements with up to two million partitions."
+        );
+    }
+    Ok(())
 }
 
 impl From<InvalidQuestion> for Failure {

@@ -1,7 +1,7 @@
 //! The audit of three controllers and `quorate history` over it, across a failover: who changed what is
 //! found once, what was denied is found, what is secret is not.
 
-use crate::support::{Node, Server, decides, quorate};
+use crate::support::{Node, Server, decides, free_ports, quorate};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, Connection, NewTopic, Options};
@@ -20,7 +20,6 @@ use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode, Principal};
 use quorate_testkit::SimulatedBroker;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -34,10 +33,7 @@ struct Controller {
 }
 
 fn start_three() -> Vec<Controller> {
-    let sockets: Vec<TcpListener> =
-        (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-    let ports: Vec<u16> = sockets.iter().map(|it| it.local_addr().unwrap().port()).collect();
-    drop(sockets);
+    let ports = free_ports(3);
     let voters: Vec<String> =
         (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let voters = voters.join(",");
@@ -294,7 +290,16 @@ fn each_acknowledged_change_is_found_once_across_a_failover() {
     // Without the audit of whoever led, what was changed is known all the same.
     let (entries, _) = history(&[live, "--kind", "client quota"]);
     assert_eq!(entries.len(), 41);
-    assert!(entries.iter().all(|it| it["request"].is_null()));
+    // With only an address, the users come from the controllers that run.
+    let named = |entries: &[Value]| {
+        entries.iter().filter(|it| it["request"]["principal"] == "User:admin").count()
+    };
+    assert_eq!(named(&entries), 11);
+    let missing = format!("the audit log of controller {} is missing", first + 1);
+    assert!(quorate(&["history", live]).err.contains(&missing));
+    let back = &controllers[first];
+    let _server = back.node.start_with(&[format!("listeners=CONTROLLER://{}", back.address)]);
+    assert_eq!(named(&history(&[live, "--kind", "client quota"]).0), 41);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod deleted_log;
 mod documents;
 mod dump;
 mod explain;
+mod first_day;
 mod fsck;
 mod history;
 mod hostile_requests;

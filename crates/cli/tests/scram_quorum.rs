@@ -83,8 +83,17 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
         others.iter().find(|at| controllers[**at].metric(refusals).is_some_and(|it| it >= 1.0))
     });
     assert_ne!(get(controllers[first].http, "/readyz").map(|(code, _)| code), Some(200));
+    let incident = "quorate_incident_active{kind=\"login_refused\"}";
+    wait_for("it reports the refusal", || {
+        controllers[first].metric(incident).filter(|it| *it == 1.0)
+    });
     wrong.signal("TERM");
     let (_, log) = wrong.end();
+    assert!(
+        log.lines()
+            .any(|it| it.contains("cannot log in to another one") && it.contains("SCRAM-SHA-512")),
+        "{log}"
+    );
     assert!(!log.contains("a-guess"), "the log shows a password: {log}");
 
     // With the right one it is one of them again.

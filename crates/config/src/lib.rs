@@ -7,6 +7,7 @@ pub mod address;
 mod audit;
 pub mod connection;
 mod dialect;
+mod fast_fencing;
 mod node;
 pub mod properties;
 pub mod reference;
@@ -20,6 +21,7 @@ mod values;
 
 pub use audit::AuditConfig;
 pub use dialect::Dialect;
+pub use fast_fencing::FastFencing;
 pub use node::AuthorizerSettings;
 pub use properties::{Properties, PropertiesError};
 pub use secret::Secret;

@@ -14,7 +14,7 @@ use crate::properties::{Properties, PropertiesError};
 use crate::security::{SecurityConfig, read_listener_with, read_security};
 use crate::topic_policy::{TopicPolicy, read_topic_policy};
 use crate::values::{Problem, Values};
-use crate::{Dialect, Secret, table};
+use crate::{Dialect, FastFencing, Secret, table};
 use quorate_base::NodeId;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -181,7 +181,7 @@ pub struct ControllerSettings {
     /// `delegation.token.*`.
     pub delegation_tokens: DelegationTokenSettings,
     /// `quorate.fast.fencing`.
-    pub fast_fencing: bool,
+    pub fast_fencing: FastFencing,
     /// `quorate.topic.policy.*`.
     pub topic_policy: TopicPolicy,
 }
@@ -410,7 +410,10 @@ fn read_controller(v: &mut Values<'_>, properties: &Properties) -> ControllerSet
             expiry_time: v.millis("delegation.token.expiry.time.ms"),
             expiry_check_interval: v.millis("delegation.token.expiry.check.interval.ms"),
         },
-        fast_fencing: v.boolean("quorate.fast.fencing"),
+        fast_fencing: v
+            .text(FastFencing::SETTING)
+            .and_then(|it| FastFencing::from_name(&it))
+            .unwrap_or_default(),
         topic_policy: read_topic_policy(v, properties),
     }
 }
@@ -506,5 +509,7 @@ fn read_dialects(v: &mut Values<'_>) -> Vec<Dialect> {
 fn unknown_names(properties: &Properties) -> Vec<String> {
     let unknown =
         properties.iter().filter(|p| table::find(&p.key).is_none() && !table::is_ignored(&p.key));
-    unknown.map(|p| format!("{} ({})", p.key, p.source)).collect()
+    let hint =
+        |key| table::meant(key).map(|it| format!("; did you mean {it}?")).unwrap_or_default();
+    unknown.map(|p| format!("{} ({}{})", p.key, p.source, hint(&p.key))).collect()
 }

@@ -96,6 +96,26 @@ pub fn is_ignored(name: &str) -> bool {
     }
 }
 
+/// The setting of controllers that was probably meant, if this name is unknown and looks like a typing error.
+pub fn meant(name: &str) -> Option<&'static str> {
+    const TYPOS_MAX: usize = 2;
+    if find(name).is_some() || is_ignored(name) {
+        return None;
+    }
+    let similar =
+        read_by_controllers().filter(|it| it.name.len().abs_diff(name.len()) <= TYPOS_MAX);
+    let (typos, meant) = similar.map(|it| (strsim::osa_distance(name, it.name), it.name)).min()?;
+    (typos <= TYPOS_MAX).then_some(meant)
+}
+
+/// The setting with this name, if it is Quorate's own and can change at run time. Brokers do not know these, so the controller
+/// checks their values.
+pub fn find_own_dynamic(name: &str) -> Option<&'static Setting> {
+    find(name).filter(|it| {
+        it.listing == Listing::NameOnly && it.is_dynamic && name.starts_with("quorate.")
+    })
+}
+
 /// Whether an older Kafka had a node setting with this name.
 pub fn is_retired(name: &str) -> bool {
     RETIRED.lines().any(|retired| retired == name)
@@ -103,7 +123,8 @@ pub fn is_retired(name: &str) -> bool {
 
 /// Whether the value of a node setting must not be shown: passwords, and settings that this release does not know.
 pub fn is_secret(name: &str) -> bool {
-    !is_rate(name) && find_prefixed(name).is_none_or(Setting::is_secret)
+    !is_rate(name)
+        && find_prefixed(name).or_else(|| find_own_dynamic(name)).is_none_or(Setting::is_secret)
 }
 
 /// Replication rates. Brokers accept them through IncrementalAlterConfigs, but not in their file.

@@ -42,7 +42,17 @@ impl<'a> Values<'a> {
     }
 
     /// The problems so far.
-    pub fn into_problems(self) -> Vec<Problem> {
+    pub fn into_problems(mut self) -> Vec<Problem> {
+        // A typing error is not a problem by itself, but it often explains one.
+        if !self.problems.is_empty() {
+            self.problems.extend(self.properties.iter().filter_map(|it| {
+                let meant = table::meant(&it.key)?;
+                Some(Problem(format!(
+                    "{}: {} is unknown; did you mean {meant}?",
+                    it.source, it.key
+                )))
+            }));
+        }
         self.problems
     }
 

@@ -8,7 +8,9 @@ use crate::decide::controllers::{needs_registration, own_registration};
 use crate::decide::refused_registration::RefusedBrokers;
 use crate::decide::tokens::explain_refusal;
 use crate::draft::BYTES_PER_APPEND_MAX;
-use crate::event::{Action, Event, LogLevel};
+use crate::duplicates::Duplicates;
+use crate::event::{Action, Event};
+use crate::fast_fencing::{FencingResults, Guesses, fast_fencing};
 use crate::mutation_quota::MutationQuotas;
 use crate::periodic::Periodic;
 use crate::size::fitting;
@@ -18,7 +20,8 @@ use crate::{
     TokenSecrets,
 };
 use crate::{MAX_RECORDS_PER_USER_OP, Unwritable, dispatch, is_read, operator_log};
-use quorate_base::{Epoch, NodeId, Now, Offset, Prng, Time};
+use quorate_base::{Epoch, Incident, LogLevel, NodeId, Now, Offset, Prng, Time};
+use quorate_config::FastFencing;
 use quorate_metadata::{Image, Replayer};
 use quorate_protocol::messages::UpdateFeaturesResponse;
 use quorate_protocol::records::NoOpRecord;
@@ -45,6 +48,10 @@ pub struct Controller {
     mutation_quotas: MutationQuotas,
     token_secrets: TokenSecrets,
     refused: RefusedBrokers,
+    duplicates: Duplicates,
+    guesses: Guesses,
+    /// Log lines about unclean elections, by the offset at which they are committed.
+    unclean: BTreeMap<Offset, String>,
 }
 
 /// State of a single step.
@@ -73,6 +80,9 @@ impl Controller {
             mutation_quotas,
             token_secrets: TokenSecrets::default(),
             refused: RefusedBrokers::default(),
+            duplicates: Duplicates::default(),
+            guesses: Guesses::default(),
+            unclean: BTreeMap::new(),
         }
     }
 
@@ -103,7 +113,19 @@ impl Controller {
 
     /// When to send [`Event::Timeout`], and the reason.
     pub fn next_timeout(&self) -> Option<(Time, &'static str)> {
-        self.active.and_then(|_| self.periodic.next(&self.heartbeats))
+        let guess = self.guesses.next_due().map(|at| (at, "judge a guess of fast fencing"));
+        self.active
+            .and_then(|_| self.periodic.next(&self.heartbeats).into_iter().chain(guess).min())
+    }
+
+    /// The value of `quorate.fast.fencing` that is in effect.
+    pub fn fast_fencing(&self) -> FastFencing {
+        fast_fencing(self.config.settings.fast_fencing, self.config.node_id, self.committed())
+    }
+
+    /// How often fast fencing was right and wrong while this node was active.
+    pub fn fencing_results(&self) -> &FencingResults {
+        &self.guesses.results
     }
 
     /// The request with which this node has to register with the active controller, if its current registration is
@@ -243,6 +265,7 @@ impl Controller {
         if client_timeout(&request).is_some_and(|patience| waited >= patience) {
             return self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut);
         }
+        self.note_signs_of_life(step, context, &request);
         let mut draft = self.draft(step);
         // Moved out for this decision, which borrows the rest.
         let mut quotas = std::mem::take(&mut self.mutation_quotas);
@@ -345,6 +368,14 @@ impl Controller {
         let mut waiting = self.timeline.resign();
         waiting.extend(std::mem::take(&mut self.awaiting_raft).into_values());
         self.mutation_quotas.clear();
+        self.guesses.drop_open();
+        self.duplicates = Duplicates::default();
+        for line in std::mem::take(&mut self.unclean).into_values() {
+            step.log(
+                LogLevel::Warn,
+                format!("not committed yet, but the next leader may commit it: {line}"),
+            );
+        }
         self.heartbeats.deactivate(&self.timeline.latest().latest().cluster);
         for reply in waiting {
             // The next leader may still commit the decision, so the client has to check.
@@ -359,6 +390,9 @@ impl Controller {
     }
 
     fn on_committed(&mut self, step: &mut Step<'_>, end_offset: Offset) {
+        for (_, line) in self.unclean.extract_if(..=end_offset, |_, _| true) {
+            step.log(LogLevel::Incident(Incident::UncleanElection), line);
+        }
         for reply in self.timeline.commit(end_offset) {
             step.respond(reply.token, reply.response);
         }
@@ -446,6 +480,11 @@ impl Controller {
         if let Some(Unwritable { why, .. }) = draft.unwritable_record() {
             let message = format!("dropped a decision, and wrote nothing of it: {why}");
             return step.log(LogLevel::Error, message);
+        }
+        if let Some(line) =
+            operator_log::unclean_elections(self.timeline.latest().latest(), draft.image())
+        {
+            self.unclean.insert(draft.next_offset(), line);
         }
         let mut finished = draft.finish();
         let records = std::mem::take(&mut finished.records);

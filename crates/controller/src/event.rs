@@ -1,7 +1,7 @@
 //! All inputs of the controller, and all its outputs.
 
 use crate::{RequestContext, RequestId};
-use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time};
+use quorate_base::{Epoch, LogLevel, NodeId, Offset, OffsetAndEpoch, Time};
 use quorate_metadata::Image;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, MetadataRecord};
 
@@ -63,7 +63,7 @@ pub enum Event {
         /// Why it failed.
         message: Option<String>,
     },
-    /// A broker's process is known to be dead. Used only if `quorate.fast.fencing` is on.
+    /// A broker's process seems to have ended. `quorate.fast.fencing` decides what follows.
     BrokerProcessDead {
         /// Its node id.
         broker: NodeId,
@@ -126,17 +126,4 @@ pub enum Action {
         /// What happened, with ids.
         message: String,
     },
-}
-
-/// How urgent a log line is.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum LogLevel {
-    /// For debugging.
-    Debug,
-    /// Normal operation.
-    Info,
-    /// An operator should look at it, but nothing is broken yet.
-    Warn,
-    /// Something is broken.
-    Error,
 }

@@ -48,6 +48,36 @@ pub(crate) fn acls_lock_out(
     ))
 }
 
+/// Whether the authorizer denies the controllers' user from every address. Returns the reason, with the way out.
+pub fn controllers_are_denied(
+    authorizer: &AuthorizerConfig,
+    user: &Principal,
+    image: &Image,
+) -> Option<String> {
+    let name = user.to_string();
+    let acls =
+        image.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, [WILDCARD_PRINCIPAL, &name]);
+    let hosts = acls
+        .filter(|it| it.permission_type == permission_type::ALLOW)
+        .filter_map(|it| first_address(&it.host));
+    let mut addresses = hosts.take(HOSTS_MAX).chain([IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);
+    let may_act = |at| {
+        authorize(authorizer, &image.acls, user, at, Operation::ClusterAction, &Resource::Cluster)
+    };
+    (!addresses.any(may_act)).then(|| {
+        format!(
+            "this controller calls the others as {user}, who is not in super.users, and no ACL that is known here allows it \
+             ClusterAction on the cluster. Controllers with these settings deny each other, so the quorum stops when all of them \
+             have been restarted. Add {user} to super.users before you restart another one"
+        )
+    })
+}
+
+/// The address in the host of an ACL, which may be a network.
+fn first_address(host: &str) -> Option<IpAddr> {
+    host.split('/').next()?.parse().ok()
+}
+
 fn is_locked_out(
     authorizer: &AuthorizerConfig,
     login: &Principal,
@@ -69,7 +99,6 @@ fn is_locked_out(
         let acls = one.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, principals);
         let acls = acls.filter(|it| has_names && it.permission_type == permission);
         let acls = acls.filter(|it| other.acls.get(it.id).is_none());
-        let first_address = |host: &str| host.split('/').next()?.parse().ok();
         acls.filter_map(|it| first_address(&it.host)).take(HOSTS_MAX).collect()
     };
     let denied = only_in(after, before, permission_type::DENY);

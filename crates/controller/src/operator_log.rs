@@ -1,11 +1,14 @@
 //! Log lines about new records, for operators: changes of nodes, features and topics. Partition changes are too many to
 //! log one by one.
 
-use crate::event::LogLevel;
+use quorate_base::LogLevel;
+use quorate_metadata::{Elections, Image};
 use quorate_protocol::MetadataRecord;
 
 /// The most lines per decision.
 const LINES_MAX: usize = 20;
+/// The most partitions that a line names.
+const PARTITIONS_NAMED: usize = 5;
 
 /// Logs the changes line by line.
 pub(crate) fn log_changes(
@@ -34,6 +37,27 @@ pub(crate) fn log_changes(
     if partitions_changed > 0 && told > 0 {
         line(LogLevel::Info, format!("{partitions_changed} partition(s) changed as a result"));
     }
+}
+
+/// A line about the unclean elections of a decision, if it has any.
+pub(crate) fn unclean_elections(before: &Image, after: &Image) -> Option<String> {
+    let count = after.topics.elections().since(before.topics.elections()).unclean;
+    if count == 0 {
+        return None;
+    }
+    let diff = before.diff(after);
+    let names = diff.partitions().filter_map(|change| {
+        let ((topic, index), old, new) = (change.key, change.old?, change.new?);
+        let topic = after.topics.by_id(topic).filter(|_| Elections::is_unclean(old, new))?;
+        Some(format!("{}-{index} (now led by {})", topic.name, new.leader()?))
+    });
+    let names: Vec<String> = names.take(PARTITIONS_NAMED).collect();
+    let more = if count > names.len() as u64 { ", ..." } else { "" };
+    Some(format!(
+        "unclean election in {count} partition(s): {}{more}. No replica with all acknowledged records was available, so the newest \
+         records may be lost. Tell the owners of the topics. `quorate explain topic NAME` shows the cause",
+        names.join(", ")
+    ))
 }
 
 fn describe_record(record: &MetadataRecord) -> Option<(LogLevel, String)> {

@@ -4,7 +4,8 @@
 use crate::access::{Access, refusal};
 use crate::apis::{Effect, Handler, effect, handler};
 use crate::contained::contained;
-use crate::{ControllerConfig, RaftView, RequestContext, dispatch};
+use crate::env::allowed;
+use crate::{ControllerConfig, Operation, RaftView, RequestContext, Resource, dispatch};
 use quorate_base::Offset;
 use quorate_metadata::Image;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
@@ -34,6 +35,17 @@ impl ReadView {
         // In a new quorum, the log does not contain the controllers before its metadata.version.
         let knows_leader = self.raft.leader.is_some() && self.image.features.has_metadata_version();
         !knows_leader && matches!(request, ControllerRequest::DescribeCluster(_))
+    }
+
+    /// Whether a client that is connected to this node may do this with the cluster. Until the ACLs are loaded, only super users
+    /// may.
+    pub fn allows(&self, context: &RequestContext, operation: Operation) -> bool {
+        let authorizer = self.config.authorizer.as_ref();
+        let is_known =
+            self.acls_loaded || authorizer.is_none_or(|it| it.is_super_user(&context.principal));
+        is_known
+            && context.envelope_sender.is_none()
+            && allowed(&self.config, &self.image, context, operation, &Resource::Cluster)
     }
 
     /// The response to a request that [`is_read`]. If a bug prevents it, `report` gets a line for the log.

@@ -2,7 +2,7 @@
 //! them: if possible, each request also has the errors of all later rows.
 
 use crate::world::{SESSION, Wants, World, broker, directory, error, supports};
-use quorate_base::{NodeId, Uuid};
+use quorate_base::{Incident, NodeId, Uuid};
 use quorate_controller::{Event, LogLevel};
 use quorate_protocol::messages::*;
 use quorate_protocol::records::{BrokerRegistrationChangeRecord, ProducerIdsRecord};
@@ -596,7 +596,9 @@ fn rejected_registration_is_logged_with_reason() {
     }
     let lines: Vec<&(LogLevel, String)> =
         world.told.iter().filter(|(_, line)| line.contains("broker 11")).collect();
-    let [(LogLevel::Warn, line)] = lines.as_slice() else { panic!("{lines:?}") };
+    let [(LogLevel::Incident(Incident::BrokerRejected), line)] = lines.as_slice() else {
+        panic!("{lines:?}")
+    };
     for part in [
         "cannot register (UNSUPPORTED_VERSION)",
         "it is of Kafka 4.3",

@@ -2,6 +2,7 @@
 
 use crate::world::{SESSION, Wants, World, broker, config, feature_record};
 use quorate_base::{NodeId, Offset, OffsetAndEpoch, Time, Uuid};
+use quorate_config::FastFencing;
 use quorate_controller::{
     Action, AuthorizerConfig, Controller, ControllerConfig, EnvelopeSender, Event, Principal,
     RequestContext,
@@ -543,7 +544,9 @@ fn same_events_lead_to_same_actions() {
 
 #[test]
 fn fast_fencing_fences_dead_broker_at_once() {
-    for (on, fenced) in [(true, true), (false, false)] {
+    for (on, fenced) in
+        [(FastFencing::On, true), (FastFencing::Observe, false), (FastFencing::Off, false)]
+    {
         let mut config = config(30);
         config.settings.fast_fencing = on;
         let mut world = World::active_with(config);

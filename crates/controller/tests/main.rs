@@ -16,6 +16,7 @@ mod describe_configs;
 mod excess;
 mod explain;
 mod features;
+mod incidents;
 mod kafka_decisions;
 mod lifecycle;
 mod lockout;

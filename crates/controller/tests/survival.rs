@@ -2,6 +2,7 @@
 
 use crate::world::{SESSION, Wants, World, broker, config, feature_record};
 use quorate_base::{NodeId, Uuid};
+use quorate_config::FastFencing;
 use quorate_controller::{Event, LogLevel};
 use quorate_protocol::features::Feature;
 use quorate_protocol::messages::ControllerRegistrationRequest;
@@ -38,7 +39,7 @@ fn unelectable(leader: i32) -> Vec<MetadataRecord> {
 fn world(leader: i32, balance_after: Duration) -> World {
     let mut config = config(30);
     config.survives_panics = true;
-    config.settings.fast_fencing = true;
+    config.settings.fast_fencing = FastFencing::On;
     config.settings.leader_imbalance_check_interval = balance_after;
     let mut world = World::new(config);
     let (base_offset, records) = (world.end, unelectable(leader));

@@ -2,6 +2,7 @@
 //! real connection.
 
 use bytes::Bytes;
+use quorate_config::FastFencing;
 use quorate_config::Secret;
 use quorate_controller::{AuthorizerConfig, Principal, RequestContext};
 use quorate_node::{Event, NodeConfig};
@@ -85,7 +86,7 @@ fn config(guarded: bool) -> NodeConfig {
     let mut config = driver::config();
     let controller = &mut config.controller;
     controller.settings.delegation_tokens.secret_key = Some(Secret::new("s3cret"));
-    controller.settings.fast_fencing = true;
+    controller.settings.fast_fencing = FastFencing::On;
     let optional = features::advertised().filter(|(name, _, highest)| {
         ![Feature::MetadataVersion.name(), "kraft.version"].contains(name) && *highest > 0
     });

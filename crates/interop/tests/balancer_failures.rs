@@ -23,7 +23,7 @@ fn frozen_and_dead_brokers_block_nothing() -> TestResult<()> {
         .controller(Controller::Quorate)
         .controller_property("broker.session.timeout.ms", &session)
         // Killed brokers are fenced at once.
-        .controller_property("quorate.fast.fencing", "true")
+        .controller_property("quorate.fast.fencing", "on")
         .brokers(4, KafkaVersion::V4_4_0)
         .start()?;
     create_filled(&cluster, "orders", 12, 2, 5_000_000)?;

@@ -12,6 +12,7 @@ use quorate_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use quorate_protocol::{AnyRequest, AnyResponse, KStr};
+use quorate_testkit::SimulatedBroker;
 use std::path::Path;
 
 #[test]
@@ -73,12 +74,18 @@ fn the_console_shows_the_quorum_the_brokers_the_topics_and_what_is_moved() -> Te
     }
 
     brokers.lose_last();
+    let stranger = quorate_base::Uuid::from_u128(7_000);
     wait_for("the console says what needs attention", DEADLINE, || {
         let (leader, _) = quorum.await_leader()?;
         let http = quorum.controllers[&leader].http_address().unwrap_or_default();
         let url = format!("http://{http}/console#orders");
+        let registered = SimulatedBroker::register(&at[&leader], "staging", 9, stranger, stranger);
+        ensure!(registered.is_err(), "a broker of another cluster has registered");
         let page = Page::open(&url, work.path())?;
         page.shows("Broker 3 is fenced")?;
+        page.shows("broker 9 cannot register")?;
+        page.shows("with replicas that are not in sync")?;
+        page.shows("Fast fencing on this controller: observe")?;
         page.shows("1 partition without a leader")?;
         page.shows("archive-0 needs broker 3.")?;
         page.shows("1 reassignment cannot go on")?;

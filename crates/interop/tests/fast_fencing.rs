@@ -1,15 +1,16 @@
 //! `quorate.fast.fencing`: the controller fences a broker at once if its process is gone, but not if it is slow,
-//! overloaded or suspended. The session timeout is ten minutes here, so that nothing else fences a broker.
+//! overloaded or suspended. By default it only records what it would have done.
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, ClientError, NewTopic, Options};
 use quorate_interop::{
     Cluster, Controller, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, Signal, TestResult, Tool,
-    drill_rounds, ensure, wait_for,
+    ensure, quorate_binary, wait_for,
 };
 use quorate_protocol::ErrorCode;
 use quorate_testkit::SimulatedBroker;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const SESSION: (&str, &str) = ("broker.session.timeout.ms", "600000");
@@ -20,7 +21,7 @@ const TIMES: usize = 20;
 fn a_broker_that_hangs_up_is_fenced_only_if_nobody_listens_any_more() -> TestResult<()> {
     let mut cluster = Cluster::builder("fast-fencing")
         .controller(Controller::Quorate)
-        .controller_property("quorate.fast.fencing", "true")
+        .controller_property("quorate.fast.fencing", "on")
         .controller_property(SESSION.0, SESSION.1)
         .format()?;
     cluster.controller.start()?;
@@ -71,59 +72,54 @@ fn a_broker_that_hangs_up_is_fenced_only_if_nobody_listens_any_more() -> TestRes
     cluster.finish()
 }
 
+/// The way of an operator: observe, look at the results, and switch it on without a restart.
 #[test]
 fn leaders_of_a_killed_broker_move_at_once() -> TestResult<()> {
-    let moved = leaders_move_in(true)?;
-    println!("fast-fencing: the leaders of a killed broker moved after {moved:?}");
-    if drill_rounds(1) > 1 {
-        let moved = leaders_move_in(false)?;
-        println!("fast-fencing: without it they moved after {moved:?}");
-    }
-    Ok(())
-}
-
-/// Measures how long leader changes take after a real broker is killed. Before that, the broker is suspended for a
-/// while, which must not fence it.
-fn leaders_move_in(fast: bool) -> TestResult<Duration> {
-    let mut builder = Cluster::builder("fast-fencing-kafka")
-        .controller(Controller::Quorate)
-        .brokers(2, KafkaVersion::V4_3_0)
-        .controller_property("quorate.fast.fencing", &fast.to_string());
-    if fast {
-        builder = builder.controller_property(SESSION.0, SESSION.1);
-    }
-    let mut cluster = builder.start()?;
-    let create = ["--create", "--topic", "t", "--partitions", "6", "--replication-factor", "2"];
+    let builder = Cluster::builder("fast-fencing-kafka").controller(Controller::Quorate);
+    let mut cluster = builder.brokers(3, KafkaVersion::V4_3_0).start()?;
+    let create = ["--create", "--topic", "t", "--partitions", "6", "--replication-factor", "3"];
     cluster.tool(Tool::Topics, &create)?.ok()?;
-    cluster.await_topic(2, "t", "full ISRs", DEADLINE, |topic| topic.isr_is(2))?;
+    cluster.await_topic(2, "t", "full ISRs", DEADLINE, |topic| topic.isr_is(3))?;
     let bootstrap = cluster.bootstrap();
     let produce = ["--bootstrap-server", &bootstrap, "--topic", "t", "--throughput", "100"];
     let mut producer = cluster.start_tool(Tool::VerifiableProducer, &produce)?;
     let is_ack = |line: &str| line.contains("producer_send_success");
     producer.await_lines(100, "an acknowledgement", is_ack)?;
 
+    // Both lose their sessions, but only one of them is dead.
     cluster.broker(1).signal(Signal::STOP)?;
-    // Longer than the heartbeat interval and shorter than a session.
-    std::thread::sleep(Duration::from_secs(3));
+    cluster.broker(3).kill();
+    await_status(&cluster, "Brokers are fenced: 1, 3")?;
     cluster.broker(1).signal(Signal::CONT)?;
-    ensure!(!is_fenced(&cluster)?, "a suspended broker was fenced");
+    await_status(&cluster, "Brokers are fenced: 3.")?;
+    await_status(&cluster, "observe: 1 right and 0 wrong")?;
+    cluster.await_topic(2, "t", "broker 1 is back", DEADLINE, |topic| topic.isr_is(2))?;
 
+    let enable = ["--alter", "--broker-defaults", "--add-config", "quorate.fast.fencing=on"];
+    cluster.tool_via_controller(Tool::Configs, &enable)?.ok()?;
     let since = Instant::now();
     cluster.broker(1).kill();
-    wait_for("the controller fences broker 1", DEADLINE, || {
-        ensure!(is_fenced(&cluster)?, "it is not");
-        Ok(())
-    })?;
-    println!("fast-fencing: {fast}, fenced after {:?}", since.elapsed());
     cluster.await_topic(2, "t", "broker 2 leads all", DEADLINE, |topic| {
         topic.partitions.iter().all(|partition| partition.leader == Some(2))
     })?;
-    let moved = since.elapsed();
+    println!("fast-fencing: the leaders of a killed broker moved after {:?}", since.elapsed());
+    let log = std::fs::read_to_string(cluster.controller.log()).map_err(io)?;
+    let guess = log.lines().skip_while(|it| !it.contains("quorate.fast.fencing is on"));
+    ensure!(guess.take(3).any(|it| it.contains("broker 1 is fenced")), "{log}");
     let acked = producer.lines().iter().filter(|line| is_ack(line)).count();
     producer.await_lines(acked + 100, "an acknowledgement", is_ack)?;
     producer.stop(STOP_DEADLINE)?;
-    cluster.finish()?;
-    Ok(moved)
+    cluster.finish()
+}
+
+fn await_status(cluster: &Cluster, text: &str) -> TestResult<()> {
+    wait_for(&format!("the status says {text:?}"), DEADLINE, || {
+        let mut command = Command::new(quorate_binary()?);
+        let output = command.args(["status", "-b", &cluster.controller.address()]).output();
+        let status = String::from_utf8_lossy(&output.map_err(io)?.stdout).into_owned();
+        ensure!(status.contains(text), "{status}");
+        Ok(())
+    })
 }
 
 fn is_fenced(cluster: &Cluster) -> TestResult<bool> {

@@ -58,7 +58,7 @@ fn hostile_connections_disturb_neither_brokers_nor_quorum() -> TestResult<()> {
     let builder = Quorum::builder("hostile-load")
         .release_version(KafkaVersion::V4_4_0.release_version())
         // Enable it here, because false alarms are most likely under load.
-        .property("quorate.fast.fencing", "true")
+        .property("quorate.fast.fencing", "on")
         .property("queued.max.request.bytes", &QUEUED_BYTES.to_string());
     let builder = (0..3).fold(guarded(builder), |it, _| it.voter(Controller::Quorate));
     let mut quorum = match minutes {

@@ -34,6 +34,13 @@ impl Elections {
         }
     }
 
+    /// Whether the change from `old` to `new` is an unclean election.
+    pub fn is_unclean(old: &Partition, new: &Partition) -> bool {
+        let mut elections = Elections::default();
+        elections.note(old, new);
+        elections.unclean > 0
+    }
+
     /// The elections after `earlier`. Zero if the image was loaded from a snapshot instead of being derived from that
     /// one.
     pub fn since(self, earlier: Elections) -> Elections {

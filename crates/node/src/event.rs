@@ -40,7 +40,7 @@ pub enum Event {
         node: NodeId,
     },
     /// A broker's connections were reset or refused, so its process is probably gone. The active controller uses this
-    /// if `quorate.fast.fencing` is on.
+    /// if `quorate.fast.fencing` is not `off`.
     BrokerProcessDead {
         broker: NodeId,
         /// The registration that the report is about.

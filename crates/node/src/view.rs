@@ -1,6 +1,7 @@
 use crate::Status;
 use crate::node::Node;
 use quorate_base::{NodeId, OffsetAndEpoch, Time};
+use quorate_controller::{FastFencing, FencingResults};
 use std::time::Duration;
 
 /// Everything that health checks and metrics show about a node, except for the committed image.
@@ -18,6 +19,8 @@ pub struct QuorumView {
     pub writing_snapshot: bool,
     /// What this node will do next if no event arrives, and when.
     pub next_timeout: Option<(Time, &'static str)>,
+    /// The value of `quorate.fast.fencing`, and the results of its guesses.
+    pub fast_fencing: (FastFencing, FencingResults),
 }
 
 impl Node {
@@ -31,6 +34,10 @@ impl Node {
             snapshot: self.snapshots.last,
             writing_snapshot: self.snapshots.writing,
             next_timeout: self.next_timeout(),
+            fast_fencing: (
+                self.controller.fast_fencing(),
+                self.controller.fencing_results().clone(),
+            ),
         }
     }
 

@@ -3,9 +3,11 @@
 #![forbid(unsafe_code)]
 
 mod findings;
+pub mod health;
 pub mod migration;
 pub mod quorum;
 pub mod replacement;
+pub mod report;
 pub mod stop;
 pub mod what_if;
 pub mod zookeeper;

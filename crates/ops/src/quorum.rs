@@ -117,6 +117,15 @@ pub struct Setting {
 }
 
 impl ObservedQuorum {
+    /// The controllers' addresses, and those at which they look for their quorum. Some may come twice.
+    pub fn known_addresses(&self) -> impl Iterator<Item = String> {
+        let listed = self.controllers.keys().filter_map(|id| {
+            self.info(*id)?.settings.get("controller.quorum.bootstrap.servers")?.value.as_deref()
+        });
+        let own = self.controllers.values().map(|it| it.address.as_str());
+        own.chain(listed.flat_map(quorate_config::parts)).map(str::to_owned)
+    }
+
     /// Reads the leader's response to DescribeQuorum, which arrived at `now_ms` of this machine's clock. No controller has
     /// been asked about itself yet.
     pub fn new(

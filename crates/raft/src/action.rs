@@ -1,6 +1,6 @@
 use crate::{ElectionState, PeerRequest, RequestId, RpcId};
 use bytes::Bytes;
-use quorate_base::{CommittedMark, Epoch, NodeId, Offset, OffsetAndEpoch};
+use quorate_base::{CommittedMark, Epoch, LogLevel, NodeId, Offset, OffsetAndEpoch};
 use quorate_protocol::AnyResponse;
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::{FetchResponse, FetchSnapshotResponse};
@@ -135,15 +135,6 @@ pub enum Action {
     },
     /// The process may end. No action follows.
     ShutdownComplete,
-}
-
-/// How urgent a log line is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LogLevel {
-    /// Normal operation.
-    Info,
-    /// An operator should look at it.
-    Warn,
 }
 
 /// A record batch, with the values that the log needs.

@@ -5,13 +5,12 @@
 //! audits, tokens and certificates.
 
 use crate::raft::{Cx, Raft};
-use quorate_base::{NodeId, Now, Time};
+use quorate_base::{Incident, NodeId, Now, Time};
 use std::time::Duration;
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Smaller differences are normal.
 const WORTH_A_WARNING_MS: i64 = 1_000;
-const REPORT_AGAIN: Duration = Duration::from_secs(600);
 
 /// What is known about the clocks.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +21,6 @@ pub(crate) struct ClockDifference {
     smallest: Option<i64>,
     /// In the last complete window.
     known: Option<i64>,
-    report_at: Time,
 }
 
 impl ClockDifference {
@@ -34,8 +32,7 @@ impl ClockDifference {
     /// A batch has arrived that the leader wrote in its own term. Returns a difference that is worth a warning.
     fn note(&mut self, now: Now, leader: NodeId, written_ms: i64) -> Option<i64> {
         if self.leader != Some(leader) {
-            let report_at = self.report_at;
-            *self = ClockDifference { leader: Some(leader), report_at, ..Default::default() };
+            *self = ClockDifference { leader: Some(leader), ..Default::default() };
             self.window_ends = now.time + WINDOW;
         }
         let difference = now.wall_ms.saturating_sub(written_ms);
@@ -45,10 +42,7 @@ impl ClockDifference {
         }
         self.window_ends = now.time + WINDOW;
         self.known = self.smallest.take();
-        let is_due = now.time >= self.report_at;
-        let found = self.known.filter(|it| it.abs() >= WORTH_A_WARNING_MS && is_due)?;
-        self.report_at = now.time + REPORT_AGAIN;
-        Some(found)
+        self.known.filter(|it| it.saturating_abs() >= WORTH_A_WARNING_MS)
     }
 }
 
@@ -58,8 +52,8 @@ impl Raft {
         let Some(difference) = self.clock.note(cx.now, leader, written_ms) else { return };
         let seconds = difference.unsigned_abs() as f64 / 1000.0;
         let side = if difference > 0 { "ahead of" } else { "behind" };
-        self.warn(
-            cx,
+        self.report(
+            cx, Incident::ClocksDiffer,
             format!(
                 "this machine's clock is {seconds:.1} s {side} that of leader {leader}. Times in logs and audits cannot be compared, and \
                  certificates and tokens may be refused. Check the time service (NTP) on both machines"
@@ -98,10 +92,10 @@ mod tests {
     }
 
     #[test]
-    fn wrong_clock_is_reported_once() {
+    fn wrong_clock_is_reported_every_minute() {
         for ahead in [3_600_000, -90_000] {
             let mut clock = ClockDifference::default();
-            assert_eq!(reported(&mut clock, ahead), [ahead + 5]);
+            assert_eq!(reported(&mut clock, ahead), [ahead + 5; 4]);
         }
     }
 }

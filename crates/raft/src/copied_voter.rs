@@ -7,7 +7,7 @@
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::{PeerAddress, Voter};
-use quorate_base::{ReplicaKey, Time};
+use quorate_base::{Incident, ReplicaKey, Time};
 use std::time::Duration;
 
 /// A voter that has had an address for this long has moved there. Until then, its former address is still accepted.
@@ -51,12 +51,12 @@ impl Raft {
             return true;
         }
         let why = format!(
-            "two processes are voter {key}: the one at {}:{}, and one that says it is at {}:{}. The voter keeps the first \\
+            "two processes are voter {key}: the one at {}:{}, and one that says it is at {}:{}. The voter keeps the first \
              address. One of them runs on a copy of the other's directory: stop it, and format a directory of its own for it",
             old.host, old.port, new.host, new.port
         );
         if self.peers.should_log_failure(&new, &why, now) {
-            self.warn(cx, why);
+            self.report(cx, Incident::DuplicateNode, why);
         }
         false
     }

@@ -274,7 +274,7 @@ impl Raft {
         let may_stand = self.can_start_election();
         let suspect =
             state.suspect_at.filter(|_| may_stand).map(|at| (at, "ask whether the leader is gone"));
-        let overdue = self.fetch_overdue_at().map(|at| (at, "the leader holds a fetch too long"));
+        let overdue = self.fetch_overdue_at().map(|at| (at, "check that the leader has responded"));
         let lost = (may_stand || !self.can_be_elected()).then_some(lost);
         [lost, suspect, overdue].into_iter().flatten().min()
     }

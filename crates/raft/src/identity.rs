@@ -12,7 +12,7 @@ use crate::peers::Outstanding;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::voter_set::known_directory;
-use quorate_base::{NodeId, Offset, ReplicaKey, Time, Uuid};
+use quorate_base::{Incident, NodeId, Offset, ReplicaKey, Time, Uuid};
 use quorate_protocol::{ErrorCode, UnknownTags};
 
 /// Limits the unconfirmed directories per voter id: senders choose them freely.
@@ -171,7 +171,7 @@ impl Raft {
              is a controller, correct the address"
         );
         if self.peers.should_log_failure(&call.to, &why, cx.now.time) {
-            self.warn(cx, why);
+            self.report(cx, Incident::DuplicateNode, why);
         }
         true
     }

@@ -5,8 +5,8 @@ use crate::outcome::error_of;
 use crate::peers::Outstanding;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
-use crate::{PeerAddress, PeerResponse, RpcFailure, Voter};
-use quorate_base::{NodeId, ReplicaKey, Time};
+use crate::{Endpoint, PeerAddress, PeerResponse, RpcFailure, Voter};
+use quorate_base::{Incident, NodeId, ReplicaKey, Time};
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,6 +36,8 @@ pub(crate) struct Leaderless {
     since: Option<Time>,
     reported: Option<Time>,
     responses: BTreeMap<PeerAddress, LastResponse>,
+    /// When a peer last named a leader with this node's id and another address, and that address.
+    namesake: Option<(Time, Endpoint)>,
 }
 
 impl Raft {
@@ -80,7 +82,28 @@ impl Raft {
         };
         if is_due && let Some(text) = self.leaderless_text(now) {
             self.leaderless.reported = Some(now);
-            self.warn(cx, text);
+            self.report(cx, Incident::NoLeader, text);
+            if let Some((at, Endpoint { host, port, .. })) = self.leaderless.namesake.take()
+                && now < at + self.config.fetch_timeout
+            {
+                let text = format!(
+                    "node.id {} is taken: the controller at {}:{port} has it, and leads the quorum. Stop this process, give it a \
+                     node.id of its own, and format a new directory for it",
+                    self.config.node_id,
+                    host.escape_debug()
+                );
+                self.report(cx, Incident::DuplicateNode, text);
+            }
+        }
+    }
+
+    /// A peer names a leader with this node's id. After a restart that is old news, but not for long.
+    pub(crate) fn note_leading_namesake(&mut self, cx: &Cx, endpoints: &[Endpoint]) {
+        let is_own = |it: &Endpoint| {
+            self.config.listeners.iter().any(|own| (&own.host, own.port) == (&it.host, it.port))
+        };
+        if let Some(other) = endpoints.first().filter(|_| !endpoints.iter().any(is_own)) {
+            self.leaderless.namesake = Some((cx.now.time, other.clone()));
         }
     }
 

@@ -49,13 +49,14 @@ mod voter_change;
 mod voter_set;
 mod voter_update;
 
-pub use action::{Action, LogBatch, LogLevel, LogRead, PeerAddress, SnapshotRead};
+pub use action::{Action, LogBatch, LogRead, PeerAddress, SnapshotRead};
 pub use config::{BatchId, Config, ElectionState, LogSummary, RecoveredState};
 pub use event::{Event, PeerRequest, PeerResponse, RequestId, RpcFailure, RpcId};
 pub use leader::ObserverProgress;
 pub use missing_vote::MissingVote;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
+pub use quorate_base::LogLevel;
 pub use raft::Raft;
 pub use role::Role;
 pub use view::{FetchStatus, QuorumView, ReplicaStatus};

@@ -10,7 +10,7 @@ use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::same_quorum::{QuorumMatch, describe_request, described_partition};
 use crate::{Endpoint, PeerAddress, PeerResponse, RpcFailure};
-use quorate_base::{Epoch, NodeId, OffsetAndEpoch, Time};
+use quorate_base::{Epoch, Incident, NodeId, OffsetAndEpoch, Time};
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -170,7 +170,7 @@ impl Raft {
         let known = self.lone_voter.warned;
         if known.is_none_or(|(id, at)| id != leader || now >= at + WARN_AGAIN) {
             self.lone_voter.warned = Some((leader, now));
-            self.warn(cx, message);
+            self.report(cx, Incident::SecondQuorum, message);
         }
     }
 

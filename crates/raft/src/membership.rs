@@ -6,7 +6,7 @@ use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::same_quorum::{describe_request, described_partition};
 use crate::{PeerAddress, PeerRequest, PeerResponse, RpcFailure};
-use quorate_base::NodeId;
+use quorate_base::{Incident, NodeId};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::{
     AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request,
@@ -97,7 +97,7 @@ impl Raft {
              format its directory again. If it replaces the other controller, stop that one first"
         );
         if self.peers.should_log_failure(&call.to, &why, now) {
-            self.warn(cx, why);
+            self.report(cx, Incident::DuplicateNode, why);
         }
     }
 

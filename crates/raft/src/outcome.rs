@@ -3,6 +3,7 @@
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::{Action, LogLevel, PeerResponse, RpcFailure, RpcId};
+use quorate_base::Incident;
 use quorate_protocol::ErrorCode;
 
 impl Raft {
@@ -107,6 +108,10 @@ impl Raft {
         } else {
             self.handle_bad_response(cx, call, &error_text(code));
         }
+    }
+
+    pub(crate) fn report(&self, cx: &mut Cx, incident: Incident, message: String) {
+        cx.push(Action::Log { level: LogLevel::Incident(incident), message });
     }
 
     pub(crate) fn warn(&self, cx: &mut Cx, message: String) {

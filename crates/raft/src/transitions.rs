@@ -6,8 +6,8 @@ use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
 use crate::resignation::TermEnd;
 use crate::role::{Election, Follower, Resigned, RoleState, Unattached};
-use crate::{Action, ElectionState, Endpoint, LogLevel, PeerAddress};
-use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, epoch_limit};
+use crate::{Action, ElectionState, Endpoint, PeerAddress};
+use quorate_base::{Epoch, Incident, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, epoch_limit};
 
 impl Raft {
     /// The first role of a process. A leader never resumes its epoch, and a candidate never resumes its election: both
@@ -297,7 +297,7 @@ impl Raft {
             let epoch = self.epoch;
             let message =
                 format!("asks the other voters for an election after epoch {epoch}: {reason}");
-            cx.push(Action::Log { level: LogLevel::Info, message });
+            self.report(cx, Incident::Election, message);
         }
         if leader.is_none()
             && let Some(known) = self.epoch_leader.filter(|id| self.voters().get(*id).is_some())
@@ -374,6 +374,7 @@ impl Raft {
             return false;
         }
         if leader == Some(me) {
+            self.note_leading_namesake(cx, &endpoints);
             // This replica led that epoch with a disk that was lost, and must neither lead nor vote in it again. Or
             // another quorum has a leader with this id: the epoch's real leader may still call, so no leader is
             // recorded.

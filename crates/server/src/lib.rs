@@ -12,6 +12,7 @@ pub mod metrics;
 pub mod net;
 mod node_config;
 pub mod random;
+pub mod risks;
 pub mod run;
 mod runtimes;
 pub mod telemetry;

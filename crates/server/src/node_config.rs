@@ -126,7 +126,7 @@ fn controller_config(
 
 /// The user that the controllers use to log in to each other. It is not known here if they use certificates or
 /// tokens.
-fn own_login(outgoing: &OutgoingSettings) -> Option<OwnLogin> {
+pub fn own_login(outgoing: &OutgoingSettings) -> Option<OwnLogin> {
     let Some(sasl) = &outgoing.sasl else {
         let is_anonymous = outgoing.protocol == Protocol::Plaintext;
         return is_anonymous.then(|| OwnLogin { user: Principal::anonymous(), scram: None });

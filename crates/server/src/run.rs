@@ -19,8 +19,10 @@ use crate::net::connection_quotas::ConnectionQuotas;
 use crate::net::credentials::{ImageCredentials, LocalCredentials};
 use crate::net::members::Members;
 use crate::net::peer::Peers;
+use crate::net::questions::Questions;
 use crate::net::security::{Security, SecurityError, SharedCredentials, load_tls};
 use crate::node_config::{authorizer_config, node_config, topic_defaults};
+use crate::risks::Risks;
 use crate::runtimes::Runtimes;
 use crate::telemetry::Telemetry;
 use crate::{logging, random};
@@ -261,37 +263,37 @@ impl Server {
         let views_of_members = views_seen.clone();
         let (published, published_seen) =
             watch::channel(PublishedImage { image: Image::empty(), offset: 0 });
+        let identity = Identity {
+            node_id: config.node_id,
+            cluster_id: dir.meta.cluster_id.clone(),
+            directory_id: dir.directory_id,
+            listeners: advertised.to_vec(),
+            has_static_voters: !config.static_voters.is_empty(),
+        };
+        let windows = StateSources {
+            views: views_seen,
+            published: published_seen.clone(),
+            waiting: queue.waiting(),
+        };
+        let dialects = config.metrics_dialects.clone();
+        let state = HttpState::new(identity, telemetry.clone(), dialects, windows);
+        let state = state.with_balancer(config.balancer.clone());
+        let state = Arc::new(state.with_topic_defaults(topic_defaults(config)));
+        if let Some(id) = dir.newest_snapshot
+            && let Some(written_ms) = snapshot_written_ms(&dir.snapshots.path(id))
+        {
+            state.found_snapshot(id.offset, written_ms);
+        }
+        runtimes.http.spawn(state.clone().follow_image());
         // The HTTP listener opens before the snapshot is loaded, because that can take long. Health checks must see
         // that the node is starting.
         if let Some((bound, tls)) = http {
-            let identity = Identity {
-                node_id: config.node_id,
-                cluster_id: dir.meta.cluster_id.clone(),
-                directory_id: dir.directory_id,
-                listeners: advertised.to_vec(),
-                has_static_voters: !config.static_voters.is_empty(),
-            };
-            let windows = StateSources {
-                views: views_seen,
-                published: published_seen.clone(),
-                waiting: queue.waiting(),
-            };
-            let dialects = config.metrics_dialects.clone();
-            let state = HttpState::new(identity, telemetry.clone(), dialects, windows);
-            let state = state.with_balancer(config.balancer.clone());
-            let state = Arc::new(state.with_topic_defaults(topic_defaults(config)));
-            if let Some(id) = dir.newest_snapshot
-                && let Some(written_ms) = snapshot_written_ms(&dir.snapshots.path(id))
-            {
-                state.found_snapshot(id.offset, written_ms);
-            }
-            runtimes.http.spawn(state.clone().follow_image());
             runtimes.http.spawn(state.clone().follow_leaders());
             runtimes.http.spawn(state.clone().keep_hashing());
             let root = config.metadata_dir.clone();
             let metadata_dir = root.join(METADATA_DIR);
             runtimes.http.spawn(state.clone().watch_files(root, metadata_dir));
-            runtimes.http.spawn(http::serve(bound, tls, state, HttpLimits::default()));
+            runtimes.http.spawn(http::serve(bound, tls, state.clone(), HttpLimits::default()));
         }
         let recovered = quorate_node_io::recover(&dir)?;
         if recovered.image_id.offset > 0 {
@@ -318,6 +320,7 @@ impl Server {
             Arc::new(ImageCredentials::new(published_seen, on_disk, token_key));
         let security = Arc::new(Security::load(&config.security, &credentials)?);
         watch_certificates(security.clone(), telemetry.clone())?;
+        runtimes.http.spawn(Risks::of(config).keep_reporting(state.clone()));
         let NodeDir { log, reader, snapshots, votes, committed_store, lock, .. } = dir;
         let (disk, disk_thread) =
             DiskThread::start(log, committed_store, queue.clone(), telemetry.clone())?;
@@ -379,17 +382,16 @@ impl Server {
             let authorizer = config.authorizer.as_ref().map(authorizer_config);
             Members::follow(views_of_members, image_seen.clone(), authorizer)
         };
-        let mut context =
-            ConnectionContext::new(queue.clone(), source, clock, config.network.clone())
-                .with_telemetry(telemetry.clone())
-                .with_security(security)
-                .with_audit(audit.clone())
-                .knowing(members)
-                .with_quotas(quotas)
-                .with_reads(reads_seen);
-        if config.controller.fast_fencing {
-            context = context.with_broker_watch(image_seen);
-        }
+        let audit_dir = config.audit.dir.as_ref().unwrap_or(&config.metadata_dir);
+        let context = ConnectionContext::new(queue.clone(), source, clock, config.network.clone())
+            .with_telemetry(telemetry.clone())
+            .with_security(security)
+            .with_audit(audit.clone())
+            .knowing(members)
+            .with_quotas(quotas)
+            .with_reads(reads_seen)
+            .with_questions(Questions::new(state, audit_dir.clone()))
+            .with_broker_watch(image_seen, config.node_id, config.controller.fast_fencing);
         let context = Arc::new(context);
         let core = std::thread::Builder::new()
             .name("quorate-core".to_owned())
@@ -490,19 +492,20 @@ async fn shut_down_on_signal(core: CoreQueue, telemetry: Arc<Telemetry>) {
 /// Reloads changed stores, and records when certificates expire. This has its own thread: connections use the loaded
 /// stores, even while the disk with the files hangs.
 fn watch_certificates(security: Arc<Security>, telemetry: Arc<Telemetry>) -> std::io::Result<()> {
-    let look = move || {
-        loop {
-            security.reload_stores();
-            let ends = security.first_certificate_ends();
-            telemetry.certificates.set(ends, security.unusable_stores());
-            std::thread::sleep(quorate_security::RELOAD_INTERVAL);
-        }
+    let record = move |security: &Security| {
+        telemetry.certificates.set(security.first_certificate_ends(), security.unusable_stores());
+    };
+    record(&security);
+    let look = move || loop {
+        std::thread::sleep(quorate_security::RELOAD_INTERVAL);
+        security.reload_stores();
+        record(&security);
     };
     std::thread::Builder::new().name("quorate-stores".to_owned()).spawn(look).map(drop)
 }
 
-/// Prints the one line on standard output, once this node is the leader or knows the leader. A node that should be a
-/// voter but is only an observer does not print it.
+/// Prints the one line on standard output, once this node is the leader or has fetched from it. A node that should be
+/// a voter but is only an observer does not print it.
 async fn print_when_ready(
     mut views: watch::Receiver<Option<Arc<CoreView>>>,
     node_id: NodeId,
@@ -512,7 +515,8 @@ async fn print_when_ready(
         view.as_ref().is_some_and(|view| {
             let it = &view.node.status;
             view.node.quorum.missing_vote.is_none()
-                && (it.active || it.leader.is_some_and(|leader| leader != node_id))
+                && (it.active
+                    || view.node.quorum.following.is_some_and(|it| it.last_fetch.is_some()))
         })
     };
     let status = match views.wait_for(ready).await {

@@ -154,7 +154,7 @@ impl Cluster {
                 offsets.topic.num.partitions=3\ngroup.initial.rebalance.delay.ms=0\n\
                 num.network.threads=2\nnum.io.threads=2\nlog.cleaner.dedupe.buffer.size=2097152\n";
         } else {
-            text += "quorate.fast.fencing=true\n";
+            text += "quorate.fast.fencing=on\n";
         }
         if id == CONTROLLERS[0] {
             text += &format!("quorate.http.listener={}\n", self.http_address());

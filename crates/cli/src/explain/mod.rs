@@ -29,7 +29,7 @@ pub fn command() -> Command {
         .args([
             words(
                 "QUESTION",
-                "`topic NAME`: one line for each partition. `topic NAME partition N`: one partition in full. \
+                "`topic NAME`: one line for each partition. `NAME-N` or `topic NAME partition N`: one partition in full. \
                  `partitions`: all that have no leader or too few replicas in sync, the worst first. `reassignments`: all that are \
                  in progress, the oldest first",
             )
@@ -79,6 +79,12 @@ impl Question {
             [] => {
                 Err("say what is to be explained: partitions, topic NAME, or reassignments"
                     .to_owned())
+            }
+            [one]
+                if let Some((name, index)) = one.rsplit_once('-')
+                    && let Ok(index) = index.parse() =>
+            {
+                Ok(Question::Partition(name.to_owned(), index))
             }
             other => Err(format!("cannot explain {}", other.join(" "))),
         }
@@ -199,6 +205,7 @@ mod tests {
         };
         assert_eq!(of("topic t"), Ok(Question::Topic("t".to_owned())));
         assert_eq!(of("topic t partition 3"), Ok(Question::Partition("t".to_owned(), 3)));
+        assert_eq!(of("a-b-3"), Ok(Question::Partition("a-b".to_owned(), 3)));
         assert_eq!(of("reassignments"), Ok(Question::Reassignments));
         assert_eq!(of("partitions"), Ok(Question::Partitions));
         for bad in ["", "topic", "t", "topic t partition", "topic t partition -1", "topic t 3"] {

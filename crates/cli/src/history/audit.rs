@@ -1,5 +1,6 @@
 //! The audits of the controllers, read from their files while they may be written to.
 
+use super::gather::Gathered;
 use super::time_argument::parse_utc;
 use quorate_base::{Epoch, Offset};
 use quorate_server::audit::file::audit_files;
@@ -23,6 +24,7 @@ pub struct Line {
 #[derive(Debug)]
 pub struct Audits {
     places: Vec<PathBuf>,
+    gathered: Option<Gathered>,
     /// By device and inode, as files are renamed when they are closed.
     read: BTreeMap<(u64, u64), u64>,
     /// Lines whose records are to be looked up, by epoch and first offset.
@@ -37,16 +39,19 @@ impl Audits {
     /// Of directories or single files.
     pub fn new(places: Vec<PathBuf>) -> Audits {
         let (read, by_records, others) = Default::default();
-        Audits { places, read, by_records, others, unreadable: 0 }
+        Audits { places, gathered: None, read, by_records, others, unreadable: 0 }
     }
 
-    /// Whether there is anywhere to look.
-    pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+    /// Of running controllers.
+    pub fn gathered(gathered: Gathered) -> Audits {
+        Audits { gathered: Some(gathered), ..Audits::new(Vec::new()) }
     }
 
     /// Reads what is new.
     pub fn read_on(&mut self) -> io::Result<()> {
+        while let Some(text) = self.gathered.as_mut().and_then(Gathered::next_lines) {
+            text.lines().filter(|it| !it.is_empty()).for_each(|it| self.take(it.as_bytes()));
+        }
         for place in self.places.clone() {
             let files = if place.is_dir() { audit_files(&place)? } else { vec![place] };
             for file in files {
@@ -105,6 +110,15 @@ impl Audits {
         let (key, line) = self.by_records.range(..=(epoch, first)).next_back()?;
         let line_last = line.value["records"]["last"].as_i64()?;
         (key.0 == epoch && last <= line_last).then_some(line)
+    }
+
+    /// Takes the lines whose records are before this offset, each with their first and last offset and their epoch.
+    pub fn take_before(&mut self, offset: Offset) -> Vec<((Offset, Offset, Epoch), Line)> {
+        let last = |line: &Line| line.value["records"]["last"].as_i64();
+        let old =
+            self.by_records.extract_if(.., |_, line| last(line).is_some_and(|it| it < offset));
+        old.filter_map(|((epoch, first), line)| Some(((first, last(&line)?, epoch), line)))
+            .collect()
     }
 
     /// The lines without records that were read since the last call, by time.

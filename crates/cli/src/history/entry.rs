@@ -65,8 +65,8 @@ impl Filter {
             return None;
         }
         if let Some(topic) = &self.topic {
+            let spoken_of = entry.changes.is_empty() && asked.is_some_and(|it| mentions(it, topic));
             entry.changes.retain(|it| it.topic.as_ref() == Some(topic));
-            let spoken_of = entry.records.is_none() && asked.is_some_and(|it| mentions(it, topic));
             if entry.changes.is_empty() && !spoken_of {
                 return None;
             }

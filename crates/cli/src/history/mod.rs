@@ -3,16 +3,19 @@
 pub mod audit;
 pub mod changes;
 pub mod entry;
+mod gather;
 pub mod time_argument;
 
 use crate::args::{Parsed, command_config, flag, option, repeated, timeout, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
+use crate::quorum::observe;
 use crate::shadow::arguments::{Bootstrap, wall_ms};
 use audit::Audits;
 use clap::Command;
 use entry::{Entry, Filter};
-use quorate_client::{LiveImage, LiveOptions, Options, Progress, controller_addresses};
+use gather::Gathered;
+use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controller_addresses};
 use quorate_config::address::parse_host_port;
 use quorate_inspect::history::{log_end, read_directory};
 use quorate_metadata::{LogEvent, LogEventKind};
@@ -29,8 +32,9 @@ pub fn command() -> Command {
         .long_about(
             "Shows the changes of a cluster's metadata in order, each with the values before and after, and who requested \
              it; also requests that were refused. The changes come from the metadata log: of several directories, from the one \
-             whose log reaches furthest. The users come from the audit logs of Quorate's controllers, so name all directories: \
-             each holds what its node decided. A log begins with its oldest snapshot; nothing is known about the time before. \
+             whose log reaches furthest. The users come from the audit logs of Quorate's controllers. With only an address, those of \
+             all running controllers are gathered. Else name all directories: each holds what its node decided. A log begins \
+             with a snapshot; of the time before, only the requests in the audit logs are known. \
              A log directory may hold records that were never committed. Secrets are not shown.",
         )
         .args([
@@ -188,7 +192,19 @@ impl Request {
     }
 
     fn run(&self, client: Options) -> Result<(), Stop> {
-        let mut audits = Audits::new(self.audits.clone());
+        let addresses = controller_addresses(&self.addresses, &client);
+        let mut audits = if self.audits.is_empty() {
+            let quorum = Quorum::new(addresses.clone(), client.clone(), self.timeout);
+            let controllers = observe::addresses(&mut quorum.describe().map_err(Failure::from)?);
+            Audits::gathered(Gathered::start(
+                controllers,
+                &client,
+                self.filter.since_ms,
+                self.follow,
+            ))
+        } else {
+            Audits::new(self.audits.clone())
+        };
         audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
         let mut history = History::new(audits, self);
         let mut damage = None;
@@ -196,7 +212,6 @@ impl Request {
             damage = read_directory(furthest(&self.directories)?, &mut |it| history.take(&it))
                 .map_err(Failure::from)?;
         } else {
-            let addresses = controller_addresses(&self.addresses, &client);
             let options = LiveOptions::anonymous(addresses, client);
             let mut live = LiveImage::new(options).with_events();
             live.report(self.timeout, &mut |it| history.take(&it)).map_err(Failure::from)?;
@@ -233,17 +248,31 @@ struct History<'a> {
     request: &'a Request,
     entries: VecDeque<(Entry, Instant)>,
     began: Option<i64>,
+    has_printed: bool,
 }
 
 impl<'a> History<'a> {
     fn new(audits: Audits, request: &'a Request) -> History<'a> {
-        History { audits, request, entries: VecDeque::new(), began: None }
+        History { audits, request, entries: VecDeque::new(), began: None, has_printed: false }
     }
 
     /// Takes what is in the log, unless nothing changed.
     fn take(&mut self, event: &LogEvent) {
         if let LogEventKind::Snapshot(_) = event.kind {
-            self.began = Some(event.time_ms);
+            // The audit logs mostly reach further back than the metadata log.
+            if self.began.replace(event.time_ms).is_none()
+                && self.entries.is_empty()
+                && !self.has_printed
+            {
+                for (records, line) in self.audits.take_before(event.first) {
+                    self.keep(Entry {
+                        time_ms: line.time_ms,
+                        records: Some(records),
+                        asked: Some(line),
+                        changes: Vec::new(),
+                    });
+                }
+            }
             return;
         }
         let changes = changes::changes(event);
@@ -271,8 +300,12 @@ impl<'a> History<'a> {
         if let Some(began_ms) =
             self.began.filter(|it| self.request.filter.since_ms.is_none_or(|since| since < *it))
         {
-            eprintln!("what was before {} is not known any more", line::time(began_ms));
+            eprintln!(
+                "the metadata log begins at {}; of older changes, only the requests in the audit logs are known",
+                line::time(began_ms)
+            );
         }
+        self.has_printed = true;
         self.read_audits()?;
         let filter = &self.request.filter;
         // While following, the newest may still wait for their lines.
@@ -284,13 +317,6 @@ impl<'a> History<'a> {
         let entries = in_order(printed.into_iter().filter_map(|(it, _)| filter.apply(it)));
         if entries.is_empty() && !self.request.follow {
             eprintln!("nothing matches");
-        }
-        let is_anonymous = |it: &Entry| it.records.is_some() && it.asked.is_none();
-        if self.audits.is_empty() && entries.iter().any(is_anonymous) {
-            eprintln!(
-                "who requested the changes is in the audit logs of the controllers: name their log directories too, or copies \
-                 of the audit logs with --audit"
-            );
         }
         let from = self.request.last.map_or(0, |last| entries.len().saturating_sub(last));
         print(&entries[from..], self.request.json)
@@ -311,7 +337,7 @@ impl<'a> History<'a> {
 
     /// Whether it is not known yet who asked.
     fn is_waiting(&self, entry: &Entry) -> bool {
-        self.request.follow && entry.asked.is_none() && !self.audits.is_empty()
+        self.request.follow && entry.asked.is_none()
     }
 
     fn read_audits(&mut self) -> Result<(), Stop> {

@@ -5,9 +5,12 @@ use crate::args::Parsed;
 use crate::failure::Failure;
 use crate::quorum::leader::quorum_of;
 use crate::quorum::observe::observe;
+use crate::quorum::several;
 use quorate_client::{LiveError, LiveImage};
 use quorate_ops::ObservedQuorum;
 use quorate_ops::migration::{Method, NodeFile, Plan, ReadMetadata, Request, Step, plan};
+use quorate_server::driver::clock::wall_ms;
+use quorate_server::risks::{Risks, first_certificate_expires};
 use quorate_storage::read_properties;
 use serde_json::json;
 use std::path::Path;
@@ -20,7 +23,7 @@ const REFUSED: i32 = 3;
 pub fn run(args: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(args)?;
     // A file that cannot be read is wrong usage, and reported before the quorum is asked.
-    let files = args.values("config").map(read).collect::<Result<Vec<_>, Failure>>()?;
+    let mut files = args.values("config").map(read).collect::<Result<Vec<_>, Failure>>()?;
     let observed = observe(&quorum)?;
     let security = &quorum.options().security;
     let command_config = args.value("command-config").or(args.values("config").next());
@@ -34,11 +37,18 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         }
         Err(error) => ReadMetadata::Unreadable(error.to_string()),
     };
+    for file in &mut files {
+        if let (Some(config), ReadMetadata::Complete(image)) = (&file.config, &metadata) {
+            let risks = Risks::of(config).find(image, first_certificate_expires(config), wall_ms());
+            file.risks.extend(risks.into_iter().map(|(_, text)| text));
+        }
+    }
     let to_kafka = args.has("to-kafka");
     let plan = plan(Request {
         observed: &observed,
         files,
         metadata,
+        several_quorums: several::warning(&quorum, observed.known_addresses()),
         to_kafka,
         accept_outage: args.has("accept-outage"),
         command_config: command_config.filter(|_| is_secured).map(str::to_owned),

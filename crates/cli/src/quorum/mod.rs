@@ -3,7 +3,8 @@
 mod change;
 pub(crate) mod leader;
 pub(crate) mod observe;
-mod raise;
+pub mod questions;
+pub mod raise;
 mod replace;
 mod safe_to_stop;
 pub(crate) mod several;

@@ -1,7 +1,7 @@
 //! Several quorums with the same cluster id. That happens if a controller was formatted alone by mistake.
 
 use quorate_client::{DescribedQuorum, Options, Quorum};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long the controllers have to respond. A silent one delays the command by a little more than this.
@@ -55,4 +55,19 @@ pub fn list(quorums: &[Found]) -> String {
         format!("\n  {bootstrap}: led by {}, with voters {:?}", it.leader, it.voters)
     };
     quorums.iter().map(line).collect()
+}
+
+/// Looks for a second quorum at the addresses of the command line, and at these. Returns what it found, and what to do.
+pub fn warning(quorum: &Quorum, more: impl Iterator<Item = String>) -> Option<String> {
+    let addresses: BTreeSet<String> = quorum.addresses().iter().cloned().chain(more).collect();
+    let found = find(&Vec::from_iter(addresses), quorum.options());
+    (found.len() > 1).then(|| {
+        format!(
+            "there are {} quorums with this cluster id:{}\nA controller may have been formatted alone by mistake. \
+             Find out which quorum has the cluster's brokers and topics. On each controller of the other one, run: quorate quorum \
+             replace-controller --config FILE",
+            found.len(),
+            list(&found)
+        )
+    })
 }

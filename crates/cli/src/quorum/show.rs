@@ -7,7 +7,6 @@ use crate::failure::Failure;
 use crate::table::table;
 use quorate_client::{DescribedQuorum, Quorum};
 use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
-use std::collections::BTreeSet;
 use std::fmt::Write;
 
 /// Prints the quorum as a whole.
@@ -61,22 +60,9 @@ fn status_text(described: &DescribedQuorum) -> String {
     text
 }
 
-/// Looks for a second quorum at the given addresses, and at those of the controllers that registered.
 fn other_quorums(quorum: &Quorum, described: &mut DescribedQuorum) -> String {
-    let registered = observe::addresses(described).into_values();
-    let addresses: BTreeSet<String> =
-        quorum.addresses().iter().cloned().chain(registered).collect();
-    let found = several::find(&Vec::from_iter(addresses), quorum.options());
-    if found.len() < 2 {
-        return String::new();
-    }
-    format!(
-        "\nWARNING: there are {} quorums with this cluster id:{}\nA controller may have been formatted alone by mistake. \
-         Find out which quorum has the cluster's brokers and topics. On each controller of the other one, run: quorate quorum \
-         replace-controller --config FILE\n",
-        found.len(),
-        several::list(&found)
-    )
+    let warning = several::warning(quorum, observe::addresses(described).into_values());
+    warning.map(|it| format!("\nWARNING: {it}\n")).unwrap_or_default()
 }
 
 /// An observer that is silent for so long has stopped: a running one fetches twice a second. The leader lists it for some

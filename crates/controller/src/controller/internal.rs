@@ -7,8 +7,9 @@ use crate::contained::contained;
 use crate::decide::brokers::fence_dead_broker;
 use crate::decide::controllers::{needs_registration, own_registration, register_controller};
 use crate::periodic::Task;
-use crate::{Draft, Env, LogLevel, RequestContext};
-use quorate_base::{NodeId, Time};
+use crate::{Draft, Env, FastFencing, LogLevel, RequestContext};
+use quorate_base::{Incident, NodeId, Time};
+use quorate_protocol::ControllerRequest;
 
 impl Controller {
     /// The active controller writes its own registration; others send a request.
@@ -31,12 +32,25 @@ impl Controller {
         epoch: i64,
         silent_since: Time,
     ) {
-        let silent =
-            |heard: Option<Time>| heard.is_some_and(|last_contact| last_contact <= silent_since);
-        if self.active.is_none()
-            || !self.config.settings.fast_fencing
-            || !silent(self.heartbeats.last_contact(broker, epoch))
+        let mode = self.fast_fencing();
+        let heard = self.heartbeats.last_contact(broker, epoch).filter(|at| *at <= silent_since);
+        let Some(heard) = heard.filter(|_| self.is_active() && mode != FastFencing::Off) else {
+            return;
+        };
+        // After a controlled shutdown the broker is fenced already, and there is nothing to guess.
+        let session_ends = heard + self.config.settings.broker_session_timeout;
+        if !self.heartbeats.is_fenced(broker)
+            && self.guesses.add((broker, epoch), step.now.time, session_ends)
         {
+            let message = format!(
+                "the process of broker {broker} seems to have ended: its connection closed, and its listeners refuse connections. \
+                 Its session has {} ms left, and quorate.fast.fencing is {}",
+                session_ends.since(step.now.time).as_millis(),
+                mode.name()
+            );
+            step.log(LogLevel::Info, message);
+        }
+        if mode != FastFencing::On {
             return;
         }
         let draft = self.draft_internally(step, "fencing of a dead broker", |env, draft| {
@@ -45,10 +59,31 @@ impl Controller {
         draft.into_iter().for_each(|it| self.append(step, it));
     }
 
+    /// A request shows that its process runs. That may be a surprise: it seemed dead, or another one has its id.
+    pub(super) fn note_signs_of_life(
+        &mut self,
+        step: &mut Step<'_>,
+        context: &RequestContext,
+        request: &ControllerRequest,
+    ) {
+        if let ControllerRequest::BrokerHeartbeat(it) = request
+            && let broker = (NodeId(it.broker_id), it.broker_epoch)
+            && let Some(line) = self.guesses.heard(step.now, broker, context.received_at)
+        {
+            step.log(LogLevel::Warn, line);
+        }
+        let cluster = &self.timeline.latest().latest().cluster;
+        if let Some(line) = self.duplicates.check(step.now.time, cluster, &self.heartbeats, request)
+        {
+            step.log(LogLevel::Incident(Incident::DuplicateNode), line);
+        }
+    }
+
     pub(super) fn on_timeout(&mut self, step: &mut Step<'_>) {
         if self.active.is_none() {
             return;
         }
+        self.guesses.judge(step.now.time);
         for task in Task::ALL {
             // One task's records may make another task unnecessary: the log is not idle any more.
             if !self.periodic.is_due(task, step.now.time, &self.heartbeats) {

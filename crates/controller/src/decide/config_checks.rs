@@ -61,7 +61,14 @@ pub fn check(
             invalid_request("Subscription name can't be empty")
         }
         ConfigResourceKind::ClientMetrics => check_client_metrics(after),
-        ConfigResourceKind::Broker => check_broker_name(name),
+        ConfigResourceKind::Broker => {
+            check_broker_name(name)?;
+            // A wrong value that Kafka's controller has accepted must not block other changes.
+            let mut changed = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
+            let wrong =
+                changed.find_map(|(name, value)| table::find_own_dynamic(name)?.check(value).err());
+            wrong.map_or(Ok(()), invalid_config)
+        }
         ConfigResourceKind::BrokerLogger => {
             invalid_request(format!("Unexpected resource type {}.", resource.kind))
         }

@@ -2,7 +2,7 @@
 //! in the log and the audit log.
 
 use crate::LogLevel;
-use quorate_base::{NodeId, Time};
+use quorate_base::{Incident, NodeId, Time};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::features::{Feature, level_name};
 use quorate_protocol::messages::BrokerRegistrationRequest;
@@ -55,7 +55,7 @@ impl RefusedRegistration {
     fn level(&self) -> LogLevel {
         match self.error {
             ErrorCode::DuplicateBrokerRegistration => LogLevel::Info,
-            _ => LogLevel::Warn,
+            _ => LogLevel::Incident(Incident::BrokerRejected),
         }
     }
 

@@ -43,6 +43,8 @@ pub struct NodeFile {
     pub config: Option<ServerConfig>,
     /// Those of its directories that exist on this machine.
     pub directories: BTreeMap<PathBuf, Directory>,
+    /// What a server with this file would warn of when it starts.
+    pub risks: Vec<String>,
 }
 
 impl NodeFile {
@@ -57,6 +59,7 @@ impl NodeFile {
             properties,
             config,
             directories: BTreeMap::new(),
+            risks: Vec::new(),
         })
     }
 
@@ -74,6 +77,8 @@ pub struct Request<'a> {
     pub files: Vec<NodeFile>,
     /// The quorum's metadata.
     pub metadata: ReadMetadata<'a>,
+    /// A description of the quorums with this cluster id, if there are several.
+    pub several_quorums: Option<String>,
     /// From Quorate to Kafka.
     pub to_kafka: bool,
     /// A quorum of one or two voters may have no leader meanwhile.
@@ -96,8 +101,17 @@ pub struct Plan {
 
 /// Plans a migration.
 pub fn plan(request: Request<'_>) -> Plan {
-    let Request { observed, files, metadata, to_kafka, accept_outage, command_config } = request;
+    let Request {
+        observed,
+        files,
+        metadata,
+        several_quorums,
+        to_kafka,
+        accept_outage,
+        command_config,
+    } = request;
     let mut findings = Findings::default();
+    several_quorums.into_iter().for_each(|it| findings.add(Refusal, QUORUM, it));
     let (of_voters, of_new): (Vec<&NodeFile>, Vec<&NodeFile>) =
         files.iter().partition(|file| observed.voters.contains_key(&file.id));
     let method = if of_new.is_empty() { Method::InPlace } else { Method::GrowAndShrink };
@@ -208,6 +222,7 @@ fn check_growth(
 fn check_file(observed: &ObservedQuorum, file: &NodeFile, findings: &mut Findings) {
     let subject = format!("node {}", file.id);
     settings::check(&file.properties, &subject, findings);
+    file.risks.iter().for_each(|it| findings.add(Warning, &subject, it));
     if let Some(info) = observed.info(file.id).filter(|info| !info.settings.is_empty()) {
         settings::compare_with_running(&file.properties, info, &subject, findings);
     }

@@ -2,10 +2,12 @@
 
 mod decommission;
 mod fence;
+mod memory;
 mod upgrade;
 
 pub use decommission::{Decommission, Move, UnplaceablePartition, brokers_named, decommission};
 pub use fence::{Fence, fence};
+pub use memory::{Memory, memory};
 pub use upgrade::{IncompatibleNode, Upgrade, upgrade};
 
 use quorate_base::NodeId;

@@ -15,6 +15,7 @@ pub mod line;
 pub mod names;
 mod outcome;
 mod rate_limiter;
+pub mod reading;
 mod request_summary;
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use super::votes::{VoteThread, VotesGone};
 use crate::net::frame::FrameMemory;
 use crate::net::peer::Peers;
 use crate::telemetry::Telemetry;
-use quorate_base::{Epoch, Offset, RESTORE_EPOCH_MARGIN, Time};
+use quorate_base::{Epoch, Incident, Offset, RESTORE_EPOCH_MARGIN, Time};
 use quorate_controller::ReadView;
 use quorate_metadata::Image;
 use quorate_node::{Action, Event, LogLevel, Node, NodeConfig, Recovered, RequestId};
@@ -298,7 +298,7 @@ impl Core {
                     warn_of_recovery(before.epoch, epoch);
                 }
                 Action::Explain { token, why } => self.writings.explained(token, why),
-                Action::Log { level, message } => log(level, &message),
+                Action::Log { level, message } => log(&self.tools.telemetry, level, &message),
                 Action::Fatal { message } => {
                     self.meter.failed();
                     tracing::error!("stopping: {message}");
@@ -325,6 +325,7 @@ impl Core {
     fn publish(&mut self, view: ReadView, applied: Offset) {
         // The leader may have changed, and the metadata not.
         if applied > self.tools.published.borrow().offset {
+            self.tools.telemetry.incidents.end(Incident::NoLeader);
             let image = view.image.clone();
             let elections = image.topics.elections();
             let new = PublishedImage { image, offset: applied };
@@ -358,11 +359,12 @@ fn warn_of_recovery(before: Epoch, epoch: Epoch) {
     }
 }
 
-fn log(level: LogLevel, message: &str) {
+fn log(telemetry: &Telemetry, level: LogLevel, message: &str) {
     match level {
         LogLevel::Debug => tracing::debug!("{message}"),
         LogLevel::Info => tracing::info!("{message}"),
         LogLevel::Warn => tracing::warn!("{message}"),
         LogLevel::Error => tracing::error!("{message}"),
+        LogLevel::Incident(kind) => telemetry.incidents.report(kind, message),
     }
 }

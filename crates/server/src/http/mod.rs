@@ -8,6 +8,7 @@ mod levels;
 mod partition_problems;
 mod reassignment_ages;
 pub mod recent_events;
+mod report;
 mod request;
 mod server;
 pub mod state;

@@ -1,5 +1,5 @@
-//! The data that the HTTP listener can use. It reads channels and atomics, and never sends requests to the core
-//! thread.
+//! The data for the HTTP listener and for `quorate status`. It comes from channels and atomics, never from requests to the
+//! core thread.
 
 use super::health::{self, HealthInputs};
 use super::partition_problems::PartitionProblems;
@@ -37,6 +37,8 @@ const HASH_SHARE: u32 = 100;
 const FILES_PAUSE: Duration = Duration::from_secs(10);
 /// Pause between two comparisons of images.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
+/// After a long comparison, the pause is this many times as long. Decisions need the processors more.
+const FOLLOW_SHARE: u32 = 4;
 
 /// The identity of this node.
 #[derive(Clone, Debug)]
@@ -153,6 +155,11 @@ impl HttpState {
     /// The node's state, as the core thread last published it.
     pub fn view(&self) -> Option<Arc<CoreView>> {
         self.views.borrow().clone()
+    }
+
+    /// The node's state, and its changes.
+    pub fn views(&self) -> watch::Receiver<Option<Arc<CoreView>>> {
+        self.views.clone()
     }
 
     /// The inputs of the health checks.
@@ -274,7 +281,7 @@ impl HttpState {
         let mut last = published.borrow_and_update().image.clone();
         while published.changed().await.is_ok() {
             let newer = published.borrow_and_update().image.clone();
-            let state = self.clone();
+            let (state, begin) = (self.clone(), self.now().time);
             // Comparing the images, and freeing the older one, can take long.
             let compared = tokio::task::spawn_blocking(move || {
                 let now_ms = wall_ms();
@@ -287,13 +294,24 @@ impl HttpState {
             let Ok(newer) = compared.await else { return };
             last = newer;
             self.note_snapshot();
-            tokio::time::sleep(FOLLOW_PAUSE).await;
+            tokio::time::sleep(FOLLOW_PAUSE.max(self.now().time.since(begin) * FOLLOW_SHARE)).await;
         }
     }
 
     fn compare_partitions(&self, older: &Image, newer: &Image) {
+        let before = self.problems.counts();
         let (names, refused) = self.problems.compare(older, newer);
         let is_active = self.view().is_some_and(|it| it.node.status.active);
+        let ProblemCounts { at_min_isr, under_replicated, .. } = self.problems.counts();
+        let has_begun = (before.at_min_isr == 0 && at_min_isr > 0)
+            || (before.under_replicated == 0 && under_replicated > 0);
+        if has_begun && is_active {
+            tracing::warn!(
+                "{} partitions have replicas that are not in sync, and {at_min_isr} of them cannot tolerate another failure. \
+                 `quorate explain partitions` shows which brokers are missing",
+                at_min_isr + under_replicated
+            );
+        }
         if refused > 0 && is_active {
             let more = if refused > names.len() { ", ..." } else { "" };
             tracing::warn!(

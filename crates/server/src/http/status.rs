@@ -14,8 +14,7 @@ pub fn status(state: &HttpState, hash: Option<(i64, u64)>) -> Value {
     let now = state.now();
     let view = state.view();
     let alive = health::alive(&state.signs(view.as_deref(), now)).err();
-    let not_ready = health::ready(&state.signs(view.as_deref(), now)).err();
-    let me = &state.identity;
+    let (me, report) = (&state.identity, state.report());
     let mut out = json!({
         "node_id": me.node_id,
         "cluster_id": me.cluster_id,
@@ -24,8 +23,11 @@ pub fn status(state: &HttpState, hash: Option<(i64, u64)>) -> Value {
         "listeners": me.listeners.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "uptime_ms": millis(now.time.since(Time::ZERO)),
         "alive": alive.is_none(),
-        "ready": not_ready.is_none(),
-        "not_ready_reason": not_ready.or(alive),
+        "ready": report.not_ready.is_none(),
+        "not_ready_reason": report.not_ready.or(alive),
+        "incidents": report.incidents,
+        "fast_fencing": report.fast_fencing,
+        "fast_fencing_advice": report.fast_fencing.text(&own_address(state)),
     });
     if let Some(view) = view.as_deref() {
         extend(&mut out, of_view(state, view, now));
@@ -108,9 +110,13 @@ fn of_view(state: &HttpState, view: &CoreView, now: Now) -> Value {
 
 fn metadata_version(state: &HttpState, view: &CoreView) -> Value {
     let voters: Vec<NodeId> = view.node.quorum.voters.iter().map(|it| it.key.id).collect();
+    levels::metadata_version(&state.image(), &voters, &own_address(state))
+}
+
+/// For the commands in advice.
+fn own_address(state: &HttpState) -> String {
     let listener = state.identity.listeners.first();
-    let address = listener.map(|it| format!("{}:{}", it.host, it.port));
-    levels::metadata_version(&state.image(), &voters, address.as_deref().unwrap_or("HOST:PORT"))
+    listener.map_or_else(|| "HOST:PORT".to_owned(), |it| format!("{}:{}", it.host, it.port))
 }
 
 fn may_stop(state: &HttpState, view: &CoreView, now: Now) -> Value {

@@ -7,7 +7,7 @@ use super::table::{
 use super::text::Kind;
 use crate::http::health::VoterHealth;
 use crate::telemetry::{EventKind, Histogram};
-use quorate_base::NodeId;
+use quorate_base::{Incident, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -72,6 +72,15 @@ fn brokers(s: &Sample) -> Values {
     Values::Numbers(states.into_iter().map(row).collect())
 }
 
+fn by_incident(read: impl Fn(Incident) -> u64) -> Values {
+    by_label("kind", Incident::ALL.into_iter().map(|it| (it.name(), read(it))).collect())
+}
+
+fn guesses(s: &Sample) -> Values {
+    let results = s.view.iter().map(|it| &it.node.fast_fencing.1);
+    by_label("result", results.flat_map(|it| [("right", it.right), ("wrong", it.wrong)]).collect())
+}
+
 fn yes(flag: bool) -> f64 {
     f64::from(u8::from(flag))
 }
@@ -83,6 +92,8 @@ use Kind::{Counter, Gauge};
 pub static METRICS: &[Metric] = &[
     row("quorate_build_info", Gauge, "Always 1; the release is a label.", |_| Values::Numbers(vec![(vec![("version", env!("CARGO_PKG_VERSION").to_owned())], 1.0)])),
     row("quorate_ready", Gauge, "1 if /readyz says ready.", |s| number(yes(s.not_ready.is_none()))),
+    row("quorate_incidents_total", Counter, "Reports of incidents, by kind. Each has a line in the log with cause and remedy. A situation that lasts is reported every minute.", |s| by_incident(|it| s.telemetry.incidents.count(it))),
+    row("quorate_incident_active", Gauge, "1 while an incident of this kind needs attention: for 150 seconds after its last report, and for an hour after an unclean election.", |s| by_incident(|it| s.telemetry.incidents.is_active(it, s.now.time).into())),
     row("quorate_core_heartbeat_age_seconds", Gauge, "Time since the core thread last went round; it does so each half second at least.", |s| maybe(s.telemetry.core.heartbeat().map(|at| s.now.time.since(at).as_secs_f64()))),
     row("quorate_log_fsync_seconds", Kind::Histogram, "Time to sync the metadata log.", |s| histogram(s, &s.telemetry.fsync)),
     row("quorate_log_append_seconds", Kind::Histogram, "Time from deciding to append until the batch is synced here, the wait for the sync before it included.", |s| histogram(s, &s.telemetry.core.append)),
@@ -131,6 +142,9 @@ pub static METRICS: &[Metric] = &[
     row("quorate_snapshot_bytes", Gauge, "Size of the newest snapshot that this process wrote.", |s| maybe(Some(s.telemetry.core.last_snapshot().0 as f64).filter(|bytes| *bytes > 0.0))),
 
     row("quorate_brokers", Gauge, "Registered brokers by what they are doing; one in a controlled shutdown counts as active, too.", brokers),
+    row("quorate_fast_fencing_guesses_total", Counter, "Guesses that a broker's process had ended, by result: `right` if it stayed silent until the end of its session, else `wrong`.", guesses),
+    row("quorate_fast_fencing_saved_seconds_total", Counter, "Time from each right guess to the end of the broker's session: what quorate.fast.fencing=on saves.", |s| of_view(s, |it| it.node.fast_fencing.1.saved.as_secs_f64())),
+    row("quorate_fast_fencing_unreachable_total", Counter, "Broker processes that could not be watched, because none of their listeners could be reached. They are fenced at the end of their session.", |s| number(s.telemetry.unreachable_brokers.get() as f64)),
     row("quorate_metadata_errors_total", Counter, "Records that could not be applied; the node stops at the first.", |s| number(s.telemetry.core.metadata_errors.get() as f64)),
     row("quorate_unclean_elections_total", Counter, "Partitions that got a leader from outside their ISR and their eligible replicas, and may have lost data.", |s| number(s.telemetry.unclean_elections.get() as f64)),
     row("quorate_image_topics", Gauge, "Topics.", |s| count(s.image.topics.topic_count())),

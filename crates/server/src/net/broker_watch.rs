@@ -6,15 +6,17 @@
 //! never accepted a connection proves nothing: it may be unreachable, or not open yet.
 
 use super::resolver::Resolver;
-use crate::driver::clock::Clock;
 use crate::driver::core::PublishedImage;
 use crate::driver::queue::CoreQueue;
+use crate::telemetry::Telemetry;
 use quorate_base::{NodeId, Time};
+use quorate_controller::{FastFencing, fast_fencing};
 use quorate_metadata::Str;
 use quorate_node::Event;
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -33,6 +35,10 @@ const LOOK_UPS_MAX: usize = 16;
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum number of concurrent searches for a listener of one broker. It can send any number of heartbeats.
 const LOOKS_AT_ONE_MAX: usize = 4;
+/// A broker opens its listeners a moment after it is unfenced. After so many searches in vain, it counts as unreachable.
+const FIRST_LOOKS: u64 = 8;
+/// Only one in so many heartbeats of an unreachable broker starts a search, about one per minute. Firewalls log each one.
+const HEARTBEATS_PER_LATER_LOOK: u64 = 32;
 
 /// A host name and port.
 type Listener = (Str, u16);
@@ -46,6 +52,9 @@ pub struct WatchedBroker {
     accepting: Arc<OnceLock<Vec<SocketAddr>>>,
     /// One permit for each running search for a listener that accepts.
     looks: Arc<Semaphore>,
+    /// The searches that have found nothing.
+    failed_looks: Arc<AtomicU64>,
+    heartbeats: u64,
     /// When its connection last closed. The check of its listeners follows this.
     closed: Arc<OnceLock<watch::Sender<Time>>>,
 }
@@ -54,7 +63,9 @@ pub struct WatchedBroker {
 #[derive(Clone)]
 pub struct BrokerWatch {
     core: CoreQueue,
-    clock: Clock,
+    telemetry: Arc<Telemetry>,
+    /// This node, and the value of `quorate.fast.fencing` in its file.
+    setting: (NodeId, FastFencing),
     published: watch::Receiver<PublishedImage>,
     names: Resolver,
     /// The newest registration of each broker, whatever connection it uses.
@@ -69,32 +80,61 @@ impl BrokerWatch {
     /// `published` has the registered brokers.
     pub fn new(
         core: CoreQueue,
-        clock: Clock,
+        telemetry: Arc<Telemetry>,
         published: watch::Receiver<PublishedImage>,
+        setting: (NodeId, FastFencing),
     ) -> BrokerWatch {
         let names = Resolver::new(LOOK_UPS_MAX);
         let places = || Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let (finding, checking) = (places(), places());
-        BrokerWatch { core, clock, published, names, known: Arc::default(), finding, checking }
+        BrokerWatch {
+            core,
+            telemetry,
+            setting,
+            published,
+            names,
+            known: Arc::default(),
+            finding,
+            checking,
+        }
+    }
+
+    /// Whether this node may connect to brokers. That can change at run time.
+    pub fn is_enabled(&self) -> bool {
+        let (node, in_file) = self.setting;
+        fast_fencing(in_file, node, &self.published.borrow().image) != FastFencing::Off
     }
 
     /// An unfenced broker has sent a heartbeat. If none of its listeners is known to accept connections, checks them.
     pub fn on_heartbeat(&self, broker: NodeId, epoch: i64) -> WatchedBroker {
         let mut all = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let known = all.get(&broker).filter(|it| it.epoch == epoch).cloned();
-        let known = known.unwrap_or_else(|| {
+        let mut known = known.unwrap_or_else(|| {
             // Brokers can be registered and removed any number of times, so removed ones are dropped here.
             let image = self.published.borrow().image.clone();
             all.retain(|id, _| image.cluster.broker(*id).is_some());
             let looks = Arc::new(Semaphore::new(LOOKS_AT_ONE_MAX));
             let (accepting, closed) = (Arc::default(), Arc::default());
-            WatchedBroker { broker, epoch, accepting, looks, closed }
+            WatchedBroker {
+                broker,
+                epoch,
+                accepting,
+                looks,
+                closed,
+                failed_looks: Arc::default(),
+                heartbeats: 0,
+            }
         });
+        known.heartbeats += 1;
+        let is_due = known.failed_looks.load(Relaxed) < FIRST_LOOKS
+            || known.heartbeats.is_multiple_of(HEARTBEATS_PER_LATER_LOOK);
         if known.accepting.get().is_none()
+            && is_due
             && let Ok(look) = known.looks.clone().try_acquire_owned()
         {
             let (published, names) = (self.published.clone(), self.names.clone());
             let (known, places) = (known.clone(), self.finding.clone());
+            let telemetry = self.telemetry.clone();
             tokio::spawn(async move {
                 let _look = look;
                 let mut accepting = Vec::new();
@@ -108,6 +148,8 @@ impl BrokerWatch {
                 if !accepting.is_empty() {
                     // Two concurrent checks have the same result.
                     let _ = known.accepting.set(accepting);
+                } else if known.failed_looks.fetch_add(1, Relaxed) + 1 == FIRST_LOOKS {
+                    telemetry.unreachable_brokers.increment();
                 }
             });
         }
@@ -118,20 +160,16 @@ impl BrokerWatch {
     /// The broker's connection has closed. Starts a check of its listeners, or restarts the one that is running: only a broker
     /// that has been silent since its last disconnect is gone.
     pub fn on_disconnect(&self, company: WatchedBroker) {
-        let Some(accepting) = company.accepting.get().cloned() else { return };
-        let silent_since = self.clock.time();
+        let Some(accepting) = company.accepting.get().filter(|_| self.is_enabled()).cloned() else {
+            return;
+        };
+        let silent_since = self.telemetry.clock.time();
         let closed = company.closed.get_or_init(|| {
             let (closed, changes) = watch::channel(silent_since);
             let (core, places) = (self.core.clone(), self.checking.clone());
             let (broker, epoch) = (company.broker, company.epoch);
             tokio::spawn(async move {
                 let report = |silent_since| {
-                    tracing::info!(
-                        %broker,
-                        epoch,
-                        "broker process is gone: its connection closed and its listeners refuse connections; \
-                         reporting it for fencing"
-                    );
                     core.tell(Event::BrokerProcessDead { broker, epoch, silent_since });
                 };
                 check_after_disconnects(changes, &accepting, &places, report).await;
@@ -209,12 +247,35 @@ async fn all_refuse(accepting: &[SocketAddr], places: &Semaphore) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::driver::clock::Clock;
     use crate::driver::queue::{Input, core_queue};
     use quorate_metadata::Image;
     use quorate_protocol::records::RegisterBrokerRecord;
     use quorate_protocol::records::register_broker_record::BrokerEndpoint;
-    use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+    use std::sync::atomic::{AtomicBool, AtomicUsize};
     use tokio::net::TcpListener;
+
+    fn observing(
+        core: CoreQueue,
+        clock: Clock,
+        published: watch::Receiver<PublishedImage>,
+    ) -> BrokerWatch {
+        BrokerWatch::new(core, Telemetry::new(clock), published, (NodeId(1), FastFencing::Observe))
+    }
+
+    #[tokio::test]
+    async fn unreachable_broker_is_counted_and_rarely_tried() {
+        let (_image, published) = watch::channel(registered(NodeId(7), 40, 9092));
+        let names = Resolver::with(4, |_| Ok(Vec::new()));
+        let watch = BrokerWatch { names, ..observing(core_queue().0, Clock::start(), published) };
+        let mut failed = 0;
+        for _ in 0..3 * HEARTBEATS_PER_LATER_LOOK {
+            let broker = watch.on_heartbeat(NodeId(7), 40);
+            drop(broker.looks.acquire_many(LOOKS_AT_ONE_MAX as u32).await);
+            failed = broker.failed_looks.load(Relaxed);
+        }
+        assert_eq!((failed, watch.telemetry.unreachable_brokers.get()), (FIRST_LOOKS + 3, 1));
+    }
 
     fn registered(broker_id: NodeId, broker_epoch: i64, port: u16) -> PublishedImage {
         let mut image = Image::empty();
@@ -241,7 +302,7 @@ mod tests {
             Ok(Vec::new())
         });
         let (queue, _inbox) = core_queue();
-        let watch = BrokerWatch { names, ..BrokerWatch::new(queue, Clock::start(), published) };
+        let watch = BrokerWatch { names, ..observing(queue, Clock::start(), published) };
         let brokers: Vec<_> = (0..1000).map(|_| watch.on_heartbeat(NodeId(7), 40)).collect();
         assert_eq!(brokers[0].looks.available_permits(), 0);
         while brokers[0].looks.available_permits() < LOOKS_AT_ONE_MAX {
@@ -264,7 +325,7 @@ mod tests {
             Ok(vec![address.ip()])
         });
         let (queue, inbox) = core_queue();
-        let watch = BrokerWatch { names, ..BrokerWatch::new(queue, Clock::start(), published) };
+        let watch = BrokerWatch { names, ..observing(queue, Clock::start(), published) };
         let broker = watch.on_heartbeat(NodeId(7), 40);
         while broker.accepting.get().is_none() {
             tokio::task::yield_now().await;
@@ -292,7 +353,7 @@ mod tests {
         let names = Resolver::with(4, move |_| Ok(vec![address.ip()]));
         let (queue, inbox) = core_queue();
         let clock = Clock::start();
-        let watch = BrokerWatch { names, ..BrokerWatch::new(queue, clock, published) };
+        let watch = BrokerWatch { names, ..observing(queue, clock, published) };
         while watch.on_heartbeat(NodeId(7), 40).accepting.get().is_none() {
             tokio::task::yield_now().await;
         }

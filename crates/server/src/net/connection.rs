@@ -342,6 +342,7 @@ impl Connection {
             && let AnyResponse::BrokerHeartbeat(response) = response
             && response.error_code == ErrorCode::None.code()
             && !response.is_fenced
+            && brokers.is_enabled()
         {
             self.watched_broker = Some(brokers.on_heartbeat(broker, epoch));
         }

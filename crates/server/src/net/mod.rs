@@ -15,6 +15,7 @@ pub mod logins;
 pub mod members;
 pub mod memory;
 pub mod peer;
+pub mod questions;
 pub mod rate_limited_log;
 mod reads;
 pub mod resolver;
@@ -35,7 +36,9 @@ use frame::Budget;
 use large::LargeWork;
 use logins::Logins;
 use members::{Addresses, Members};
-use quorate_config::NetworkConfig;
+use questions::Questions;
+use quorate_base::NodeId;
+use quorate_config::{FastFencing, NetworkConfig};
 use quorate_controller::ReadView;
 use quorate_metadata::Str;
 use rate_limited_log::RateLimitedLog;
@@ -167,6 +170,12 @@ impl ConnectionContext {
         ConnectionContext { reads: Reads::following(views), ..self }
     }
 
+    /// Also responds to the questions of Quorate's own commands. Call it after [`ConnectionContext::with_reads`].
+    pub fn with_questions(mut self, questions: Questions) -> ConnectionContext {
+        self.reads.questions = Some(questions);
+        self
+    }
+
     /// Reserves memory for these cluster members.
     pub fn knowing(self, members: Members) -> ConnectionContext {
         ConnectionContext { members, ..self }
@@ -176,8 +185,15 @@ impl ConnectionContext {
     pub fn with_broker_watch(
         self,
         published: watch::Receiver<PublishedImage>,
+        node: NodeId,
+        in_file: FastFencing,
     ) -> ConnectionContext {
-        let brokers = Some(BrokerWatch::new(self.core.clone(), self.clock, published));
+        let brokers = Some(BrokerWatch::new(
+            self.core.clone(),
+            self.telemetry.clone(),
+            published,
+            (node, in_file),
+        ));
         ConnectionContext { brokers, ..self }
     }
 

@@ -6,7 +6,8 @@
 
 use super::resolver::Resolver;
 use crate::driver::queue::CoreQueue;
-use crate::telemetry::{Telemetry, since_start};
+use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
+use quorate_base::{Incident, Time};
 use quorate_client::{AsyncConnection, ClientError, Options, Traffic};
 use quorate_config::address::HostPort;
 use quorate_node::{Event, PeerAddress, RpcFailure, RpcId};
@@ -42,6 +43,8 @@ struct Shared {
     free: Mutex<BTreeMap<(String, u16), Vec<Peer>>>,
     telemetry: Arc<Telemetry>,
     names: Resolver,
+    /// When a failed login was last reported, by address.
+    failed_logins: Mutex<BTreeMap<String, Time>>,
 }
 
 /// An open connection to another controller.
@@ -168,6 +171,7 @@ impl Peers {
             free: Mutex::default(),
             telemetry,
             names: Resolver::new(LOOK_UPS_MAX),
+            failed_logins: Mutex::default(),
         };
         Peers { shared: Arc::new(shared) }
     }
@@ -200,6 +204,9 @@ impl Peers {
                 let (api, failure, why) = (request.api_key(), failed.failure, failed.why);
                 let where_to = HostPort { host: &to.host, port: to.port };
                 tracing::debug!(%api, %where_to, ?failure, why, "no answer from a peer");
+                if failure == RpcFailure::Authentication {
+                    shared.report_failed_login(where_to.to_string(), &why);
+                }
                 failure
             });
             shared.core.tell(Event::PeerAnswered { rpc, result });
@@ -211,6 +218,19 @@ impl Peers {
 }
 
 impl Shared {
+    /// Raft only learns that a login failed. The reason is known here.
+    fn report_failed_login(&self, address: String, why: &str) {
+        let now = self.telemetry.clock.time();
+        let mut reported = self.failed_logins.lock().unwrap_or_else(PoisonError::into_inner);
+        reported.retain(|_, at| now < *at + REPORT_AGAIN);
+        reported.entry(address).or_insert_with(|| {
+            let why = why.replace(char::is_control, " ");
+            let message = format!("this controller cannot log in to another one: {why}. Compare the security settings of both");
+            self.telemetry.incidents.report(Incident::LoginRefused, &message);
+            now
+        });
+    }
+
     async fn exchange(
         &self,
         to: &PeerAddress,

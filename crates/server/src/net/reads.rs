@@ -2,6 +2,7 @@
 //! whose core thread waits for a slow disk still responds.
 
 use super::large::LargeWork;
+use super::questions::Questions;
 use crate::driver::lanes::Client;
 use quorate_controller::{ReadView, RequestContext, is_read};
 use quorate_protocol::{AnyResponse, ControllerRequest};
@@ -16,11 +17,14 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The views that the core thread publishes.
 #[derive(Default)]
-pub(super) struct Reads(Option<watch::Receiver<Option<Arc<ReadView>>>>);
+pub(super) struct Reads {
+    views: Option<watch::Receiver<Option<Arc<ReadView>>>>,
+    pub(super) questions: Option<Questions>,
+}
 
 impl Reads {
     pub(super) fn following(views: watch::Receiver<Option<Arc<ReadView>>>) -> Reads {
-        Reads(Some(views))
+        Reads { views: Some(views), questions: None }
     }
 
     /// The response, unless only the core thread can give it.
@@ -31,12 +35,15 @@ impl Reads {
         context: &RequestContext,
         request: &ControllerRequest,
     ) -> Option<AnyResponse> {
-        let mut views = self.0.as_ref().filter(|_| is_read(request))?.clone();
+        let mut views = self.views.as_ref().filter(|_| is_read(request))?.clone();
         let is_ready =
             |view: &Option<Arc<ReadView>>| view.as_ref().is_some_and(|it| !it.should_wait(request));
         // After this time, it responds without a leader.
         let _ = timeout(PATIENCE, views.wait_for(is_ready)).await;
         let view = views.borrow().clone()?;
+        if let (Some(questions), Some(question)) = (&self.questions, Questions::find(request)) {
+            return Some(Box::pin(questions.respond(view, context, question)).await);
+        }
         let report = |line: String| tracing::error!("{line}");
         let respond = || view.respond(context, request, report);
         Some(match request {

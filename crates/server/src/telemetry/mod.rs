@@ -2,9 +2,11 @@
 //! atomics.
 
 mod histogram;
+mod incidents;
 mod requests;
 
 pub use histogram::{Distribution, Histogram, Recent};
+pub use incidents::{Incidents, REPORT_AGAIN};
 pub use requests::{ApiStats, RequestStats};
 
 use crate::driver::clock::Clock;
@@ -82,6 +84,10 @@ pub struct Telemetry {
     pub unclean_elections: Counter,
     /// Partitions with a committed leader election from the eligible leader replicas (ELR).
     pub elr_elections: Counter,
+    /// What needs an operator's attention.
+    pub incidents: Incidents,
+    /// Broker processes that fast fencing cannot watch, because none of their listeners can be reached.
+    pub unreachable_brokers: Counter,
     stopping: AtomicBool,
 }
 
@@ -99,6 +105,8 @@ impl Telemetry {
             certificates: CertificateStats::default(),
             unclean_elections: Counter::default(),
             elr_elections: Counter::default(),
+            incidents: Incidents::new(clock),
+            unreachable_brokers: Counter::default(),
             stopping: AtomicBool::new(false),
         })
     }

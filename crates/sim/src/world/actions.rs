@@ -5,7 +5,7 @@ use super::network::host_id;
 use super::{ProcessEvent, SimEvent, World};
 use crate::Mutant;
 use crate::trace::who;
-use quorate_base::{NodeId, OffsetAndEpoch};
+use quorate_base::{Incident, NodeId, OffsetAndEpoch};
 use quorate_node::{Action, Event, LogLevel, PeerAddress, RequestId, RpcFailure};
 use quorate_node_io::{DiskRead, ElectionStore};
 use quorate_protocol::{AnyRequest, AnyResponse};
@@ -104,8 +104,10 @@ impl World {
             Action::RoleChanged { .. } | Action::Explain { .. } => {}
             Action::Log { level, message } => {
                 self.told_to_recover |= self.healed && message.contains("`quorate recover`");
-                if !matches!(level, LogLevel::Debug | LogLevel::Info)
-                    && let Some(last_copy) = self.invariants.of(id).last_copy()
+                if !matches!(
+                    level,
+                    LogLevel::Debug | LogLevel::Info | LogLevel::Incident(Incident::Election)
+                ) && let Some(last_copy) = self.invariants.of(id).last_copy()
                 {
                     last_copy.warned(id, &message);
                 }

@@ -1,0 +1,85 @@
+//! How urgent a log line is, and the situations that are more than a log line.
+
+/// How urgent a log line is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LogLevel {
+    /// For debugging.
+    Debug,
+    /// Normal operation.
+    Info,
+    /// An operator should look at it, but nothing is broken yet.
+    Warn,
+    /// Something is broken.
+    Error,
+    /// The line also goes to the metrics, the console and `quorate status`.
+    Incident(Incident),
+}
+
+/// A situation that an operator must be able to find without the log. Whoever notices one that lasts reports it again
+/// every minute. The most urgent kinds come first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Incident {
+    /// Another quorum has the same cluster id.
+    SecondQuorum,
+    /// This controller has known no leader for a while.
+    NoLeader,
+    /// Two processes have the same node id, or the same directory id.
+    DuplicateNode,
+    /// This controller cannot log in to another one.
+    LoginRefused,
+    /// The authorizer denies the user as which the controllers call each other.
+    ControllersDenied,
+    /// Partitions got a leader that may lack acknowledged records.
+    UncleanElection,
+    /// A broker cannot register, or could not register again.
+    BrokerRejected,
+    /// A certificate of this controller expires soon.
+    CertificateExpires,
+    /// This machine's clock differs from the leader's.
+    ClocksDiffer,
+    /// This controller has asked for an election. That is part of normal operation.
+    Election,
+}
+
+impl Incident {
+    /// All kinds, the most urgent first.
+    pub const ALL: [Incident; 10] = [
+        Incident::SecondQuorum,
+        Incident::NoLeader,
+        Incident::DuplicateNode,
+        Incident::LoginRefused,
+        Incident::ControllersDenied,
+        Incident::UncleanElection,
+        Incident::BrokerRejected,
+        Incident::CertificateExpires,
+        Incident::ClocksDiffer,
+        Incident::Election,
+    ];
+
+    /// The name in metrics and JSON.
+    pub fn name(self) -> &'static str {
+        self.names().0
+    }
+
+    /// A heading for people.
+    pub fn title(self) -> &'static str {
+        self.names().1
+    }
+
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Incident::SecondQuorum => ("second_quorum", "There is a second quorum"),
+            Incident::NoLeader => ("no_leader", "No leader is known"),
+            Incident::DuplicateNode => ("duplicate_node", "Two processes have the same id"),
+            Incident::LoginRefused => ("login_refused", "A login between controllers fails"),
+            Incident::ControllersDenied => {
+                ("controllers_denied", "The authorizer denies the controllers")
+            }
+            Incident::UncleanElection => ("unclean_election", "Records may be lost"),
+            Incident::BrokerRejected => ("broker_rejected", "A broker cannot register"),
+            Incident::CertificateExpires => ("certificate_expires", "A certificate expires"),
+            Incident::ClocksDiffer => ("clocks_differ", "Clocks differ"),
+            Incident::Election => ("election", "Election"),
+        }
+    }
+}

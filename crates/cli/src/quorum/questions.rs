@@ -1,0 +1,50 @@
+//! Asks Quorate's controllers what Kafka has no request for ([`quorate_ops::report`]).
+
+use quorate_base::NodeId;
+use quorate_client::{Connection, Options};
+use quorate_ops::health::{Reports, TimedReport};
+use quorate_ops::report::{Question, field, tagged};
+use quorate_ops::{Controller, ObservedQuorum};
+use quorate_protocol::messages::DescribeConfigsRequest;
+use quorate_server::driver::clock::wall_ms;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+
+/// How long a single controller may take. The commands go on without it.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Connects to one controller.
+pub fn connect(address: &str, client: &Options) -> Result<Connection, String> {
+    let options = Options { connect_timeout: TIMEOUT, request_timeout: TIMEOUT, ..client.clone() };
+    Connection::connect(address, options).map_err(|it| it.to_string())
+}
+
+/// The response to a question, or why there is none.
+pub fn ask<T: DeserializeOwned>(
+    connection: &mut Connection,
+    question: Question,
+) -> Result<T, String> {
+    let request = DescribeConfigsRequest { unknown_tags: tagged(&question), ..Default::default() };
+    let response = connection.call(request).map_err(|it| it.to_string())?;
+    let content = field(&response.unknown_tags).ok_or("it runs Kafka, or an older Quorate")?;
+    serde_json::from_slice(content).map_err(|it| format!("its response cannot be read: {it}"))?
+}
+
+/// Asks the controllers that belong to the quorum for their reports, all at the same time.
+pub fn reports(observed: &ObservedQuorum, client: &Options) -> Reports {
+    let report = |it: &Controller| {
+        it.info.as_ref().map_err(String::clone)?;
+        let mut connection = connect(&it.address, client)?;
+        let asked_ms = wall_ms();
+        let report = ask(&mut connection, Question::Report)?;
+        Ok(TimedReport { report, asked_ms, received_ms: wall_ms() })
+    };
+    let is_member =
+        |(id, it): &(&NodeId, &Controller)| it.info.is_ok() || observed.voters.contains_key(id);
+    std::thread::scope(|scope| {
+        let members = observed.controllers.iter().filter(is_member);
+        let running: Vec<_> =
+            members.map(|(id, it)| scope.spawn(move || (*id, report(it)))).collect();
+        running.into_iter().filter_map(|thread| thread.join().ok()).collect()
+    })
+}

@@ -1,0 +1,262 @@
+//! What an operator is told after the mistakes of a first day, and in a bad night.
+
+use crate::support::{DEADLINE, Node, Server, decides, http_get, quorate, wait_for};
+use quorate_base::Uuid;
+use quorate_client::{Admin, NewTopic};
+use quorate_testkit::{SimulatedBroker, free_port};
+use serde_json::Value;
+use std::net::TcpListener;
+
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+struct Running {
+    server: Server,
+    node: Node,
+    address: String,
+    http: u16,
+}
+
+fn start(node: Node, format: &[&str], port: u16, settings: &[&str]) -> Running {
+    let (address, http) = (format!("127.0.0.1:{port}"), free_port());
+    let text = std::fs::read_to_string(node.file()).unwrap().replace("127.0.0.1:9093", &address);
+    std::fs::write(node.file(), text + &settings.join("\n")).unwrap();
+    let formatted =
+        quorate(&[&["storage", "format", "-t", "cluster-A", "-c", &node.file()], format].concat());
+    assert_eq!(formatted.exit_code, 0, "{formatted:?}");
+    let server = node.spawn(&[
+        format!("listeners=CONTROLLER://{address}"),
+        format!("quorate.http.listener=127.0.0.1:{http}"),
+        "quorate.audit.min.free.bytes=0".to_owned(),
+    ]);
+    Running { server, node, address, http }
+}
+
+fn alone(settings: &[&str]) -> Running {
+    let running = start(Node::dynamic(1), &["--standalone"], free_port(), settings);
+    wait_for("it is ready", || {
+        http_get(running.http, "/readyz", DEADLINE).filter(|it| it.0 == 200)
+    });
+    running
+}
+
+impl Running {
+    /// Starts a controller that is not a voter.
+    fn observer(&self, id: i32) -> Running {
+        let bootstrap = format!("controller.quorum.bootstrap.servers={}", self.address);
+        start(Node::dynamic(id), &["--no-initial-controllers"], free_port(), &[&bootstrap])
+    }
+
+    fn shows(&self, kind: &str, is_active: bool) -> Option<()> {
+        let line = format!("quorate_incident_active{{kind=\"{kind}\"}} {}", u8::from(is_active));
+        http_get(self.http, "/metrics", DEADLINE)?.1.contains(&line).then_some(())
+    }
+
+    /// Waits for an incident in the metrics. Returns its message in the console's data.
+    fn incident(&self, kind: &str) -> String {
+        wait_for(kind, || self.shows(kind, true));
+        let status: Value =
+            serde_json::from_str(&http_get(self.http, "/status", DEADLINE).unwrap().1).unwrap();
+        let found = status["incidents"].as_array().unwrap().iter().find(|it| it["kind"] == kind);
+        found.unwrap()["message"].as_str().unwrap().to_owned()
+    }
+
+    fn status_with(&self, text: &str) -> String {
+        wait_for(text, || {
+            Some(quorate(&["status", "-b", &self.address]).out).filter(|it| it.contains(text))
+        })
+    }
+
+    fn broker(&self, id: i32, port: u16) -> SimulatedBroker {
+        let uuid = Uuid::from_u128(1_000 + id as u128);
+        let mut broker =
+            SimulatedBroker::register_listening(&self.address, "cluster-A", id, uuid, uuid, port)
+                .unwrap();
+        assert!(!broker.heartbeat().unwrap().is_fenced);
+        broker
+    }
+
+    fn create(&self, topic: &str, brokers: &[i32]) {
+        let topic = NewTopic {
+            name: topic.to_owned(),
+            assignment: vec![brokers.to_vec()],
+            ..Default::default()
+        };
+        Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();
+    }
+
+    fn log(self) -> String {
+        self.server.signal("TERM");
+        self.server.end().1
+    }
+}
+
+#[test]
+fn status_names_what_needs_attention() {
+    let it = alone(&["broker.session.timeout.ms=600000"]);
+    let (_first, mut second) = (it.broker(11, free_port()), it.broker(12, free_port()));
+    it.create("greetings", &[11, 12]);
+    let healthy = it.status_with("Nothing needs attention");
+    for fact in
+        ["2 brokers, 1 partitions", "for brokers of Kafka 3.9 and newer", "observe: 0 right"]
+    {
+        assert!(healthy.contains(fact), "{healthy}");
+    }
+    second.want_fence().unwrap();
+    let uuid = Uuid::from_u128(7_000);
+    assert!(SimulatedBroker::register(&it.address, "cluster-B", 13, uuid, uuid).is_err());
+    let rejected = it.incident("broker_rejected");
+    let status = it.status_with("Partitions with replicas that are not in sync: 1");
+    assert!(status.contains("Brokers are fenced: 12") && status.contains(&rejected), "{status}");
+    let explained = quorate(&["explain", "greetings-0", "-b", &it.address]);
+    assert!(explained.out.contains("broker 12 was fenced"), "{explained:?}");
+    let log = it.log();
+    assert!(
+        log.contains(&rejected) && log.contains("1 of them cannot tolerate another failure"),
+        "{log}"
+    );
+}
+
+#[test]
+fn observer_counts_a_wrong_guess() {
+    let it = alone(&["broker.session.timeout.ms=600000"]);
+    let port = free_port();
+    let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let broker = std::cell::RefCell::new(it.broker(11, port));
+    // A proxy in front of the broker stops, and resets its connections.
+    drop((listener.accept().unwrap(), listener));
+    let status = wait_for("a wrong guess is shown", || {
+        let mut broker = broker.borrow_mut();
+        broker.reconnect(&it.address, Default::default()).unwrap();
+        let status = quorate(&["status", "-b", &it.address]).out;
+        assert!(!broker.heartbeat().unwrap().is_fenced);
+        status.contains("Broker 11 was alive").then_some(status)
+    });
+    assert!(status.contains("Do not switch it on"), "{status}");
+    assert!(!it.log().contains("broker 11 is fenced"));
+}
+
+#[test]
+fn off_means_no_connection_to_brokers() {
+    let it = alone(&["quorate.fast.fencing=off"]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    drop(it.broker(11, listener.local_addr().unwrap().port()));
+    it.status_with("fast fencing      off");
+    it.log();
+    listener.set_nonblocking(true).unwrap();
+    assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+}
+
+#[test]
+fn taken_ids_are_named_with_their_addresses() {
+    let leader = alone(&[]);
+    let (namesake, one, other) = (leader.observer(1), leader.observer(2), leader.observer(2));
+    let message = leader.incident("duplicate_node");
+    assert!(message.contains(&one.address) && message.contains(&other.address), "{message}");
+    leader.status_with("Two processes have the same id");
+    let message = namesake.incident("duplicate_node");
+    assert!(
+        message.contains("node.id 1 is taken") && message.contains(&leader.address),
+        "{message}"
+    );
+}
+
+#[test]
+fn missing_majority_is_named_until_it_returns() {
+    let ports = [free_port(), free_port()];
+    let voters = format!("1@127.0.0.1:{},2@127.0.0.1:{}", ports[0], ports[1]);
+    let first = start(Node::voter(1, &voters), &[], ports[0], &[]);
+    let message = first.incident("no_leader");
+    assert!(
+        message.contains(&format!("Node 2 at 127.0.0.1:{} cannot be reached", ports[1])),
+        "{message}"
+    );
+    let _second = start(Node::voter(2, &voters), &[], ports[1], &[]);
+    wait_for("the incident is over", || first.shows("no_leader", false));
+    let status = first.status_with("those of controllers 1, 2 agree");
+    assert!(status.contains("no leader was found"), "{status}");
+}
+
+#[test]
+fn authorizer_that_denies_controllers_is_found_early() {
+    let denying = alone(&[AUTHORIZER, "super.users=User:admin"]);
+    assert!(denying.incident("controllers_denied").contains("Add User:ANONYMOUS to super.users"));
+
+    let open = alone(&[]);
+    let (file, text) = (open.node.file(), std::fs::read_to_string(open.node.file()).unwrap());
+    for (users, warns) in [("User:admin", true), ("User:ANONYMOUS", false)] {
+        std::fs::write(&file, format!("{text}\n{AUTHORIZER}\nsuper.users={users}\n")).unwrap();
+        let plan =
+            quorate(&["migrate", "plan", "--to-kafka", "-b", &open.address, "--config", &file]);
+        assert_eq!(plan.out.contains("Add User:ANONYMOUS to super.users"), warns, "{plan:?}");
+    }
+}
+
+#[test]
+fn questions_need_their_permissions() {
+    use quorate_ops::report::{Question, field, tagged};
+    let it = alone(&[AUTHORIZER, "super.users=User:admin"]);
+    let mut admin = Admin::connect(&it.address).unwrap();
+    for question in
+        [Question::Report, Question::AuditFiles, Question::AuditLines { file: 1, from: 0 }]
+    {
+        let unknown_tags = tagged(&question);
+        let request = quorate_protocol::messages::DescribeConfigsRequest {
+            unknown_tags,
+            ..Default::default()
+        };
+        let response = admin.connection().call(request).unwrap();
+        let content: Result<Value, String> =
+            serde_json::from_slice(field(&response.unknown_tags).unwrap()).unwrap();
+        assert!(content.unwrap_err().starts_with("User:ANONYMOUS needs the permission"));
+    }
+}
+
+#[test]
+fn second_quorum_stops_a_migration() {
+    let (one, other) = (alone(&[]), alone(&[]));
+    let both = format!("{},{}", one.address, other.address);
+    let plan = quorate(&["migrate", "plan", "--to-kafka", "--accept-outage", "-b", &both]);
+    assert!(plan.exit_code == 3 && plan.out.contains("there are 2 quorums"), "{plan:?}");
+    assert!(quorate(&["status", "-b", &both]).out.contains("- there are 2 quorums"));
+}
+
+#[test]
+fn deletion_before_the_snapshot_has_its_user() {
+    let it =
+        alone(&["metadata.log.max.snapshot.interval.ms=500", "broker.session.timeout.ms=600000"]);
+    assert!(decides(&it.address));
+    let _broker = it.broker(11, free_port());
+    it.create("orders", &[11]);
+    Admin::connect(&it.address).unwrap().delete_topic("orders").unwrap();
+    let history = wait_for("a snapshot has replaced the records", || {
+        Some(quorate(&["history", "--topic", "orders", &it.address]))
+            .filter(|it| !it.out.contains("gone, was"))
+    });
+    assert!(history.out.contains("DeleteTopics by User:ANONYMOUS"), "{history:?}");
+    assert!(history.err.contains("the metadata log begins at"), "{history:?}");
+
+    let backup = it.node.dir().with_file_name("backup").display().to_string();
+    assert_eq!(quorate(&["backup", "-b", &it.address, "--to", &backup, "--once"]).exit_code, 0);
+    let checked = quorate(&["fsck", &backup]);
+    assert!(checked.out.contains("newest record: 20"), "{checked:?}");
+}
+
+#[test]
+fn mistyped_setting_is_named_with_its_line() {
+    let node = Node::dynamic(1);
+    let text = std::fs::read_to_string(node.file())
+        .unwrap()
+        .replace("controller.quorum", "controler.quorum");
+    std::fs::write(node.file(), text).unwrap();
+    let refused = quorate(&["server", &node.file()]);
+    let hint = ":5: controler.quorum.bootstrap.servers is unknown; did you mean controller.quorum.bootstrap.servers?";
+    assert!(refused.exit_code == 2 && refused.err.contains(hint), "{refused:?}");
+}
+
+#[test]
+fn memory_is_estimated_without_a_cluster() {
+    let estimate = quorate(&["what-if", "--partitions", "200,000"]);
+    assert!(estimate.out.contains("about 65 MiB. Give it 320 MiB"), "{estimate:?}");
+    assert_eq!(quorate(&["what-if", "--partitions", "many"]).exit_code, 2);
+}

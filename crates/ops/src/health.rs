@@ -1,0 +1,209 @@
+//! Is the cluster healthy, and if not, what comes first? Combines what the leader and each controller report.
+
+use crate::quorum::list;
+use crate::report::{NodeReport, ReportedIncident};
+use crate::{ObservedQuorum, failures_tolerated};
+use quorate_base::{Incident, NodeId, utc_text};
+use quorate_protocol::features::{Feature, level_name};
+use quorate_protocol::releases::oldest_release;
+use std::collections::BTreeMap;
+
+/// Clocks that are further apart than this need attention.
+const CLOCKS_APART_MS: i64 = 1_000;
+
+/// A controller's report, with the times around it on this machine's clock, in milliseconds since 1970.
+#[derive(Clone, Debug, Default)]
+pub struct TimedReport {
+    pub report: NodeReport,
+    pub asked_ms: i64,
+    pub received_ms: i64,
+}
+
+/// The report of each controller, or why there is none.
+pub type Reports = BTreeMap<NodeId, Result<TimedReport, String>>;
+
+/// The state of a cluster, for people.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// What needs attention, the most urgent first.
+    pub problems: Vec<String>,
+    /// What is not known, and why.
+    pub unknown: Vec<String>,
+    /// Other facts, each with its subject.
+    pub facts: Vec<(&'static str, String)>,
+}
+
+/// Judges a quorum that has a leader.
+pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
+    let mut health = Health::default();
+    let mut known = BTreeMap::new();
+    for (id, report) in reports {
+        match report {
+            Ok(report) => drop(known.insert(*id, report)),
+            Err(why) => health.unknown.push(format!("the warnings of controller {id}: {why}")),
+        }
+    }
+    let mut incidents: Vec<(NodeId, &ReportedIncident)> = known
+        .iter()
+        .flat_map(|(id, it)| it.report.incidents.iter().map(|incident| (*id, incident)))
+        .collect();
+    incidents.sort_by_key(|(_, it)| (kind(it), it.at_ms));
+    let line = |(id, it): &(NodeId, &ReportedIncident)| {
+        format!("{} (controller {id}, {}): {}", it.title, utc_text(it.at_ms), it.message)
+    };
+    let active = incidents.iter().filter(|(_, it)| it.is_active);
+    let (of_quorum, others): (Vec<_>, Vec<_>) =
+        active.partition(|(_, it)| kind(it) <= Some(Incident::ControllersDenied));
+    // Nothing else can be repaired without the quorum.
+    health.problems.extend(of_quorum.into_iter().map(line));
+    health.check_voters(observed, &known);
+    let ready = || known.values().find(|it| it.report.not_ready.is_none());
+    match known.get(&observed.leader_id).or_else(ready) {
+        Some(current) => health.check_partitions(&current.report),
+        None => health
+            .unknown
+            .push("brokers and partitions: use `quorate explain partitions`".to_owned()),
+    }
+    health.problems.extend(others.into_iter().map(line));
+    health.add_version(observed);
+    health.check_clocks(&known);
+    let expires = known.iter().filter_map(|(id, it)| Some((it.report.certificate_expires_ms?, id)));
+    if let Some((ms, id)) = expires.min() {
+        let text = format!("the first one expires at {}, on controller {id}", utc_text(ms));
+        health.facts.push(("certificates", text));
+    }
+    let elections: Vec<_> =
+        incidents.iter().filter(|(_, it)| kind(it) == Some(Incident::Election)).collect();
+    for (id, it) in elections.iter().rev().take(ELECTIONS_SHOWN) {
+        health
+            .facts
+            .push(("election", format!("{} controller {id} {}", utc_text(it.at_ms), it.message)));
+    }
+    health.add_fast_fencing(observed, &known);
+    health
+}
+
+/// How many of the newest requests for an election are shown.
+const ELECTIONS_SHOWN: usize = 3;
+
+/// `None` for a kind of a newer release.
+fn kind(incident: &ReportedIncident) -> Option<Incident> {
+    Incident::ALL.into_iter().find(|it| it.name() == incident.kind)
+}
+
+type Known<'a> = BTreeMap<NodeId, &'a TimedReport>;
+
+impl Health {
+    fn check_voters(&mut self, observed: &ObservedQuorum, known: &Known<'_>) {
+        let voters: Vec<NodeId> = observed.voters.keys().copied().collect();
+        let (caught_up, behind): (Vec<NodeId>, Vec<NodeId>) =
+            voters.iter().partition(|id| observed.is_caught_up(&observed.voters[id]));
+        if !behind.is_empty() {
+            let risk = match failures_tolerated(&caught_up, [voters.as_slice()]) {
+                ..=0 => "The next failure stops the quorum".to_owned(),
+                more => format!("The quorum can tolerate {more} more"),
+            };
+            let ids = list(&behind);
+            self.problems.push(format!(
+                "Controllers are down or behind: {ids}. {risk}. Start them, or look at their logs"
+            ));
+        }
+        for (id, it) in known {
+            let why = it.report.not_ready.iter();
+            self.problems.extend(why.map(|why| format!("Controller {id} is not ready: {why}")));
+        }
+    }
+
+    fn check_partitions(&mut self, report: &NodeReport) {
+        for (count, what) in [
+            (report.without_leader, "without a leader"),
+            (report.below_min_isr, "that refuse producers with acks=all"),
+            (report.lack_replicas, "with replicas that are not in sync"),
+        ] {
+            if count > 0 {
+                self.problems.push(format!("Partitions {what}: {count}. `quorate explain partitions` shows which ones, and why"));
+            }
+        }
+        if !report.fenced_brokers.is_empty() {
+            let ids = list(&report.fenced_brokers);
+            self.problems.push(format!(
+                "Brokers are fenced: {ids}. Start them, or unregister those that are gone for good"
+            ));
+        }
+        self.facts.push((
+            "size",
+            format!("{} brokers, {} partitions", report.brokers, report.partitions),
+        ));
+    }
+
+    fn add_version(&mut self, observed: &ObservedQuorum) {
+        let level = observed.finalized.get(Feature::MetadataVersion.name());
+        let Some(name) = level.and_then(|it| level_name(*it)) else { return };
+        let levels = observed.finalized.iter();
+        let oldest = oldest_release(
+            levels.filter_map(|(name, level)| Some((Feature::from_name(name)?, *level))),
+        );
+        self.facts
+            .push(("metadata.version", format!("{name}, for brokers of Kafka {oldest} and newer")));
+    }
+
+    /// A controller has read its clock at some time between the question and the response. Only a difference that this
+    /// cannot explain counts.
+    fn check_clocks(&mut self, known: &Known<'_>) {
+        let at_least =
+            known.iter().map(|(id, it)| (it.report.wall_ms.saturating_sub(it.received_ms), id));
+        let at_most =
+            known.iter().map(|(id, it)| (it.report.wall_ms.saturating_sub(it.asked_ms), id));
+        let (Some((ahead, fast)), Some((behind, slow))) = (at_least.max(), at_most.min()) else {
+            return;
+        };
+        let apart_ms = ahead.saturating_sub(behind);
+        if apart_ms > CLOCKS_APART_MS {
+            self.problems.push(format!(
+                "The clock of controller {fast} is {:.1} s ahead of that of controller {slow}. Check the time service (NTP)",
+                apart_ms as f64 / 1000.0
+            ));
+        } else if known.len() > 1 {
+            self.facts
+                .push(("clocks", format!("those of controllers {} agree", list(known.keys()))));
+        }
+    }
+
+    /// Only a leader guesses, so its setting counts. The others may have led before.
+    fn add_fast_fencing(&mut self, observed: &ObservedQuorum, known: &Known<'_>) {
+        let leader = observed.leader_id;
+        let (Some(of_leader), Some(at)) = (known.get(&leader), observed.controllers.get(&leader))
+        else {
+            return;
+        };
+        let mut all = of_leader.report.fast_fencing.clone();
+        known
+            .iter()
+            .filter(|(id, _)| **id != leader)
+            .for_each(|(_, it)| all.add(&it.report.fast_fencing));
+        self.facts.push(("fast fencing", all.text(&at.address)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn clocks(second: (i64, i64, i64)) -> Health {
+        let timed = |(asked_ms, wall_ms, received_ms)| TimedReport {
+            report: NodeReport { wall_ms, ..Default::default() },
+            asked_ms,
+            received_ms,
+        };
+        let mut health = Health::default();
+        health.check_clocks(&[(NodeId(1), &timed((0, 5, 10))), (NodeId(2), &timed(second))].into());
+        health
+    }
+
+    #[test]
+    fn slow_response_is_no_wrong_clock() {
+        assert_eq!(clocks((0, 4_000, 4_001)).problems, [""; 0]);
+        let found = clocks((0, 4_000, 10)).problems.concat();
+        assert!(found.contains("controller 2 is 4.0 s ahead of that of controller 1"), "{found}");
+    }
+}

@@ -1,0 +1,198 @@
+//! What Quorate's commands can ask a Quorate controller, beyond Kafka's requests.
+//!
+//! A question is JSON in a tagged field of a DescribeConfigs request without resources, and the response has the same field.
+//! So it uses the listener, the login and the ACLs that exist anyway. Kafka's controllers ignore the field.
+
+use quorate_base::{NodeId, utc_text};
+use quorate_config::FastFencing;
+use quorate_protocol::UnknownTags;
+use serde::{Deserialize, Serialize};
+
+/// The tagged field. Raft uses the numbers below it.
+pub const TAG: u32 = 20_483;
+
+/// So many right guesses without a wrong one are enough to recommend fast fencing.
+const RIGHT_GUESSES_NEEDED: u64 = 3;
+
+/// The content of the tagged field, if there is one.
+pub fn field(tags: &UnknownTags) -> Option<&[u8]> {
+    tags.iter().find(|(tag, _)| *tag == TAG).map(|(_, bytes)| &bytes[..])
+}
+
+/// Tagged fields with this question or response. A response is a `Result` whose error is a text for people.
+pub fn tagged(content: &impl Serialize) -> UnknownTags {
+    let mut tags = UnknownTags::default();
+    // Only maps whose keys are not texts cannot be written, and there are none.
+    tags.insert(TAG, serde_json::to_vec(content).unwrap_or_default().into());
+    tags
+}
+
+/// A question to one controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Question {
+    /// Its [`NodeReport`]. Needs DESCRIBE_CONFIGS on the cluster.
+    Report,
+    /// The list of its [`AuditFile`]s, the oldest first. Needs CLUSTER_ACTION, like the metadata log.
+    AuditFiles,
+    /// Some [`AuditLines`] of a file, from a position in bytes. Needs CLUSTER_ACTION.
+    AuditLines { file: u64, from: u64 },
+}
+
+/// A file of the audit log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditFile {
+    /// It stays the same when the file is closed and renamed.
+    pub id: u64,
+    /// Its size.
+    pub bytes: u64,
+    /// When it was last written, in milliseconds since 1970.
+    pub written_ms: i64,
+}
+
+/// A part of an [`AuditFile`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditLines {
+    /// Whole lines.
+    pub text: String,
+    /// The position after them. It has not advanced if there are no more lines, or if the file is gone.
+    pub next: u64,
+}
+
+/// What a controller knows about its own health and that of the cluster. Fields that a release lacks have their default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeReport {
+    /// Its wall clock, in milliseconds since 1970.
+    pub wall_ms: i64,
+    /// Why it is not ready; `None` if it is.
+    pub not_ready: Option<String>,
+    /// The newest incidents of each kind.
+    pub incidents: Vec<ReportedIncident>,
+    /// When its first certificate expires, in milliseconds since 1970; `None` without TLS.
+    pub certificate_expires_ms: Option<i64>,
+    /// The number of registered brokers.
+    pub brokers: usize,
+    /// Those that are fenced.
+    pub fenced_brokers: Vec<NodeId>,
+    /// The number of partitions. Each counts for at most one of the next three figures.
+    pub partitions: usize,
+    /// Partitions without a leader.
+    pub without_leader: usize,
+    /// Partitions that refuse producers with acks=all.
+    pub below_min_isr: usize,
+    /// Other partitions with replicas that are not in sync.
+    pub lack_replicas: usize,
+    /// Its experience with fast fencing.
+    pub fast_fencing: FencingReport,
+}
+
+/// An incident, as a controller reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportedIncident {
+    /// [`quorate_base::Incident::name`].
+    pub kind: String,
+    /// [`quorate_base::Incident::title`].
+    pub title: String,
+    /// The line in the log: cause and remedy.
+    pub message: String,
+    /// When it was last seen, in milliseconds since 1970.
+    pub at_ms: i64,
+    /// Whether it is recent enough to need attention.
+    pub is_active: bool,
+}
+
+/// The guesses of fast fencing since a controller started, or the sum of several controllers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FencingReport {
+    /// The value of `quorate.fast.fencing`.
+    pub mode: String,
+    /// The number of right guesses.
+    pub right: u64,
+    /// How much earlier than the end of the session they were, in total.
+    pub saved_ms: u64,
+    /// The number of wrong guesses.
+    pub wrong: u64,
+    /// The newest wrong ones: the broker, and when it was heard again, in milliseconds since 1970.
+    pub newest_wrong: Vec<(NodeId, i64)>,
+    /// How often none of a new broker process's listeners could be reached.
+    pub unreachable: u64,
+}
+
+impl FencingReport {
+    /// Adds the guesses of another controller.
+    pub fn add(&mut self, other: &FencingReport) {
+        self.right = self.right.saturating_add(other.right);
+        self.saved_ms = self.saved_ms.saturating_add(other.saved_ms);
+        self.wrong = self.wrong.saturating_add(other.wrong);
+        self.unreachable = self.unreachable.saturating_add(other.unreachable);
+        self.newest_wrong.extend(&other.newest_wrong);
+    }
+
+    /// The results and a recommendation, for people. `controller` is an address for the command in it.
+    pub fn text(&self, controller: &str) -> String {
+        let FencingReport { mode, right, wrong, unreachable, .. } = self;
+        let is_on = match FastFencing::from_name(mode) {
+            Some(FastFencing::On) => true,
+            Some(FastFencing::Observe) => false,
+            Some(FastFencing::Off) | None => return mode.clone(),
+        };
+        let mut text =
+            format!("{mode}: {right} right and {wrong} wrong guesses that a broker had died.");
+        if *right > 0 {
+            let seconds = self.saved_ms as f64 / 1000.0;
+            text += &format!(
+                " The right ones were {seconds:.1} s earlier than the session timeout, in total."
+            );
+        }
+        for (broker, at_ms) in &self.newest_wrong {
+            text += &format!(" Broker {broker} was alive at {}.", utc_text(*at_ms));
+        }
+        if *unreachable > 0 {
+            text += &format!(
+                " {unreachable} times, a broker could not be watched, because its listeners were out of reach."
+            );
+        }
+        let set = |to: FastFencing| {
+            format!(
+                "kafka-configs.sh --bootstrap-controller {controller} --alter --broker-defaults --add-config {}={}",
+                FastFencing::SETTING,
+                to.name()
+            )
+        };
+        text + &match (is_on, *wrong) {
+            (true, 0) => String::new(),
+            (true, _) => format!(" Switch it back in this network: {}", set(FastFencing::Observe)),
+            (false, 0) if *right >= RIGHT_GUESSES_NEEDED => {
+                format!(" We recommend switching it on: {}", set(FastFencing::On))
+            }
+            (false, 0) => format!(" A recommendation needs {RIGHT_GUESSES_NEEDED} right guesses."),
+            (false, _) => " Do not switch it on in this network.".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_wrong_guess_ends_the_recommendation() {
+        let mode = "observe".to_owned();
+        let mut all = FencingReport { mode, right: 2, saved_ms: 15_000, ..Default::default() };
+        assert!(all.text("c:1").ends_with("needs 3 right guesses."));
+        all.add(&FencingReport { right: 1, saved_ms: 8_500, ..Default::default() });
+        assert!(all.text("c:1").contains("23.5 s") && all.text("c:1").ends_with("fencing=on"));
+        all.add(&FencingReport {
+            wrong: 1,
+            newest_wrong: vec![(NodeId(7), 0)],
+            ..Default::default()
+        });
+        let text = all.text("c:1");
+        assert!(text.contains("Broker 7 was alive at 1970") && text.contains("Do not"), "{text}");
+        all.mode = "on".to_owned();
+        assert!(all.text("c:1").ends_with("fencing=observe"));
+    }
+}

@@ -1,0 +1,71 @@
+//! Reads the audit files in parts, for `quorate history` on another machine.
+
+use super::file::audit_files;
+use quorate_ops::report::{AuditFile, AuditLines};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// The most bytes in one part. It is more than the longest line.
+const PART_BYTES: u64 = 512 * 1024;
+
+/// The audit files in a directory, the oldest first.
+pub fn list(dir: &Path) -> io::Result<Vec<AuditFile>> {
+    open_each(dir)?.map(|it| it.map(|(known, _)| known)).collect()
+}
+
+/// Whole lines of the file with this id, from the byte `from` on.
+pub fn lines(dir: &Path, id: u64, from: u64) -> io::Result<AuditLines> {
+    let mut bytes = Vec::new();
+    for opened in open_each(dir)? {
+        let (known, mut file) = opened?;
+        if known.id == id && from < known.bytes {
+            file.seek(SeekFrom::Start(from))?;
+            file.take(PART_BYTES).read_to_end(&mut bytes)?;
+            break;
+        }
+    }
+    // The last line may not be complete yet. A whole part without a line is damage, and the reader must get past it.
+    let damaged = if bytes.len() as u64 == PART_BYTES { bytes.len() } else { 0 };
+    bytes.truncate(bytes.iter().rposition(|it| *it == b'\n').map_or(damaged, |at| at + 1));
+    Ok(AuditLines {
+        text: String::from_utf8_lossy(&bytes).into_owned(),
+        next: from + bytes.len() as u64,
+    })
+}
+
+/// Files are renamed and deleted at any time, so only an open one has an identity.
+fn open_each(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<(AuditFile, File)>>> {
+    let opened = audit_files(dir)?.into_iter().map(|path| {
+        let file = File::open(path)?;
+        let it = file.metadata()?;
+        let written_ms = it.mtime().saturating_add(1).saturating_mul(1000);
+        io::Result::Ok((AuditFile { id: it.ino(), bytes: it.len(), written_ms }, file))
+    });
+    Ok(opened.filter(|it| !it.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::audit::file::CURRENT;
+
+    #[test]
+    fn parts_continue_after_renaming_and_damage() {
+        let dir = tempfile::tempdir().unwrap();
+        let whole = "a line\n".repeat(100_000) + &"\0".repeat(600_000) + "\nlast\n";
+        std::fs::write(dir.path().join(CURRENT), format!("{whole}unfini")).unwrap();
+        let [file] = list(dir.path()).unwrap()[..] else { panic!("one file") };
+        let closed = dir.path().join("quorate-audit-20261122T223900.000Z.log");
+        std::fs::rename(dir.path().join(CURRENT), closed).unwrap();
+        std::fs::write(dir.path().join(CURRENT), "other\n").unwrap();
+        let (mut read, mut from) = (String::new(), 0);
+        for _ in 0..10 {
+            let part = lines(dir.path(), file.id, from).unwrap();
+            (read, from) = (read + &part.text, part.next);
+        }
+        assert!(read == whole);
+        assert_eq!(lines(dir.path(), file.id, u64::MAX).unwrap().text, "");
+    }
+}

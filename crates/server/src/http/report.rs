@@ -1,0 +1,45 @@
+//! The node's report, for `quorate status` and the console.
+
+use super::health;
+use super::state::HttpState;
+use quorate_ops::report::{FencingReport, NodeReport};
+
+impl HttpState {
+    /// What this node knows about its own health and that of the cluster. It looks at no partition.
+    pub fn report(&self) -> NodeReport {
+        let (now, view, image) = (self.now(), self.view(), self.image());
+        let (telemetry, problems) = (&self.telemetry, self.partition_problems());
+        let fast_fencing = view.as_ref().map(|view| {
+            let (mode, results) = &view.node.fast_fencing;
+            FencingReport {
+                mode: mode.name().to_owned(),
+                right: results.right,
+                saved_ms: u64::try_from(results.saved.as_millis()).unwrap_or(u64::MAX),
+                wrong: results.wrong,
+                newest_wrong: results.newest_wrong.iter().copied().collect(),
+                unreachable: telemetry.unreachable_brokers.get(),
+            }
+        });
+        NodeReport {
+            wall_ms: now.wall_ms,
+            not_ready: health::ready(&self.signs(view.as_deref(), now)).err(),
+            incidents: telemetry.incidents.newest(now.time),
+            certificate_expires_ms: telemetry
+                .certificates
+                .first_ends_seconds()
+                .map(|it| it.saturating_mul(1000)),
+            brokers: image.cluster.broker_count(),
+            fenced_brokers: image
+                .cluster
+                .brokers()
+                .filter(|it| it.fenced)
+                .map(|it| it.id)
+                .collect(),
+            partitions: image.topics.partition_count(),
+            without_leader: image.topics.count_without_leader(),
+            below_min_isr: problems.below_min_isr,
+            lack_replicas: problems.at_min_isr + problems.under_replicated,
+            fast_fencing: fast_fencing.unwrap_or_default(),
+        }
+    }
+}
