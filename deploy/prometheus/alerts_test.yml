@@ -2,7 +2,7 @@
 # A healthy quorum of three raises none; every other case is that quorum with one thing wrong,
 # of which only what the alert looks at is written down.
 rule_files: [alerts.yml]
-evaluation_interval: 30s
+evaluation_interval: 1m
 tests:
   - name: healthy
     interval: 1m

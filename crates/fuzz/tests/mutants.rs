@@ -1,4 +1,5 @@
 //! Without the checks for long names, the search for boundary values must find the errors that these checks prevent.
+#![cfg(debug_assertions)]
 
 use quorate_fuzz::boundaries::search;
 

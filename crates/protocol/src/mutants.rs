@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static SKIPS_LENGTH_CHECKS: AtomicBool = AtomicBool::new(false);
 
-/// Whether the bug is switched on. Without the feature `mutants`, this is `false` at compile time.
+/// Whether the bug is switched on. In a release build, this is `false` at compile time.
 #[inline]
 pub fn skips_length_checks() -> bool {
-    cfg!(feature = "mutants") && SKIPS_LENGTH_CHECKS.load(Ordering::Relaxed)
+    cfg!(debug_assertions) && SKIPS_LENGTH_CHECKS.load(Ordering::Relaxed)
 }
 
 /// Switches the bug on for the whole process.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn skip_length_checks() {
     SKIPS_LENGTH_CHECKS.store(true, Ordering::Relaxed);
 }
