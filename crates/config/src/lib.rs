@@ -5,6 +5,7 @@
 
 pub mod address;
 mod audit;
+pub mod combined;
 pub mod connection;
 mod dialect;
 mod node;

@@ -13,12 +13,13 @@ pub(super) fn check_roles(v: &mut Values<'_>) {
     let why = match (has("controller"), has("broker"), roles.len()) {
         (true, false, 1) | (_, _, 0) => return,
         (true, true, 2) => {
-            "expected controller. Combined mode is not supported: run the broker as a separate node"
+            "expected controller. Combined mode is two nodes in Quorate, so its controller cannot take the place of one of Kafka's, \
+             or the reverse: see docs/guide/combined.md"
         }
         (false, true, 1) => {
             "expected controller. Quorate is the controller; run brokers with Apache Kafka"
         }
-        _ => "expected controller",
+        _ => "expected controller, or broker,controller",
     };
     v.wrong_named("process.roles", why);
 }
@@ -247,8 +248,8 @@ pub(super) fn advertised(v: &mut Values<'_>, listeners: &[Listener]) -> Vec<List
     listeners.iter().map(choose).collect()
 }
 
-/// All directories without duplicates, and that of the metadata log.
-pub(super) fn read_dirs(v: &mut Values<'_>) -> (Vec<PathBuf>, PathBuf) {
+/// `log.dirs` without duplicates.
+pub(super) fn read_log_dirs(v: &mut Values<'_>) -> Vec<PathBuf> {
     let setting = if v.present("log.dirs").is_some() { "log.dirs" } else { "log.dir" };
     let mut dirs: Vec<PathBuf> = Vec::new();
     for dir in v.list(setting).into_iter().map(PathBuf::from) {
@@ -258,6 +259,14 @@ pub(super) fn read_dirs(v: &mut Values<'_>) -> (Vec<PathBuf>, PathBuf) {
     }
     if dirs.is_empty() {
         v.wrong_named(setting, "expected at least one directory");
+    }
+    dirs
+}
+
+/// All directories without duplicates, and that of the metadata log.
+pub(super) fn read_dirs(v: &mut Values<'_>) -> (Vec<PathBuf>, PathBuf) {
+    let mut dirs = read_log_dirs(v);
+    if dirs.is_empty() {
         return (Vec::new(), PathBuf::new());
     }
     let metadata = v.present("metadata.log.dir").map(|p| PathBuf::from(&p.value));

@@ -102,6 +102,27 @@ impl Properties {
         self.entries.push(property);
     }
 
+    /// Changes a value. Messages still name the line that it came from.
+    pub(crate) fn set(&mut self, key: &str, value: &str) {
+        let value = value.to_owned();
+        match self.entries.iter_mut().find(|entry| entry.key == key) {
+            Some(entry) => entry.value = value,
+            None => self.put(Property { key: key.to_owned(), value, source: Source::Override }),
+        }
+    }
+
+    /// Removes the settings whose names match.
+    pub(crate) fn remove(&mut self, matches: impl Fn(&str) -> bool) {
+        self.entries.retain(|entry| !matches(&entry.key));
+    }
+
+    /// The text of a file with these settings, secrets included.
+    pub fn text(&self) -> String {
+        let line =
+            |it: &Property| format!("{}={}\n", escape(&it.key, b" =:#!"), escape(&it.value, b""));
+        self.iter().map(line).collect()
+    }
+
     /// The file's name, for messages.
     pub fn file(&self) -> &str {
         &self.file
@@ -195,6 +216,18 @@ fn split_key(line: &[char]) -> (&[char], &[char]) {
         rest = tail;
     }
     (key, rest)
+}
+
+/// The reverse of [`unescape`], in ASCII. `special` has a meaning where the text will be.
+fn escape(text: &str, special: &[u8]) -> String {
+    let escaped = |(at, unit): (usize, u16)| match u8::try_from(unit) {
+        Ok(byte) if byte == b'\\' || special.contains(&byte) || (at, byte) == (0, b' ') => {
+            format!("\\{}", char::from(byte))
+        }
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().enumerate().map(escaped).collect()
 }
 
 fn unescape(text: &[char], source: &Source) -> Result<String, PropertiesError> {

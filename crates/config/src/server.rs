@@ -4,6 +4,7 @@
 
 use crate::address::{self, Listener, StaticVoter, parse_overrides};
 use crate::audit::{AuditConfig, read_audit};
+use crate::combined::{CombinedNode, split};
 use crate::connection::Protocol;
 use crate::node::{
     AuthorizerSettings, advertised, check_own_user, check_roles, controller_listener_names,
@@ -240,6 +241,9 @@ pub struct StorageConfig {
     pub static_voters: Vec<StaticVoter>,
     /// The advertised address of the listener on which controllers connect to each other, if the node has one.
     pub controller_listener: Option<Listener>,
+    /// Both halves, if the file is a combined node's. The other fields then describe only its controller, so that no command
+    /// for controllers touches the broker's data.
+    pub combined: Option<CombinedNode>,
 }
 
 impl ServerConfig {
@@ -321,8 +325,10 @@ impl ServerConfig {
 }
 
 impl StorageConfig {
-    /// Reads a controller's or a broker's file.
+    /// Reads the file of a controller, a broker or a combined node.
     pub fn from_properties(properties: &Properties) -> Result<StorageConfig, ConfigError> {
+        let combined = split(properties)?;
+        let properties = combined.as_ref().map_or(properties, |it| &it.controller);
         let mut values = Values::new(properties);
         let v = &mut values;
         let roles = v.list("process.roles");
@@ -357,6 +363,7 @@ impl StorageConfig {
             metadata_dir,
             static_voters,
             controller_listener,
+            combined,
         })
     }
 }

@@ -106,6 +106,12 @@ pub fn format(
     format_around_log(disk, spec, now_ms, prng)
 }
 
+/// Returns the error with which [`format()`] would refuse. Writes nothing.
+pub fn check_format(disk: &dyn Disk, spec: &FormatSpec) -> Result<(), StorageError> {
+    check_log_has_properties(disk, &spec.metadata_directory)?;
+    check(disk, spec).map(drop)
+}
+
 /// Like [`format()`], but keeps the metadata log, which a restore has just written. It belongs to the formatted node
 /// from now on.
 pub fn format_around_log(

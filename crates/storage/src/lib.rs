@@ -42,8 +42,8 @@ pub use epochs::{EpochCache, EpochStart};
 pub use error::StorageError;
 pub use file_disk::{FileDisk, lock_holder};
 pub use format::{
-    DirRole, FormatSpec, FormattedDir, InitialVoters, check_log_has_properties, format,
-    format_around_log,
+    DirRole, FormatSpec, FormattedDir, InitialVoters, check_format, check_log_has_properties,
+    format, format_around_log,
 };
 pub use log::{Appended, BYTES_PER_SYNC_MAX, LogConfig, LogReader, LogWriter};
 pub use mem_disk::MemDisk;
@@ -54,7 +54,7 @@ pub use replaced_log::replaced_prefix;
 pub use retention::{
     CleanupResult, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,
 };
-pub use settings::read_properties;
+pub use settings::{read_properties, write_properties};
 pub use snapshot::{
     BOOTSTRAP_SNAPSHOT_ID, SnapshotLimits, SnapshotReceiver, SnapshotVoters, Snapshots,
     parse_snapshot_file_name, snapshot_file_name,

@@ -24,15 +24,15 @@ pub static CHAPTERS: &[Chapter] = &[
 
 #[rustfmt::skip]
 const NODE: &[Setting] = &[
-    list("process.roles").required().doc("Must be `controller`: Quorate is the controller; brokers remain Apache Kafka's."),
-    int("node.id").at_least(0).required().doc("This node's id, unique among all controllers and brokers of the cluster. `broker.id` is used if it is missing."),
+    list("process.roles").required().doc("`controller`, or `broker,controller` for a combined node, on which Quorate also runs Apache Kafka's broker."),
+    int("node.id").at_least(0).required().doc("This node's id, unique among all controllers and brokers of the cluster. `broker.id` is used if it is missing. On a combined node it is the broker's, and the controller's is 10000 higher."),
     list("listeners").default("PLAINTEXT://:9092").required().dynamic().doc("The addresses on which this controller listens, as `NAME://host:port`. Each name must be in `controller.listener.names`. An empty host means all interfaces; with port 0 the system chooses one."),
     list("advertised.listeners").doc("The addresses that other nodes use, in the same form, for the given listeners. The others advertise their own address, or this machine's host name if they listen on all interfaces."),
     list("controller.listener.names").required().doc("Names of the listeners that controllers use. Controllers connect to each other on the first one."),
     text("listener.security.protocol.map").default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT").dynamic().doc("The protocol of each listener, as `NAME:PROTOCOL`: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Without this setting, a listener that is named like a protocol uses it, and every other one uses PLAINTEXT."),
     list("log.dirs").doc("Log directories; the metadata log is in the first one, unless `metadata.log.dir` is set. If it is missing, `log.dir` is used."),
     list("log.dir").default("/tmp/kafka-logs").doc("Log directories if `log.dirs` is missing."),
-    text("metadata.log.dir").doc("Directory of the metadata log. By default the first of `log.dirs`."),
+    text("metadata.log.dir").doc("Directory of the metadata log. By default the first of `log.dirs`. On a combined node it is the controller's and outside `log.dirs`: by default the first one's name with `-controller` appended."),
 ];
 
 #[rustfmt::skip]
@@ -185,6 +185,8 @@ const QUORATE: &[Setting] = &[
     text("quorate.topic.policy.replication.factor").not_in_kafka().doc("Rule for new topics: a number or a range, such as `3` or `2..`."),
     text("quorate.topic.policy.config.NAME").not_in_kafka().doc("Rule for the topic configuration NAME, in new topics and in changes: a number, a range, or values such as `delete|compact`. It also holds for the cluster's default, if a topic does not set the configuration. -1 counts as unlimited."),
     text("quorate.topic.policy.except").not_in_kafka().doc("Principals that these rules do not apply to, separated by semicolons: `User:admin;User:ops`. They never apply to topics whose names begin with `__`."),
+    text("quorate.broker.command").default("kafka-server-start.sh").not_in_kafka().doc("The program that runs the broker of a combined node in the foreground: a path, or a name in `PATH`. Its only argument is the broker's properties file."),
+    int("quorate.broker.stop.timeout.ms").default("360000").at_least(0).not_in_kafka().doc("How long that broker may take to stop before it is killed. Without a quorum, Kafka waits five minutes before it closes its logs."),
     boolean("quorate.balancer.enable").default("false").not_in_kafka().doc("The leading controller also runs the balancer, in a process of its own. Its settings may be in the same file; see the guide page about the balancer."),
     text("quorate.balancer.listener.name").not_in_kafka().doc("The brokers' listener on which that balancer connects to them; needed if they have several. It logs in like this controller does to others, or with `listener.name.<name>.*`."),
     text("quorate.balancer.http.listener").not_in_kafka().doc("Address of that balancer's metrics, as `host:port`."),
