@@ -177,7 +177,10 @@ impl State {
 
     /// Voters, and controllers that registered (metadata.version 3.7 and later).
     fn is_controller(&self, id: NodeId) -> bool {
-        self.voters().any(|voter| voter == id) || self.image.cluster.controller(id).is_some()
+        let voters: Vec<NodeId> = self.voters().collect();
+        let is_registered = self.image.cluster.controller(id).is_some();
+        voters.contains(&id)
+            || (is_registered && !quorate_controller::is_replaced(&self.image, &voters, id))
     }
 
     fn is_broker(&self, id: NodeId) -> bool {
@@ -288,6 +291,15 @@ impl Answer {
                     "{several:?} are controllers: stop one at a time, and ask again before the next"
                 )));
             }
+        }
+        let is_left_out =
+            |id| !ids.contains(&id) && (state.is_broker(id) || state.is_controller(id));
+        for (broker, controller) in
+            ids.iter().filter_map(|id| quorate_ops::combined_node(*id, is_left_out))
+        {
+            answer.text += &format!(
+                "note: if broker {broker} and controller {controller} are a combined node, both stop: --stop {broker},{controller}\n"
+            );
         }
         Ok(answer)
     }

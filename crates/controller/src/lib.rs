@@ -46,6 +46,7 @@ pub use apis::{Effect, Handler, cluster_operation, effect, handler};
 pub use authorize::{AuthorizerConfig, authorize};
 pub use config::{ControllerConfig, OwnRegistration};
 pub use controller::Controller;
+pub use decide::controllers::is_replaced;
 pub use decide::quotas::hosts_to_look_up;
 pub use draft::{Draft, MAX_RECORDS_PER_BATCH, MAX_RECORDS_PER_USER_OP, Savepoint, Unwritable};
 pub use env::{Env, RaftView};

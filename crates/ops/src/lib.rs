@@ -13,5 +13,6 @@ pub mod zookeeper;
 pub use findings::{Finding, Findings, Severity};
 pub use quorum::{Controller, ControllerInfo, ObservedQuorum, Program, Replica, Setting};
 pub use stop::{
-    StopController, failures_tolerated, keeps_vote, majority, may_stop, stop_controller,
+    StopController, combined_node, failures_tolerated, keeps_vote, majority, may_stop,
+    stop_controller,
 };

@@ -2,7 +2,7 @@
 
 use crate::quorum::{ObservedQuorum, Replica, list};
 use quorate_base::NodeId;
-use quorate_config::StorageConfig;
+use quorate_config::{StorageConfig, combined};
 
 /// How many of the caught-up voters can fail before the quorum has no majority; negative if it has none now. While a static
 /// quorum changes its configured voters, a majority of each list is needed.
@@ -116,12 +116,28 @@ pub fn may_stop(
         ),
         false => String::new(),
     };
+    let broker = other_half(id, |it| observed.replica(it).is_some()).unwrap_or_default();
     Ok(format!(
         "node {id} can be stopped: {} other voters are caught up ({}), {needed} are needed. While it is down, \
-         {} more can fail{election}",
+         {} more can fail{election}{broker}",
         stop.caught_up.len(),
         list(&stop.caught_up),
         stop.spare(),
+    ))
+}
+
+/// The broker and the controller of the combined node that `id` is a half of, if a node with the other id `exists`.
+pub fn combined_node(id: NodeId, exists: impl Fn(NodeId) -> bool) -> Option<(NodeId, NodeId)> {
+    let mut others = [combined::broker_id(id), combined::controller_id(id)].into_iter().flatten();
+    others.find(|it| exists(*it)).map(|other| (id.min(other), id.max(other)))
+}
+
+/// A sentence to append, if more than this node may stop.
+fn other_half(id: NodeId, exists: impl Fn(NodeId) -> bool) -> Option<String> {
+    let (broker, controller) = combined_node(id, exists)?;
+    Some(format!(
+        ". If broker {broker} and controller {controller} are a combined node, both stop: ask `quorate what-if --stop \
+         {broker},{controller}`"
     ))
 }
 
@@ -150,6 +166,11 @@ fn may_stop_observer(observed: &ObservedQuorum, id: NodeId) -> Result<String, St
     if observed.replica(id).is_none() {
         let voters = list(observed.voters.keys());
         return Err(format!("node {id} is unknown to the quorum; its voters are {voters}"));
+    }
+    // Kafka's leader still lists the broker of a former combined node as a controller.
+    let controller = other_half(id, |it| it > id && observed.voters.contains_key(&it));
+    if let Some(both) = controller {
+        return Err(format!("node {id} is not a voter{both}"));
     }
     if observed.controllers.contains_key(&id) {
         return Ok(format!("node {id} is not a voter; the quorum does not count on it"));
@@ -285,6 +306,16 @@ mod tests {
         }
         // It may be restarted itself, with its setting.
         assert!(ask(&seen, NodeId(3)).is_ok());
+    }
+
+    #[test]
+    fn both_halves_of_combined_node_are_named() {
+        let mut seen = quorum(&[10_001, 10_002, 10_003].map(|id| (NodeId(id), Some(0))));
+        seen.observers = vec![replica(ReplicaKey { id: NodeId(2), directory_id: None }, Some(0))];
+        seen.controllers.insert(NodeId(2), unreachable());
+        assert!(ask(&seen, NodeId(10_002)).unwrap().contains("--stop 2,10002"));
+        assert!(ask(&seen, NodeId(2)).unwrap_err().contains("--stop 2,10002"));
+        assert!(!ask(&seen, NodeId(10_003)).unwrap().contains("combined"));
     }
 
     #[test]

@@ -83,6 +83,14 @@ pub fn register_controller(
     ControllerRegistrationResponse::default()
 }
 
+/// Whether a controller's registration is a leftover of Kafka's combined node: the id is now only a broker's, and the
+/// controller next to it votes instead. It would block the very metadata.version that is needed to remove it.
+pub fn is_replaced(image: &Image, voters: &[NodeId], id: NodeId) -> bool {
+    !voters.contains(&id)
+        && image.cluster.broker(id).is_some()
+        && quorate_config::combined::controller_id(id).is_some_and(|it| voters.contains(&it))
+}
+
 /// UnregisterController: removes the registration of a controller that is gone.
 pub fn unregister_controller(
     _env: &mut Env<'_>,
@@ -237,6 +245,7 @@ pub fn describe_cluster(
         brokers: image
             .cluster
             .controllers()
+            .filter(|it| !is_replaced(image, &raft.voters, it.id))
             .filter_map(|it| Some((it.id, on_listener(&it.listeners)?)))
             .map(|(id, listener)| describe_cluster_response::DescribeClusterBroker {
                 broker_id: id.0,

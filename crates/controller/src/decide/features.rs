@@ -194,7 +194,7 @@ fn reason_not_supported(env: &Env<'_>, image: &Image, feature: &str, level: i16)
     };
     let by_controllers = || {
         let others = image.cluster.controllers().filter(|it| it.id != own);
-        others.into_iter().find_map(|it| {
+        others.filter(|it| !crate::is_replaced(image, &env.raft.voters, it.id)).find_map(|it| {
             unsupported_by(&format!("Controller {}", it.id), &it.features, feature, level)
         })
     };

@@ -5,7 +5,7 @@ use quorate_base::{NodeId, Now, Prng};
 use quorate_controller::decide::features::update_features;
 use quorate_controller::{
     ControllerConfig, Draft, Env, Heartbeats, OwnRegistration, RaftView, RequestContext,
-    TokenSecrets,
+    TokenSecrets, is_replaced,
 };
 use quorate_metadata::{Image, Str};
 use quorate_protocol::features::{Feature, MetadataVersion, advertised, default_level};
@@ -83,7 +83,7 @@ pub fn upgrade(
     Ok(Upgrade {
         metadata_version: (now.name().to_owned(), target.name().to_owned()),
         changes: changes.collect(),
-        blockers: blockers(image, &wanted),
+        blockers: blockers(image, voters, &wanted),
         unregistered_voters: match now.supports_controller_registration() {
             true => voters
                 .iter()
@@ -97,7 +97,11 @@ pub fn upgrade(
     })
 }
 
-fn blockers(image: &Image, wanted: &BTreeMap<&'static str, i16>) -> Vec<IncompatibleNode> {
+fn blockers(
+    image: &Image,
+    voters: &[NodeId],
+    wanted: &BTreeMap<&'static str, i16>,
+) -> Vec<IncompatibleNode> {
     let mut out = Vec::new();
     let mut check = |node: String, features: &BTreeMap<Str, (i16, i16)>| {
         for (name, level) in wanted {
@@ -111,7 +115,7 @@ fn blockers(image: &Image, wanted: &BTreeMap<&'static str, i16>) -> Vec<Incompat
     for broker in image.cluster.brokers() {
         check(format!("broker {}", broker.id), &broker.features);
     }
-    for controller in image.cluster.controllers() {
+    for controller in image.cluster.controllers().filter(|it| !is_replaced(image, voters, it.id)) {
         check(format!("controller {}", controller.id), &controller.features);
     }
     out

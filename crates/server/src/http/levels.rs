@@ -1,6 +1,7 @@
 //! Whether all registered nodes support a higher `metadata.version`, for `/status`.
 
 use quorate_base::NodeId;
+use quorate_controller::is_replaced;
 use quorate_metadata::{Image, Str};
 use quorate_protocol::features::{Feature, MetadataVersion};
 use quorate_protocol::releases::raise_command;
@@ -31,7 +32,10 @@ fn accepted_by_all(image: &Image, voters: &[NodeId]) -> Option<MetadataVersion> 
         features.get(Feature::MetadataVersion.name()).map_or(0, |(_, newest)| *newest)
     };
     let brokers = cluster.brokers().map(|it| newest(&it.features));
-    let controllers = cluster.controllers().map(|it| newest(&it.features));
+    let controllers = cluster
+        .controllers()
+        .filter(|it| !is_replaced(image, voters, it.id))
+        .map(|it| newest(&it.features));
     let ours = MetadataVersion::LATEST_PRODUCTION.level();
     MetadataVersion::from_level(brokers.chain(controllers).min()?.min(ours))
 }
