@@ -7,6 +7,7 @@ mod output;
 mod args;
 mod backup;
 mod balance;
+mod combined;
 mod command_config;
 mod diff;
 mod dump;
@@ -25,6 +26,7 @@ mod recover;
 mod restore;
 mod server;
 mod shadow;
+mod split_config;
 mod status;
 mod storage_tool;
 mod table;
@@ -41,9 +43,10 @@ use std::process::ExitCode;
 type Entry = (fn() -> Command, fn(&Parsed) -> Result<(), Failure>);
 
 /// All commands, in the order of the help text.
-const COMMANDS: [Entry; 22] = [
+const COMMANDS: [Entry; 23] = [
     (server::command, server::run),
     (storage_tool::command, storage_tool::run),
+    (split_config::command, split_config::run),
     (status::command, status::run),
     (quorum::command, quorum::run),
     (migrate::command, migrate::run),
@@ -82,6 +85,7 @@ fn command() -> Command {
 }
 
 fn main() -> ExitCode {
+    quorate_server::broker::become_broker();
     memory::keep_small();
     let all = Parsed::new(command().get_matches());
     let (name, parsed) = all.subcommand();

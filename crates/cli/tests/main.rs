@@ -5,6 +5,7 @@ mod support;
 
 mod backup;
 mod balance;
+mod combined;
 mod connection_limits;
 mod container;
 mod deleted_log;

@@ -5,16 +5,16 @@
 //! leadership changes: the former leader stops its balancer, and the new one starts one, which continues all operations.
 //! While one of Kafka's controllers leads, each follower that runs Quorate has a balancer.
 
+use crate::child;
 use crate::driver::core::PublishedImage;
 use crate::driver::meter::CoreView;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::kill;
 use quorate_config::BalancerConfig;
 use quorate_config::connection::Protocol;
 use quorate_metadata::{Image, Listener};
 use quorate_raft::Role;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -175,10 +175,7 @@ impl BalancerLauncher {
     fn launch(&self) -> Result<Child, String> {
         let image = self.published.borrow().image.clone();
         let access = broker_access(&image, self.config.listener.as_deref())?;
-        let program = std::env::current_exe().map_err(|why| format!("no program: {why}"))?;
-        let program = quorate_config::installed_program(program);
-        let mut command = self.command(&program, &access);
-        let child = command.spawn().map_err(|why| format!("{}: {why}", program.display()))?;
+        let child = child::spawn(&mut self.command(&access)?)?;
         tracing::info!(
             "this controller runs the balancer, as process {}. It connects to the brokers' listener {}",
             child.id(),
@@ -187,8 +184,9 @@ impl BalancerLauncher {
         Ok(child)
     }
 
-    fn command(&self, program: &Path, access: &BrokerAccess) -> Command {
-        let mut command = Command::new(program);
+    fn command(&self, access: &BrokerAccess) -> Result<Command, String> {
+        // This thread starts it again, so it needs no parent process of its own that does.
+        let mut command = child::own_program(quorate_config::BALANCER_PARENT)?;
         command.arg("balancer").arg(&self.file);
         let own = [
             format!("bootstrap.servers={}", access.servers.join(",")),
@@ -200,28 +198,18 @@ impl BalancerLauncher {
         for text in self.overrides.iter().chain(&own) {
             command.args(["--override", text]);
         }
-        // This thread starts it again, so it needs no parent process of its own that does.
-        command.env(quorate_config::BALANCER_PARENT, std::process::id().to_string());
         command.stdin(Stdio::null());
-        command
+        Ok(command)
     }
 }
 
 /// Lets the balancer respond to its clients first.
 fn stop(child: &mut Child) {
     let end = Instant::now() + LAST_RESPONSES;
-    if let Ok(id) = i32::try_from(child.id()) {
-        // This fails only if it has just ended.
-        let _ = kill(Pid::from_raw(id), Signal::SIGTERM);
-    }
-    while matches!(child.try_wait(), Ok(None)) {
-        if Instant::now() >= end {
-            let _ = child.kill();
-            let _ = child.wait();
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let id = child::pid(child);
+    // A signal fails only if it has just ended.
+    let send = |signal| _ = kill(id, signal);
+    child::stop(send, || matches!(child.try_wait(), Ok(None)), || Instant::now() >= end);
 }
 
 #[cfg(test)]

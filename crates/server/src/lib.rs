@@ -5,6 +5,8 @@
 
 pub mod audit;
 pub mod balancer;
+pub mod broker;
+mod child;
 pub mod driver;
 pub mod http;
 pub mod logging;

@@ -2,6 +2,7 @@
 
 use crate::audit::Audit;
 use crate::balancer::BalancerLauncher;
+use crate::broker::SupervisedBroker;
 use crate::driver::clock::{Clock, wall_ms};
 use crate::driver::core::{self, CoreTools, PublishedImage, exit};
 use crate::driver::disk::DiskThread;
@@ -26,7 +27,7 @@ use crate::telemetry::Telemetry;
 use crate::{logging, random};
 use quorate_base::{NodeId, Prng};
 use quorate_config::address::Listener;
-use quorate_config::{ConfigError, ServerConfig};
+use quorate_config::{ConfigError, Properties, ServerConfig, combined};
 use quorate_controller::ReadView;
 use quorate_metadata::Image;
 use quorate_node::Event;
@@ -92,14 +93,18 @@ impl StartError {
     }
 }
 
-/// Runs a server in the foreground until it stops. Returns the exit code.
-pub fn run(file: &Path, overrides: &[String]) -> i32 {
-    run_on(Arc::new(FileDisk), file, overrides)
+/// Runs a server in the foreground until it stops, with the result of [`read_settings`]. Returns the exit code.
+pub fn run(file: &Path, overrides: &[String], properties: Properties) -> i32 {
+    finish(start_and_wait(Arc::new(FileDisk), file, overrides, properties))
 }
 
 /// Like [`run`], with another disk: for tests with disks that fail.
 pub fn run_on(disk: Arc<dyn Disk>, file: &Path, overrides: &[String]) -> i32 {
-    let ended = start_and_wait(disk, file, overrides);
+    let properties = read_settings(file, overrides).map_err(StartError::from);
+    finish(properties.and_then(|it| start_and_wait(disk, file, overrides, it)))
+}
+
+fn finish(ended: Result<i32, StartError>) -> i32 {
     logging::finish();
     match ended {
         Ok(exit_code) => exit_code,
@@ -110,16 +115,22 @@ pub fn run_on(disk: Arc<dyn Disk>, file: &Path, overrides: &[String]) -> i32 {
     }
 }
 
+/// The settings of a file, with those of `--override`.
+pub fn read_settings(file: &Path, overrides: &[String]) -> Result<Properties, ConfigError> {
+    let mut properties = read_properties(file)?;
+    overrides.iter().try_for_each(|text| properties.override_with(text))?;
+    Ok(properties)
+}
+
 fn start_and_wait(
     disk: Arc<dyn Disk>,
     file: &Path,
     overrides: &[String],
+    properties: Properties,
 ) -> Result<i32, StartError> {
-    let mut properties = read_properties(file).map_err(ConfigError::from)?;
-    for text in overrides {
-        properties.override_with(text).map_err(ConfigError::from)?;
-    }
-    let config = ServerConfig::from_properties(&properties)?;
+    let combined = combined::split(&properties)?;
+    let own = combined.as_ref().map_or(&properties, |it| &it.controller);
+    let config = ServerConfig::from_properties(own)?;
     logging::start(&config.log_level)?;
     if !config.unknown.is_empty() {
         tracing::warn!("ignoring unknown settings: {}", config.unknown.join(", "));
@@ -127,6 +138,7 @@ fn start_and_wait(
     let mut prng = Prng::new(random::seed()?);
     let dir = open_node_dir(disk, &dir_config(&config), &mut prng, wall_ms())?;
     log_recovery(&dir);
+    let cluster_id = dir.meta.cluster_id.clone();
     let runtimes = Runtimes::start()?;
     let bound = runtimes.listeners.block_on(bind_all(&config))?;
     let http = runtimes.http.block_on(bind_http(&config))?;
@@ -139,7 +151,10 @@ fn start_and_wait(
                 let config = balancer;
                 BalancerLauncher { file, overrides, config, views, published }.start()?;
             }
-            Ok(server.serve(runtimes, bound, config.node_id))
+            let (views, published) = (server.views.clone(), server.published.clone());
+            let broker =
+                combined.map(|it| SupervisedBroker::start(it, cluster_id, views, published));
+            Ok(server.serve(runtimes, bound, config.node_id, broker.transpose()?))
         }
         Err(error) => {
             runtimes.end(Duration::ZERO);
@@ -410,9 +425,16 @@ impl Server {
     }
 
     /// Accepts connections until the node ends.
-    fn serve(self, runtimes: Runtimes, bound: Vec<BoundListener>, node_id: NodeId) -> i32 {
+    fn serve(
+        self,
+        runtimes: Runtimes,
+        bound: Vec<BoundListener>,
+        node_id: NodeId,
+        broker: Option<SupervisedBroker>,
+    ) -> i32 {
         let runtime = &runtimes.listeners;
-        runtime.spawn(shut_down_on_signal(self.queue.clone(), self.context.telemetry.clone()));
+        let telemetry = self.context.telemetry.clone();
+        runtime.spawn(shut_down_on_signal(self.queue.clone(), telemetry, broker));
         runtime.spawn(print_when_ready(self.views, node_id, self.listeners));
         for bound in bound {
             runtime.spawn(accept::accept(self.context.clone(), bound));
@@ -455,7 +477,11 @@ fn join_in_time(thread: JoinHandle<()>) -> Option<std::thread::Result<()>> {
 
 /// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A second signal ends the process
 /// within seconds.
-async fn shut_down_on_signal(core: CoreQueue, telemetry: Arc<Telemetry>) {
+async fn shut_down_on_signal(
+    core: CoreQueue,
+    telemetry: Arc<Telemetry>,
+    broker: Option<SupervisedBroker>,
+) {
     let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
     let [Ok(mut term), Ok(mut int), Ok(mut hup)] = kinds.map(signal) else {
         tracing::error!(
@@ -473,8 +499,17 @@ async fn shut_down_on_signal(core: CoreQueue, telemetry: Arc<Telemetry>) {
         if times == 0 {
             tracing::info!("received a stop signal, shutting down (a leader resigns first)");
             telemetry.stop();
-            core.tell(Event::Shutdown);
+            let (core, broker) = (core.clone(), broker.clone());
+            tokio::spawn(async move {
+                if let Some(broker) = broker {
+                    broker.stop().await;
+                }
+                core.tell(Event::Shutdown);
+            });
         } else {
+            if let Some(broker) = &broker {
+                let _ = tokio::time::timeout(LAST_CHANCE, broker.kill()).await;
+            }
             core.fail("received a second stop signal during shutdown".to_owned(), exit::FAILED);
             // The core thread does not react while it waits for a disk that hangs.
             std::thread::spawn(|| {

@@ -2,19 +2,21 @@
 
 use super::{existing, levels, lost_properties, scram};
 use crate::args::Parsed;
+use crate::combined;
 use crate::failure::Failure;
 use bytes::Bytes;
 use quorate_base::{NodeId, Prng, ReplicaKey, Uuid};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_host_port;
+use quorate_config::combined::{CombinedNode, controller_id};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_protocol::features::{MetadataVersion, record_version};
 use quorate_server::driver::clock::wall_ms;
 use quorate_server::random;
 use quorate_storage::{
-    DirRole, Disk, FileDisk, FormatSpec, FormattedDir, InitialVoters, MetaProperties, format,
-    read_properties,
+    DirRole, Disk, FileDisk, FormatSpec, FormattedDir, InitialVoters, MetaProperties, check_format,
+    format, read_properties,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -27,10 +29,14 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let file = args.value("config").ok_or_else(|| required("--config/-c"))?;
     let cluster_id = args.value("cluster-id").ok_or_else(|| required("--cluster-id/-t"))?;
     let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
+    config.combined.iter().try_for_each(combined::check_if_new)?;
     let voters = initial_voters(args, &config)?;
     let dynamic = !matches!(voters, InitialVoters::None) || args.has("no-initial-controllers");
     lost_properties::refuse(&config, cluster_id)?;
     let is_formatted = MetaProperties::load(&FileDisk, &config.metadata_dir)?.is_some();
+    if !is_formatted && voters != InitialVoters::None {
+        config.combined.iter().try_for_each(combined::check_new_cluster)?;
+    }
     let replaces_disk = !is_formatted
         && !args.has("no-probe")
         && existing::check(args, Path::new(file), &config, cluster_id, &voters)?;
@@ -59,7 +65,14 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         replaces_disk,
     };
     let disk: Arc<dyn Disk> = Arc::new(FileDisk);
-    let done = format(&disk, &spec, wall_ms(), &mut Prng::new(random::seed()?))?;
+    let broker = config.combined.as_ref().map(|node| broker_spec(node, &spec));
+    broker.iter().try_for_each(|it| check_format(&FileDisk, it))?;
+    let mut prng = Prng::new(random::seed()?);
+    let mut done = format(&disk, &spec, wall_ms(), &mut prng)?;
+    if let Some(broker) = &broker {
+        let dirs = format(&disk, broker, wall_ms(), &mut prng)?;
+        done.extend(dirs.into_iter().map(|dir| FormattedDir { role: DirRole::Data, ..dir }));
+    }
     let is_new = |dir: &FormattedDir| dir.formatted_now && dir.role != DirRole::Data;
     if !done.iter().any(is_new) {
         report_unused_options(args);
@@ -73,10 +86,39 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         let (role, path) = (dir.role, dir.path.display());
         outln!("Formatting {role} {path} with metadata.version {}.", levels.metadata_version);
     }
+    if let Some(CombinedNode { broker_id, controller_id, .. }) = config.combined {
+        outln!("This combined node is broker {broker_id} and controller {controller_id}.");
+    }
     if config.is_controller {
         outln!("{}", levels.advice());
     }
     Ok(())
+}
+
+/// The broker of a combined node gets voters and records from the quorum.
+fn broker_spec(node: &CombinedNode, controller: &FormatSpec) -> FormatSpec {
+    FormatSpec {
+        node_id: node.broker_id,
+        directories: node.broker_dirs.clone(),
+        metadata_directory: node.broker_dirs[0].clone(),
+        initial_voters: InitialVoters::None,
+        bootstrap_records: Vec::new(),
+        ..controller.clone()
+    }
+}
+
+/// Refuses a list that is written for Kafka's combined nodes. It is not translated: it does not say which others are combined.
+fn check_controller_ids(node: &CombinedNode, voters: &[Voter]) -> Result<(), Failure> {
+    let CombinedNode { broker_id, controller_id: own, .. } = node;
+    if voters.iter().all(|it| it.key.id != *broker_id) {
+        return Ok(());
+    }
+    let instead = |it: &Voter| Some(format!("{}@ for {}@", controller_id(it.key.id)?, it.key.id));
+    Err(Failure::usage(format!(
+        "--initial-controllers names {broker_id}, which is the broker of this combined node. Its controller is {own}, because \
+         Kafka's broker exits when a controller with its id leads. If all nodes are combined, write {}",
+        voters.iter().filter_map(instead).collect::<Vec<_>>().join(", ")
+    )))
 }
 
 /// Formats the directories of a controller that joins a running cluster, as `--no-initial-controllers`
@@ -163,7 +205,9 @@ pub fn initial_voters(args: &Parsed, config: &StorageConfig) -> Result<InitialVo
     if let Some(list) = explicit {
         let listener = config.controller_listener.as_ref();
         let listener = listener.map_or("CONTROLLER", |listener| &listener.name);
-        return Ok(InitialVoters::Explicit(parse_voters(list, listener)?));
+        let voters = parse_voters(list, listener)?;
+        config.combined.iter().try_for_each(|node| check_controller_ids(node, &voters))?;
+        return Ok(InitialVoters::Explicit(voters));
     }
     if config.is_controller && config.static_voters.is_empty() && !none {
         return Err(Failure::usage(

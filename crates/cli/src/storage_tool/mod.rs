@@ -106,6 +106,12 @@ fn info(args: &Parsed) -> Result<(), Failure> {
     let file = args.value("config");
     let file = file.ok_or_else(|| Failure::usage("argument --config/-c is required"))?;
     let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
+    let own = print_info(&config);
+    let Some(node) = &config.combined else { return own };
+    own.and(print_info(&StorageConfig::from_properties(&node.broker)?))
+}
+
+fn print_info(config: &StorageConfig) -> Result<(), Failure> {
     let (mut found, mut problems, mut metas) = (Vec::new(), Vec::new(), Vec::new());
     for dir in &config.log_dirs {
         let shown = dir.display();

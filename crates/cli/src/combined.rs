@@ -1,0 +1,103 @@
+//! Checks the directories of a combined node, for `server`, `storage format` and `split-config`.
+
+use crate::failure::Failure;
+use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, overlap};
+use quorate_inspect::{InspectOptions, inspect};
+use quorate_server::broker::BROKER_PROPERTIES;
+use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Refuses directories on which the two halves would not be safe. Changes nothing.
+pub fn check(node: &CombinedNode) -> Result<(), Failure> {
+    check_places(node)?;
+    node.broker_dirs.iter().chain([&node.controller_dir]).try_for_each(|dir| check_log(node, dir))
+}
+
+/// The same, unless the node has run on them. Reading the logs would delay each restart, and a broker's disk that hangs
+/// would stop the controller. The supervisor checks the running quorum before each start of the broker.
+pub fn check_if_new(node: &CombinedNode) -> Result<(), Failure> {
+    if node.controller_dir.join(BROKER_PROPERTIES).exists() { Ok(()) } else { check(node) }
+}
+
+/// Refuses first voters next to a broker that has been part of a cluster.
+pub fn check_new_cluster(node: &CombinedNode) -> Result<(), Failure> {
+    let Some(used) = node.broker_dirs.iter().find(|it| it.join(METADATA_DIR).exists()) else {
+        return Ok(());
+    };
+    Err(refused(format!(
+        "the broker has run in {}, but the controller's directory {} is not formatted. A new quorum would know none of the \
+         broker's topics. If that directory is elsewhere, set metadata.log.dir. If it is lost: quorate quorum \
+         replace-controller --config {}. To join a running quorum, use --no-initial-controllers",
+        used.display(),
+        node.controller_dir.display(),
+        node.broker.file()
+    )))
+}
+
+fn check_places(node: &CombinedNode) -> Result<(), Failure> {
+    let wrong =
+        |why: String| Failure::usage(format!("{}: metadata.log.dir: {why}", node.broker.file()));
+    let own = resolved(&node.controller_dir);
+    if node.broker_dirs.iter().any(|dir| overlap(&own, &resolved(dir))) {
+        return Err(wrong(format!("it leads to {}; {NEEDS_OWN_DIRECTORY}", own.display())));
+    }
+    let device = |dir: &Path| dir.ancestors().find_map(|it| it.metadata().ok()).map(|it| it.dev());
+    let first = resolved(&node.broker_dirs[0]);
+    if node.is_default_dir && !own.exists() && device(&own) != device(&first) {
+        return Err(wrong(format!(
+            "expected a directory for the controller, outside log.dirs. The default, {}, is not on the file system of {}, \
+             and may not outlive a container",
+            own.display(),
+            first.display()
+        )));
+    }
+    Ok(())
+}
+
+/// An absolute path without links, as far as it exists.
+fn resolved(dir: &Path) -> PathBuf {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let from = |base: &Path| Some(base.canonicalize().ok()?.join(dir.strip_prefix(base).ok()?));
+    dir.ancestors().find_map(from).unwrap_or_else(|| dir.clone())
+}
+
+fn check_log(node: &CombinedNode, dir: &Path) -> Result<(), Failure> {
+    if !dir.join(METADATA_DIR).exists() {
+        return Ok(());
+    }
+    let (log, shown, id) = (inspect(&InspectOptions::of(dir)).log, dir.display(), node.broker_id);
+    if log.kraft_version == 0 && log.end.offset > 0 {
+        return Err(refused(format!(
+            "the metadata log in {shown} has kraft.version 0, but {NEEDS_DYNAMIC_QUORUM}"
+        )));
+    }
+    let was_voter = match dir == node.controller_dir {
+        true => MetaProperties::load(&FileDisk, dir)?.is_some_and(|it| it.node_id == id),
+        false => log.voters.is_some_and(|set| set.voters.iter().any(|it| it.key.id == id)),
+    };
+    if was_voter {
+        let remedy = match log.end.offset {
+            0 => {
+                "If the node has never run, move its directories away, and use quorate storage format. Otherwise start"
+            }
+            _ => "Start",
+        };
+        return Err(refused(format!(
+            "{shown} has the metadata log of voter {id}, as Kafka's combined node leaves it. Here {id} is only the broker, and \
+             the controller is {}, with a log of its own: the quorum would lose a voter. {remedy} it with Kafka again, and \
+             follow \"From Kafka's combined nodes\" in docs/guide/combined.md",
+            node.controller_id
+        )));
+    }
+    if dir != node.controller_dir && dir != node.broker_dirs[0] {
+        return Err(refused(format!(
+            "{shown} has the broker's copy of the metadata log, so it must be the first of log.dirs. Put new directories last"
+        )));
+    }
+    Ok(())
+}
+
+fn refused(why: String) -> Failure {
+    Failure { message: format!("refused, nothing was written: {why}"), exit_code: 3 }
+}

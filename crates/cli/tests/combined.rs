@@ -1,0 +1,322 @@
+//! Combined nodes, with a script as the broker.
+
+use crate::support::{Answer, decides, free_ports, quorate, wait_for};
+use quorate_base::NodeId;
+use quorate_controller::is_replaced;
+use quorate_protocol::records::RegisterBrokerRecord;
+use quorate_storage::{Disk, FileDisk, read_properties};
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::process::{Child, Command, Stdio};
+use tempfile::TempDir;
+
+const CLUSTER: &str = "MvDxzVmcRsaTz33bUuRU6A";
+
+/// Records its starts and signals. After SIGTERM it stays while the file `hold` exists. It ends with the test's folder.
+const BROKER: &str = r#"#!/bin/sh
+cd "$(dirname "$0")"
+grep -qx process.roles=broker "$1" || exit 9
+trap 'echo $$ >> terms; stops=yes' TERM
+echo $$ >> starts
+while [ -e broker.sh ] && { [ -z "$stops" ] || [ -e hold ]; }; do sleep 0.1; done
+"#;
+
+struct Combined {
+    home: TempDir,
+    address: String,
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Running {
+    fn exit_code(mut self) -> Option<i32> {
+        await_end(self.0.id());
+        self.0.wait().unwrap().code()
+    }
+}
+
+impl Combined {
+    fn new() -> Combined {
+        let address = format!("127.0.0.1:{}", free_ports(1)[0]);
+        let node = Combined { home: tempfile::tempdir().unwrap(), address };
+        node.script("broker.sh", BROKER);
+        node.configure("");
+        node
+    }
+
+    fn formatted() -> Combined {
+        let node = Combined::new();
+        says(node.format(&["--standalone"]), 0, "broker 1 and controller 10001");
+        node
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.home.path().join(name).display().to_string()
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    fn script(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+        fs::set_permissions(self.path(name), Permissions::from_mode(0o755)).unwrap();
+    }
+
+    fn configure(&self, more: &str) {
+        let text = format!(
+            "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://127.0.0.1:1,CONTROLLER://ADDRESS\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=ADDRESS\nlog.dirs=~/data,~/more\n\
+             quorate.broker.command=~/broker.sh\n{more}\n"
+        );
+        let text = text.replace("ADDRESS", &self.address).replace("~/", &self.path(""));
+        fs::write(self.path("node"), text).unwrap();
+    }
+
+    fn format(&self, flags: &[&str]) -> Answer {
+        quorate(&[&["storage", "format", "-t", CLUSTER, "-c", &self.path("node")], flags].concat())
+    }
+
+    fn start(&self) -> Running {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.args(["server", &self.path("node")]).env_remove("RUST_LOG").stdout(Stdio::null());
+        Running(command.stderr(File::create(self.path("log")).unwrap()).spawn().unwrap())
+    }
+
+    /// The process id of the broker with this number, from 0.
+    fn await_broker(&self, number: usize) -> u32 {
+        wait_for("a broker starts", || self.read("starts").lines().nth(number)?.parse().ok())
+    }
+
+    fn await_text(&self, name: &str, text: &str) {
+        wait_for(&format!("{name} has {text}"), || self.read(name).contains(text).then_some(()));
+    }
+
+    fn all_refuse(&self, exit_code: i32, hint: &str) {
+        let count = || fs::read_dir(self.home.path()).unwrap().count();
+        let before = count();
+        says(self.format(&["--standalone", "--ignore-formatted"]), exit_code, hint);
+        for command in ["split-config", "server"] {
+            says(quorate(&[command, &self.path("node")]), exit_code, hint);
+        }
+        assert_eq!(count(), before, "something was written");
+    }
+}
+
+#[track_caller]
+fn says(answer: Answer, exit_code: i32, hint: &str) {
+    let has_hint = answer.out.contains(hint) || answer.err.contains(hint);
+    assert!(answer.exit_code == exit_code && has_hint, "{hint}: {answer:?}");
+}
+
+fn signal(name: &str, process: u32) {
+    assert!(Command::new("kill").args([name, &process.to_string()]).status().unwrap().success());
+}
+
+fn runs(process: u32) -> bool {
+    // An ended process has no open files, even if nobody has waited for it.
+    fs::read_link(format!("/proc/{process}/fd/0")).is_ok()
+}
+
+fn await_end(process: u32) {
+    wait_for("a process ends", || (!runs(process)).then_some(()));
+}
+
+const ONLY_CONTROLLER: &str = "process.roles=controller\nlisteners=CONTROLLER://ADDRESS";
+
+#[test]
+fn broker_is_restarted_and_stops_first() {
+    let node = Combined::formatted();
+    let server = node.start();
+    signal("-KILL", node.await_broker(0));
+    signal("-KILL", node.await_broker(1));
+    node.await_text("log", "is started again in 2 s");
+    let broker = node.await_broker(2);
+    node.script("hold", "");
+    signal("-TERM", server.0.id());
+    node.await_text("terms", &broker.to_string());
+    wait_for("the controller still decides", || decides(&node.address).then_some(()));
+    fs::remove_file(node.path("hold")).unwrap();
+    assert_eq!(server.exit_code(), Some(0));
+    assert!(!runs(broker) && node.read("starts").lines().count() == 3);
+}
+
+#[test]
+fn killed_controller_leaves_no_broker() {
+    let node = Combined::formatted();
+    let server = node.start();
+    let broker = node.await_broker(0);
+    drop(server);
+    await_end(broker);
+    assert!(!node.read("terms").is_empty(), "it could shut down cleanly");
+}
+
+#[test]
+fn hanging_broker_never_runs_twice() {
+    let node = Combined::formatted();
+    // Without `exec`, the broker is not the controller's child.
+    node.script("wrapper.sh", &format!("#!/bin/sh\n{} \"$1\"\nexit 1\n", node.path("broker.sh")));
+    node.configure("quorate.broker.stop.timeout.ms=500\nquorate.broker.command=~/wrapper.sh");
+    node.script("hold", "");
+    let server = node.start();
+    let first = node.await_broker(0);
+    drop(server);
+    let server = node.start();
+    let second = node.await_broker(1);
+    assert!(!runs(first));
+    signal("-TERM", server.0.id());
+    assert_eq!(server.exit_code(), Some(0));
+    assert!(!runs(second));
+}
+
+#[test]
+fn only_a_second_signal_kills_the_broker() {
+    let node = Combined::formatted();
+    node.script("hold", "");
+    let server = node.start();
+    let broker = node.await_broker(0);
+    says(quorate(&["server", &node.path("node")]), 3, "lock");
+    assert_eq!(node.read("terms"), "", "a second server leaves the broker alone");
+    signal("-TERM", server.0.id());
+    node.await_text("terms", &broker.to_string());
+    signal("-TERM", server.0.id());
+    await_end(server.0.id());
+    await_end(broker);
+}
+
+#[test]
+fn controller_runs_without_the_brokers_directory() {
+    let node = Combined::formatted();
+    fs::remove_file(node.path("data/meta.properties")).unwrap();
+    let lock = FileDisk.lock(node.path("data/.lock").as_ref()).unwrap();
+    let _server = node.start();
+    node.await_text("log", "stop and disable it");
+    drop(lock);
+    node.await_text("log", "is not formatted");
+    wait_for("the controller decides", || decides(&node.address).then_some(()));
+    says(node.format(&["--no-initial-controllers", "--ignore-formatted"]), 0, "Formatting data");
+    node.await_broker(0);
+}
+
+#[test]
+fn both_commands_write_the_same_private_file() {
+    let node = Combined::formatted();
+    node.configure(
+        "advertised.listeners=controller://ADDRESS\ncontroller.quorum.auto.join.enable=true\n\
+         odd\\ k\\=y=\\ a\\\\b\\n#=\\u00fc\\ud83d\\ude00",
+    );
+    let _server = node.start();
+    node.await_broker(0);
+    // The broker's copy of the metadata log.
+    fs::create_dir(node.path("data/__cluster_metadata-0")).unwrap();
+    says(quorate(&["split-config", &node.path("node")]), 0, "controller 10001");
+    says(quorate(&["split-config", &node.path("node")]), 2, "--force");
+    says(quorate(&["storage", "info", "-c", &node.path("node")]), 0, "node.id=1,");
+    let names =
+        ["controller.properties", "broker.properties", "data-controller/quorate.broker.properties"];
+    let [controller, broker, supervised] = names.map(|name| {
+        assert_eq!(fs::metadata(node.path(name)).unwrap().permissions().mode() & 0o077, 0);
+        read_properties(node.path(name).as_ref()).unwrap()
+    });
+    assert_eq!(broker.text(), supervised.text());
+    assert_eq!(controller.get("log.dirs").unwrap().value, node.path("data-controller"));
+    assert_eq!(broker.get("listeners").unwrap().value, "PLAINTEXT://127.0.0.1:1");
+    assert_eq!(broker.get("odd k=y").unwrap().value, " a\\b\n#=ü😀");
+    for key in
+        ["advertised.listeners", "controller.quorum.auto.join.enable", "quorate.broker.command"]
+    {
+        assert_eq!(broker.get(key), None);
+    }
+}
+
+#[test]
+fn unsafe_files_are_refused() {
+    let node = Combined::new();
+    fs::create_dir(node.path("data")).unwrap();
+    symlink(node.path("data"), node.path("link")).unwrap();
+    for (line, hint) in [
+        ("controller.quorum.voters=1@ADDRESS", "needs a dynamic quorum"),
+        ("metadata.log.dir=~/more", "neither in log.dirs"),
+        ("metadata.log.dir=~/link/inside", "neither in log.dirs"),
+        ("log.dirs=/", "neither in log.dirs"),
+        ("log.dirs=/proc", "is not on the file system"),
+        ("log.dirs=,", "at least one directory"),
+        ("listeners=CONTROLLER://ADDRESS", "one for the broker"),
+        ("listeners=CONTROLLER://ADDRESS,PLAINTEXT://ADDRESS", "cannot both have port"),
+        ("node.id=2147483647", "a smaller id"),
+    ] {
+        node.configure(line);
+        node.all_refuse(2, hint);
+    }
+    node.configure("quorate.broker.command=~/absent");
+    says(quorate(&["server", &node.path("node")]), 2, "Set quorate.broker.command");
+    says(node.format(&["--initial-controllers", &format!("1@a:1:{CLUSTER}")]), 2, "10001@ for 1@");
+}
+
+#[test]
+fn directories_of_kafkas_combined_node_are_refused() {
+    for place in ["", "metadata.log.dir=~/metadata"] {
+        let node = Combined::new();
+        node.configure(&format!("{ONLY_CONTROLLER}\n{place}"));
+        says(node.format(&["--standalone"]), 0, "");
+        node.configure(place);
+        node.all_refuse(3, "From Kafka's combined nodes");
+    }
+}
+
+#[test]
+fn static_quorum_is_refused_on_disk() {
+    let node = Combined::new();
+    node.configure(&format!("{ONLY_CONTROLLER}\ncontroller.quorum.voters=1@ADDRESS"));
+    says(node.format(&[]), 0, "");
+    let server = node.start();
+    wait_for("it has a log", || decides(&node.address).then_some(()));
+    drop(server);
+    node.configure("");
+    node.all_refuse(3, "kraft.version 0");
+}
+
+#[test]
+fn broker_is_kept_from_an_unsafe_quorum() {
+    for (voters, flags, hint) in [
+        ("controller.quorum.voters=1@ADDRESS", &[][..], "kraft.version is 0"),
+        ("", &["--standalone"][..], "a voter with the broker's id 1"),
+    ] {
+        let other = Combined::new();
+        other.configure(&format!("{ONLY_CONTROLLER}\n{voters}"));
+        says(other.format(flags), 0, "");
+        let node = Combined::new();
+        node.configure(&format!("controller.quorum.bootstrap.servers={}", other.address));
+        says(node.format(&["--no-initial-controllers"]), 0, "");
+        let _servers = [other.start(), node.start()];
+        node.await_text("log", hint);
+        assert_eq!(node.read("starts"), "");
+    }
+}
+
+#[test]
+fn replaced_controller_is_only_a_broker() {
+    let mut image = quorate_metadata::Image::empty();
+    assert!(!is_replaced(&image, &[NodeId(10_001)], NodeId(1)), "no broker has its id");
+    image.apply(&RegisterBrokerRecord { broker_id: 1, ..Default::default() }.into()).unwrap();
+    for (voters, expected) in [([2, 10_001], true), ([1, 10_001], false), ([2, 10_003], false)] {
+        assert_eq!(is_replaced(&image, &voters.map(NodeId), NodeId(1)), expected, "{voters:?}");
+    }
+}
+
+#[test]
+fn lost_controller_directory_begins_no_new_quorum() {
+    let node = Combined::formatted();
+    fs::create_dir(node.path("data/__cluster_metadata-0")).unwrap();
+    let again = || node.format(&["--standalone", "--ignore-formatted"]);
+    says(again(), 0, "already formatted");
+    fs::remove_dir_all(node.path("data-controller")).unwrap();
+    says(again(), 3, "replace-controller");
+}

@@ -1,0 +1,267 @@
+//! A combined node: the controller supervises Kafka's broker. No failure of the broker stops the controller.
+
+mod process;
+
+pub use process::{BROKER_PROPERTIES, become_broker, is_program};
+
+use crate::child;
+use crate::driver::core::PublishedImage;
+use crate::driver::meter::CoreView;
+use nix::sys::signal::{Signal, kill, killpg};
+use process::BrokerFiles;
+use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM};
+use quorate_storage::{LOCK, META_PROPERTIES, lock_holder};
+use std::io;
+use std::process::Child;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// How often to check whether the broker runs, and whether it should.
+const CHECK: Duration = Duration::from_millis(100);
+/// The pause before a broker is started again. It doubles with each failure in a row.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A broker that ran for this long had started well.
+const STABLE_AFTER: Duration = Duration::from_secs(120);
+/// How often to repeat why the broker is not started.
+const REPORT_AGAIN: Duration = Duration::from_secs(60);
+/// How long a stopping controller stays for the controlled shutdown of other brokers.
+const OTHER_BROKERS: Duration = Duration::from_secs(10);
+
+/// What is to happen to the broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Run,
+    Stop,
+    Kill,
+}
+
+/// The handle of the thread that supervises the broker.
+#[derive(Clone)]
+pub(crate) struct SupervisedBroker(watch::Sender<Order>);
+
+impl SupervisedBroker {
+    /// Keeps the broker running from now on.
+    pub fn start(
+        node: CombinedNode,
+        cluster_id: String,
+        views: watch::Receiver<Option<Arc<CoreView>>>,
+        published: watch::Receiver<PublishedImage>,
+    ) -> io::Result<SupervisedBroker> {
+        let (broker, controller) = (node.broker_id, node.controller_id);
+        let dir = node.controller_dir.display();
+        tracing::info!(
+            "this is a combined node: broker {broker}, and controller {controller} in {dir}"
+        );
+        let files = BrokerFiles::write(&node).map_err(|why| {
+            io::Error::other(format!("the broker's files cannot be written to {dir}: {why}"))
+        })?;
+        let (orders, order) = watch::channel(Order::Run);
+        let supervisor = Supervisor { node, cluster_id, files, views, published, order };
+        // The kernel sends the broker SIGTERM when this thread ends.
+        let thread = std::thread::Builder::new().name("quorate-broker".to_owned());
+        thread.spawn(move || supervisor.run())?;
+        Ok(SupervisedBroker(orders))
+    }
+
+    /// Stops the broker. When this returns, no controlled shutdown needs the controller any more.
+    pub async fn stop(&self) {
+        self.0.send_replace(Order::Stop);
+        self.0.closed().await;
+    }
+
+    /// Kills the broker, and waits for its end.
+    pub async fn kill(&self) {
+        self.0.send_replace(Order::Kill);
+        self.0.closed().await;
+    }
+}
+
+/// The pause before the next start of a broker that has ended.
+fn next_pause(last: Duration, ran_for: Duration) -> Duration {
+    if ran_for >= STABLE_AFTER { PAUSE_MIN } else { (last * 2).clamp(PAUSE_MIN, PAUSE_MAX) }
+}
+
+struct Supervisor {
+    node: CombinedNode,
+    cluster_id: String,
+    files: BrokerFiles,
+    views: watch::Receiver<Option<Arc<CoreView>>>,
+    published: watch::Receiver<PublishedImage>,
+    order: watch::Receiver<Order>,
+}
+
+impl Supervisor {
+    fn run(self) {
+        self.stop_earlier_broker();
+        let mut pause = Duration::ZERO;
+        while let Some(mut broker) = self.start_when_possible() {
+            let started = Instant::now();
+            self.wait(Order::Run, || !matches!(broker.try_wait(), Ok(None)));
+            match (broker.try_wait(), self.is(Order::Run)) {
+                (Ok(Some(status)), true) => {
+                    pause = next_pause(pause, started.elapsed());
+                    let advice = match status.success() {
+                        true => {
+                            "quorate.broker.command must stay in the foreground, without -daemon or &"
+                        }
+                        false => "Its own log says why",
+                    };
+                    tracing::warn!(
+                        "the broker ended ({status}) and is started again in {} s. The controller keeps running. {advice}",
+                        pause.as_secs()
+                    );
+                }
+                _ => tracing::info!(
+                    "stopping the broker first. Without a majority of the controllers that takes five minutes; a second \
+                     stop signal kills it"
+                ),
+            }
+            self.stop_group(&mut broker);
+            let ended = Instant::now();
+            self.wait(Order::Run, || ended.elapsed() >= pause);
+        }
+        // If all nodes stop at once, the slowest broker still needs a majority.
+        let ended = Instant::now();
+        self.wait(Order::Stop, || {
+            ended.elapsed() >= OTHER_BROKERS || !self.is_other_broker_stopping()
+        });
+    }
+
+    fn is(&self, order: Order) -> bool {
+        *self.order.borrow() == order
+    }
+
+    /// Waits for a condition, as long as this order holds.
+    fn wait(&self, order: Order, mut is_over: impl FnMut() -> bool) {
+        while self.is(order) && !is_over() {
+            std::thread::sleep(CHECK);
+        }
+    }
+
+    fn is_other_broker_stopping(&self) -> bool {
+        let image = self.published.borrow().image.clone();
+        let mut others = image.cluster.brokers().filter(|it| it.id != self.node.broker_id);
+        others.any(|it| it.in_controlled_shutdown && !it.fenced)
+    }
+
+    /// `None` if the node stops first.
+    fn start_when_possible(&self) -> Option<Child> {
+        let mut reported = (String::new(), Instant::now());
+        let mut broker = None;
+        self.wait(Order::Run, || {
+            let checked = self.check_directories().and_then(|()| self.check_quorum());
+            match checked.and_then(|()| self.files.start(&self.node.command)) {
+                Ok(started) => broker = Some(started),
+                Err(why) if why == reported.0 && reported.1.elapsed() < REPORT_AGAIN => {}
+                Err(why) => {
+                    // Every start begins without a leader.
+                    if why != NO_LEADER || why == reported.0 {
+                        tracing::warn!("the broker is not started yet: {why}");
+                    } else {
+                        tracing::info!("the broker is started once the quorum has a leader");
+                    }
+                    reported = (why, Instant::now());
+                }
+            }
+            broker.is_some()
+        });
+        let (id, file) = (broker.as_ref()?.id(), self.files.properties.display());
+        tracing::info!("started the broker as process {id}, with the settings in {file}");
+        broker
+    }
+
+    /// An empty directory says nothing about the quorum that it joins, so this is checked at run time too.
+    fn check_quorum(&self) -> Result<(), String> {
+        let view = self.views.borrow().clone().ok_or(NO_LEADER)?;
+        let (quorum, id) = (&view.node.quorum, self.node.broker_id);
+        if quorum.leader.is_none() || quorum.high_watermark.is_none() {
+            return Err(NO_LEADER.to_owned());
+        }
+        if quorum.kraft_version == 0 {
+            return Err(format!("kraft.version is 0, but {NEEDS_DYNAMIC_QUORUM}"));
+        }
+        if quorum.voters.iter().any(|it| it.key.id == id) {
+            return Err(format!(
+                "the quorum has a voter with the broker's id {id}. If that was Kafka's combined node on this machine, remove \
+                 it with quorate quorum remove-controller. If not, this node needs another node.id"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_directories(&self) -> Result<(), String> {
+        // The broker cannot run without its first directory. Whether it can without others is for Kafka to say.
+        let dir = &self.node.broker_dirs[0];
+        if let Ok(Some(holder)) = lock_holder(&dir.join(LOCK)) {
+            return Err(format!(
+                "{holder} is using {}. If another service runs Kafka there, stop and disable it",
+                dir.display()
+            ));
+        }
+        if let Ok(false) = dir.join(META_PROPERTIES).try_exists() {
+            return Err(format!(
+                "{} is not formatted. Mount its disk, or, if the disk is new: quorate storage format --config {} \
+                 --cluster-id {} --no-initial-controllers --ignore-formatted",
+                dir.display(),
+                self.node.broker.file(),
+                self.cluster_id
+            ));
+        }
+        Ok(())
+    }
+
+    fn stop_earlier_broker(&self) {
+        let Some(id) = self.files.processes().pop() else { return };
+        tracing::warn!(
+            "the broker of an earlier start still runs as process {id}, and is stopped first"
+        );
+        let send = |signal| self.files.processes().into_iter().for_each(|id| _ = kill(id, signal));
+        self.stop(send, || !self.files.processes().is_empty());
+    }
+
+    /// Also for a broker that has ended: that may have been only a script around it.
+    fn stop_group(&self, broker: &mut Child) {
+        let group = child::pid(broker);
+        let send = |signal| {
+            // These fail only for processes that have ended.
+            let _ = killpg(group, signal);
+            let has_left = |id: &_| nix::unistd::getpgid(Some(*id)) != Ok(group);
+            self.files.processes().into_iter().filter(has_left).for_each(|id| _ = kill(id, signal));
+        };
+        self.stop(send, || {
+            matches!(broker.try_wait(), Ok(None)) || !self.files.processes().is_empty()
+        });
+        send(Signal::SIGKILL);
+    }
+
+    fn stop(&self, send: impl Fn(Signal), is_running: impl FnMut() -> bool) {
+        let since = Instant::now();
+        let is_late = || since.elapsed() >= self.node.stop_timeout || self.is(Order::Kill);
+        if !child::stop(send, is_running, is_late) {
+            tracing::warn!(
+                "killed the broker, which had not stopped after {} s (quorate.broker.stop.timeout.ms, or a second stop \
+                 signal). It checks its logs at its next start",
+                since.elapsed().as_secs()
+            );
+        }
+    }
+}
+
+const NO_LEADER: &str = "this controller knows no leader. Start the other nodes";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_doubles_until_a_broker_is_stable() {
+        let mut pause = Duration::ZERO;
+        let pauses = [0, 5, 0, 60, 0, 0, 0, 120].map(|ran_for| {
+            pause = next_pause(pause, Duration::from_secs(ran_for));
+            pause.as_secs()
+        });
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30, 1]);
+    }
+}
