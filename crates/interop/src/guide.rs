@@ -124,7 +124,7 @@ fn path_with(bin: &Path) -> std::ffi::OsString {
 }
 
 /// Writes `quorate` and scripts with the names of Kafka's.
-fn write_programs(bin: &Path, kafka: KafkaVersion) -> TestResult<()> {
+pub fn write_programs(bin: &Path, kafka: KafkaVersion) -> TestResult<()> {
     let quorate = bin.join("quorate");
     symlink(quorate_binary()?, &quorate)
         .map_err(|e| Failure(format!("cannot link {}: {e}", quorate.display())))?;

@@ -43,7 +43,7 @@ mod zookeeper;
 pub use binary::quorate_binary;
 pub use cluster::{Cluster, ClusterBuilder, Controller, STOP_DEADLINE};
 pub use failure::{Failure, TestResult};
-pub use guide::{run_guide, run_guide_on_a_machine};
+pub use guide::{run_guide, run_guide_on_a_machine, write_programs};
 pub use image_hash::{ImageHash, connections_ended, http_get};
 pub use kafka::{KafkaVersion, Tool};
 pub use leader_loss::{LeaderFailure, LeaderFailures, drill_rounds};

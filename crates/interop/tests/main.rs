@@ -24,6 +24,7 @@ mod balancer_secured;
 mod broker_failures;
 mod brokers_and_tools;
 mod client_records;
+mod combined;
 mod console;
 mod controller_restarts;
 mod dashboards;
