@@ -213,7 +213,7 @@ mod tests {
             ("pasword=hunter2", "client.properties:1: pasword is no setting"),
             ("security.protocol=TLS", "security.protocol=TLS: expected PLAINTEXT, SSL"),
             ("security.protocol=SSL", "client.properties: ssl.truststore.location: missing"),
-            ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism: GSSAPI is not supported"),
+            ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism: GSSAPI needs useKeyTab=true"),
             (
                 "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN",
                 "client.properties:2: sasl.mechanism: PLAIN needs username and password in",

@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts a login: [`ClientSecurity::begin_login`], or [`ClientSecurity::begin_login_now`] for threads that must not
-/// wait for a token.
-pub type BeginLogin = fn(&ClientSecurity) -> Result<Option<(Login, Vec<u8>)>, String>;
+/// wait for a token or a ticket. The second argument is the server's host.
+pub type BeginLogin = fn(&ClientSecurity, &str) -> Result<Option<(Login, Vec<u8>)>, String>;
 
 /// Counts the traffic of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

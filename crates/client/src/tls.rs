@@ -11,7 +11,7 @@ pub(crate) fn server_name(address: &str) -> io::Result<ServerName<'static>> {
 }
 
 /// The host of `host:port`, without the brackets of an IPv6 address.
-fn host_of(address: &str) -> &str {
+pub(crate) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
 }

@@ -151,6 +151,13 @@ fn read_sasl(get: &dyn Fn(&str) -> Option<String>, problems: &mut Vec<Unusable>)
                     "missing for OAUTHBEARER: without keys no token can be verified",
                 ))
             }
+            Mechanism::Gssapi if settings.kerberos.as_ref().is_none_or(|it| !it.has_keys()) => {
+                problems.push(Unusable::new(
+                    "sasl.jaas.config",
+                    "GSSAPI, the default of sasl.enabled.mechanisms, needs a Krb5LoginModule with \
+                     useKeyTab=true, keyTab and principal here; a separate JAAS file is not read",
+                ))
+            }
             _ => {}
         }
         mechanisms.push(settings);

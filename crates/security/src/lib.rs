@@ -1,13 +1,14 @@
 //! Authentication and encryption: TLS from Kafka's stores, principals from certificates, and both sides of the SASL
 //! mechanisms. This crate opens no Kafka connections. TLS settings become `rustls` configurations, and a SASL mechanism
 //! is a state machine that gets a token and returns one. It reads the files of stores, and OAUTHBEARER's keys and
-//! tokens from files or over HTTP.
+//! tokens from files or over HTTP. It gets Kerberos tickets from a KDC.
 #![forbid(unsafe_code)]
 
 pub mod dn;
 mod jks;
 mod jwks;
 mod jwt;
+pub mod kerberos;
 mod oauth;
 pub mod outgoing;
 mod refreshed;

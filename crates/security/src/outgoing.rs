@@ -1,5 +1,6 @@
 //! Secures outgoing connections: from a controller to other controllers, or from a tool to a quorum.
 
+use crate::kerberos::{Credential, TicketSource};
 use crate::sasl::{Login, Mechanism};
 use crate::settings::MechanismSettings;
 use crate::tls;
@@ -18,6 +19,7 @@ pub struct ClientSecurity {
     pub tls: Option<ReloadingTlsConfig<ClientConfig>>,
     sasl: Option<MechanismSettings>,
     token: Option<TokenSource>,
+    tickets: Option<TicketSource>,
 }
 
 impl ClientSecurity {
@@ -31,7 +33,9 @@ impl ClientSecurity {
             Some(sasl) => TokenSource::open(&sasl.oauth)?,
             None => None,
         };
-        Ok(ClientSecurity { tls, sasl: settings.sasl.clone(), token })
+        let kerberos = settings.sasl.as_ref().and_then(|it| it.kerberos.as_ref());
+        let tickets = kerberos.map(TicketSource::open).transpose()?;
+        Ok(ClientSecurity { tls, sasl: settings.sasl.clone(), token, tickets })
     }
 
     /// Neither encryption nor authentication.
@@ -44,20 +48,31 @@ impl ClientSecurity {
         self.sasl.as_ref().map(|it| it.mechanism)
     }
 
-    /// Starts a login, and returns the first token to send; `None` without a login. Blocks until the first OAUTHBEARER
-    /// token has been fetched. For tools.
-    pub fn begin_login(&self) -> Result<Option<(Login, Vec<u8>)>, String> {
-        self.begin(TokenSource::wait)
+    /// Starts to fetch the Kerberos ticket for a host, so that it is there when a login needs it.
+    pub fn prepare_login(&self, host: &str) {
+        if let Some(tickets) = &self.tickets {
+            // A failed fetch is logged and repeated.
+            let _ = tickets.current(host);
+        }
     }
 
-    /// Like [`ClientSecurity::begin_login`], but uses the current OAUTHBEARER token and never waits for an endpoint.
+    /// Starts a login at a host, and returns the first token to send; `None` without a login. Blocks until the first
+    /// OAUTHBEARER token or Kerberos ticket has been fetched. For tools.
+    pub fn begin_login(&self, host: &str) -> Result<Option<(Login, Vec<u8>)>, String> {
+        self.begin(TokenSource::wait, |tickets| tickets.wait(host))
+    }
+
+    /// Like [`ClientSecurity::begin_login`], but uses the current token or ticket and never waits for its issuer.
     /// For servers.
-    pub fn begin_login_now(&self) -> Result<Option<(Login, Vec<u8>)>, String> {
-        self.begin(TokenSource::current)
+    pub fn begin_login_now(&self, host: &str) -> Result<Option<(Login, Vec<u8>)>, String> {
+        self.begin(TokenSource::current, |tickets| tickets.current(host))
     }
 
-    /// The other side rejected the login. An OAUTHBEARER token is replaced soon.
-    pub fn login_is_rejected(&self) {
+    /// The host rejected the login. An OAUTHBEARER token or a Kerberos ticket is replaced soon.
+    pub fn login_is_rejected(&self, host: &str) {
+        if let Some(tickets) = &self.tickets {
+            tickets.is_rejected(host);
+        }
         if let Some(token) = &self.token {
             token.is_rejected();
         }
@@ -66,12 +81,14 @@ impl ClientSecurity {
     fn begin(
         &self,
         token: fn(&TokenSource) -> Result<Secret, String>,
+        ticket: impl Fn(&TicketSource) -> Result<Arc<Credential>, String>,
     ) -> Result<Option<(Login, Vec<u8>)>, String> {
         let Some(sasl) = &self.sasl else { return Ok(None) };
         let token = self.token.as_ref().map(token).transpose()?;
+        let ticket = self.tickets.as_ref().map(ticket).transpose()?;
         let mut random = [0; 24];
         SystemRandom::new().fill(&mut random).map_err(|_| "the system provides no random bytes")?;
-        Ok(Some(Login::begin(sasl, token, &random)))
+        Login::begin(sasl, token, ticket.as_deref(), &random).map(Some)
     }
 }
 

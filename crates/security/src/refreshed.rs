@@ -53,7 +53,7 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() });
         let refreshed = Refreshed { shared: shared.clone() };
         std::thread::Builder::new()
-            .name("quorate-oauth".to_owned())
+            .name("quorate-refresh".to_owned())
             .spawn(move || keep(&shared, what, refresh_pause, &fetch))
             .map_err(|error| format!("cannot start a thread to fetch {what}: {error}"))?;
         Ok(refreshed)
@@ -73,6 +73,11 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
             .wait_timeout_while(self.shared.lock(), patience, running)
             .unwrap_or_else(PoisonError::into_inner);
         state.answer()
+    }
+
+    /// Why the last fetch failed, if it did.
+    pub fn failure(&self) -> Option<String> {
+        self.shared.lock().failure.clone()
     }
 
     /// Requests an early fetch, because the value seems to be out of date.

@@ -124,8 +124,8 @@ fn controller_config(
     })
 }
 
-/// The user that the controllers use to log in to each other. It is not known here if they use certificates or
-/// tokens.
+/// The user that the controllers use to log in to each other. It is not known here if they use certificates,
+/// tokens or Kerberos.
 fn own_login(outgoing: &OutgoingSettings) -> Option<OwnLogin> {
     let Some(sasl) = &outgoing.sasl else {
         let is_anonymous = outgoing.protocol == Protocol::Plaintext;
@@ -135,7 +135,7 @@ fn own_login(outgoing: &OutgoingSettings) -> Option<OwnLogin> {
         Mechanism::Plain => None,
         Mechanism::ScramSha256 => Some(ScramMechanism::Sha256),
         Mechanism::ScramSha512 => Some(ScramMechanism::Sha512),
-        Mechanism::OauthBearer => return None,
+        Mechanism::OauthBearer | Mechanism::Gssapi => return None,
     };
     let name = sasl.jaas.as_ref()?.option("username")?;
     Some(OwnLogin { user: Principal::user(name.reveal()), scram })

@@ -317,6 +317,11 @@ impl Server {
         let credentials: SharedCredentials =
             Arc::new(ImageCredentials::new(published_seen, on_disk, token_key));
         let security = Arc::new(Security::load(&config.security, &credentials)?);
+        // Followers first connect to each other in an election, which must not depend on a KDC.
+        let voters = config.static_voters.iter().map(|it| &it.host);
+        for host in voters.chain(config.bootstrap_servers.iter().map(|(host, _)| host)) {
+            security.outgoing.prepare_login(host);
+        }
         watch_certificates(security.clone(), telemetry.clone())?;
         let NodeDir { log, reader, snapshots, votes, committed_store, lock, .. } = dir;
         let (disk, disk_thread) =

@@ -2,6 +2,7 @@
 
 use super::{Request, Session, Stage};
 use crate::ClientError;
+use crate::tls::host_of;
 use quorate_protocol::messages::api_versions_response::ApiVersion;
 use quorate_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
@@ -127,7 +128,7 @@ impl Session {
                 format!("it supports {}: set sasl.mechanism to one of them", offered.join(", "));
             return Err(self.login_error(mechanism, why));
         }
-        let begun = (self.begin_login)(&self.options.security);
+        let begun = (self.begin_login)(&self.options.security, host_of(&self.address));
         match begun.map_err(|why| self.login_error(mechanism, why))? {
             Some((login, token)) => self.send_token(mechanism, login, token, now),
             None => self.logged_in(now),
@@ -154,10 +155,12 @@ impl Session {
         now: Instant,
     ) -> Result<(), ClientError> {
         if response.error_code != ErrorCode::None.code() {
-            self.options.security.login_is_rejected();
+            self.options.security.login_is_rejected(host_of(&self.address));
             let why = response.error_message.as_deref().unwrap_or("no reason given");
             let setting = match mechanism {
                 Mechanism::OauthBearer => "sasl.oauthbearer.token.endpoint.url",
+                // The KDC has accepted the user, so the cause is elsewhere.
+                Mechanism::Gssapi => return Err(self.login_error(mechanism, why)),
                 _ => "sasl.jaas.config",
             };
             return Err(self.login_error(mechanism, format!("{why}. {setting} contains the user")));

@@ -1,4 +1,4 @@
-/// A supported SASL mechanism. GSSAPI is not supported.
+/// A supported SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Mechanism {
     /// RFC 4616.
@@ -9,12 +9,19 @@ pub enum Mechanism {
     ScramSha512,
     /// RFC 7628.
     OauthBearer,
+    /// RFC 4752: Kerberos.
+    Gssapi,
 }
 
 impl Mechanism {
     /// All mechanisms.
-    pub const ALL: [Mechanism; 4] =
-        [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::ScramSha512, Mechanism::OauthBearer];
+    pub const ALL: [Mechanism; 5] = [
+        Mechanism::Plain,
+        Mechanism::ScramSha256,
+        Mechanism::ScramSha512,
+        Mechanism::OauthBearer,
+        Mechanism::Gssapi,
+    ];
 
     /// Its name in the protocol and in settings.
     pub fn name(self) -> &'static str {
@@ -23,6 +30,7 @@ impl Mechanism {
             Mechanism::ScramSha256 => "SCRAM-SHA-256",
             Mechanism::ScramSha512 => "SCRAM-SHA-512",
             Mechanism::OauthBearer => "OAUTHBEARER",
+            Mechanism::Gssapi => "GSSAPI",
         }
     }
 

@@ -2,6 +2,8 @@
 //! knows their source (a listener's prefix, a client's file).
 
 mod jaas;
+mod kerberos;
+mod kerberos_rules;
 mod mechanism;
 mod outgoing;
 mod principal_mapping;
@@ -11,6 +13,8 @@ use crate::Secret;
 use std::time::Duration;
 
 pub use jaas::{Jaas, JaasError};
+pub use kerberos::KerberosSettings;
+pub use kerberos_rules::KerberosRules;
 pub use mechanism::Mechanism;
 pub use outgoing::OutgoingSettings;
 pub use principal_mapping::{MappingError, PrincipalMapping};
@@ -247,6 +251,8 @@ pub struct MechanismSettings {
     pub max_reauth: Option<Duration>,
     /// `sasl.oauthbearer.*`.
     pub oauth: OauthSettings,
+    /// Set for GSSAPI.
+    pub kerberos: Option<KerberosSettings>,
 }
 
 /// The supported `sasl.oauthbearer.*` settings.
@@ -326,7 +332,9 @@ impl MechanismSettings {
                 .or_else(|| option("clientSecret")),
             scope: text("sasl.oauthbearer.scope").or_else(|| option("scope").map(shown)),
         };
-        MechanismSettings { mechanism, jaas, max_reauth: millis(max_reauth), oauth }
+        let kerberos = (mechanism == Mechanism::Gssapi)
+            .then(|| KerberosSettings::read(jaas.as_ref(), &text, problems));
+        MechanismSettings { mechanism, jaas, max_reauth: millis(max_reauth), oauth, kerberos }
     }
 }
 

@@ -63,6 +63,10 @@ fn read_sasl(
         Mechanism::OauthBearer => {
             (settings.oauth.token_url.is_some(), "sasl.oauthbearer.token.endpoint.url")
         }
+        Mechanism::Gssapi => {
+            let missing = settings.kerberos.as_ref().and_then(|it| it.missing_for_login());
+            (missing.is_none(), missing.unwrap_or_default())
+        }
         _ => (has("username") && has("password"), "username and password in sasl.jaas.config"),
     };
     // An invalid login module has already been reported.

@@ -18,10 +18,20 @@ enum Rule {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Case {
+pub(super) enum Case {
     Keep,
     Lower,
     Upper,
+}
+
+impl Case {
+    pub(super) fn apply(self, name: String) -> String {
+        match self {
+            Case::Keep => name,
+            Case::Lower => name.to_lowercase(),
+            Case::Upper => name.to_uppercase(),
+        }
+    }
 }
 
 /// An invalid rule.
@@ -118,11 +128,7 @@ impl Rule {
                 let found = pattern.captures(name)?;
                 let mut mapped = String::new();
                 expand(replacement, &found, &mut mapped);
-                Some(match case {
-                    Case::Keep => mapped,
-                    Case::Lower => mapped.to_lowercase(),
-                    Case::Upper => mapped.to_uppercase(),
-                })
+                Some(case.apply(mapped))
             }
         }
     }
@@ -130,7 +136,7 @@ impl Rule {
 
 /// Java's replacement syntax: `$1` takes as many digits as there are groups, and a backslash escapes the next
 /// character.
-fn expand(replacement: &str, found: &regex_lite::Captures<'_>, out: &mut String) {
+pub(super) fn expand(replacement: &str, found: &regex_lite::Captures<'_>, out: &mut String) {
     let mut chars = replacement.chars().peekable();
     while let Some(c) = chars.next() {
         match c {

@@ -11,6 +11,8 @@ pub fn claimed_name(mechanism: Mechanism, token: &[u8], subject_claim: &str) -> 
             from_saslname(text.split(',').find_map(|field| field.strip_prefix("n="))?)?
         }
         Mechanism::OauthBearer => jwt::claimed(oauth::bearer_token(text)?, subject_claim)?,
+        // The name is encrypted: see `GssapiServer::claimed_name`.
+        Mechanism::Gssapi => return None,
     };
     (!name.is_empty()).then(|| shorten(&name))
 }

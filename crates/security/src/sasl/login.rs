@@ -1,6 +1,8 @@
 use super::{AuthenticationFailed, Hash, Mechanism, OauthClient, PlainClient, ScramClient};
 use crate::Secret;
+use crate::kerberos::{Credential, GssapiClient};
 use crate::settings::MechanismSettings;
+use std::time::SystemTime;
 
 /// The client's side of an authentication with any mechanism. It returns tokens until there is none left to send.
 pub struct Login(State);
@@ -16,16 +18,19 @@ enum State {
     TokenShown,
     /// The rejection was acknowledged, and is followed by an error.
     TokenRefused,
+    /// GSSAPI has its own states.
+    Kerberos(GssapiClient),
 }
 
 impl Login {
     /// Starts the login as the user of the login module, and returns the first token to send. `token` is for
-    /// OAUTHBEARER; `random` must be fresh: at least 16 bytes from a secure source.
+    /// OAUTHBEARER, and `ticket` for GSSAPI; `random` must be fresh: at least 16 bytes from a secure source.
     pub fn begin(
         settings: &MechanismSettings,
         token: Option<Secret>,
+        ticket: Option<&Credential>,
         random: &[u8],
-    ) -> (Login, Vec<u8>) {
+    ) -> Result<(Login, Vec<u8>), String> {
         let option = |name: &str| {
             let found = settings.jaas.as_ref().and_then(|jaas| jaas.option(name));
             found.cloned().unwrap_or_else(|| Secret::new(""))
@@ -34,11 +39,16 @@ impl Login {
         let hash = match settings.mechanism {
             Mechanism::Plain => {
                 let first = PlainClient::new(user.reveal(), password).first();
-                return (Login(State::LastSent), first);
+                return Ok((Login(State::LastSent), first));
             }
             Mechanism::OauthBearer => {
                 let token = token.unwrap_or_else(|| Secret::new(""));
-                return (Login(State::TokenShown), OauthClient::new(token).first());
+                return Ok((Login(State::TokenShown), OauthClient::new(token).first()));
+            }
+            Mechanism::Gssapi => {
+                let ticket = ticket.ok_or("there is no Kerberos ticket")?;
+                let (client, first) = GssapiClient::begin(ticket, SystemTime::now())?;
+                return Ok((Login(State::Kerberos(client)), first));
             }
             Mechanism::ScramSha256 => Hash::Sha256,
             Mechanism::ScramSha512 => Hash::Sha512,
@@ -46,7 +56,7 @@ impl Login {
         let by_token = option("tokenauth").is(b"true");
         let client = ScramClient::new(hash, user.reveal(), password, random, by_token);
         let first = client.first();
-        (Login(State::Challenged(client)), first)
+        Ok((Login(State::Challenged(client)), first))
     }
 
     /// Handles the server's response to the last token. Returns the next one to send, or `None` at the end.
@@ -56,6 +66,11 @@ impl Login {
                 let proof = client.prove(response)?;
                 self.0 = State::Proved(client);
                 Ok(Some(proof))
+            }
+            State::Kerberos(mut client) => {
+                let next = client.answer(response);
+                self.0 = State::Kerberos(client);
+                next
             }
             State::Proved(client) => client.verify(response).map(|()| None),
             State::TokenShown if !response.is_empty() => {

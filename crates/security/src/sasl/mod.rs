@@ -32,7 +32,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    fn user(name: impl Into<String>) -> Identity {
+    pub(crate) fn user(name: impl Into<String>) -> Identity {
         let (name, kind) = (name.into(), "User".to_owned());
         Identity { name, kind, by_token: false, expires_at_ms: None }
     }

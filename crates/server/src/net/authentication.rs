@@ -11,6 +11,7 @@ use quorate_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use quorate_protocol::{ApiKey, ErrorCode, KStr};
+use quorate_security::kerberos::GssapiServer;
 use quorate_security::sasl::{
     AuthenticationFailed, Hash, Identity, Mechanism, OauthServer, PlainServer, SaslStep,
     ScramServer, claimed_name,
@@ -18,7 +19,7 @@ use quorate_security::sasl::{
 use quorate_security::{JwtRules, dn};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// The mechanism name for a login with a TLS certificate.
 pub const SSL: &str = "SSL";
@@ -56,6 +57,7 @@ enum Side {
     Plain(PlainServer),
     Scram(Box<ScramServer>),
     Oauth { server: OauthServer, rules: JwtRules },
+    Kerberos(Box<GssapiServer>),
 }
 
 /// A failed authentication.
@@ -142,6 +144,11 @@ impl Authentication {
         matches!(&self.state, State::Unknown { exchange: Some(exchange) } if exchange.bare)
     }
 
+    /// Whether the client has logged in with this mechanism.
+    pub fn is_logged_in_by(&self, mechanism: Mechanism) -> bool {
+        matches!(&self.state, State::Known { session, .. } if session.mechanism == Some(mechanism))
+    }
+
     /// Whether this request is allowed now. The error says why not; the connection must then be closed.
     pub fn allows(&self, api: ApiKey, now: Time) -> Result<(), String> {
         if matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
@@ -226,8 +233,11 @@ impl Authentication {
             let claim = sasl.mechanism(mechanism).map_or("", |it| &it.oauth.subject_claim);
             running.claimed = claimed_name(mechanism, &request.auth_bytes, claim);
         }
-        let claimed = running.claimed.clone();
         let verdict = running.side.step(&request.auth_bytes, sasl);
+        let claimed = match &running.side {
+            Side::Kerberos(server) => server.claimed_name(),
+            _ => running.claimed.clone(),
+        };
         let (auth_bytes, identity) = match verdict {
             Ok(SaslStep::Challenge(token)) => {
                 let response =
@@ -313,6 +323,7 @@ impl Side {
                 };
                 Side::Scram(Box::new(ScramServer::new(hash, &random::bytes::<24>()?)))
             }
+            Mechanism::Gssapi => Side::Kerberos(Box::default()),
             Mechanism::OauthBearer => {
                 let oauth = &settings.oauth;
                 let rules = JwtRules {
@@ -330,6 +341,10 @@ impl Side {
         match self {
             Side::Plain(server) => server.step(token),
             Side::Scram(server) => server.step(token, &*sasl.credentials),
+            Side::Kerberos(server) => {
+                let acceptor = sasl.acceptor.as_ref().expect("opened for this mechanism");
+                server.step(token, acceptor, &sasl.replays, SystemTime::now())
+            }
             Side::Oauth { server, rules } => {
                 let source = sasl.keys.as_ref().expect("checked by the configuration");
                 let keys = source.current().map_err(AuthenticationFailed)?;

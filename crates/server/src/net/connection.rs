@@ -33,6 +33,7 @@ use quorate_protocol::messages::{
     EnvelopeRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
 };
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
+use quorate_security::sasl::Mechanism;
 use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
@@ -375,6 +376,8 @@ impl Connection {
                 tokio::time::sleep(self.authentication.failure_delay()).await;
                 Err(CloseReason::Authentication(why))
             }
+            // GSSAPI ends with the client's token. An empty frame would be read as the next response.
+            None if self.authentication.is_logged_in_by(Mechanism::Gssapi) => Ok(()),
             None => self.write(vec![response.auth_bytes]).await,
         }
     }

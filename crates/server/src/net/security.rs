@@ -1,6 +1,7 @@
 //! The security of listeners: TLS, and the authentication mechanisms.
 
 use quorate_config::security::{ListenerSecurity, SaslSettings, SecurityConfig};
+use quorate_security::kerberos::{Acceptor, ReplayCache};
 use quorate_security::outgoing::ClientSecurity;
 use quorate_security::sasl::{Credentials, Mechanism};
 use quorate_security::settings::{MechanismSettings, Protocol, TlsSettings};
@@ -59,6 +60,10 @@ pub struct SaslAuth {
     pub settings: SaslSettings,
     /// The keys that verify OAUTHBEARER tokens.
     pub keys: Option<KeySource>,
+    /// Verifies Kerberos tickets.
+    pub acceptor: Option<Acceptor>,
+    /// The recent Kerberos logins at all listeners.
+    pub replays: Arc<ReplayCache>,
     /// SCRAM credentials and delegation tokens.
     pub credentials: SharedCredentials,
 }
@@ -77,8 +82,9 @@ impl Security {
         credentials: &SharedCredentials,
     ) -> Result<Security, SecurityError> {
         let mut gates = BTreeMap::new();
+        let replays = Arc::default();
         for (name, listener) in &config.listeners {
-            let gate = ListenerAuth::load(listener, credentials)
+            let gate = ListenerAuth::load(listener, credentials, &replays)
                 .map_err(|why| SecurityError { listener: name.clone(), why })?;
             gates.insert(name.clone(), Arc::new(gate));
         }
@@ -130,6 +136,7 @@ impl ListenerAuth {
     fn load(
         settings: &ListenerSecurity,
         credentials: &SharedCredentials,
+        replays: &Arc<ReplayCache>,
     ) -> Result<ListenerAuth, String> {
         let tls = server_tls(settings.tls.as_ref())?;
         let sasl = match settings.sasl.clone() {
@@ -140,7 +147,10 @@ impl ListenerAuth {
                 });
                 let keys =
                     oauth.map(|(url, refresh)| KeySource::open(&url, refresh)).transpose()?;
-                Some(SaslAuth { settings, keys, credentials: credentials.clone() })
+                let kerberos = settings.mechanisms.iter().find_map(|it| it.kerberos.as_ref());
+                let acceptor = kerberos.map(Acceptor::open).transpose()?;
+                let (replays, credentials) = (replays.clone(), credentials.clone());
+                Some(SaslAuth { settings, keys, acceptor, replays, credentials })
             }
         };
         Ok(ListenerAuth { protocol: settings.protocol, tls, sasl })

@@ -1,0 +1,273 @@
+//! Asks a KDC for tickets, over TCP (RFC 4120, 3.1, 3.3 and 5.4). Everything here blocks.
+
+use super::conf::Krb5Conf;
+use super::der::{self, Der};
+use super::files::Keytab;
+use super::key::{Encrypted, Key, SUPPORTED, Usage, supported_types};
+use super::messages::{ApRequest, Authenticator, Credential, VERSION};
+use super::name::Name;
+use super::{MESSAGE_MAX_BYTES, random_number, unix_time};
+use picky_krb::constants::error_codes as codes;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
+
+/// After this time without a whole response, the next KDC is asked.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// The lifetime that is asked for. The KDC shortens it to what it allows.
+const LIFETIME_SECONDS: i64 = 24 * 3600;
+const AS_REQUEST: u32 = 10;
+const AS_REPLY: u32 = 11;
+const TGS_REQUEST: u32 = 12;
+const TGS_REPLY: u32 = 13;
+/// KDCs use either number for the encrypted part of either reply.
+const REPLY_CONTENTS: [u32; 2] = [25, 26];
+const ERROR: u32 = 30;
+/// Types of pre-authentication data.
+const PROOF_BY_TICKET: u32 = 1;
+const PROOF_BY_TIMESTAMP: u32 = 2;
+const KEY_TYPE_HINTS: u32 = 19;
+
+/// The KDCs of one realm. The one that responded last is asked first.
+pub(super) struct Kdc {
+    realm: String,
+    addresses: Vec<String>,
+}
+
+/// A request for a ticket, without the proof of who asks.
+struct Request<'a> {
+    kind: u32,
+    client: &'a Name,
+    service: &'a Name,
+    nonce: u32,
+    body: Vec<u8>,
+}
+
+impl Kdc {
+    pub fn of(conf: &Krb5Conf, realm: &str) -> Result<Kdc, String> {
+        Ok(Kdc { realm: realm.to_owned(), addresses: conf.kdcs(realm)? })
+    }
+
+    /// Gets a ticket-granting ticket with the newest key in a keytab.
+    pub fn log_in(&mut self, client: &Name, path: &Path) -> Result<Credential, String> {
+        let keytab = Keytab::read(path, client)?;
+        let version = keytab.newest_version();
+        let keys: Vec<&Key> = keytab.keys_of(version).collect();
+        let types: Vec<u32> = keys.iter().map(|it| it.key_type()).collect();
+        let service = Name::ticket_granting(&self.realm, &self.realm);
+        let request = Request::new(AS_REQUEST, client, &service, &types)?;
+        let mut response = self.send(&request.encode(None))?;
+        if error_code(&response) == Some(codes::KDC_ERR_PREAUTH_REQUIRED) {
+            let key = hinted_key(&response, &keys).unwrap_or(keys[0]);
+            let (seconds, micros) = unix_time(SystemTime::now());
+            let now = der::fields([(0, der::time(seconds)), (1, der::number(micros))]);
+            let proof = (PROOF_BY_TIMESTAMP, key.encrypt(Usage::Timestamp, &now)?);
+            response = self.send(&request.encode(Some(proof)))?;
+        }
+        let wrong_key = || {
+            format!(
+                "key version {version} of {client} in {} is not the key that the KDC has: the keytab \
+                 is out of date, or was made from a wrong password; export it again",
+                path.display()
+            )
+        };
+        if let Some(codes::KDC_ERR_PREAUTH_FAILED | codes::KRB_AP_ERR_BAD_INTEGRITY) =
+            error_code(&response)
+        {
+            return Err(wrong_key());
+        }
+        let (ticket, content) = request.reply(AS_REPLY, &response)?;
+        request.credential(ticket, &keytab.decrypt(Usage::AsReply, &content).ok_or_else(wrong_key)?)
+    }
+
+    /// Gets a ticket for a service of this realm.
+    pub fn ticket(&mut self, granting: &Credential, service: &Name) -> Result<Credential, String> {
+        let Credential { client, key, .. } = granting;
+        let request = Request::new(TGS_REQUEST, client, service, &supported_types())?;
+        let authenticator = Authenticator {
+            client: client.clone(),
+            checksum: key.checksum(Usage::TgsChecksum, &request.body),
+            time: unix_time(SystemTime::now()),
+            subkey: None,
+            sequence: random_number()?,
+        };
+        let authenticator = authenticator.encrypt(key, Usage::TgsAuthenticator)?;
+        let proof = (PROOF_BY_TICKET, ApRequest::encode(&granting.ticket, authenticator, false));
+        let response = self.send(&request.encode(Some(proof)))?;
+        let (ticket, content) = request.reply(TGS_REPLY, &response)?;
+        let plain = key.decrypt(Usage::TgsReply, &content).ok_or_else(|| request.unusable())?;
+        request.credential(ticket, &plain)
+    }
+
+    fn send(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
+        let mut failures = Vec::new();
+        for _ in 0..self.addresses.len() {
+            match call_host(&self.addresses[0], message) {
+                Ok(response) => return Ok(response),
+                Err(error) => failures.push(format!("{}: {error}", self.addresses[0])),
+            }
+            self.addresses.rotate_left(1);
+        }
+        Err(format!("no KDC of {} responds over TCP ({})", self.realm, failures.join("; ")))
+    }
+}
+
+impl<'a> Request<'a> {
+    fn new(
+        kind: u32,
+        client: &'a Name,
+        service: &'a Name,
+        key_types: &[u32],
+    ) -> Result<Request<'a>, String> {
+        let nonce = random_number()?;
+        let body = der::fields([
+            (0, der::flags(0)),
+            (1, if kind == AS_REQUEST { client.encode() } else { Vec::new() }),
+            (2, der::text(&service.realm)),
+            (3, service.encode()),
+            (5, der::time(unix_time(SystemTime::now()).0 + LIFETIME_SECONDS)),
+            (7, der::number(nonce)),
+            (8, der::sequence(key_types.iter().copied().map(der::number))),
+        ]);
+        Ok(Request { kind, client, service, nonce, body })
+    }
+
+    fn encode(&self, proof: Option<(u32, Vec<u8>)>) -> Vec<u8> {
+        let proof = proof.map(|(kind, value)| {
+            der::sequence([der::fields([(1, der::number(kind)), (2, der::bytes(&value))])])
+        });
+        let fields = der::fields([
+            (1, der::number(VERSION)),
+            (2, der::number(self.kind)),
+            (3, proof.unwrap_or_default()),
+            (4, self.body.clone()),
+        ]);
+        der::application(self.kind, &fields)
+    }
+
+    /// The ticket in a response, and the part for its owner.
+    fn reply<'r>(
+        &self,
+        kind: u32,
+        response: &'r [u8],
+    ) -> Result<(&'r [u8], Encrypted<'r>), String> {
+        if let Some(code) = error_code(response) {
+            return Err(format!("{} (Kerberos error {code})", self.explain(code)));
+        }
+        let parts = |reply: Der<'r>| Some((reply.field(5)?.0, Encrypted::decode(reply.field(6)?)?));
+        Der(response).application(kind).and_then(parts).ok_or_else(|| self.unusable())
+    }
+
+    /// Checks that the decrypted part of a reply belongs to this request.
+    fn credential(&self, ticket: &[u8], plain: &[u8]) -> Result<Credential, String> {
+        let decode = || {
+            let content = REPLY_CONTENTS.into_iter().find_map(|it| Der(plain).application(it))?;
+            let credential = Credential {
+                client: self.client.clone(),
+                service: Name::decode(content, 9)?,
+                ticket: ticket.to_vec(),
+                key: Key::decode(content.field(0)?)?,
+                ends: content.field(7)?.time()?,
+            };
+            (content.field(2)?.number()? == self.nonce).then_some(credential)
+        };
+        let credential = decode().ok_or_else(|| self.unusable())?;
+        if !credential.service.is_same_service(self.service) {
+            return Err(format!(
+                "the KDC sent a ticket for {} instead of {}; referrals are not followed, so check \
+                 [domain_realm] in krb5.conf",
+                credential.service, self.service
+            ));
+        }
+        Ok(credential)
+    }
+
+    fn unusable(&self) -> String {
+        format!("the KDC's response is not a valid reply to the request for {}", self.service)
+    }
+
+    fn explain(&self, code: u32) -> String {
+        let Request { client, service, .. } = self;
+        match code {
+            codes::KDC_ERR_C_PRINCIPAL_UNKNOWN => {
+                format!("the KDC does not know {client}; check principal in sasl.jaas.config")
+            }
+            codes::KDC_ERR_S_PRINCIPAL_UNKNOWN => format!(
+                "the KDC does not know {service}; check sasl.kerberos.service.name, and connect to \
+                 the host name in the server's principal, not to an address or an alias"
+            ),
+            codes::KDC_ERR_ETYPE_NOSUPP => {
+                format!("{client} and {service} need keys of {SUPPORTED}")
+            }
+            codes::KDC_ERR_NAME_EXP
+            | codes::KDC_ERR_CLIENT_REVOKED
+            | codes::KDC_ERR_KEY_EXPIRED => {
+                format!("{client} is locked or has expired; ask the KDC's administrator")
+            }
+            codes::KRB_AP_ERR_TKT_EXPIRED => {
+                format!("the ticket of {client} has expired; run kinit")
+            }
+            codes::KRB_AP_ERR_SKEW | codes::KRB_AP_ERR_TKT_NYV | codes::KDC_ERR_NEVER_VALID => {
+                "this machine's clock differs too much from the KDC's; synchronize them".to_owned()
+            }
+            _ => format!("the KDC refuses {client} a ticket for {service}; its log says why"),
+        }
+    }
+}
+
+fn error_code(response: &[u8]) -> Option<u32> {
+    Der(response).application(ERROR)?.field(6)?.number()
+}
+
+/// The key whose type the KDC prefers in its demand for pre-authentication.
+fn hinted_key<'k>(response: &[u8], keys: &[&'k Key]) -> Option<&'k Key> {
+    let mut methods = Der(Der(response).application(ERROR)?.field(12)?.bytes()?).elements()?;
+    let hints = methods.find(|it| it.field(1).and_then(Der::number) == Some(KEY_TYPE_HINTS))?;
+    let mut types =
+        Der(hints.field(2)?.bytes()?).elements()?.filter_map(|it| it.field(0)?.number());
+    types.find_map(|wanted| keys.iter().copied().find(|key| key.key_type() == wanted))
+}
+
+/// Tries each address of `host:port`.
+fn call_host(host: &str, message: &[u8]) -> io::Result<Vec<u8>> {
+    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    for address in host.to_socket_addrs()? {
+        match call(address, message) {
+            Ok(response) => return Ok(response),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+fn call(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
+    let deadline = Instant::now() + TIMEOUT;
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    let length = u32::try_from(message.len()).map_err(io::Error::other)?;
+    stream.write_all(&[&length.to_be_bytes()[..], message].concat())?;
+    let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
+    loop {
+        if let Some((length, body)) = received.split_first_chunk::<4>() {
+            let length = u32::from_be_bytes(*length) as usize;
+            if length > MESSAGE_MAX_BYTES {
+                return Err(io::Error::other(format!("its response has {length} bytes")));
+            }
+            if let Some(response) = body.get(..length) {
+                return Ok(response.to_vec());
+            }
+        }
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return Err(ErrorKind::TimedOut.into());
+        }
+        stream.set_read_timeout(Some(left))?;
+        match stream.read(&mut chunk) {
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            Ok(count) => received.extend_from_slice(&chunk[..count]),
+            Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
