@@ -42,7 +42,7 @@ const QUICK: [&str; 3] = [
 ];
 
 /// Test files whose number of rounds can be set.
-const DRILLS: [&str; 14] = [
+const DRILLS: [&str; 15] = [
     "verify::",
     "brokers_and_tools::",
     "quorum::",
@@ -56,6 +56,7 @@ const DRILLS: [&str; 14] = [
     "migration::",
     "partition_drills::",
     "logins::",
+    "kerberos::",
     "recover_brokers::",
 ];
 

@@ -21,12 +21,15 @@ const KAFKA: [Tool; 2] = [
 ];
 
 /// Additional tools for the tests.
-const TESTS: [Tool; 8] = [
+const TESTS: [Tool; 11] = [
     needed("javac", "openjdk-17-jdk-headless", Some("openjdk@17")),
     needed("ip", "iproute2", None),
     needed("iptables", "iptables", None),
     needed("curl", "curl", Some("curl")),
     needed("openssl", "openssl", Some("openssl")),
+    needed("krb5kdc", "krb5-kdc", Some("krb5")),
+    needed("kadmin.local", "krb5-admin-server", Some("krb5")),
+    needed("kinit", "krb5-user", Some("krb5")),
     needed("unshare", "util-linux", None),
     Tool { name: "promtool", apt: "prometheus", brew: Some("prometheus"), is_optional: true },
     Tool { name: "chromium", apt: "chromium", brew: None, is_optional: true },

@@ -9,6 +9,7 @@ pub mod boundaries;
 pub mod bulk;
 mod client_handshake;
 mod files;
+mod kerberos;
 #[allow(dead_code, reason = "the node's own tests use the rest")]
 mod node;
 mod peers;
@@ -140,6 +141,14 @@ pub const TARGETS: &[Target] = &[
         seeds: seeds::sasl,
         base_bytes: MIB,
         bytes_per_byte: DECODED,
+    },
+    Target {
+        name: "kerberos",
+        what: "tokens of GSSAPI, as a server takes them",
+        run: kerberos::tokens,
+        seeds: kerberos::seeds,
+        base_bytes: 256 * KIB,
+        bytes_per_byte: 8,
     },
     Target {
         name: "key-set",

@@ -41,6 +41,7 @@ pub struct QuorumBuilder {
     kafkas_properties: BTreeMap<String, String>,
     second_listener: Option<String>,
     format_arguments: Vec<String>,
+    jvm_options: Vec<String>,
     security: Arc<ClientSecurity>,
     broker_properties: BTreeMap<String, String>,
 }
@@ -127,6 +128,12 @@ impl QuorumBuilder {
         self
     }
 
+    /// Adds an option for the JVMs of the first voters and the brokers.
+    pub fn jvm_option(mut self, option: &str) -> QuorumBuilder {
+        self.jvm_options.push(option.to_owned());
+        self
+    }
+
     /// Sets how this test authenticates to controllers with secured listeners.
     pub fn reached_by(mut self, security: ClientSecurity) -> QuorumBuilder {
         self.security = Arc::new(security);
@@ -177,6 +184,7 @@ impl QuorumBuilder {
             quorum.create_member(&member, true)?;
         }
         for node in quorum.controllers.values_mut() {
+            quorum.options.jvm_options.iter().for_each(|it| node.jvm_option(it));
             node.start()?;
         }
         // A leader is elected before its first records are committed, and brokers cannot register without those.
@@ -239,6 +247,7 @@ impl Quorum {
             kafkas_properties: BTreeMap::new(),
             second_listener: None,
             format_arguments: Vec::new(),
+            jvm_options: Vec::new(),
             security: ClientSecurity::plaintext(),
             broker_properties: BTreeMap::new(),
         }
@@ -484,6 +493,7 @@ impl Quorum {
             for directory in &directories {
                 format_broker(id, directory, self.cluster_id, Uuid::random(&mut self.prng))?;
             }
+            self.options.jvm_options.iter().for_each(|it| node.jvm_option(it));
             node.start()?;
             self.brokers.insert(id, node);
         }

@@ -31,6 +31,7 @@ mod default_level;
 mod fast_fencing;
 mod guide;
 mod hostile_load;
+mod kerberos;
 mod large_work;
 mod leader_loss;
 mod logins;

@@ -1,0 +1,196 @@
+//! Real tickets at both sides of the mechanism, without a controller. So the tests can set each side's clock.
+
+use super::kdc::{Kdc, PEOPLE, REALM, SERVICE, fault};
+use quorate_interop::{DEADLINE, TestResult, ensure, wait_for};
+use quorate_security::kerberos::{
+    Acceptor, Credential, GssapiClient, GssapiServer, ReplayCache, TicketSource,
+};
+use quorate_security::sasl::SaslStep;
+use quorate_security::settings::{KerberosRules, KerberosSettings};
+use std::io::Write;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+pub fn ticket(settings: &KerberosSettings) -> TestResult<Arc<Credential>> {
+    let source = TicketSource::open(settings).map_err(fault)?;
+    wait_for("a ticket", DEADLINE, || source.wait("localhost").map_err(fault))
+}
+
+fn gets_no_ticket(settings: &KerberosSettings, why: &str) -> TestResult<()> {
+    let source = TicketSource::open(settings).map_err(fault)?;
+    wait_for("the reason is given", DEADLINE, || refused(source.wait("localhost"), why))
+}
+
+pub fn refused<T>(outcome: Result<T, impl ToString>, why: &str) -> TestResult<()> {
+    let said = outcome.map_or_else(|error| error.to_string(), |_| "success".to_owned());
+    ensure!(said.contains(why), "expected {why:?}, got: {said}");
+    Ok(())
+}
+
+struct Listener(Acceptor, ReplayCache);
+
+impl Listener {
+    fn open(settings: &KerberosSettings) -> TestResult<Listener> {
+        Ok(Listener(Acceptor::open(settings).map_err(fault)?, ReplayCache::default()))
+    }
+
+    /// Returns the name of the user.
+    fn log_in(&self, ticket: &Credential) -> TestResult<String> {
+        self.exchange(ticket, [SystemTime::now(); 2], |_| {})
+    }
+
+    /// A login with the clocks of client and server. `network` gets the tokens of both.
+    fn exchange(
+        &self,
+        ticket: &Credential,
+        [client_time, now]: [SystemTime; 2],
+        mut network: impl FnMut(&mut Vec<u8>),
+    ) -> TestResult<String> {
+        let (mut client, mut token) = GssapiClient::begin(ticket, client_time).map_err(fault)?;
+        let mut server = GssapiServer::default();
+        loop {
+            network(&mut token);
+            match server.step(&token, &self.0, &self.1, now).map_err(fault)? {
+                SaslStep::Done(_, user) => return Ok(user.name),
+                SaslStep::Challenge(mut challenge) => {
+                    network(&mut challenge);
+                    token = client.answer(&challenge).map_err(fault)?.expect("a token");
+                }
+            }
+        }
+    }
+
+    fn replay(&self, tokens: &[Vec<u8>], now: SystemTime) -> TestResult<()> {
+        let mut server = GssapiServer::default();
+        let mut of_client = tokens.iter().step_by(2);
+        of_client.try_for_each(|it| server.step(it, &self.0, &self.1, now).map(drop)).map_err(fault)
+    }
+}
+
+#[test]
+fn replays_old_tickets_and_wrong_clocks_are_refused() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    let settings = kdc.settings(SERVICE, "kafka");
+    let listener = Listener::open(&settings)?;
+    let ticket = ticket(&kdc.settings("alice", "alice"))?;
+    let (now, mut tokens) = (SystemTime::now(), Vec::new());
+    assert_eq!(listener.exchange(&ticket, [now; 2], |it| tokens.push(it.clone()))?, "alice");
+    refused(listener.replay(&tokens, now), "a replay of an earlier login of alice")?;
+    refused(listener.replay(&tokens, now + 5 * MINUTE), "a replay")?;
+    refused(Listener::open(&settings)?.replay(&tokens, now), "no valid signature")?;
+    // Parts of the first token are not signed. Changing them does not make it a new one.
+    for at in 0..tokens[0].len() {
+        let mut changed = tokens[0].clone();
+        changed[at] ^= 0x20;
+        refused(listener.replay(&[changed], now), "refused")?;
+    }
+    for (nth, why) in [(1, "did not prove"), (3, "did not prove"), (4, "no valid signature")] {
+        let mut numbers = 0..;
+        let forge = |token: &mut Vec<u8>| {
+            if numbers.next() == Some(nth) {
+                *token.last_mut().expect("not empty") ^= 1;
+            }
+        };
+        refused(listener.exchange(&ticket, [now; 2], forge), why)?;
+    }
+
+    let at = |clocks| listener.exchange(&ticket, clocks, |_| {});
+    at([now + 5 * MINUTE, now])?;
+    refused(at([now + 6 * MINUTE, now]), "is 360 s ahead of the server's")?;
+    refused(at([now - 6 * MINUTE, now]), "is 360 s behind the server's")?;
+    refused(at([now - 60 * MINUTE; 2]), "not valid yet")?;
+    let ends = UNIX_EPOCH + Duration::from_secs(ticket.ends.unsigned_abs());
+    at([ends; 2])?;
+    refused(at([ends + 6 * MINUTE; 2]), "expired 360 s ago")?;
+    kdc.finish()
+}
+
+#[test]
+fn wrong_keytab_of_a_listener_is_explained() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    let open = |principal, keytab| Listener::open(&kdc.settings(principal, keytab));
+    let fresh = || ticket(&kdc.settings("alice", "alice"));
+    refused(open(SERVICE, "absent"), "cannot read the keytab")?;
+    refused(open(SERVICE, "krb5.conf"), "is not a keytab")?;
+    refused(open(SERVICE, "alice"), "no key of kafka/localhost@QUORATE.TEST, only of [alice@")?;
+    let old = fresh()?;
+    refused(open("alice", "alice")?.log_in(&old), "but this listener's principal is alice@")?;
+
+    let listener = open(SERVICE, "kafka")?;
+    kdc.admin(&format!("delprinc {SERVICE}"))?;
+    kdc.add(SERVICE, "same-version")?;
+    refused(listener.log_in(&*fresh()?), "the KDC has a different key")?;
+
+    kdc.admin(&format!("ktadd -k newer -e aes128-cts:normal {SERVICE}"))?;
+    let new = fresh()?;
+    let why = "version 3 of kafka/localhost@QUORATE.TEST, but the server's keytab has version 2";
+    refused(listener.log_in(&new), why)?;
+    refused(open(SERVICE, "newer")?.log_in(&old), "the client needs a new ticket")?;
+    kdc.admin(&format!("ktadd -k kafka -norandkey {SERVICE}"))?;
+    wait_for("the keytab is reloaded", DEADLINE, || listener.log_in(&new))?;
+    listener.log_in(&old)?;
+    // This leaves holes in the file.
+    kdc.admin(&format!("ktremove -k kafka {SERVICE} old"))?;
+    open(SERVICE, "kafka")?.log_in(&new)?;
+
+    kdc.admin(&format!("ktadd -k both -e aes256-sha2:normal,aes256-cts:normal {SERVICE}"))?;
+    refused(open(SERVICE, "both")?.log_in(&*fresh()?), "type 20, which is not supported")?;
+    kdc.finish()
+}
+
+#[test]
+fn wrong_keytab_of_a_client_is_explained() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    let alice = kdc.settings("alice", "alice");
+    refused(TicketSource::open(&kdc.settings("bob", "alice")), "no key of bob@")?;
+    let elsewhere = KerberosSettings { service_name: Some("other".into()), ..alice.clone() };
+    gets_no_ticket(&elsewhere, "does not know other/localhost@")?;
+    kdc.admin("cpw -randkey alice")?;
+    gets_no_ticket(&alice, "is not the key that the KDC has")?;
+    kdc.admin("modprinc -requires_preauth alice")?;
+    gets_no_ticket(&alice, "is not the key that the KDC has")?;
+    kdc.admin("delprinc alice")?;
+    gets_no_ticket(&alice, "does not know alice@")?;
+    kdc.finish()
+}
+
+#[test]
+fn users_of_a_trusted_realm_need_a_rule() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    for realm in [REALM, PEOPLE] {
+        kdc.admin(&format!("-r {realm} addprinc -pw trust krbtgt/{REALM}@{PEOPLE}"))?;
+    }
+    let user = format!("Jörg@{PEOPLE}");
+    kdc.admin(&format!("-r {PEOPLE} addprinc -randkey {user}"))?;
+    kdc.admin(&format!("-r {PEOPLE} ktadd -k user {user}"))?;
+    let ticket = ticket(&kdc.settings(&user, "user"))?;
+    let mut settings = kdc.settings(SERVICE, "kafka");
+    refused(Listener::open(&settings)?.log_in(&ticket), "no rule matches")?;
+    settings.rules =
+        KerberosRules::parse("RULE:[1:$1@$0](.*@PEOPLE.TEST)s/@.*///L").map_err(fault)?;
+    assert_eq!(Listener::open(&settings)?.log_in(&ticket)?, "jörg");
+    kdc.finish()
+}
+
+#[test]
+fn silent_and_lying_kdcs_are_skipped() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    let [silent, lying] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let [first, second] = [&silent, &lying].map(|it| it.local_addr().expect("bound"));
+    let text = format!(
+        "[realms]\n{REALM} = {{\nkdc = {first}\nkdc = {second}\n}}\ninclude {}\n",
+        kdc.path("krb5.conf")
+    );
+    std::fs::write(kdc.path("more.conf"), text).map_err(fault)?;
+    let liar = std::thread::spawn(move || {
+        let (mut stream, _) = lying.accept()?;
+        stream.write_all(&[0x7f; 4]).map(|()| stream)
+    });
+    let krb5_conf = Some(kdc.path("more.conf").into());
+    ticket(&KerberosSettings { krb5_conf, ..kdc.settings("alice", "alice") })?;
+    liar.join().expect("no panic").map_err(fault)?;
+    kdc.finish()
+}
