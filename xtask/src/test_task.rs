@@ -188,6 +188,9 @@ fn clippy() -> Result<(), String> {
 /// How many files of tests run at the same time. Many wait for a timeout or for a disk.
 const UNIT_TESTS_AT_ONCE: usize = 2;
 
+/// Files of tests that load the processors and measure how long others wait.
+const UNIT_TESTS_ALONE: [&str; 1] = ["server::handshakes"];
+
 /// The tests with Kafka are a later step, those with Kubernetes a task of their own.
 fn unit() -> Result<(), String> {
     let is_unit = |it: &TestProgram| !interop::needs_kafka(it) && !it.is_in("kube-tests");
@@ -197,7 +200,10 @@ fn unit() -> Result<(), String> {
         for (file, tests) in program.tests_by_file()? {
             let mut command = program.command();
             command.args(["--quiet", "--exact"]).args(tests);
-            jobs.push(Job { name: format!("{package}::{file}"), command, runs_alone: false });
+            let name = format!("{package}::{file}");
+            let runs_alone = UNIT_TESTS_ALONE.contains(&name.as_str());
+            command.args(runs_alone.then_some("--test-threads=1"));
+            jobs.push(Job { name, command, runs_alone });
         }
     }
     test_programs::run(jobs, UNIT_TESTS_AT_ONCE, "unit")

@@ -1,6 +1,6 @@
 //! `quorate diff A B`: compares two metadata states as of one offset.
 
-use crate::args::{Parsed, command_config, json, option, timeout, words};
+use crate::args::{Parsed, bootstrap, command_config, json, option, timeout, words};
 use crate::command_config::{access_denied, client_options};
 use crate::failure::Failure;
 use clap::Command;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Describes the command line.
 pub fn command() -> Command {
     Command::new("diff")
-        .about("Compare two metadata states")
+        .about("Compare all running controllers, or two metadata states")
         .long_about(
             "Compares the metadata of two sources as of the highest offset that both have. A source is a node's log \
              directory, a .checkpoint file, or HOST:PORT of a controller. Of a running quorum the leader's log is read, as an \
@@ -21,7 +21,8 @@ pub fn command() -> Command {
              printed.",
         )
         .args([
-            words("SOURCE", "What to compare").required(true).num_args(2),
+            words("SOURCE", "What to compare [default: the metadata in the memory of all controllers]").num_args(2),
+            bootstrap(),
             option("at", "OFFSET", "Compare as of this offset"),
             command_config(),
             timeout("How long a running quorum may take [default: 30000]"),
@@ -33,7 +34,16 @@ pub fn command() -> Command {
 /// Runs `quorate diff`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let sources = parsed.words();
-    let [a, b] = sources.as_slice() else { unreachable!("clap wants two") };
+    let [a, b] = sources.as_slice() else {
+        parsed.refuse(&["at", "json"], "without two sources")?;
+        return crate::quorum::hashes::run(parsed);
+    };
+    if [a, b].iter().all(|it| !Path::new(it).exists()) {
+        eprintln!(
+            "an address stands for the leader of its quorum. To compare the controllers of one quorum: quorate diff --bootstrap {a}"
+        );
+    }
+    parsed.refuse(&["bootstrap"], "with two sources")?;
     let at = parsed.value("at").map(str::parse::<i64>).transpose();
     let at = at.ok().filter(|at| at.is_none_or(|at| at >= 0));
     let at = at.ok_or_else(|| Failure::usage("--at takes an offset, a number from 0"))?;

@@ -102,6 +102,7 @@ fn status_names_what_needs_attention() {
     {
         assert!(healthy.contains(fact), "{healthy}");
     }
+    it.create("single", &[12]);
     second.want_fence().unwrap();
     let uuid = Uuid::from_u128(7_000);
     assert!(SimulatedBroker::register(&it.address, "cluster-B", 13, uuid, uuid).is_err());
@@ -110,6 +111,11 @@ fn status_names_what_needs_attention() {
     assert!(status.contains("Brokers are fenced: 12") && status.contains(&rejected), "{status}");
     let explained = quorate(&["explain", "greetings-0", "-b", &it.address]);
     assert!(explained.out.contains("broker 12 was fenced"), "{explained:?}");
+    let listed = quorate(&["explain", "partitions", "-b", &it.address]).out;
+    assert!(
+        listed.lines().any(|it| it.starts_with("single-0") && it.contains("was fenced")),
+        "{listed}"
+    );
     let log = it.log();
     assert!(
         log.contains(&rejected) && log.contains("1 of them cannot tolerate another failure"),
@@ -175,6 +181,15 @@ fn missing_majority_is_named_until_it_returns() {
     wait_for("the incident is over", || first.shows("no_leader", false));
     let status = first.status_with("those of controllers 1, 2 agree");
     assert!(status.contains("no leader was found"), "{status}");
+    for id in ["1", "2"] {
+        wait_for("it leads", || {
+            (quorate(&["quorum", "transfer-leader", id, "-b", &first.address]).exit_code == 0)
+                .then_some(())
+        });
+    }
+    first.status_with("leader 1 has resigned");
+    let compared = quorate(&["diff", "-b", &first.address]);
+    assert!(compared.exit_code == 0 && compared.out.contains("the same metadata"), "{compared:?}");
 }
 
 #[test]
@@ -197,9 +212,12 @@ fn questions_need_their_permissions() {
     use quorate_ops::report::{Question, field, tagged};
     let it = alone(&[AUTHORIZER, "super.users=User:admin"]);
     let mut admin = Admin::connect(&it.address).unwrap();
-    for question in
-        [Question::Report, Question::AuditFiles, Question::AuditLines { file: 1, from: 0 }]
-    {
+    for question in [
+        Question::Report,
+        Question::Hash,
+        Question::AuditFiles,
+        Question::AuditLines { file: 1, from: 0 },
+    ] {
         let unknown_tags = tagged(&question);
         let request = quorate_protocol::messages::DescribeConfigsRequest {
             unknown_tags,
@@ -259,4 +277,10 @@ fn memory_is_estimated_without_a_cluster() {
     let estimate = quorate(&["what-if", "--partitions", "200,000"]);
     assert!(estimate.out.contains("about 65 MiB. Give it 320 MiB"), "{estimate:?}");
     assert_eq!(quorate(&["what-if", "--partitions", "many"]).exit_code, 2);
+}
+
+#[test]
+fn dead_address_is_named_before_the_timeout() {
+    let failed = quorate(&["status", "-b", "127.0.0.1:1", "--timeout-ms", "6000"]);
+    assert!(failed.err.starts_with("still looking for the leader: 127.0.0.1:1"), "{failed:?}");
 }

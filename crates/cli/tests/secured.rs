@@ -131,6 +131,9 @@ fn each_protocol_and_mechanism_lets_the_commands_in() {
         &["backup", "-b", &address, "--to", &copy, "--once"],
         &["diff", &address, &address],
         &["history", &address],
+        &["history", "--bootstrap-server", &address],
+        &["diff", "-b", &address],
+        &["migrate", "plan", "--to-kafka", "--accept-outage", "-b", &address],
         &["what-if", "-b", &address, "--upgrade", "4.4"],
     ] {
         let answer = quorate(&[command, &["--command-config", &client]].concat());

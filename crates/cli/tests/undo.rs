@@ -250,3 +250,21 @@ fn wrong_offsets_are_named() {
         assert!(told.err.contains("neither an offset nor FIRST-LAST"), "{told:?}");
     }
 }
+
+#[test]
+fn every_short_series_of_acl_changes_is_undone() {
+    let mut world = start();
+    for series in 0..16 {
+        let user = format!("User:{series}\u{1b}[2J");
+        let step = |world: &mut World, bit: u8| {
+            if series & (1 << bit) == 0 { world.allow(&user) } else { world.forbid(&user) }
+        };
+        step(&mut world, 0);
+        let (before, first) = world.image();
+        world.set_quota(1.0);
+        (1..4).for_each(|bit| step(&mut world, bit));
+        let done = world.undo(&[&format!("{first}-{}", world.image().1 - 1), "--execute"]);
+        assert!(done.exit_code == 0 && !done.out.contains('\u{1b}'), "{done:?}");
+        assert_eq!(acls(&world.image().0), acls(&before), "{series:04b}");
+    }
+}

@@ -23,6 +23,7 @@ pub struct Quorum {
     options: Options,
     timeout: Duration,
     deadline: Instant,
+    on_delay: fn(&Attempts),
 }
 
 /// The leader's description of its quorum.
@@ -59,7 +60,12 @@ impl NoLeader {
 impl Quorum {
     /// The controllers at these addresses (`host:port`). One that responds is enough.
     pub fn new(addresses: Vec<String>, options: Options, timeout: Duration) -> Quorum {
-        Quorum { addresses, options, timeout, deadline: Instant::now() + timeout }
+        Quorum { addresses, options, timeout, deadline: Instant::now() + timeout, on_delay: |_| {} }
+    }
+
+    /// Calls this once during each search for the leader that takes longer than an election, with the results so far.
+    pub fn on_delay(self, on_delay: fn(&Attempts)) -> Quorum {
+        Quorum { on_delay, ..self }
     }
 
     /// The addresses passed to [`Quorum::new`].
@@ -100,6 +106,7 @@ impl Quorum {
 
     /// Tries all addresses until a leader responds or the deadline passes.
     pub fn describe(&self) -> Result<DescribedQuorum, NoLeader> {
+        let mut late = Some(Instant::now() + Duration::from_secs(2));
         loop {
             let quorum = self.clone();
             let errors = match first_response(&self.addresses, move |it| quorum.describe_via(it)) {
@@ -109,6 +116,9 @@ impl Quorum {
             let attempts = Attempts::from(errors);
             if self.is_over() || attempts.are_access_denied() {
                 return Err(NoLeader { attempts, timeout: self.timeout });
+            }
+            if late.take_if(|at| *at <= Instant::now()).is_some() {
+                (self.on_delay)(&attempts);
             }
             self.pause();
         }

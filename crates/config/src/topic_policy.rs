@@ -9,11 +9,22 @@ use std::fmt;
 
 const PREFIX: &str = "quorate.topic.policy.";
 const CONFIG: &str = "quorate.topic.policy.config.";
+/// The topics that brokers and the balancer create for themselves. Any user can choose other names that begin with `__`.
+const INTERNAL: &[&str] = &[
+    "__consumer_offsets",
+    "__transaction_state",
+    "__share_group_state",
+    "__remote_log_metadata",
+    "__CruiseControlMetrics",
+    "__quorate_comparisons",
+    "__quorate_load_history",
+    "__quorate_operations",
+];
 
 /// The allowed values of one property of a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// A number in this range. -1 counts as unlimited, as in Kafka's settings.
+    /// A number in this range. A negative one counts as unlimited, as in Kafka's settings, unless the range has negative numbers.
     Between(Option<i64>, Option<i64>),
     /// One of these texts.
     OneOf(Vec<String>),
@@ -44,9 +55,10 @@ impl Rule {
     /// Whether a value is allowed.
     pub fn allows(&self, value: &str) -> bool {
         match self {
-            Rule::Between(low, high) => value.trim().parse::<i64>().is_ok_and(|value| {
-                let value = if value == -1 { i64::MAX } else { value };
-                low.is_none_or(|it| value >= it) && high.is_none_or(|it| value <= it)
+            Rule::Between(low, high) => value.trim().parse::<f64>().is_ok_and(|value| {
+                let is_literal = [low, high].into_iter().flatten().any(|it| *it < 0);
+                let value = if value < 0.0 && !is_literal { i64::MAX as f64 } else { value };
+                low.is_none_or(|it| value >= it as f64) && high.is_none_or(|it| value <= it as f64)
             }),
             Rule::OneOf(all) => all.contains(&without_spaces(value)),
         }
@@ -98,7 +110,7 @@ impl TopicPolicy {
             || self.partitions.is_some()
             || self.replication_factor.is_some()
             || !self.configs.is_empty();
-        has_rules && !topic.starts_with("__") && !self.except.contains(&principal.to_string())
+        has_rules && !INTERNAL.contains(&topic) && !self.except.contains(&principal.to_string())
     }
 
     /// Checks the name and the replication factor of a new topic.
@@ -205,6 +217,11 @@ mod tests {
             ("..100", "100", true),
             ("..100", "-1", false),
             ("2..", "-1", true),
+            ("..100", "-2", false),
+            ("-1", "-1", true),
+            ("-2..100", "-2", true),
+            ("0..1", "0.5", true),
+            ("0..1", "NaN", false),
             ("1..100", "x", false),
             ("delete|compact,delete", "compact, delete", true),
             ("delete|compact", "compact,delete", false),

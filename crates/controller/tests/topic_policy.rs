@@ -82,7 +82,8 @@ fn new_topics_follow_the_rules() {
     }
     let allowed = [("retention.ms", "1000"), ("cleanup.policy", "compact")];
     assert_eq!(create(&mut desk, "orders", 10, 3, &allowed).0, "NONE");
-    assert_eq!(create(&mut desk, "__internal", 11, 1, &[]).0, "NONE");
+    assert_eq!(create(&mut desk, "__consumer_offsets", 11, 1, &[]).0, "NONE");
+    assert_eq!(create(&mut desk, "__mine", 11, 1, &[]).0, "POLICY_VIOLATION");
     desk.ask_as("admin");
     assert_eq!(create(&mut desk, "Exception", 11, 1, &[]).0, "NONE");
 }

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod findings;
+pub mod hashes;
 pub mod health;
 pub mod migration;
 pub mod quorum;

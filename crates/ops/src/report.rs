@@ -33,6 +33,8 @@ pub fn tagged(content: &impl Serialize) -> UnknownTags {
 pub enum Question {
     /// Its [`NodeReport`]. Needs DESCRIBE_CONFIGS on the cluster.
     Report,
+    /// An offset, and the hash of its metadata there. Needs CLUSTER_ACTION, because secrets are part of the hash.
+    Hash,
     /// The list of its [`AuditFile`]s, the oldest first. Needs CLUSTER_ACTION, like the metadata log.
     AuditFiles,
     /// Some [`AuditLines`] of a file, from a position in bytes. Needs CLUSTER_ACTION.

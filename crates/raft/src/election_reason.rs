@@ -1,7 +1,8 @@
 //! Why this voter starts an election. The log says it each time, because an election that nobody asked for is the first sign of
 //! a slow disk, a slow network or a busy machine.
 
-use quorate_base::NodeId;
+use crate::raft::{Cx, Raft};
+use quorate_base::{Incident, NodeId};
 use std::fmt;
 use std::time::Duration;
 
@@ -45,5 +46,13 @@ impl fmt::Display for ElectionReason {
                 f.write_str("this controller resigned, and no other one leads")
             }
         }
+    }
+}
+
+impl Raft {
+    pub(crate) fn report_election(&self, cx: &mut Cx, reason: ElectionReason) {
+        let message =
+            format!("asks the other voters for an election after epoch {}: {reason}", self.epoch);
+        self.report(cx, Incident::Election, message);
     }
 }

@@ -169,6 +169,7 @@ impl Raft {
         let fetch_deadline = state.fetch_deadline;
         let silent = state.last_fetch.map_or(self.config.fetch_timeout, |at| now.since(at));
         if may_stand && suspected && resigned && state.start_election_at_once {
+            self.report_election(cx, ElectionReason::LeaderResigned(leader));
             self.become_candidate(cx);
             return self.poll(cx);
         }

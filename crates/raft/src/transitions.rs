@@ -7,7 +7,7 @@ use crate::raft::{Cx, Raft};
 use crate::resignation::TermEnd;
 use crate::role::{Election, Follower, Resigned, RoleState, Unattached};
 use crate::{Action, ElectionState, Endpoint, PeerAddress};
-use quorate_base::{Epoch, Incident, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, epoch_limit};
+use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, epoch_limit};
 
 impl Raft {
     /// The first role of a process. A leader never resumes its epoch, and a candidate never resumes its election: both
@@ -294,10 +294,7 @@ impl Raft {
         }
         // A quorum without a leader is reported with the reasons of all voters (`leaderless.rs`).
         if reason != ElectionReason::Again && self.failed_elections == 0 {
-            let epoch = self.epoch;
-            let message =
-                format!("asks the other voters for an election after epoch {epoch}: {reason}");
-            self.report(cx, Incident::Election, message);
+            self.report_election(cx, reason);
         }
         if leader.is_none()
             && let Some(known) = self.epoch_leader.filter(|id| self.voters().get(*id).is_some())

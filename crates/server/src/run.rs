@@ -570,7 +570,8 @@ async fn print_when_ready(
             // A controller does not need this output, so a write error (for example, a full disk) is ignored.
             let _ = writeln!(
                 std::io::stdout(),
-                "quorate ready: node {node_id}, listeners {listeners}, role {role}, epoch {epoch}"
+                "quorate ready: node {node_id}, listeners {listeners}, role {role}, epoch {epoch}, at {}",
+                quorate_base::utc_text(wall_ms())
             );
         });
     }

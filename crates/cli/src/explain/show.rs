@@ -38,6 +38,10 @@ pub fn problems(all: &[Explanation], image: &Image, config: &ControllerConfig) -
         let topic = image.topics.by_name(&it.topic);
         let min_isr = topic.map_or(0, |topic| view.topic_rules(topic).min_isr);
         let problem = PartitionProblem::of(&it.partition, min_isr);
+        let offline = it.partition.leader().is_none().then(|| match &it.past.leader {
+            Some(event) => format!("{}; since {event}", it.summary()),
+            None => it.summary(),
+        });
         let left =
             it.past.left_isr.iter().map(|(id, left)| format!("{id} is not in sync since {left}"));
         [
@@ -46,7 +50,7 @@ pub fn problems(all: &[Explanation], image: &Image, config: &ControllerConfig) -
             it.partition.leader().map_or("none".to_owned(), |id| id.to_string()),
             ids(it.partition.isr()),
             ids(it.partition.replicas()),
-            left.collect::<Vec<_>>().join("; "),
+            offline.into_iter().chain(left).collect::<Vec<_>>().join("; "),
         ]
     };
     let title = ["partition", "problem", "leader", "in sync", "replicas", "why"];

@@ -6,9 +6,10 @@ pub mod entry;
 mod gather;
 pub mod time_argument;
 
-use crate::args::{Parsed, command_config, flag, option, repeated, timeout, words};
+use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated, timeout, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
+use crate::quorum::leader::explain_delay;
 use crate::quorum::observe;
 use crate::shadow::arguments::{Bootstrap, wall_ms};
 use audit::Audits;
@@ -43,6 +44,7 @@ pub fn command() -> Command {
                 "A controller's log directory (of Kafka or Quorate, running or not), or HOST:PORT of running controllers \
                  [default: $QUORATE_BOOTSTRAP]",
             ),
+            bootstrap(),
             repeated("audit", "PATH", "More audit logs: a directory, or a file"),
             option("since", "TIME", "2026-11-22, 2026-11-22T22:38:25.123Z (UTC), or how long ago: 30m, 12h, 7d"),
             option("until", "TIME", "The same"),
@@ -139,10 +141,8 @@ impl Request {
                 return Err(format!("{source} is neither a directory nor HOST:PORT"));
             }
         }
-        if directories.is_empty() && addresses.is_empty() {
-            let session = Bootstrap::of_session(parsed).map_err(|failure| failure.message)?;
-            addresses = session.map(|it| it.addresses).unwrap_or_default();
-        }
+        let more = Bootstrap::unless(parsed, !parsed.words().is_empty());
+        addresses.extend(more.map_err(|it| it.message)?.into_iter().flat_map(|it| it.addresses));
         if directories.is_empty() && addresses.is_empty() {
             return Err("a log directory or HOST:PORT of a controller is expected".to_owned());
         }
@@ -194,7 +194,8 @@ impl Request {
     fn run(&self, client: Options) -> Result<(), Stop> {
         let addresses = controller_addresses(&self.addresses, &client);
         let mut audits = if self.audits.is_empty() {
-            let quorum = Quorum::new(addresses.clone(), client.clone(), self.timeout);
+            let quorum = Quorum::new(addresses.clone(), client.clone(), self.timeout)
+                .on_delay(explain_delay);
             let controllers = observe::addresses(&mut quorum.describe().map_err(Failure::from)?);
             Audits::gathered(Gathered::start(
                 controllers,
@@ -316,7 +317,12 @@ impl<'a> History<'a> {
         let printed = std::mem::replace(&mut self.entries, rest);
         let entries = in_order(printed.into_iter().filter_map(|(it, _)| filter.apply(it)));
         if entries.is_empty() && !self.request.follow {
-            eprintln!("nothing matches");
+            let all = if self.began.is_none() {
+                "; the log reaches back to the cluster's first record"
+            } else {
+                ""
+            };
+            eprintln!("nothing matches{all}");
         }
         let from = self.request.last.map_or(0, |last| entries.len().saturating_sub(last));
         print(&entries[from..], self.request.json)

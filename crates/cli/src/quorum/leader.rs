@@ -3,8 +3,9 @@
 use crate::args::Parsed;
 use crate::command_config::client_options;
 use crate::failure::Failure;
+use crate::output::printable;
 use crate::shadow::arguments::Bootstrap;
-use quorate_client::{Options, Quorum, controller_addresses};
+use quorate_client::{Attempts, Options, Quorum, controller_addresses};
 use quorate_protocol::ErrorCode;
 use std::time::Duration;
 
@@ -29,7 +30,13 @@ pub fn quorum_at(
     let timeout = timeout_of(args, default_ms)?;
     let client = Options { client_id: "quorate-quorum".to_owned(), ..Options::default() };
     let client = client_options(args, client)?;
-    Ok(Quorum::new(controller_addresses(&addresses, &client), client, timeout))
+    Ok(Quorum::new(controller_addresses(&addresses, &client), client, timeout)
+        .on_delay(explain_delay))
+}
+
+/// A person should not look at an empty screen until the timeout.
+pub fn explain_delay(attempts: &Attempts) {
+    eprintln!("still looking for the leader: {}", printable(&attempts.to_string()));
 }
 
 /// From `--timeout-ms`, or else `default_ms`.

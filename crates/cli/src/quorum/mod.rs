@@ -1,6 +1,7 @@
 //! `quorate quorum`: looks at and changes a live quorum, as `kafka-metadata-quorum` does.
 
 mod change;
+pub mod hashes;
 pub(crate) mod leader;
 pub(crate) mod observe;
 pub mod questions;

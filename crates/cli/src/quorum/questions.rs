@@ -8,6 +8,7 @@ use quorate_ops::{Controller, ObservedQuorum};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_server::driver::clock::wall_ms;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a single controller may take. The commands go on without it.
@@ -30,21 +31,31 @@ pub fn ask<T: DeserializeOwned>(
     serde_json::from_slice(content).map_err(|it| format!("its response cannot be read: {it}"))?
 }
 
-/// Asks the controllers that belong to the quorum for their reports, all at the same time.
+/// The reports of the controllers that belong to the quorum.
 pub fn reports(observed: &ObservedQuorum, client: &Options) -> Reports {
-    let report = |it: &Controller| {
-        it.info.as_ref().map_err(String::clone)?;
-        let mut connection = connect(&it.address, client)?;
+    ask_all(observed, client, |connection| {
         let asked_ms = wall_ms();
-        let report = ask(&mut connection, Question::Report)?;
+        let report = ask(connection, Question::Report)?;
         Ok(TimedReport { report, asked_ms, received_ms: wall_ms() })
+    })
+}
+
+/// Asks the voters, and the other controllers that run, all at the same time.
+pub fn ask_all<T: Send>(
+    observed: &ObservedQuorum,
+    client: &Options,
+    ask: impl Fn(&mut Connection) -> Result<T, String> + Sync,
+) -> BTreeMap<NodeId, Result<T, String>> {
+    let response = |it: &Controller| {
+        it.info.as_ref().map_err(String::clone)?;
+        ask(&mut connect(&it.address, client)?)
     };
     let is_member =
         |(id, it): &(&NodeId, &Controller)| it.info.is_ok() || observed.voters.contains_key(id);
     std::thread::scope(|scope| {
         let members = observed.controllers.iter().filter(is_member);
         let running: Vec<_> =
-            members.map(|(id, it)| scope.spawn(move || (*id, report(it)))).collect();
+            members.map(|(id, it)| scope.spawn(move || (*id, response(it)))).collect();
         running.into_iter().filter_map(|thread| thread.join().ok()).collect()
     })
 }

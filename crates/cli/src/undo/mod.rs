@@ -88,6 +88,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     for step in &plan.steps {
         outln!("{step}");
     }
+    if plan.changes_retention {
+        outln!(
+            "Records that brokers have deleted do not come back. With a shorter retention, or compaction, they delete more"
+        );
+    }
     if !parsed.has("execute") {
         outln!("Nothing was changed. To undo the change at {word}, add --execute");
         return Ok(());

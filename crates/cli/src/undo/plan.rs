@@ -1,6 +1,7 @@
 //! Which requests restore the metadata before a change, and which parts of it nobody can restore.
 
 use crate::history::changes::{different, quota_key};
+use crate::output::printable;
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Partition, StandardAcl, Str};
 use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -43,6 +44,8 @@ pub struct Plan {
     pub restored: usize,
     /// Number of changes that the cluster made itself, such as a new leader of a partition.
     pub automatic: usize,
+    /// Whether a setting changes that decides which records brokers delete.
+    pub changes_retention: bool,
     configs: Vec<AlterConfigsResource>,
     quotas: Vec<EntryData>,
     acls_to_create: Vec<AclCreation>,
@@ -83,6 +86,8 @@ impl Plan {
         plan.acls(&images);
         plan.scram(&images);
         plan.others(&images);
+        // Clients choose the names.
+        plan.steps.iter_mut().chain(&mut plan.obstacles).for_each(|it| *it = printable(it));
         plan
     }
 
@@ -258,6 +263,9 @@ impl Plan {
             };
             let maps = (it.old, it.new, images.now.configs.get(resource));
             let restored = self.entries(maps, |name| config_name(resource, name), shown);
+            self.changes_retention |= restored
+                .iter()
+                .any(|(name, _)| name.contains("retention.") || name.ends_with("cleanup.policy"));
             let config = |(name, value): &(Str, Option<Str>)| AlterableConfig {
                 name: name.into(),
                 config_operation: if value.is_some() { SET } else { DELETE },
@@ -307,6 +315,9 @@ impl Plan {
     fn acls(&mut self, images: &Images<'_>) {
         for it in images.before.diff(images.after).acls() {
             match (it.old, it.new) {
+                // It was deleted and created again, so only its id has changed.
+                (Some(old), None) if images.after.acls.contains_equal(old) => self.restored += 1,
+                (None, Some(new)) if images.before.acls.contains_equal(new) => self.restored += 1,
                 (Some(old), None) if images.now.acls.contains_equal(old) => self.restored += 1,
                 (Some(old), None) => {
                     self.step(acl_name(old), "(deleted)", "(created again)");

@@ -187,7 +187,7 @@ const QUORATE: &[Setting] = &[
     text("quorate.topic.policy.partitions").not_in_kafka().doc("Rule for new topics, and for topics that get more partitions: a number or a range, such as `1..100`."),
     text("quorate.topic.policy.replication.factor").not_in_kafka().doc("Rule for new topics: a number or a range, such as `3` or `2..`."),
     text("quorate.topic.policy.config.NAME").not_in_kafka().doc("Rule for the topic configuration NAME, in new topics and in changes: a number, a range, or values such as `delete|compact`. It also holds for the cluster's default, if a topic does not set the configuration. -1 counts as unlimited."),
-    text("quorate.topic.policy.except").not_in_kafka().doc("Principals that these rules do not apply to, separated by semicolons: `User:admin;User:ops`. They never apply to topics whose names begin with `__`."),
+    text("quorate.topic.policy.except").not_in_kafka().doc("Principals that these rules do not apply to, separated by semicolons: `User:admin;User:ops`. They never apply to the internal topics of brokers and the balancer."),
     text("quorate.broker.command").default("kafka-server-start.sh").not_in_kafka().doc("The program that runs the broker of a combined node in the foreground: a path, or a name in `PATH`. Its only argument is the broker's properties file."),
     int("quorate.broker.stop.timeout.ms").default("360000").at_least(0).not_in_kafka().doc("How long that broker may take to stop before it is killed. Without a quorum, Kafka waits five minutes before it closes its logs."),
     boolean("quorate.balancer.enable").default("false").not_in_kafka().doc("The leading controller also runs the balancer, in a process of its own. Its settings may be in the same file; see the guide page about the balancer."),

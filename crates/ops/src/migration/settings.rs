@@ -11,7 +11,13 @@ use std::fmt::Write;
 const REPORTERS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
 
 /// Adds the findings about a file, or about the settings that a node reports.
-pub(super) fn check(properties: &Properties, subject: &str, findings: &mut Findings) {
+/// `hidden` are the settings that it has, but whose values it does not show.
+pub(super) fn check(
+    properties: &Properties,
+    hidden: &[&str],
+    subject: &str,
+    findings: &mut Findings,
+) {
     let get = |name: &str| properties.get(name).map(|it| it.value.trim()).unwrap_or_default();
     if get("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
         findings.add(
@@ -55,12 +61,20 @@ pub(super) fn check(properties: &Properties, subject: &str, findings: &mut Findi
             }
         }
         Err(ConfigError::Problems(problems)) => {
-            for problem in problems {
+            for problem in problems.iter().filter(|it| !may_be_about(&it.to_string(), hidden)) {
                 findings.add(Refusal, subject, format!("Quorate would not start: {problem}"));
             }
         }
         Err(error) => findings.add(Refusal, subject, error.to_string()),
     }
+}
+
+/// Whether a problem names one of these settings, or one that belongs to it: `ssl.keystore.location` to `ssl.keystore.key`.
+fn may_be_about(problem: &str, settings: &[&str]) -> bool {
+    let mut groups = settings.iter().filter_map(|it| {
+        table::find_prefixed(it).filter(|it| it.is_secret())?.name.rsplit_once('.')
+    });
+    groups.any(|(group, _)| problem.contains(group))
 }
 
 /// Adds the differences between a file and the settings that the node was started with.
@@ -153,7 +167,7 @@ mod tests {
     fn checked(more: &str) -> Findings {
         let properties = Properties::parse(format!("{GOOD}{more}").as_bytes(), "f").unwrap();
         let mut findings = Findings::default();
-        check(&properties, "node 1", &mut findings);
+        check(&properties, &[], "node 1", &mut findings);
         findings
     }
 

@@ -1,5 +1,5 @@
 //! Kerberos 5 (RFC 4120) as the SASL mechanism GSSAPI (RFC 4752, RFC 4121). A listener needs only its keytab. A client
-//! gets its tickets from a KDC, on separate threads. Decision 0012 says which parts come from libraries.
+//! gets its tickets from a KDC, on separate threads. Decision 0013 says which parts come from libraries.
 
 mod acceptor;
 mod conf;

@@ -59,7 +59,7 @@ impl Questions {
             .map_err(|_| "its release does not know this question")?;
         let (operation, name) = match question {
             Question::Report => (Operation::DescribeConfigs, "DescribeConfigs"),
-            Question::AuditFiles | Question::AuditLines { .. } => {
+            Question::Hash | Question::AuditFiles | Question::AuditLines { .. } => {
                 (Operation::ClusterAction, "ClusterAction")
             }
         };
@@ -72,6 +72,7 @@ impl Questions {
         drop(view);
         match question {
             Question::Report => Ok(tagged(&Ok::<_, ()>(self.state.report()))),
+            Question::Hash => Ok(tagged(&self.state.hash().await.ok_or("it is stopping"))),
             Question::AuditFiles => self.read(reading::list).await,
             Question::AuditLines { file, from } => {
                 self.read(move |dir| reading::lines(dir, file, from)).await
