@@ -23,11 +23,17 @@ fn delete_and_start_again(deleted: &str) {
     let file = node.file();
     let answer = quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-s"]);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
-    let server = node.start();
+    let server = node.start_with(&["quorate.audit.min.free.bytes=0".to_owned()]);
     let address = format!("127.0.0.1:{}", server.port());
     let mut admin = Admin::connect(&address).expect("it leads");
     let log = node.dir().join("__cluster_metadata-0");
+    // A directory cannot be deleted while the controller creates files in it.
+    let has_files =
+        || ["quorate.committed", "quorate-audit.log"].iter().all(|it| node.dir().join(it).exists());
+    wait_for("it has written its first files", || has_files().then_some(()));
+    server.signal("STOP");
     fs::remove_dir_all(node.dir().join(deleted)).expect("deleted");
+    server.signal("CONT");
 
     let entity = EntityData {
         entity_type: "user".into(),
