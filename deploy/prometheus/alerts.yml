@@ -76,13 +76,13 @@ groups:
       - alert: QuorateLoginRefused
         expr: 'quorate_incident_active{job="quorate",kind="login_refused"} == 1'
         for: 3m
-        labels: { severity: page }
+        labels: { severity: warn }
         annotations:
           summary: "{{ $labels.instance }} cannot log in to another controller."
           runbook: docs/guide/monitor.md#quorateloginrefused
       - alert: QuorateControllersDenied
         expr: 'quorate_incident_active{job="quorate",kind="controllers_denied"} == 1'
-        for: 1m
+        for: 3m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has an authorizer that denies the controllers."
@@ -92,7 +92,7 @@ groups:
         for: 1m
         labels: { severity: warn }
         annotations:
-          summary: "{{ $labels.instance }} does not let a broker register."
+          summary: "{{ $labels.instance }} reports a broker that cannot register."
           runbook: docs/guide/monitor.md#quoratebrokerrejected
       - alert: QuorateClocksDiffer
         expr: 'abs(quorate_clock_ahead_of_leader_seconds{job="quorate"}) > 1'

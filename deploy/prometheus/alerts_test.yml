@@ -587,7 +587,7 @@ tests:
       - alertname: QuorateLoginRefused
         eval_time: 18m
         exp_alerts:
-          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'login_refused', severity: 'page' }
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'login_refused', severity: 'warn' }
             exp_annotations:
               summary: 'c1 cannot log in to another controller.'
               runbook: docs/guide/monitor.md#quorateloginrefused
@@ -609,7 +609,7 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'broker_rejected', severity: 'warn' }
             exp_annotations:
-              summary: 'c1 does not let a broker register.'
+              summary: 'c1 reports a broker that cannot register.'
               runbook: docs/guide/monitor.md#quoratebrokerrejected
   - name: replicas are missing
     interval: 1m

@@ -30,6 +30,11 @@ fn every_test_named_for_logins_exists() {
 }
 
 #[test]
+fn every_test_named_for_the_first_day_exists() {
+    check("first-day.md", 20);
+}
+
+#[test]
 fn every_fault_has_one_row_with_its_tests() {
     let text = check("faults.md", 40);
     let mut found = BTreeSet::new();

@@ -5,6 +5,7 @@ use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIR
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_server::broker::BROKER_PROPERTIES;
 use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
+use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +23,11 @@ pub fn check_if_new(node: &CombinedNode) -> Result<(), Failure> {
 
 /// Refuses first voters next to a broker that has been part of a cluster.
 pub fn check_new_cluster(node: &CombinedNode) -> Result<(), Failure> {
-    let Some(used) = node.broker_dirs.iter().find(|it| it.join(METADATA_DIR).exists()) else {
+    // Any partition counts: the broker's copy of the metadata log may be lost with the controller's disk.
+    let is_partition =
+        |it: DirEntry| it.path().is_dir() && it.file_name().to_string_lossy().contains('-');
+    let is_used = |dir: &&PathBuf| dir.read_dir().into_iter().flatten().flatten().any(is_partition);
+    let Some(used) = node.broker_dirs.iter().find(is_used) else {
         return Ok(());
     };
     Err(refused(format!(

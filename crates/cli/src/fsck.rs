@@ -4,7 +4,9 @@
 use crate::args::{Parsed, json, option, words};
 use crate::failure::Failure;
 use clap::Command;
+use quorate_config::combined::controller_id;
 use quorate_inspect::{InspectOptions, inspect};
+use quorate_storage::{FileDisk, MetaProperties};
 use std::path::PathBuf;
 
 /// Describes the command line.
@@ -28,16 +30,32 @@ pub fn command() -> Command {
 /// Runs `quorate fsck`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let node_id = parsed.value("node-id").map(str::parse).transpose();
-    let found = inspect(&InspectOptions {
-        directories: parsed.words().into_iter().map(PathBuf::from).collect(),
-        cluster_id: parsed.value("cluster-id").map(str::to_owned),
-        node_id: node_id.map_err(|_| Failure::usage("--node-id takes a number"))?,
-        stop_at: None,
-    });
-    if parsed.has("json") {
-        outln!("{}", found.to_json());
-    } else {
-        out!("{}", found.to_text());
+    let node_id = node_id.map_err(|_| Failure::usage("--node-id takes a number"))?;
+    let all: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
+    // The controller of a combined node is a node of its own, with a log of its own.
+    let owner = |dir: &PathBuf| {
+        MetaProperties::load(&FileDisk, dir).ok().flatten().map(|it| (it.cluster_id, it.node_id))
+    };
+    let halves: Vec<_> = all
+        .iter()
+        .filter_map(owner)
+        .filter_map(|(cluster, id)| Some((cluster, controller_id(id)?)))
+        .collect();
+    let (of_controller, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|it| owner(it).is_some_and(|it| halves.contains(&it)));
+    let mut is_clean = true;
+    for (directories, node_id) in [(others, node_id), (of_controller, None)] {
+        if directories.is_empty() {
+            continue;
+        }
+        let cluster_id = parsed.value("cluster-id").map(str::to_owned);
+        let found = inspect(&InspectOptions { directories, cluster_id, node_id, stop_at: None });
+        if parsed.has("json") {
+            outln!("{}", found.to_json());
+        } else {
+            out!("{}", found.to_text());
+        }
+        is_clean &= found.is_clean();
     }
-    if found.is_clean() { Ok(()) } else { Err(Failure::failed("")) }
+    if is_clean { Ok(()) } else { Err(Failure::failed("")) }
 }

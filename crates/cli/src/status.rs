@@ -3,16 +3,18 @@
 use crate::args::{Parsed, json, option};
 use crate::failure::Failure;
 use crate::output::printable;
+use crate::quorum::leader::explain_delay;
 use crate::quorum::leader::quorum_of;
 use crate::quorum::observe::observe;
 use crate::quorum::{connection, questions, raise, several};
 use clap::Command;
 use quorate_base::NodeId;
 use quorate_client::Quorum;
-use quorate_ops::health::{Health, health};
+use quorate_ops::health::{Health, health, is_stuck, without_leader};
 use quorate_ops::{ObservedQuorum, Program};
 use quorate_protocol::features::MetadataVersion;
 use serde_json::{Value, json as object};
+use std::time::Duration;
 
 /// Describes the command line.
 pub fn command() -> Command {
@@ -34,6 +36,9 @@ pub fn command() -> Command {
 pub fn run(args: &Parsed) -> Result<(), Failure> {
     let wanted = args.value("wait-for").map(parse_wanted).transpose()?;
     let quorum = quorum_of(args)?;
+    if wanted.is_none() {
+        await_leader(&quorum, args.has("json"))?;
+    }
     loop {
         let observed = observe(&quorum)?;
         let missing = wanted.and_then(|(id, program)| what_is_missing(&observed, id, program));
@@ -42,11 +47,12 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             continue;
         }
         // Whoever waits for a node is in the middle of a restart, and knows that.
-        let health = wanted.is_none().then(|| examine(&quorum, &observed));
+        let health = || wanted.is_none().then(|| examine(&quorum, &observed));
         if args.has("json") {
-            outln!("{}", as_json(&observed, health.as_ref()));
+            outln!("{}", as_json(&observed, health().as_ref()));
         } else {
-            out!("{}{}", text(&observed), health.as_ref().map(health_text).unwrap_or_default());
+            out!("{}", text(&observed));
+            out!("{}", health().as_ref().map(health_text).unwrap_or_default());
         }
         return match missing {
             None => Ok(()),
@@ -54,6 +60,37 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
                 Err(Failure::failed(format!("not within {} ms: {why}", quorum.timeout_ms())))
             }
         };
+    }
+}
+
+/// Without a leader, the controllers that still run know best what is wrong. Prints that, and fails.
+fn await_leader(quorum: &Quorum, json: bool) -> Result<(), Failure> {
+    const ROUND_MS: u32 = 3_000;
+    let mut is_first = true;
+    loop {
+        let time = Duration::from_millis(quorum.left_ms().unsigned_abs().min(ROUND_MS).into());
+        let round = Quorum::new(quorum.addresses().to_vec(), quorum.options().clone(), time);
+        let Err(mut failed) = round.describe() else { return Ok(()) };
+        if failed.attempts.are_access_denied() {
+            return Err(failed.into());
+        }
+        let reports = questions::reports_at(quorum.addresses(), quorum.options());
+        if quorum.is_over() || reports.values().flatten().any(is_stuck) {
+            let health = without_leader(&reports);
+            match json {
+                true => outln!(
+                    "{}",
+                    object!({ "leaderId": null, "problems": health.problems, "notChecked": health.unknown })
+                ),
+                false => out!("{}", health_text(&health)),
+            }
+            failed.timeout =
+                Duration::from_millis(quorum.timeout_ms().abs_diff(quorum.left_ms() - 1).into());
+            return Err(failed.into());
+        }
+        if std::mem::take(&mut is_first) {
+            explain_delay(&failed.attempts);
+        }
     }
 }
 
@@ -69,18 +106,20 @@ fn examine(quorum: &Quorum, observed: &ObservedQuorum) -> Health {
 }
 
 fn health_text(health: &Health) -> String {
-    let one_line = |text: &str| printable(&text.split_whitespace().collect::<Vec<_>>().join(" "));
+    let indented = |text: &str, width: usize| {
+        text.lines().map(printable).collect::<Vec<_>>().join(&format!("\n{:width$}", ""))
+    };
     let mut text = match (health.problems.is_empty(), health.unknown.is_empty()) {
         (true, true) => "\nNothing needs attention.\n",
         (true, false) => "\nNo problem was found, but not everything could be checked.\n",
         (false, _) => "\nNeeds attention, the most urgent first:\n",
     }
     .to_owned();
-    text.extend(health.problems.iter().map(|it| format!("- {}\n", one_line(it))));
+    text.extend(health.problems.iter().map(|it| format!("- {}\n", indented(it, 2))));
     text.push('\n');
     let unknown = health.unknown.iter().map(|it| ("not checked", it));
     for (subject, fact) in health.facts.iter().map(|(subject, it)| (*subject, it)).chain(unknown) {
-        text += &format!("{subject:<18}{}\n", one_line(fact));
+        text += &format!("{subject:<18}{}\n", indented(fact, 18));
     }
     text
 }

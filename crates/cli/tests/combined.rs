@@ -319,4 +319,15 @@ fn lost_controller_directory_begins_no_new_quorum() {
     says(again(), 0, "already formatted");
     fs::remove_dir_all(node.path("data-controller")).unwrap();
     says(again(), 3, "replace-controller");
+    // The first disk is gone altogether, and only the second one has partitions.
+    fs::remove_dir_all(node.path("data")).unwrap();
+    fs::create_dir(node.path("more/orders-0")).unwrap();
+    says(again(), 3, "replace-controller");
+}
+
+#[test]
+fn fsck_checks_each_half_by_itself() {
+    let node = Combined::formatted();
+    let [data, more, own] = ["data", "more", "data-controller"].map(|it| node.path(it));
+    says(quorate(&["fsck", &data, &more, &own]), 0, "node 10001");
 }

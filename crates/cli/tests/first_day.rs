@@ -177,6 +177,8 @@ fn missing_majority_is_named_until_it_returns() {
         message.contains(&format!("Node 2 at 127.0.0.1:{} cannot be reached", ports[1])),
         "{message}"
     );
+    let status = quorate(&["status", "-b", &first.address, "--timeout-ms", "600000"]);
+    assert!(status.exit_code == 1 && status.out.contains("Start the nodes [2]"), "{status:?}");
     let _second = start(Node::voter(2, &voters), &[], ports[1], &[]);
     wait_for("the incident is over", || first.shows("no_leader", false));
     let status = first.status_with("those of controllers 1, 2 agree");
@@ -248,10 +250,13 @@ fn deletion_before_the_snapshot_has_its_user() {
     it.create("orders", &[11]);
     Admin::connect(&it.address).unwrap().delete_topic("orders").unwrap();
     let history = wait_for("a snapshot has replaced the records", || {
-        Some(quorate(&["history", "--topic", "orders", &it.address]))
+        Some(quorate(&["history", "--topic", "orders", "--kind", "topic", &it.address]))
             .filter(|it| !it.out.contains("gone, was"))
     });
-    assert!(history.out.contains("DeleteTopics by User:ANONYMOUS"), "{history:?}");
+    assert!(
+        history.out.contains("DeleteTopics by User:ANONYMOUS") && history.out.contains("orders"),
+        "{history:?}"
+    );
     assert!(history.err.contains("the metadata log begins at"), "{history:?}");
 
     let backup = it.node.dir().with_file_name("backup").display().to_string();
@@ -283,4 +288,23 @@ fn memory_is_estimated_without_a_cluster() {
 fn dead_address_is_named_before_the_timeout() {
     let failed = quorate(&["status", "-b", "127.0.0.1:1", "--timeout-ms", "6000"]);
     assert!(failed.err.starts_with("still looking for the leader: 127.0.0.1:1"), "{failed:?}");
+}
+
+#[test]
+fn lost_audit_needs_attention() {
+    let it = alone(&["quorate.audit.dir=/nowhere", "broker.session.timeout.ms=600000"]);
+    let _broker = it.broker(11, free_port());
+    it.create("orders", &[11]);
+    it.status_with("Controller 1 cannot write its audit log");
+    let history = quorate(&["history", "--topic", "orders", "-b", &it.address]);
+    assert!(history.err.contains("1 change(s) have no user"), "{history:?}");
+    let history = quorate(&["history", "--topic", "unknown", "-b", &it.address]);
+    assert!(history.err.contains("nothing matches; the log reaches back"), "{history:?}");
+}
+
+#[test]
+fn denied_controller_names_who_denies_it() {
+    let leader = alone(&[AUTHORIZER, "super.users=User:admin"]);
+    let message = leader.observer(2).incident("login_refused");
+    assert!(message.contains(&format!("the authorizer at {} denies", leader.address)), "{message}");
 }

@@ -268,3 +268,18 @@ fn every_short_series_of_acl_changes_is_undone() {
         assert_eq!(acls(&world.image().0), acls(&before), "{series:04b}");
     }
 }
+
+#[test]
+fn refused_setting_leaves_the_acls_alone() {
+    let mut world = start();
+    world.set_config("max.compaction.lag.ms", "5");
+    let (_, first) = world.image();
+    world.allow("User:alice");
+    world.set_config("max.compaction.lag.ms", "100");
+    let (_, end) = world.image();
+    // The old maximum is not valid with this minimum.
+    world.set_config("min.compaction.lag.ms", "50");
+    let refused = world.undo(&[&format!("{first}-{}", end - 1), "--execute"]);
+    assert!(refused.exit_code == 1 && refused.err.contains("Nothing was changed"), "{refused:?}");
+    assert_eq!(acls(&world.image().0).len(), 1);
+}

@@ -50,6 +50,7 @@ fn quorum_outlives_its_first_tickets() -> TestResult<()> {
     let first = wait_for("a ticket", DEADLINE, || source.wait("localhost").map_err(fault))?;
     kdc.process.signal(Signal::STOP)?;
     wait_for("it expires", DEADLINE, || refused(source.current("localhost"), "expired: no KDC"))?;
+    ensure!(source.failure("localhost").is_some(), "no failure is known");
     kdc.process.signal(Signal::CONT)?;
     let next = wait_for("it is renewed", DEADLINE, || source.current("localhost").map_err(fault))?;
     ensure!(next.ends > first.ends, "the ticket is the old one");
@@ -77,6 +78,7 @@ fn hanging_kdc_stops_neither_logins_nor_elections() -> TestResult<()> {
     wait_for("the KDC is named", DEADLINE, || {
         let log = std::fs::read_to_string(node.log()).map_err(fault)?;
         ensure!(log.contains(&format!("responds over TCP ({}", kdc.address)), "{log}");
+        ensure!(log.contains("cannot renew its ticket"), "{log}");
         Ok(())
     })?;
     kdc.process.signal(Signal::CONT)?;

@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 /// Clocks that are further apart than this need attention.
 const CLOCKS_APART_MS: i64 = 1_000;
+/// Less free space than this needs attention. A snapshot of a large cluster takes half of it.
+const DISK_FREE_MIB_MIN: u64 = 512;
 
 /// A controller's report, with the times around it on this machine's clock, in milliseconds since 1970.
 #[derive(Clone, Debug, Default)]
@@ -83,6 +85,36 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     health
 }
 
+/// What the controllers at these addresses say about a quorum without a leader.
+pub fn without_leader(reports: &BTreeMap<String, Result<NodeReport, String>>) -> Health {
+    let mut health = Health::default();
+    for (address, report) in reports {
+        match report {
+            Ok(report) => {
+                let active = report.incidents.iter().filter(|it| it.is_active);
+                health
+                    .problems
+                    .extend(active.map(|it| format!("{} ({address}): {}", it.title, it.message)));
+                let why = report.not_ready.iter();
+                health
+                    .problems
+                    .extend(why.map(|why| format!("{address} runs, but is not ready: {why}")));
+            }
+            Err(why) => health.unknown.push(format!("{address}: {why}")),
+        }
+    }
+    health.problems.push(
+        "No leader was found. Without one, metadata cannot change, but brokers keep serving. Only if the disks of a majority are lost \
+         for good, use `quorate recover`".to_owned(),
+    );
+    health
+}
+
+/// Whether a controller has been without a leader for much longer than an election takes.
+pub fn is_stuck(report: &NodeReport) -> bool {
+    report.incidents.iter().any(|it| it.is_active && kind(it) == Some(Incident::NoLeader))
+}
+
 /// How many of the newest requests for an election are shown.
 const ELECTIONS_SHOWN: usize = 3;
 
@@ -111,6 +143,14 @@ impl Health {
         for (id, it) in known {
             let why = it.report.not_ready.iter();
             self.problems.extend(why.map(|why| format!("Controller {id} is not ready: {why}")));
+            if let Some(mib) =
+                it.report.disk_free_bytes.map(|it| it >> 20).filter(|it| *it < DISK_FREE_MIB_MIN)
+            {
+                self.problems.push(format!("The disk of controller {id} has only {mib} MiB left. It stops when the disk is full"));
+            }
+            if it.report.is_audit_failing {
+                self.problems.push(format!("Controller {id} cannot write its audit log, so changes have no user. Its log says why"));
+            }
         }
     }
 

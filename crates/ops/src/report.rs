@@ -73,6 +73,10 @@ pub struct NodeReport {
     pub incidents: Vec<ReportedIncident>,
     /// When its first certificate expires, in milliseconds since 1970; `None` without TLS.
     pub certificate_expires_ms: Option<i64>,
+    /// The free space next to its metadata log, if it is known.
+    pub disk_free_bytes: Option<u64>,
+    /// Whether the last write to its audit log has failed.
+    pub is_audit_failing: bool,
     /// The number of registered brokers.
     pub brokers: usize,
     /// Those that are fenced.
@@ -141,8 +145,9 @@ impl FencingReport {
             Some(FastFencing::Observe) => false,
             Some(FastFencing::Off) | None => return mode.clone(),
         };
-        let mut text =
-            format!("{mode}: {right} right and {wrong} wrong guesses that a broker had died.");
+        let mut text = format!(
+            "{mode}: {right} right and {wrong} wrong guesses that a broker had died, since the last restart."
+        );
         if *right > 0 {
             let seconds = self.saved_ms as f64 / 1000.0;
             text += &format!(

@@ -85,6 +85,7 @@ pub fn may_stop(
     if stop.is_observer {
         return may_stop_observer(observed, id);
     }
+    let broker = other_half(id, |it| observed.replica(it).is_some()).unwrap_or_default();
     let (count, needed) = (stop.voters, stop.majority);
     if !stop.keeps_majority() {
         if count <= 2 && stop.behind.is_empty() {
@@ -93,7 +94,7 @@ pub fn may_stop(
                  about metadata can change until it is back"
             );
             return if accept_outage {
-                Ok(format!("{why} (accepted by --accept-outage)"))
+                Ok(format!("{why} (accepted by --accept-outage){broker}"))
             } else {
                 Err(format!(
                     "{why}. Brokers go on serving what they lead. Either say --accept-outage, or \
@@ -116,7 +117,6 @@ pub fn may_stop(
         ),
         false => String::new(),
     };
-    let broker = other_half(id, |it| observed.replica(it).is_some()).unwrap_or_default();
     Ok(format!(
         "node {id} can be stopped: {} other voters are caught up ({}), {needed} are needed. While it is down, \
          {} more can fail{election}{broker}",

@@ -293,7 +293,8 @@ impl Raft {
             return self.become_candidate(cx);
         }
         // A quorum without a leader is reported with the reasons of all voters (`leaderless.rs`).
-        if reason != ElectionReason::Again && self.failed_elections == 0 {
+        let had_leader = matches!(&self.role, RoleState::Follower(it) if it.last_fetch.is_some());
+        if reason != ElectionReason::Again && (self.failed_elections == 0 || had_leader) {
             self.report_election(cx, reason);
         }
         if leader.is_none()

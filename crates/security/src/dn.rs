@@ -28,6 +28,17 @@ pub fn not_after_seconds(certificate_der: &[u8]) -> Option<i64> {
     Some(certificate.validity().not_after.timestamp())
 }
 
+/// When a chain expires, in seconds since the Unix epoch: with its first certificate that does, or with its trusted
+/// authority. Of authorities with the same name, the renewed one counts.
+pub fn chain_expires_seconds<C: AsRef<[u8]>>(chain: &[C], trusted: &[C]) -> Option<i64> {
+    let (_, top) = X509Certificate::from_der(chain.last()?.as_ref()).ok()?;
+    let issuer = Some(rfc2253(top.issuer()));
+    let expires = |it: &C| not_after_seconds(it.as_ref());
+    let authority =
+        trusted.iter().filter(|it| subject_of(it.as_ref()) == issuer).filter_map(expires).max();
+    chain.iter().filter_map(expires).chain(authority).min()
+}
+
 /// The most specific part comes first, as RFC 2253 requires.
 fn rfc2253(name: &X509Name<'_>) -> String {
     let parts: Vec<String> = name
@@ -95,6 +106,20 @@ mod tests {
     use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
     /// As printed by `X500Principal.getName()` of Java 21.
+    #[test]
+    fn chain_expires_with_its_first_link() {
+        // All have the same name, so each passes for the issuer of the others.
+        let until = |year| {
+            let mut params = rcgen::CertificateParams::default();
+            params.not_after = rcgen::date_time_ymd(year, 1, 1);
+            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().to_vec()
+        };
+        let [early, middle, late] = [2030, 2040, 2050].map(until);
+        assert_eq!(chain_expires_seconds(&[&middle, &early], &[]), not_after_seconds(&early));
+        assert_eq!(chain_expires_seconds(&[&middle], &[&early]), not_after_seconds(&early));
+        assert_eq!(chain_expires_seconds(&[&middle], &[&early, &late]), not_after_seconds(&middle));
+    }
+
     #[test]
     fn text_is_escaped_as_in_java() {
         for (text, expected) in [

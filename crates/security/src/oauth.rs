@@ -127,6 +127,11 @@ impl TokenSource {
         Ok(Some(TokenSource { url, token }))
     }
 
+    /// Why the last attempt to get a token failed, if it did.
+    pub fn failure(&self) -> Option<String> {
+        self.token.failure()
+    }
+
     /// The newest token, without waiting for the endpoint. The error names the endpoint, and says why there is no
     /// token.
     pub fn current(&self) -> Result<Secret, String> {

@@ -78,6 +78,12 @@ impl ClientSecurity {
         }
     }
 
+    /// Why the token, or the ticket for this host, could not be renewed. The old one may still be valid.
+    pub fn renewal_failure(&self, host: &str) -> Option<String> {
+        let of_token = self.token.as_ref().and_then(TokenSource::failure);
+        of_token.or_else(|| self.tickets.as_ref()?.failure(host))
+    }
+
     fn begin(
         &self,
         token: fn(&TokenSource) -> Result<Secret, String>,

@@ -51,7 +51,7 @@ pub enum TlsError {
 pub struct Loaded<C> {
     /// The `rustls` configuration.
     pub config: Arc<C>,
-    /// When the own certificate expires, in seconds since the Unix epoch; `None` without one.
+    /// When the own certificate or its authority expires, in seconds since the Unix epoch; `None` without one.
     pub not_after_seconds: Option<i64>,
 }
 
@@ -62,7 +62,7 @@ pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> 
         load_keys(settings.keys.as_ref().ok_or(TlsError::NoKeys)?, settings.key_password.as_ref())?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(settings))?;
-    let not_after_seconds = keys.chain.first().and_then(|leaf| dn::not_after_seconds(leaf));
+    let not_after_seconds = expires_seconds(&keys.chain, settings);
     let builder = if settings.client_auth == ClientAuth::None {
         builder.with_no_client_auth()
     } else {
@@ -97,11 +97,17 @@ pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> 
         None => (builder.with_no_client_auth(), None),
         Some(source) => {
             let keys = load_keys(source, settings.key_password.as_ref())?;
-            let ends = keys.chain.first().and_then(|leaf| dn::not_after_seconds(leaf));
+            let ends = expires_seconds(&keys.chain, settings);
             (builder.with_client_auth_cert(keys.chain, keys.key)?, ends)
         }
     };
     Ok(Loaded { config: Arc::new(config), not_after_seconds })
+}
+
+/// When this chain of a key store expires, in seconds since the Unix epoch. Reads the trust store, if there is a usable one.
+pub fn expires_seconds(chain: &[CertificateDer<'static>], settings: &TlsSettings) -> Option<i64> {
+    let trusted = settings.trust.as_ref().and_then(|it| load_trust(it).ok());
+    dn::chain_expires_seconds(chain, &trusted.unwrap_or_default())
 }
 
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {

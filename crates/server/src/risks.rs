@@ -9,8 +9,9 @@ use quorate_config::ServerConfig;
 use quorate_config::connection::{ClientAuth, Protocol, TlsSettings};
 use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
 use quorate_metadata::Image;
-use quorate_security::dn;
-use quorate_security::stores::load_keys;
+use quorate_security::outgoing::ClientSecurity;
+use quorate_security::stores::{KeyMaterial, load_keys};
+use quorate_security::{dn, tls};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,18 +52,36 @@ impl Risks {
     }
 
     /// Reports the risks of this process, until it ends.
-    pub(crate) async fn keep_reporting(self, state: Arc<HttpState>) {
-        let mut views = state.views();
-        let _ = views.wait_for(Option::is_some).await;
-        let caught_up =
-            views.wait_for(|view| view.as_ref().is_some_and(|it| it.caught_up.is_some()));
-        let _ = tokio::time::timeout(CATCH_UP, caught_up).await;
+    pub(crate) async fn keep_reporting(self, state: Arc<HttpState>, login: Arc<ClientSecurity>) {
+        let _ = state.views().wait_for(Option::is_some).await;
+        let catches_up = |within| {
+            let mut views = state.views();
+            async move {
+                let caught_up =
+                    views.wait_for(|it| it.as_ref().is_some_and(|it| it.caught_up.is_some()));
+                tokio::time::timeout(within, caught_up).await.is_ok()
+            }
+        };
+        let mut is_current = catches_up(CATCH_UP).await;
         loop {
             let expires = state.telemetry.certificates.first_ends_seconds();
-            for (kind, message) in self.find(&state.image(), expires, state.now().wall_ms) {
-                state.telemetry.incidents.report(kind, &message);
+            let found = self.find(&state.image(), expires, state.now().wall_ms);
+            let incidents = &state.telemetry.incidents;
+            // Only this task reports these, so it knows when they are over.
+            for kind in [Incident::ControllersDenied, Incident::CertificateExpires] {
+                if found.iter().all(|(it, _)| *it != kind) {
+                    incidents.end(kind);
+                }
             }
-            tokio::time::sleep(REPORT_AGAIN).await;
+            found.iter().for_each(|(kind, message)| incidents.report(*kind, message));
+            if let Some(message) = not_renewed(&state, &login) {
+                incidents.report(Incident::LoginRefused, &message);
+            }
+            if is_current {
+                tokio::time::sleep(REPORT_AGAIN).await;
+            } else {
+                is_current = catches_up(REPORT_AGAIN).await;
+            }
         }
     }
 }
@@ -72,17 +91,21 @@ impl Risks {
 pub fn first_certificate_expires(config: &ServerConfig) -> Option<i64> {
     let listeners = config.security.listeners.values().filter_map(|it| it.tls.as_ref());
     let all = listeners.chain(&config.security.outgoing.tls);
-    all.filter_map(|it| dn::not_after_seconds(&certificate(it)?)).min()
+    all.filter_map(|it| tls::expires_seconds(&keys(it)?.chain, it)).min()
 }
 
-fn certificate(tls: &TlsSettings) -> Option<Vec<u8>> {
-    let keys = load_keys(tls.keys.as_ref()?, tls.key_password.as_ref()).ok()?;
-    keys.chain.first().map(|it| it.to_vec())
+fn keys(tls: &TlsSettings) -> Option<KeyMaterial> {
+    load_keys(tls.keys.as_ref()?, tls.key_password.as_ref()).ok()
 }
 
-/// The user that a controller with the same file would see. It is not known for tokens and tickets.
+/// The user that a controller with the same file would see. It is not known for tokens.
 fn own_user(config: &ServerConfig) -> Option<Principal> {
     let outgoing = &config.security.outgoing;
+    if let Some(kerberos) = outgoing.sasl.as_ref().and_then(|it| it.kerberos.as_ref()) {
+        let (name, realm) = kerberos.principal.as_ref()?.rsplit_once('@')?;
+        let parts: Vec<String> = name.split('/').map(str::to_owned).collect();
+        return kerberos.rules.name(&parts, realm, realm).ok().map(|it| Principal::user(&it));
+    }
     if outgoing.protocol != Protocol::Ssl {
         return own_login(outgoing).map(|it| it.user);
     }
@@ -91,16 +114,27 @@ fn own_user(config: &ServerConfig) -> Option<Principal> {
     if listener.client_auth == ClientAuth::None {
         return Some(Principal::anonymous());
     }
-    let subject = dn::subject_of(&certificate(outgoing.tls.as_ref()?)?)?;
+    let subject = dn::subject_of(keys(outgoing.tls.as_ref()?)?.chain.first()?)?;
     Some(Principal::user(&listener.mapping.name(&subject)?))
+}
+
+/// Open connections need no ticket, so nothing else shows that the next election would fail.
+fn not_renewed(state: &HttpState, login: &ClientSecurity) -> Option<String> {
+    let view = state.view()?;
+    let mut listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
+    let why = listeners.find_map(|it| login.renewal_failure(&it.host))?;
+    Some(format!(
+        "this controller cannot renew its ticket or token: {why}. Once it has expired, new connections to other controllers fail, \
+         and so does the next election. Repair that before you restart a controller"
+    ))
 }
 
 fn expiring(expires_ms: i64, now_ms: i64) -> Option<String> {
     let verb = if expires_ms <= now_ms { "expired" } else { "expires" };
     (expires_ms < now_ms + EXPIRES_SOON_MS).then(|| {
         format!(
-            "a certificate of this controller {verb} at {}. After that time, no node can open a new connection with it. Replace \
-             the key store: Quorate reads it again without a restart",
+            "a certificate of this controller, or of its authority, {verb} at {}. After that time, new connections may fail. Replace \
+             it in the store: Quorate reads that again without a restart",
             utc_text(expires_ms)
         )
     })

@@ -154,8 +154,9 @@ fn start_and_wait(
                 BalancerLauncher { file, overrides, config, views, published }.start()?;
             }
             let (views, published) = (server.views.clone(), server.published.clone());
-            let broker =
-                combined.map(|it| SupervisedBroker::start(it, cluster_id, views, published));
+            let telemetry = server.context.telemetry.clone();
+            let broker = combined
+                .map(|it| SupervisedBroker::start(it, cluster_id, views, published, telemetry));
             Ok(server.serve(runtimes, bound, config.node_id, broker.transpose()?))
         }
         Err(error) => {
@@ -300,14 +301,14 @@ impl Server {
             state.found_snapshot(id.offset, written_ms);
         }
         runtimes.http.spawn(state.clone().follow_image());
+        let root = config.metadata_dir.clone();
+        let metadata_dir = root.join(METADATA_DIR);
+        runtimes.http.spawn(state.clone().watch_files(root, metadata_dir));
         // The HTTP listener opens before the snapshot is loaded, because that can take long. Health checks must see
         // that the node is starting.
         if let Some((bound, tls)) = http {
             runtimes.http.spawn(state.clone().follow_leaders());
             runtimes.http.spawn(state.clone().keep_hashing());
-            let root = config.metadata_dir.clone();
-            let metadata_dir = root.join(METADATA_DIR);
-            runtimes.http.spawn(state.clone().watch_files(root, metadata_dir));
             runtimes.http.spawn(http::serve(bound, tls, state.clone(), HttpLimits::default()));
         }
         let recovered = quorate_node_io::recover(&dir)?;
@@ -340,7 +341,9 @@ impl Server {
             security.outgoing.prepare_login(host);
         }
         watch_certificates(security.clone(), telemetry.clone())?;
-        runtimes.http.spawn(Risks::of(config).keep_reporting(state.clone()));
+        runtimes
+            .http
+            .spawn(Risks::of(config).keep_reporting(state.clone(), security.outgoing.clone()));
         let NodeDir { log, reader, snapshots, votes, committed_store, lock, .. } = dir;
         let (disk, disk_thread) =
             DiskThread::start(log, committed_store, queue.clone(), telemetry.clone())?;
@@ -570,7 +573,7 @@ async fn print_when_ready(
             // A controller does not need this output, so a write error (for example, a full disk) is ignored.
             let _ = writeln!(
                 std::io::stdout(),
-                "quorate ready: node {node_id}, listeners {listeners}, role {role}, epoch {epoch}, at {}",
+                "quorate ready: node {node_id}, listeners {listeners}, time {}, role {role}, epoch {epoch}",
                 quorate_base::utc_text(wall_ms())
             );
         });

@@ -44,13 +44,18 @@ pub fn problems(all: &[Explanation], image: &Image, config: &ControllerConfig) -
         });
         let left =
             it.past.left_isr.iter().map(|(id, left)| format!("{id} is not in sync since {left}"));
+        let why = offline.into_iter().chain(left).collect::<Vec<_>>().join("; ");
         [
             format!("{}-{}", it.topic, it.index),
             problem.map(|it| it.to_string()).unwrap_or_default(),
             it.partition.leader().map_or("none".to_owned(), |id| id.to_string()),
             ids(it.partition.isr()),
             ids(it.partition.replicas()),
-            offline.into_iter().chain(left).collect::<Vec<_>>().join("; "),
+            if why.is_empty() {
+                "it began before this log; a directory (--dir) may reach further back".to_owned()
+            } else {
+                why
+            },
         ]
     };
     let title = ["partition", "problem", "leader", "in sync", "replicas", "why"];

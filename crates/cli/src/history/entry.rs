@@ -64,8 +64,9 @@ impl Filter {
         if too_early || too_late || other_principal || other_api || was_accepted {
             return None;
         }
+        let is_only_request = entry.changes.is_empty();
         if let Some(topic) = &self.topic {
-            let spoken_of = entry.changes.is_empty() && asked.is_some_and(|it| mentions(it, topic));
+            let spoken_of = is_only_request && asked.is_some_and(|it| mentions(it, topic));
             entry.changes.retain(|it| it.topic.as_ref() == Some(topic));
             if entry.changes.is_empty() && !spoken_of {
                 return None;
@@ -73,12 +74,36 @@ impl Filter {
         }
         if !self.kinds.is_empty() {
             entry.changes.retain(|it| self.kinds.iter().any(|kind| kind == it.kind));
-            if entry.changes.is_empty() {
+            let kind = text("api")
+                .and_then(kind_of)
+                .filter(|_| is_only_request && entry.records.is_some());
+            if entry.changes.is_empty() && !self.kinds.iter().any(|it| Some(it.as_str()) == kind) {
                 return None;
             }
         }
         Some(entry)
     }
+}
+
+/// The kind of change that a request is for. It is needed when the metadata log no longer has the records.
+fn kind_of(api: &str) -> Option<&'static str> {
+    let kinds = [
+        ("Acls", "acl"),
+        ("Broker", "broker"),
+        ("Quotas", "client quota"),
+        ("Configs", "config"),
+        ("Controller", "controller"),
+        ("Token", "delegation token"),
+        ("Features", "feature"),
+        ("Partition", "partition"),
+        ("Elect", "partition"),
+        ("Dirs", "partition"),
+        ("ProducerIds", "producer ids"),
+        ("Scram", "scram"),
+        ("Topics", "topic"),
+        ("Voter", "voters"),
+    ];
+    kinds.into_iter().find(|(word, _)| api.contains(word)).map(|(_, kind)| kind)
 }
 
 /// Whether a request was about a topic: by its name, as `TOPIC:name` or as `name-7`.
@@ -131,6 +156,9 @@ impl Entry {
         }
         if let Some(asked) = &self.asked {
             let _ = write!(out, "  {}", printable(&request_text(&asked.value)));
+            if self.records.is_some() && self.changes.is_empty() {
+                let _ = write!(out, " {}", printable(&asked.value["parameters"].to_string()));
+            }
         }
         out.push('\n');
         for change in self.changes.iter().take(CHANGES_TOLD) {

@@ -20,6 +20,7 @@ use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controll
 use quorate_config::address::parse_host_port;
 use quorate_inspect::history::{log_end, read_directory};
 use quorate_metadata::{LogEvent, LogEventKind};
+use quorate_protocol::ApiKey;
 use quorate_server::audit::line;
 use std::collections::VecDeque;
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -83,6 +84,9 @@ const KINDS: [&str; 14] = [
     "topic",
     "voters",
 ];
+
+/// The kinds of changes that mostly a user requests.
+const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
 
 /// While following: how long a change that is in the log waits for its line in the audit, which comes
 /// when it is answered.
@@ -169,6 +173,12 @@ impl Request {
         let kinds: Vec<String> = parsed.values("kind").map(str::to_owned).collect();
         if let Some(kind) = kinds.iter().find(|it| !KINDS.contains(&it.as_str())) {
             return Err(format!("--kind: {kind} is none of {}", KINDS.join(", ")));
+        }
+        let is_known = |name: &&str| ApiKey::all().any(|it| it.name().eq_ignore_ascii_case(name));
+        if let Some(api) = parsed.value("api").filter(|it| !is_known(it)) {
+            return Err(format!(
+                "--api: Kafka has no request {api}. Names are like DeleteTopics or CreateAcls"
+            ));
         }
         let text = |name: &str| parsed.value(name).map(str::to_owned);
         Ok(Request {
@@ -302,7 +312,8 @@ impl<'a> History<'a> {
             self.began.filter(|it| self.request.filter.since_ms.is_none_or(|since| since < *it))
         {
             eprintln!(
-                "the metadata log begins at {}; of older changes, only the requests in the audit logs are known",
+                "the metadata log begins at {}; of older changes, only the requests in the audit logs are known. The log in a \
+                 controller's directory mostly reaches further back, and has the values before each change",
                 line::time(began_ms)
             );
         }
@@ -325,6 +336,15 @@ impl<'a> History<'a> {
             eprintln!("nothing matches{all}");
         }
         let from = self.request.last.map_or(0, |last| entries.len().saturating_sub(last));
+        let lacks_user = |it: &&Entry| {
+            it.asked.is_none() && it.changes.iter().any(|it| REQUESTED.contains(&it.kind))
+        };
+        if let count @ 1.. = entries[from..].iter().filter(lacks_user).count() {
+            eprintln!(
+                "{count} change(s) have no user: the cluster made them itself, one of Kafka's controllers led, or the audit log \
+                 of that time is missing"
+            );
+        }
         print(&entries[from..], self.request.json)
     }
 

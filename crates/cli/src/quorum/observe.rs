@@ -1,6 +1,7 @@
 //! Observes a running quorum: asks its leader about all replicas, and each controller about itself. Works with Kafka's
 //! controllers from 3.9 on.
 
+use super::questions::at_once;
 use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::{Admin, CONTROLLERS, ClientError, DescribedQuorum, Quorum, host_port};
@@ -38,14 +39,9 @@ pub fn ask_each(
     quorum: &Quorum,
     addresses: BTreeMap<NodeId, String>,
 ) -> BTreeMap<NodeId, Controller> {
-    std::thread::scope(|scope| {
-        let ask = |(id, address): (NodeId, String)| {
-            let info = quorum.connect(&address).and_then(|mut admin| ask(&mut admin, id));
-            (id, Controller { address, info: info.map_err(|why| why.to_string()) })
-        };
-        let running: Vec<_> =
-            addresses.into_iter().map(|it| scope.spawn(move || ask(it))).collect();
-        running.into_iter().filter_map(|thread| thread.join().ok()).collect()
+    at_once(addresses.into_iter(), |(id, address)| {
+        let info = quorum.connect(&address).and_then(|mut admin| ask(&mut admin, id));
+        (id, Controller { address, info: info.map_err(|why| why.to_string()) })
     })
 }
 

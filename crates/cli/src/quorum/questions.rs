@@ -3,7 +3,7 @@
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};
 use quorate_ops::health::{Reports, TimedReport};
-use quorate_ops::report::{Question, field, tagged};
+use quorate_ops::report::{NodeReport, Question, field, tagged};
 use quorate_ops::{Controller, ObservedQuorum};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_server::driver::clock::wall_ms;
@@ -52,10 +52,25 @@ pub fn ask_all<T: Send>(
     };
     let is_member =
         |(id, it): &(&NodeId, &Controller)| it.info.is_ok() || observed.voters.contains_key(id);
+    at_once(observed.controllers.iter().filter(is_member), |(id, it)| (*id, response(it)))
+}
+
+/// The reports of the controllers at these addresses.
+pub fn reports_at(
+    addresses: &[String],
+    client: &Options,
+) -> BTreeMap<String, Result<NodeReport, String>> {
+    let report = |address: &str| ask(&mut connect(address, client)?, Question::Report);
+    at_once(addresses.iter(), |it| (it.clone(), report(it)))
+}
+
+/// Does the work for each item on a thread of its own, because some controllers may not respond.
+pub(super) fn at_once<I: Send, K: Ord + Send, V: Send>(
+    items: impl Iterator<Item = I>,
+    work: impl Fn(I) -> (K, V) + Sync,
+) -> BTreeMap<K, V> {
     std::thread::scope(|scope| {
-        let members = observed.controllers.iter().filter(is_member);
-        let running: Vec<_> =
-            members.map(|(id, it)| scope.spawn(move || (*id, response(it)))).collect();
+        let running: Vec<_> = items.map(|it| scope.spawn(|| work(it))).collect();
         running.into_iter().filter_map(|thread| thread.join().ok()).collect()
     })
 }

@@ -85,6 +85,10 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
              controllers itself"
         )));
     }
+    // A rule or a missing permission must not stop it halfway.
+    for request in plan.requests().into_iter().filter_map(as_check) {
+        send(&mut described, &request, "Nothing was changed")?;
+    }
     for step in &plan.steps {
         outln!("{step}");
     }
@@ -98,7 +102,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         return Ok(());
     }
     for request in plan.requests() {
-        send(&mut described, &request)?;
+        send(
+            &mut described,
+            &request,
+            "Earlier steps are done. Run the command again without --execute to see what is left",
+        )?;
     }
     live.catch_up(timeout())?;
     let left = Plan::new(&before, &after, live.image());
@@ -112,8 +120,18 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sends one request to the leader. An error of any part is a failure.
-fn send(described: &mut DescribedQuorum, request: &AnyRequest) -> Result<(), Failure> {
+/// The same request as a check that changes nothing, if Kafka has that for its kind.
+fn as_check(mut request: AnyRequest) -> Option<AnyRequest> {
+    match &mut request {
+        AnyRequest::IncrementalAlterConfigs(it) => it.validate_only = true,
+        AnyRequest::AlterClientQuotas(it) => it.validate_only = true,
+        _ => return None,
+    }
+    Some(request)
+}
+
+/// Sends one request to the leader. An error of any part is a failure, whose message ends with `state`.
+fn send(described: &mut DescribedQuorum, request: &AnyRequest, state: &str) -> Result<(), Failure> {
     let response = described.leader.connection().send(request)?;
     let refusals: Vec<String> = results(&response)
         .into_iter()
@@ -122,7 +140,7 @@ fn send(described: &mut DescribedQuorum, request: &AnyRequest) -> Result<(), Fai
     match refusals.is_empty() {
         true => Ok(()),
         false => Err(Failure::failed(format!(
-            "{:?} was refused:\n  {}\nEarlier steps are done. Run the command again without --execute to see what is left",
+            "{:?} was refused:\n  {}\n{state}",
             request.api_key(),
             refusals.join("\n  ")
         ))),

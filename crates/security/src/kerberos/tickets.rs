@@ -68,6 +68,12 @@ impl TicketSource {
         }
     }
 
+    /// Why the last attempt to get a ticket for this host failed, if it did.
+    pub fn failure(&self, host: &str) -> Option<String> {
+        let hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        hosts.get(&host_in_principal(host))?.ticket.failure()
+    }
+
     fn ticket(&self, host: &str, patience: Duration) -> Result<Arc<Credential>, String> {
         let refreshed = self.refreshed(host)?;
         let ticket = refreshed.wait(patience);

@@ -182,6 +182,7 @@ impl Writer {
             let told = line::note(now_ms, self.node, "linesLost", vec![("count", json!(lost))]);
             self.files.append(&[told.as_slice(), bytes].concat(), now_ms)
         };
+        self.shared.stats.is_failing.store(written.is_err(), Relaxed);
         match written {
             Ok(()) => {
                 self.shared.stats.lines.add(lines);

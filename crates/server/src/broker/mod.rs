@@ -7,8 +7,10 @@ pub use process::{BROKER_PROPERTIES, become_broker, is_program};
 use crate::child;
 use crate::driver::core::PublishedImage;
 use crate::driver::meter::CoreView;
+use crate::telemetry::{REPORT_AGAIN, Telemetry};
 use nix::sys::signal::{Signal, kill, killpg};
 use process::BrokerFiles;
+use quorate_base::Incident;
 use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM};
 use quorate_storage::{LOCK, META_PROPERTIES, lock_holder};
 use std::io;
@@ -24,8 +26,6 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A broker that ran for this long had started well.
 const STABLE_AFTER: Duration = Duration::from_secs(120);
-/// How often to repeat why the broker is not started.
-const REPORT_AGAIN: Duration = Duration::from_secs(60);
 /// How long a stopping controller stays for the controlled shutdown of other brokers.
 const OTHER_BROKERS: Duration = Duration::from_secs(10);
 
@@ -48,6 +48,7 @@ impl SupervisedBroker {
         cluster_id: String,
         views: watch::Receiver<Option<Arc<CoreView>>>,
         published: watch::Receiver<PublishedImage>,
+        telemetry: Arc<Telemetry>,
     ) -> io::Result<SupervisedBroker> {
         let (broker, controller) = (node.broker_id, node.controller_id);
         let dir = node.controller_dir.display();
@@ -58,7 +59,7 @@ impl SupervisedBroker {
             io::Error::other(format!("the broker's files cannot be written to {dir}: {why}"))
         })?;
         let (orders, order) = watch::channel(Order::Run);
-        let supervisor = Supervisor { node, cluster_id, files, views, published, order };
+        let supervisor = Supervisor { node, cluster_id, files, views, published, telemetry, order };
         // The kernel sends the broker SIGTERM when this thread ends.
         let thread = std::thread::Builder::new().name("quorate-broker".to_owned());
         thread.spawn(move || supervisor.run())?;
@@ -89,6 +90,7 @@ struct Supervisor {
     files: BrokerFiles,
     views: watch::Receiver<Option<Arc<CoreView>>>,
     published: watch::Receiver<PublishedImage>,
+    telemetry: Arc<Telemetry>,
     order: watch::Receiver<Order>,
 }
 
@@ -108,10 +110,9 @@ impl Supervisor {
                         }
                         false => "Its own log says why",
                     };
-                    tracing::warn!(
+                    self.report(&format!(
                         "the broker ended ({status}) and is started again in {} s. The controller keeps running. {advice}",
-                        pause.as_secs()
-                    );
+                        pause.as_secs()));
                 }
                 _ => tracing::info!(
                     "stopping the broker first. Without a majority of the controllers that takes five minutes; a second \
@@ -127,6 +128,11 @@ impl Supervisor {
         self.wait(Order::Stop, || {
             ended.elapsed() >= OTHER_BROKERS || !self.is_other_broker_stopping()
         });
+    }
+
+    /// A broker that never registers is missing from the metadata, so nothing else would show it.
+    fn report(&self, message: &str) {
+        self.telemetry.incidents.report(Incident::BrokerRejected, message);
     }
 
     fn is(&self, order: Order) -> bool {
@@ -158,7 +164,7 @@ impl Supervisor {
                 Err(why) => {
                     // Every start begins without a leader.
                     if why != NO_LEADER || why == reported.0 {
-                        tracing::warn!("the broker is not started yet: {why}");
+                        self.report(&format!("the broker is not started yet: {why}"));
                     } else {
                         tracing::info!("the broker is started once the quorum has a leader");
                     }

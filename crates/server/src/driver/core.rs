@@ -152,6 +152,10 @@ impl Core {
                     "the disk has not synced the log for {} s: another controller takes over the leadership",
                     DISK_HANGS.as_secs()
                 );
+                self.tools
+                    .telemetry
+                    .incidents
+                    .report(Incident::Election, "resigns, because its disk hangs");
                 self.node.step(self.tools.clock.now(), Event::TransferLeader { to: None }, actions);
                 if let Some(end) = self.execute(actions) {
                     return end;

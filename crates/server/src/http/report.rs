@@ -3,6 +3,7 @@
 use super::health;
 use super::state::HttpState;
 use quorate_ops::report::{FencingReport, NodeReport};
+use std::sync::atomic::Ordering::Relaxed;
 
 impl HttpState {
     /// What this node knows about its own health and that of the cluster. It looks at no partition.
@@ -28,6 +29,8 @@ impl HttpState {
                 .certificates
                 .first_ends_seconds()
                 .map(|it| it.saturating_mul(1000)),
+            disk_free_bytes: self.files.borrow().disk_free_bytes,
+            is_audit_failing: telemetry.audit.is_failing.load(Relaxed),
             brokers: image.cluster.broker_count(),
             fenced_brokers: image
                 .cluster

@@ -72,7 +72,7 @@ pub struct HttpState {
     /// Offset of the newest snapshot seen, and when it was seen, in milliseconds since 1970.
     snapshot_seen: (AtomicI64, AtomicI64),
     metric_hash: (AtomicI64, AtomicU64),
-    files: watch::Sender<DiskStatus>,
+    pub(super) files: watch::Sender<DiskStatus>,
 }
 
 #[derive(Clone, Copy)]

@@ -111,7 +111,7 @@ pub static METRICS: &[Metric] = &[
     row("quorate_connections_ended_total", Counter, "Connections ended, by reason.", |s| by_label("reason", s.telemetry.connections.ended.get())),
     row("quorate_malformed_requests_total", Counter, "Connections closed because what came was no request that is served here, by what was wrong.", |s| by_label("kind", s.telemetry.connections.parser_errors.get())),
 
-    row("quorate_certificate_expiry_timestamp_seconds", Gauge, "When the first of the certificates that this node shows ends, in seconds since 1970. Looked at every five seconds; nothing without TLS.", |s| maybe(s.telemetry.certificates.first_ends_seconds().map(|it| it as f64))),
+    row("quorate_certificate_expiry_timestamp_seconds", Gauge, "When the first of the certificates that this node shows expires, or their authority, in seconds since 1970. Looked at every five seconds; nothing without TLS.", |s| maybe(s.telemetry.certificates.first_ends_seconds().map(|it| it as f64))),
     row("quorate_tls_stores_invalid", Gauge, "Key and trust stores whose files were changed to something that cannot be used; what was there before is still in force. The log says why.", |s| number(s.telemetry.certificates.unusable_stores() as f64)),
     row("quorate_audit_lines_total", Counter, "Lines written to the audit.", |s| number(s.telemetry.audit.lines.get() as f64)),
     row("quorate_audit_lost_total", Counter, "Lines of the audit that were lost, by reason: `disk` (it cannot be written, or too little space is free), `queue` (more than could be written).", |s| by_label("reason", s.telemetry.audit.lost.get())),

@@ -12,7 +12,7 @@ use quorate_client::{AsyncConnection, ClientError, Options, Traffic};
 use quorate_config::address::HostPort;
 use quorate_node::{Event, PeerAddress, RpcFailure, RpcId};
 use quorate_protocol::batch::MAX_BATCH_BYTES;
-use quorate_protocol::{AnyRequest, AnyResponse};
+use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 use quorate_security::outgoing::ClientSecurity;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -29,6 +29,8 @@ const IDLE_PER_PEER_MAX: usize = 3;
 const RESPONSE_BYTES_MAX: usize = 4 * MAX_BATCH_BYTES;
 /// Maximum number of concurrent DNS lookups. It is higher than the number of voters.
 const LOOK_UPS_MAX: usize = 32;
+/// Logins may fail for this long without a report. After a start, the first token or ticket is still on its way.
+const LOGIN_GRACE: Duration = Duration::from_secs(5);
 
 /// Sends requests to other controllers, and reports each result to the core thread. Cheap to clone.
 #[derive(Clone)]
@@ -43,7 +45,7 @@ struct Shared {
     free: Mutex<BTreeMap<(String, u16), Vec<Peer>>>,
     telemetry: Arc<Telemetry>,
     names: Resolver,
-    /// When a failed login was last reported, by address.
+    /// The addresses at which logins fail, and when to report that next.
     failed_logins: Mutex<BTreeMap<String, Time>>,
 }
 
@@ -221,14 +223,16 @@ impl Shared {
     /// Raft only learns that a login failed. The reason is known here.
     fn report_failed_login(&self, address: String, why: &str) {
         let now = self.telemetry.clock.time();
-        let mut reported = self.failed_logins.lock().unwrap_or_else(PoisonError::into_inner);
-        reported.retain(|_, at| now < *at + REPORT_AGAIN);
-        reported.entry(address).or_insert_with(|| {
-            let why = why.replace(char::is_control, " ");
-            let message = format!("this controller cannot log in to another one: {why}. Compare the security settings of both");
+        let mut failing = self.failed_logins.lock().unwrap_or_else(PoisonError::into_inner);
+        failing.retain(|_, due| now < *due + REPORT_AGAIN);
+        let due = failing.entry(address).or_insert(now + LOGIN_GRACE);
+        if *due <= now {
+            *due = now + REPORT_AGAIN;
+            let message = format!(
+                "this controller cannot log in to another one: {why}. Compare the security settings of both"
+            );
             self.telemetry.incidents.report(Incident::LoginRefused, &message);
-            now
-        });
+        }
     }
 
     async fn exchange(
@@ -244,6 +248,14 @@ impl Shared {
         let response = peer.connection.send(request, timeout).await?;
         peer.count_traffic();
         self.give_back(to, peer);
+        if is_denied(&response) {
+            let why = format!(
+                "the authorizer at {} denies its user. Add that to super.users there; the audit log there names it",
+                HostPort { host: &to.host, port: to.port }
+            );
+            // Not under the address: each new connection there logs in.
+            self.report_failed_login(why.clone(), &why);
+        }
         Ok(response)
     }
 
@@ -290,6 +302,10 @@ impl Shared {
         };
         let open = OpenConnection::new(self.telemetry.clone());
         let connection = AsyncConnection::open(stream, &address, self.options.clone()).await?;
+        let mut failing = self.failed_logins.lock().unwrap_or_else(PoisonError::into_inner);
+        if failing.remove(&address).is_some() && failing.is_empty() {
+            self.telemetry.incidents.end(Incident::LoginRefused);
+        }
         Ok(Peer { connection, counted: Traffic::default(), open })
     }
 
@@ -307,4 +323,15 @@ impl Shared {
         }
         Err(last)
     }
+}
+
+/// Whether a peer refuses a request that the quorum needs, for lack of permission.
+fn is_denied(response: &AnyResponse) -> bool {
+    let code = match response {
+        AnyResponse::Vote(it) => it.error_code,
+        AnyResponse::BeginQuorumEpoch(it) => it.error_code,
+        AnyResponse::Fetch(it) => it.error_code,
+        _ => return false,
+    };
+    code == ErrorCode::ClusterAuthorizationFailed.code()
 }

@@ -45,7 +45,8 @@ impl Incidents {
 
     /// Logs an incident, and remembers it.
     pub fn report(&self, kind: Incident, message: &str) {
-        let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
+        let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)]
+            .replace(char::is_control, " ");
         match kind {
             Incident::Election => tracing::info!("{message}"),
             _ => tracing::warn!("{message}"),

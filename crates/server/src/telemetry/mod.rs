@@ -375,6 +375,8 @@ impl CertificateStats {
 pub struct AuditStats {
     /// Written lines.
     pub lines: Counter,
+    /// Whether the last write has failed.
+    pub is_failing: AtomicBool,
     /// Lost lines, by reason.
     pub lost: LabelledCounter,
     /// Denials that were counted, but not logged one by one.
