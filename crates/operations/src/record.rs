@@ -136,6 +136,11 @@ impl PartitionMove {
         self.via.get(reached).unwrap_or(&self.to)
     }
 
+    /// Whether this move replaces wrong copies, and keeps the one of this broker all the way.
+    pub(crate) fn is_good_copy(&self, broker: NodeId) -> bool {
+        !self.via.is_empty() && self.via.iter().chain([&self.to]).all(|it| it.contains(&broker))
+    }
+
     /// Brokers that get a copy, at some time.
     pub fn receivers(&self) -> Vec<NodeId> {
         let mut receivers = Vec::new();

@@ -314,6 +314,15 @@ fn adapt(
             continue;
         }
         has_changed = true;
+        // Replacing it would delete what may be the only good copy, and copy a wrong one.
+        let is_good = |id: &NodeId| goal.planned.is_some_and(|it| it.is_good_copy(*id));
+        if lost.iter().any(is_good) && !state.leader.is_some_and(|it| is_good(&it) && !unfit(&it)) {
+            let reason = format!(
+                "Brokers {lost:?} are dead, and no good copy leads. Start them, check the number of replicas, and repair it again."
+            );
+            change(operation, partition, None, reason);
+            continue;
+        }
         match view.replace(partition, &goal.to, &banned) {
             Some(to) => {
                 change(operation, partition, Some(to), format!("Brokers {lost:?} are dead."));

@@ -100,3 +100,26 @@ fn stop_names_partitions_that_lack_a_copy() {
     let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
     assert!(reason.contains("--replication orders=2"), "{reason}");
 }
+
+/// A broker that returns deletes the replicas that were taken from it.
+#[test]
+fn good_copy_stays_if_its_broker_dies() {
+    for moves in 0..3 {
+        let (mut driver, call) = cluster_to_repair();
+        driver.holds_moves = true;
+        driver.task(ClientRequest::Run(call));
+        driver.pass(MINUTE);
+        for _ in 0..moves {
+            driver.end_moves();
+            driver.pass(MINUTE);
+        }
+        driver.cluster.brokers.get_mut(&NodeId(1)).unwrap().is_alive = false;
+        let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+        state.in_sync.retain(|it| *it != NodeId(1));
+        state.leader = state.in_sync.first().copied();
+        driver.pass(30 * MINUTE);
+        let drops =
+            |it: &KafkaRequest| matches!(it, KafkaRequest::Move(it) if !it.to.contains(&NodeId(1)));
+        assert!(!driver.sent.iter().any(drops), "{:?}", driver.sent);
+    }
+}
