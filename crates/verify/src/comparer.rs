@@ -2,7 +2,7 @@
 
 use crate::contents::{Contents, Entry, ReadRecords, entries};
 use crate::difference::{Difference, Findings, Held};
-use crate::log::{Log, Part};
+use crate::log::Log;
 use crate::removed::Removed;
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
@@ -15,6 +15,8 @@ pub enum Cleanup {
     Delete,
     /// Each replica removes replaced records at its own time.
     Compact,
+    /// One of both. Records with keys may be compacted. Those without are not: compacted topics refuse them.
+    Unknown,
 }
 
 /// What a comparison found.
@@ -28,10 +30,14 @@ pub struct Outcome {
     pub more_odd: BTreeSet<NodeId>,
     /// Records of compacted topics that a replica lacks, although no later one up to the end replaces them.
     pub removed: Vec<Difference>,
+    /// As `more` and `more_odd`, for `removed`.
+    pub more_removed: (u64, BTreeSet<NodeId>),
     /// Missing records that were not checked, because too many keys were missing at a time.
     pub unfollowed: u64,
     /// Where the comparison had to stop because no replica is readable, and why.
     pub stopped: Option<(Offset, String)>,
+    /// The first undamaged batch whose records were needed and could not be read, and why.
+    pub unread: Option<(Offset, String)>,
 }
 
 /// Compares a range of offsets. Call [`Comparer::wanted`], read what it says, pass it to [`Comparer::add`], and so on until
@@ -39,16 +45,19 @@ pub struct Outcome {
 #[derive(Clone, Debug)]
 pub struct Comparer {
     logs: BTreeMap<NodeId, Log>,
+    /// Offsets below are compared or left out, also if a batch reaches back there.
+    from: Offset,
     end: Offset,
     cleanup: Cleanup,
     read: ReadRecords,
     findings: Findings,
     removed: Removed,
     stopped: Option<(Offset, String)>,
+    unread: Option<(Offset, String)>,
 }
 
 impl Comparer {
-    /// Compares these replicas from offset `from` up to, but without, `end`. Batches at the borders are compared whole.
+    /// Compares these replicas from offset `from` up to, but without, `end`.
     pub fn new(
         replicas: impl IntoIterator<Item = NodeId>,
         (from, end): (Offset, Offset),
@@ -56,8 +65,8 @@ impl Comparer {
         read: ReadRecords,
     ) -> Comparer {
         let logs = replicas.into_iter().map(|it| (it, Log::from(from))).collect();
-        let (findings, removed, stopped) = Default::default();
-        Comparer { logs, end, cleanup, read, findings, removed, stopped }
+        let (findings, removed, stopped, unread) = Default::default();
+        Comparer { logs, from, end, cleanup, read, findings, removed, stopped, unread }
     }
 
     /// The replicas to read now, each with the first offset. Replicas of which `enough_bytes` wait for the others are left
@@ -79,9 +88,8 @@ impl Comparer {
         let is_identical = self.findings.all.is_empty()
             && self.removed.is_empty()
             && self.stopped.is_none()
-            && !self.logs.values().any(Log::is_stuck);
-        let waiting = self.logs.values().filter_map(|log| Some(log.parts.front()?.first));
-        is_identical.then(|| waiting.chain([self.position()]).min().unwrap_or(self.end))
+            && self.unread.is_none();
+        is_identical.then_some(self.from)
     }
 
     /// Adds the records of a response as they are. False if they are no progress: the broker returned nothing, or not even
@@ -106,15 +114,21 @@ impl Comparer {
     /// Goes on without a replica.
     pub fn leave_out(&mut self, replica: NodeId) {
         self.logs.remove(&replica);
+        self.removed.leave_out(replica);
         self.compare();
     }
 
     /// Leaves out all offsets below this one: a replica has deleted them meanwhile.
     pub fn skip_to(&mut self, offset: Offset) {
+        self.advance(offset);
+        self.compare();
+    }
+
+    fn advance(&mut self, offset: Offset) {
+        self.from = self.from.max(offset);
         for log in self.logs.values_mut() {
             log.skip_to(offset);
         }
-        self.compare();
     }
 
     /// True if only later records can tell whether compaction removed what a replica lacks.
@@ -135,11 +149,13 @@ impl Comparer {
         self.removed.differences(&replicas).for_each(|it| removed.add(it));
         Outcome {
             differences: self.findings.all,
-            more: self.findings.more + removed.more,
-            more_odd: self.findings.more_odd.into_iter().chain(removed.more_odd).collect(),
+            more: self.findings.more,
+            more_odd: self.findings.more_odd,
+            more_removed: (removed.more, removed.more_odd),
             removed: removed.all,
             unfollowed,
             stopped: self.stopped,
+            unread: self.unread,
         }
     }
 
@@ -157,98 +173,99 @@ impl Comparer {
     fn compare(&mut self) {
         let first = |log: &Log| log.parts.front().map(|it| it.first);
         while let Some(low) = self.logs.values().filter_map(first).min() {
-            let covered = self.lowest().unwrap_or(Offset::MAX);
-            if self.take_copies(covered) {
-                continue;
-            }
-            let high = self.overlap(low);
-            if high >= covered {
+            let (low, covered) = (low.max(self.from), self.position());
+            if low >= covered {
                 return;
             }
-            self.compare_range(low, high);
+            if self.take_copies() {
+                continue;
+            }
+            // One batch at a time: those of two leaders may never end at the same offset.
+            let fronts = self.logs.values().filter_map(|log| log.parts.front());
+            let high = fronts.filter(|it| it.first <= low).map(|it| it.last).fold(low, Offset::max);
+            self.compare_range(low, high.min(covered - 1));
         }
     }
 
     /// Removes the first batch of all replicas if it is the same everywhere.
-    fn take_copies(&mut self, covered: Offset) -> bool {
+    fn take_copies(&mut self) -> bool {
         let mut fronts = self.logs.values().map(|log| log.parts.front());
         let Some(Some(first)) = fronts.next() else { return false };
-        let is_copy = |it: Option<&Part>| it.is_some_and(|it| it.is_copy_of(first));
-        if first.batch.is_err() || first.last >= covered || !fronts.all(is_copy) {
+        let Ok(batch) = &first.batch else { return false };
+        if !fronts.all(|it| it.is_some_and(|it| it.is_copy_of(first))) {
             return false;
         }
-        let last = first.last;
-        let taken: Vec<Part> =
-            self.logs.values_mut().filter_map(|log| log.take_up_to(last)).collect();
-        if let Some(Ok(batch)) = taken.first().map(|it| &it.batch)
-            && !self.removed.is_empty()
-        {
-            // An unreadable batch excuses nothing.
-            for (_, entry) in entries(batch, self.read).unwrap_or_default() {
-                for replica in self.logs.keys() {
-                    self.removed.replaced(*replica, &entry);
+        let (low, high) = (first.first, first.last);
+        if !self.removed.is_empty() {
+            match entries(batch, self.read) {
+                Ok(entries) => {
+                    for (offset, entry) in entries {
+                        for replica in self.logs.keys() {
+                            self.removed.replaced(*replica, offset, &entry);
+                        }
+                        self.removed.excused(self.logs.keys().copied(), offset, &entry);
+                    }
                 }
-                self.removed.excused(self.logs.keys().copied(), &entry);
+                Err(why) => self.not_read(low, why),
             }
         }
+        self.advance(high + 1);
         true
     }
 
-    /// The last offset of all batches that overlap with each other from `low` on.
-    fn overlap(&self, low: Offset) -> Offset {
-        let readable = |high: Offset| {
-            let parts = self
-                .logs
-                .values()
-                .flat_map(move |log| log.parts.iter().take_while(move |it| it.first <= high));
-            parts.filter(|it| it.batch.is_ok()).map(|it| it.last).max()
-        };
-        let mut high = low;
-        while let Some(last) = readable(high).filter(|last| *last > high) {
-            high = last;
-        }
-        high
+    /// The records of a batch are unknown. They may replace all that are missing.
+    fn not_read(&mut self, at: Offset, why: String) {
+        self.unread.get_or_insert((at, why));
+        self.removed.clear();
     }
 
     fn compare_range(&mut self, low: Offset, high: Offset) {
         let mut contents = BTreeMap::new();
-        let mut stuck = BTreeSet::new();
-        for (replica, log) in &mut self.logs {
+        let mut unread = None;
+        for (replica, log) in &self.logs {
             let of_replica: &mut Contents = contents.entry(*replica).or_default();
-            let was_stuck = log.is_stuck();
-            while let Some(part) = log.take_up_to(high) {
-                of_replica.add(&part, self.read);
+            for part in log.parts.iter().take_while(|it| it.first <= high) {
+                unread = unread.or(of_replica.add(part, &(low..=high), self.read).err());
             }
-            if was_stuck && !log.is_stuck() {
-                stuck.insert(*replica);
+        }
+        self.advance(high + 1);
+        let damage: BTreeMap<NodeId, Held> = contents
+            .iter()
+            .filter_map(|(replica, it)| Some((*replica, Held::Damaged(it.damaged.clone()?.1))))
+            .collect();
+        if let Some(why) = unread {
+            if !damage.is_empty() {
+                self.findings.add(Difference { first: low, last: high, copies: damage });
             }
+            return self.not_read(low, why);
         }
         let offsets: BTreeSet<Offset> =
             contents.values().flat_map(|it| it.entries.keys().copied()).collect();
         for offset in &offsets {
             self.compare_offset(*offset, &contents);
         }
-        let damage: BTreeMap<NodeId, Held> = contents
-            .into_iter()
-            .filter_map(|(replica, it)| Some((replica, Held::Damaged(it.damaged?.1))))
-            .collect();
-        // Where the next batch of a damaged replica starts, only the others can tell.
-        let others = self.logs.iter().filter(|(replica, _)| !stuck.contains(replica));
-        let next = others.map(|(_, log)| log.parts.front().map_or(log.next, |it| it.first)).min();
-        let Some(next) = next else {
-            let why = format!("no replica is readable there: {:?}", damage.values().next());
-            return self.stop(low, why);
-        };
-        for replica in &stuck {
-            if let Some(log) = self.logs.get_mut(replica) {
-                log.next = log.next.max(next).max(high + 1);
-            }
-        }
         if offsets.is_empty() && !damage.is_empty() {
-            // The others lack these records, or removed them by compaction.
-            let last = high.max(next - 1);
-            self.findings.add(Difference { first: low, last, copies: damage });
+            self.damaged_in_hole(low, damage);
         }
+    }
+
+    /// Replicas are damaged where no other one has records.
+    fn damaged_in_hole(&mut self, first: Offset, mut copies: BTreeMap<NodeId, Held>) {
+        let (damaged, others): (Vec<_>, Vec<_>) =
+            self.logs.iter().partition(|(replica, _)| copies.contains_key(replica));
+        let next = others.iter().map(|(_, log)| log.parts.front().map_or(log.next, |it| it.first));
+        let Some(next) = next.min() else {
+            let why = format!("no replica is readable there: {:?}", copies.values().next());
+            return self.stop(first, why);
+        };
+        // Behind the damage may be the only copy of what the others lack.
+        let ends = damaged.iter().filter_map(|(_, log)| log.after_damage);
+        let next = ends.fold(next, Offset::min).max(self.from);
+        if self.cleanup == Cleanup::Delete {
+            copies.extend(others.iter().map(|(replica, _)| (**replica, Held::Nothing)));
+        }
+        self.findings.add(Difference { first, last: next - 1, copies });
+        self.advance(next);
     }
 
     fn stop(&mut self, at: Offset, why: String) {
@@ -267,7 +284,7 @@ impl Comparer {
                 if known.is_none() {
                     versions.push(entry);
                 }
-                self.removed.replaced(*replica, entry);
+                self.removed.replaced(*replica, offset, entry);
                 Held::Records { version, epoch: entry.epoch }
             } else if let Some((_, why)) = of_replica.damaged.as_ref().filter(|it| it.0 <= offset) {
                 Held::Damaged(why.clone())
@@ -276,9 +293,14 @@ impl Comparer {
             };
             copies.insert(*replica, held);
         }
-        if self.cleanup == Cleanup::Compact {
+        let may_be_compacted = match self.cleanup {
+            Cleanup::Delete => false,
+            Cleanup::Compact => true,
+            Cleanup::Unknown => versions.iter().all(|it| it.key.is_some() || it.marker.is_some()),
+        };
+        if may_be_compacted {
             for entry in &versions {
-                self.removed.excused(contents.keys().copied(), entry);
+                self.removed.excused(contents.keys().copied(), offset, entry);
             }
             copies.retain(|replica, held| {
                 let is_there = *held != Held::Nothing;

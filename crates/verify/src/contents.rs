@@ -5,8 +5,9 @@ use quorate_base::{Epoch, Offset};
 use quorate_protocol::batch::{Batch, Record, Records};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::RangeInclusive;
 
-/// Decompresses a batch. This crate has no codecs.
+/// Decompresses a batch. This crate has no codecs. It fails for batches that would need too much memory.
 pub type ReadRecords = fn(&Batch) -> Result<Records, String>;
 
 /// Set in batches whose records all have the time at which the broker got them.
@@ -43,14 +44,22 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    pub(crate) fn add(&mut self, part: &Part, read: ReadRecords) {
-        let result = part.batch.as_ref().map_err(Clone::clone);
-        let result = result.and_then(|batch| entries(batch, read));
-        match result {
-            Ok(entries) => self.entries.extend(entries),
-            Err(why) if self.damaged.is_none() => self.damaged = Some((part.first, why)),
-            Err(_) => {}
+    /// Adds what a part has at these offsets. Fails if the records cannot be read although the checksum is right. That is no
+    /// damage: a producer wrote them so.
+    pub(crate) fn add(
+        &mut self,
+        part: &Part,
+        offsets: &RangeInclusive<Offset>,
+        read: ReadRecords,
+    ) -> Result<(), String> {
+        match &part.batch {
+            Ok(batch) => {
+                let all = entries(batch, read)?.into_iter();
+                self.entries.extend(all.filter(|(offset, _)| offsets.contains(offset)));
+            }
+            Err(why) => self.damaged = Some((part.first, why.clone())),
         }
+        Ok(())
     }
 }
 

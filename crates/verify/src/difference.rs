@@ -91,6 +91,14 @@ impl Difference {
         }
         odd
     }
+
+    /// Whether the copies tell what is right: those that are not [odd](Self::odd) agree.
+    pub fn is_decided(&self) -> bool {
+        let odd = self.odd();
+        let mut rest = self.copies.iter().filter(|(id, _)| !odd.contains(id)).map(|(_, it)| it);
+        let first = rest.next();
+        rest.all(|it| Some(it) == first)
+    }
 }
 
 /// The differences found so far. Neighbours of the same sort become one.
@@ -116,12 +124,9 @@ impl Findings {
             }
             _ if is_full => {
                 self.more += 1;
-                let odd = next.odd();
-                self.more_odd.extend(if odd.is_empty() {
-                    next.copies.keys().copied().collect()
-                } else {
-                    odd
-                });
+                let is_known = next.is_decided() && next.kind() != Kind::Undeleted;
+                let odd = if is_known { next.odd() } else { next.copies.into_keys().collect() };
+                self.more_odd.extend(odd);
             }
             _ => self.all.push(next),
         }

@@ -33,11 +33,13 @@ pub(crate) struct Log {
     pub(crate) next: Offset,
     /// Bytes of all parts.
     pub(crate) bytes: usize,
+    /// The offset after the damaged part, if its header is readable. It may be wrong.
+    pub(crate) after_damage: Option<Offset>,
 }
 
 impl Log {
     pub(crate) fn from(next: Offset) -> Log {
-        Log { parts: VecDeque::new(), next, bytes: 0 }
+        Log { parts: VecDeque::new(), next, bytes: 0, after_damage: None }
     }
 
     /// True if its last part is damaged. Where the next one starts, only the other replicas can tell.
@@ -47,22 +49,38 @@ impl Log {
 
     /// Adds the batches of a response up to `end`. The last one may be cut.
     pub(crate) fn add(&mut self, bytes: Bytes, end: Offset) {
-        for batch in topic_batches(bytes) {
+        let mut batches = topic_batches(bytes).peekable();
+        while let Some(batch) = batches.next().filter(|_| self.next < end) {
             let batch = match batch {
                 Ok(batch) => batch,
-                Err(error) if matches!(error.kind, BatchErrorKind::Truncated { .. }) => return,
-                Err(error) => return self.damaged(error.kind.to_string()),
+                Err(error) => {
+                    // Brokers never cut the first batch, so its length is wrong.
+                    let is_cut = matches!(error.kind, BatchErrorKind::Truncated { .. });
+                    if !is_cut || error.position == 0 {
+                        self.damaged(error.kind.to_string());
+                    }
+                    return;
+                }
             };
-            // A response starts with the whole batch of the first offset.
+            if let Err(error) = batch.check_crc() {
+                self.damaged(error.kind.to_string());
+                self.after_damage = Some(batch.header.end_offset());
+                return;
+            }
+            // Consumers skip it too.
             if batch.last_offset() < self.next {
                 continue;
             }
-            if batch.base_offset() >= end {
-                self.next = self.next.max(end);
-                return;
+            // The checksum does not cover the offset. One that is too high looks like a hole, until the next batch.
+            let following = batches.peek().and_then(|it| it.as_ref().ok());
+            if batch.base_offset() > self.next
+                && following.is_some_and(|it| it.base_offset() <= batch.last_offset())
+            {
+                return self.damaged("the offsets of its batches are not in order".to_owned());
             }
-            if let Err(error) = batch.check_crc() {
-                return self.damaged(error.kind.to_string());
+            if batch.base_offset() >= end {
+                self.next = end;
+                return;
             }
             self.next = batch.header.end_offset();
             self.bytes += batch.bytes.len();
@@ -73,11 +91,12 @@ impl Log {
 
     /// The replica has no readable batch at the next offset.
     pub(crate) fn damaged(&mut self, why: String) {
+        self.after_damage = None;
         self.parts.push_back(Part { first: self.next, last: self.next, batch: Err(why) });
     }
 
     /// Removes the first part if it starts at or before `offset`.
-    pub(crate) fn take_up_to(&mut self, offset: Offset) -> Option<Part> {
+    fn take_up_to(&mut self, offset: Offset) -> Option<Part> {
         let part = self.parts.pop_front_if(|it| it.first <= offset)?;
         self.bytes -= part.batch.as_ref().map_or(0, |batch| batch.bytes.len());
         Some(part)

@@ -9,13 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Keys remembered at a time, about 100 MB. Topics with more keys that only one replica has cleaned are checked in part.
 const KEYS_MAX: usize = 1_000_000;
 
+/// A replica, and the digest of a record's key.
+type Key = (NodeId, u64);
+
 /// Records that replicas lack, as long as nothing replaces them.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Removed {
-    /// The last missing record of each replica and key.
-    missing: BTreeMap<(NodeId, u64), (Offset, Epoch)>,
-    /// Keys with missing records of transactions that may still be aborted, by producer.
-    open: BTreeMap<i64, Vec<(NodeId, u64)>>,
+    /// The last missing record of each key. Those of open transactions are kept apart, with their producer.
+    missing: BTreeMap<(Key, Option<i64>), (Offset, Epoch)>,
+    /// The keys of each producer's open transaction. If it commits, it replaces their records below this offset.
+    open: BTreeMap<i64, BTreeMap<Key, Offset>>,
+    /// The number of keys in `open`.
+    open_keys: usize,
     /// Records that were not followed, because there were too many.
     pub(crate) unfollowed: u64,
 }
@@ -25,45 +30,96 @@ impl Removed {
         self.missing.is_empty()
     }
 
+    fn is_full(&self) -> bool {
+        self.missing.len() + self.open_keys >= KEYS_MAX
+    }
+
+    /// Forgets all records.
+    pub(crate) fn clear(&mut self) {
+        *self = Removed { unfollowed: self.unfollowed, ..Removed::default() };
+    }
+
+    /// Forgets the records of a replica.
+    pub(crate) fn leave_out(&mut self, replica: NodeId) {
+        self.missing.retain(|((id, _), _), _| *id != replica);
+        if self.missing.is_empty() {
+            self.clear();
+        }
+    }
+
     /// The replica lacks this record, and another one has it.
     pub(crate) fn add(&mut self, replica: NodeId, offset: Offset, entry: &Entry) {
         // The cleaner removes control records, tombstones and records without a key for good.
         let Some(key) = entry.key.filter(|_| !entry.is_tombstone) else { return };
-        if self.missing.len() >= KEYS_MAX && !self.missing.contains_key(&(replica, key)) {
+        let key = (replica, key);
+        if self.is_full() && !self.missing.contains_key(&(key, entry.transaction)) {
             self.unfollowed += 1;
             return;
         }
-        self.missing.insert((replica, key), (offset, entry.epoch));
+        self.missing.insert((key, entry.transaction), (offset, entry.epoch));
         if let Some(producer) = entry.transaction {
-            self.open.entry(producer).or_default().push((replica, key));
+            self.await_marker(producer, key, Offset::MIN);
         }
     }
 
-    /// The replica has this record, so it may lack all earlier ones with the same key.
-    pub(crate) fn replaced(&mut self, replica: NodeId, entry: &Entry) {
-        if let Some(key) = entry.key {
-            self.forget(&[(replica, key)]);
+    /// The replica has this record, so it may lack all earlier ones with the same key, unless the record is aborted.
+    pub(crate) fn replaced(&mut self, replica: NodeId, offset: Offset, entry: &Entry) {
+        let key = entry.key.map(|key| (replica, key));
+        let Some(key) = key.filter(|key| self.before(*key, offset).next().is_some()) else {
+            return;
+        };
+        match entry.transaction {
+            Some(producer) if !self.is_full() => self.await_marker(producer, key, offset),
+            transaction => {
+                self.unfollowed += u64::from(transaction.is_some());
+                self.forget(key, offset);
+            }
         }
     }
 
-    fn forget(&mut self, keys: &[(NodeId, u64)]) {
-        for key in keys {
-            self.missing.remove(key);
+    fn await_marker(&mut self, producer: i64, key: Key, replaces_below: Offset) {
+        let keys = self.open.entry(producer).or_default();
+        self.open_keys += usize::from(!keys.contains_key(&key));
+        let below = keys.entry(key).or_insert(replaces_below);
+        *below = replaces_below.max(*below);
+    }
+
+    /// The transactions of a key's missing records below an offset.
+    fn before(&self, key: Key, offset: Offset) -> impl Iterator<Item = Option<i64>> {
+        let all = self.missing.range((key, None)..=(key, Some(i64::MAX)));
+        all.filter(move |(_, (at, _))| *at < offset).map(|((_, transaction), _)| *transaction)
+    }
+
+    fn forget(&mut self, key: Key, below: Offset) {
+        let replaced: Vec<_> = self.before(key, below).collect();
+        for transaction in replaced {
+            self.missing.remove(&(key, transaction));
         }
+        // Markers are only read while records are missing.
         if self.missing.is_empty() {
-            self.open.clear();
+            self.clear();
         }
     }
 
-    /// A record that some replica has, and that excuses all of them: a tombstone, or the end of an aborted transaction.
-    pub(crate) fn excused(&mut self, replicas: impl Iterator<Item = NodeId>, entry: &Entry) {
-        if let Some(key) = entry.key.filter(|_| entry.is_tombstone) {
-            let keys: Vec<_> = replicas.map(|replica| (replica, key)).collect();
-            self.forget(&keys);
+    /// A record that some replica has, and that counts for all of them: a tombstone, or the end of a transaction.
+    pub(crate) fn excused(
+        &mut self,
+        replicas: impl Iterator<Item = NodeId>,
+        offset: Offset,
+        entry: &Entry,
+    ) {
+        if entry.is_tombstone {
+            replicas.for_each(|replica| self.replaced(replica, offset, entry));
         } else if let Some((marker, producer)) = entry.marker.zip(entry.transaction) {
             let ended = self.open.remove(&producer).unwrap_or_default();
-            if marker == Marker::Abort {
-                self.forget(&ended);
+            self.open_keys -= ended.len();
+            let commits = marker != Marker::Abort;
+            for (key, below) in ended {
+                if let Some(own) = self.missing.remove(&(key, Some(producer))).filter(|_| commits) {
+                    let last = self.missing.entry((key, None)).or_insert(own);
+                    *last = own.max(*last);
+                }
+                self.forget(key, if commits { below } else { Offset::MIN });
             }
         }
     }
@@ -74,7 +130,7 @@ impl Removed {
         replicas: &BTreeSet<NodeId>,
     ) -> impl Iterator<Item = Difference> {
         let mut lacking: BTreeMap<(Offset, Epoch), BTreeSet<NodeId>> = BTreeMap::new();
-        for ((replica, _), at) in self.missing {
+        for (((replica, _), _), at) in self.missing {
             lacking.entry(at).or_default().insert(replica);
         }
         lacking.into_iter().map(move |((offset, epoch), lacking)| {

@@ -7,7 +7,7 @@ use quorate_protocol::batch::{
     with_position,
 };
 use quorate_verify::{Cleanup, Comparer, Difference, Held, Kind, Outcome};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 type Log = Vec<Bytes>;
 
@@ -272,5 +272,122 @@ proptest! {
             let found = run(&logs, range, Cleanup::Compact, bytes_max).removed;
             prop_assert_eq!(short(&found), [(lost, lost, Kind::Missing, vec![2])]);
         }
+    }
+}
+
+/// Batches with so many records each. All keys differ.
+fn sized(sizes: &[usize], epoch: i32) -> Log {
+    let mut base = 0;
+    let one = |size: &usize| {
+        let records: Vec<_> =
+            (base..base + size).map(|at| record(&at.to_string(), Some("v"))).collect();
+        base += size;
+        batch((base - size) as i64, epoch, &records)
+    };
+    sizes.iter().map(one).collect()
+}
+
+fn flip(batch: &Bytes, at: usize, bit: u8) -> Bytes {
+    let mut bytes = BytesMut::from(&batch[..]);
+    bytes[at] ^= 1 << bit;
+    bytes.freeze()
+}
+
+fn blamed(outcome: &Outcome) -> Vec<i32> {
+    let all = outcome.differences.iter().chain(&outcome.removed);
+    let odd: BTreeSet<NodeId> = all.flat_map(Difference::odd).collect();
+    odd.into_iter().map(|it| it.0).collect()
+}
+
+#[test]
+fn every_flipped_bit_blames_its_replica_alone() {
+    let good = sized(&[3, 4, 2, 3], 1);
+    for (place, batch) in good.iter().enumerate().take(3) {
+        for (at, bit) in (0..batch.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            let mut logs = [good.clone(), good.clone(), good.clone()];
+            logs[1][place] = flip(batch, at, bit);
+            for (cleanup, bytes_max) in
+                [(Cleanup::Delete, 1), (Cleanup::Delete, 999), (Cleanup::Compact, 999)]
+            {
+                let outcome = run(&logs, (0, 12), cleanup, bytes_max);
+                assert_eq!(blamed(&outcome), [2], "batch {place} byte {at} bit {bit}: {outcome:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn batches_that_never_align_do_not_pile_up() {
+    let logs = [sized(&[2; 100], 1), sized(&[&[1], &[2; 99][..]].concat(), 2)];
+    let mut comparer = Comparer::new([NodeId(0), NodeId(1)], (0, 1000), Cleanup::Delete, read);
+    let responses = logs.map(|log| [log[..50].concat(), log[50..].concat()].map(Bytes::from));
+    for (replica, half) in [(0, 0), (1, 0), (0, 1), (1, 1)] {
+        comparer.add(NodeId(replica), responses[replica as usize][half].clone());
+    }
+    assert!(responses.iter().all(|it| it[0].is_unique()), "the first responses are still kept");
+}
+
+/// A record of a transaction, or its end: whether it commits.
+fn transactional(offset: i64, id: i64, content: Result<TopicRecord, bool>) -> Bytes {
+    let producer = BatchProducer { id, epoch: 0, base_sequence: 0, is_transactional: true };
+    let attributes = if content.is_ok() { 0 } else { 0x20 };
+    let marker = |commits| record(if commits { "\0\0\0\x01" } else { "\0\0\0\0" }, Some(""));
+    let records = [content.unwrap_or_else(marker)];
+    let encoded = encode_topic_records(&records);
+    with_position(&encode_topic_batch(&records, &encoded, attributes, Some(producer)), offset, 1)
+}
+
+proptest! {
+    /// A repair copies a replica that is not blamed.
+    #[test]
+    fn damage_of_one_replica_hides_no_loss_of_another(
+        faults in prop::collection::vec(prop::array::uniform2(0u8..4), 1..6),
+        bytes_max in 1usize..1000,
+    ) {
+        let (lost, flipped) = (0, 1);
+        let good = sized(&vec![2; faults.len() + 1], 1);
+        let logs: [Log; 2] = [0, 1].map(|replica| {
+            let copy = |(at, batch): (usize, &Bytes)| match faults.get(at).map(|it| it[replica]) {
+                Some(it) if it == lost => None,
+                Some(it) if it == flipped => Some(flip(batch, 65, 0)),
+                _ => Some(batch.clone()),
+            };
+            good.iter().enumerate().filter_map(copy).collect()
+        });
+        let outcome = run(&logs, (0, 2 * good.len() as i64), Cleanup::Delete, bytes_max);
+        for replica in [0, 1] {
+            let is_blamed = blamed(&outcome).contains(&(replica as i32 + 1));
+            let is_worse = faults.iter().any(|it| it[replica] <= flipped && it[1 - replica] != lost);
+            prop_assert!(is_blamed || !is_worse || outcome.stopped.is_some(), "{:?}", outcome);
+            prop_assert!(!is_blamed || logs[replica] != good, "{:?}", outcome);
+        }
+    }
+
+    /// Producer 0 has no transactions. Those of 1 and 2 overlap, and end with the log.
+    #[test]
+    fn only_committed_records_replace_others(
+        records in prop::collection::vec((0usize..3, 0u8..3, any::<bool>(), any::<bool>()), 1..12),
+        commits in any::<[bool; 2]>(),
+    ) {
+        let (mut full, mut other, mut lacks_last) = (Log::new(), Log::new(), BTreeMap::new());
+        for (offset, &(producer, key, has_value, is_kept)) in (0..).zip(&records) {
+            let record = record(&key.to_string(), has_value.then_some("v"));
+            full.push(match producer {
+                0 => batch(offset, 1, &[record]),
+                _ => transactional(offset, producer as i64, Ok(record)),
+            });
+            other.extend(full.last().filter(|_| is_kept).cloned());
+            if producer == 0 || commits[producer - 1] {
+                lacks_last.insert(key, has_value && !is_kept);
+            }
+        }
+        for (producer, commits) in (1..).zip(commits) {
+            full.push(transactional(full.len() as i64, producer, Err(commits)));
+            other.extend(full.last().cloned());
+        }
+        let range = (0, full.len() as i64);
+        let found = run(&[full, other], range, Cleanup::Compact, 300).removed;
+        let lost: i64 = found.iter().map(|it| it.last - it.first + 1).sum();
+        prop_assert_eq!(lost as usize, lacks_last.values().filter(|it| **it).count());
     }
 }
