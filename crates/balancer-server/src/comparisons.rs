@@ -4,7 +4,9 @@ use crate::Settings;
 use crate::clock::wall_ms;
 use crate::findings::Findings;
 use quorate_client::Options;
-use quorate_verify_io::{Checker, FindError, Pace, Replicas, Sample, Target, find, report};
+use quorate_verify_io::{
+    Checked, Checker, FindError, Pace, Replicas, Sample, Target, find, report,
+};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -126,6 +128,8 @@ impl Worker {
         for target in &cluster.targets {
             let difference = findings.difference(target);
             if difference.is_some_and(|offset| checker.is_identical_at(target, offset)) {
+                // That difference is gone, even if the comparison does not come to its end.
+                findings.note(target, &Checked::default());
                 self.compare(&mut checker, target, findings);
                 findings.save();
             }
@@ -151,6 +155,7 @@ impl Worker {
 
     fn compare(&self, checker: &mut Checker, target: &Target, findings: &mut Findings) {
         let before = checker.pace.bytes;
+        let target = &mut target.clone();
         let checked = checker.check(target);
         checker.pace.done += 1;
         if !checked.differences.is_empty() {

@@ -95,6 +95,8 @@ impl Findings {
     pub fn note(&mut self, target: &Target, checked: &Checked) {
         let difference = checked.differences.first().map(|it| it.first);
         let is_unfinished = !checked.is_finished();
+        // The bad replica may be the one that was not read.
+        let difference = difference.or(self.difference(target).filter(|_| is_unfinished));
         self.set(id(target), Finding { difference, is_unfinished });
     }
 
@@ -168,6 +170,16 @@ mod tests {
         let stored = stored.filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
         let topic = SharedTopic::new(TOPIC, Vec::new(), Options::default());
         Findings::new(topic, &stored.collect(), now_ms)
+    }
+
+    #[test]
+    fn unfinished_comparison_keeps_a_known_difference() {
+        let topic = SharedTopic::new(TOPIC, Vec::new(), Options::default());
+        let mut findings = Findings::new(topic, &BTreeMap::new(), 1000);
+        findings.set(id(&target(1)), Finding { difference: Some(7), is_unfinished: false });
+        let unfinished = Checked { unfinished: vec!["down".to_owned()], ..Default::default() };
+        findings.note(&target(1), &unfinished);
+        assert_eq!((findings.different(), findings.unfinished()), (1, 1));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The tests of this crate. They are one program, because each program takes seconds to compile and link.
 
 // Shared code.
+mod scripted_brokers;
 mod support;
 
 mod backup;
@@ -26,4 +27,5 @@ mod server;
 mod static_roll;
 mod storage;
 mod undo;
+mod verify;
 mod what_if;

@@ -4,9 +4,10 @@ use crate::damage::{COMPRESSIONS, brokers, change, crc32c, flip, segments, verif
 use bytes::Bytes;
 use quorate_client::records::{Compression, Producer, TopicRecord};
 use quorate_interop::{
-    Cluster, DEADLINE, KafkaVersion, STOP_DEADLINE, TestResult, Tool, ensure, wait_for,
+    Cluster, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, TestResult, Tool, ensure, wait_for,
 };
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const BATCHES: usize = 20;
@@ -76,6 +77,7 @@ fn damage_is_found(version: KafkaVersion) -> TestResult<()> {
         ensure!(found.code == 1, "{}", found.fault("did not find the difference"));
         found.says(&format!("topic {topic} partition 0, {place}: {what}"))?;
     }
+    since(&cluster)?;
     let found = verify(&cluster, &["--json"])?;
     ensure!(found.code == 1, "{}", found.fault("did not find the differences"));
     let json: serde_json::Value =
@@ -85,7 +87,30 @@ fn damage_is_found(version: KafkaVersion) -> TestResult<()> {
     ensure!(topics == ["changed", "flipped", "missing"], "{}", found.fault("found others"));
     let is_named = differences.iter().all(|it| it["oddBrokers"] == serde_json::json!([VICTIM]));
     ensure!(is_named, "{}", found.fault("did not name broker 2 alone"));
+    first_header(&mut cluster)?;
     cluster.finish()
+}
+
+/// The broker fails to read the very first batch, because its length is wrong.
+fn first_header(cluster: &mut Cluster) -> TestResult<()> {
+    cluster.allowed_errors.push("mixed-0");
+    let file = &segments(cluster.brokers[&VICTIM].dir(), "mixed")?[0];
+    let opened = fs::OpenOptions::new().write(true).open(file);
+    let written = opened.and_then(|it| it.write_all_at(&[0x80], 8));
+    written.map_err(|e| Failure(format!("{}: {e}", file.display())))?;
+    let found = verify(cluster, &["--topic", "mixed"])?;
+    found.says("offsets 0 to")?.says("the data of broker 2 is damaged").map(drop)
+}
+
+/// `--since` leaves out older damage, and finds newer damage.
+fn since(cluster: &Cluster) -> TestResult<()> {
+    let now = records("")[0].timestamp_ms.to_string();
+    produce(cluster, "flipped", &[Compression::Lz4])?;
+    for (time, code) in [(now.as_str(), 0), ("1d", 1), ("1900-01-01", 1)] {
+        let found = verify(cluster, &["--topic", "flipped", "--since", time])?;
+        ensure!(found.code == code, "{}", found.fault(&format!("did not end with {code}")));
+    }
+    Ok(())
 }
 
 fn create(cluster: &Cluster, topic: &str, configs: &[&str]) -> TestResult<()> {

@@ -22,12 +22,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const PARTITIONS: i32 = 2;
 /// Topics with their settings. Deletions stay for a day: a broker that is down for longer misses them, and its old records are a real
 /// difference. Segments have the smallest size that all versions allow, or get closed by time.
-const TOPICS: [(&str, &[&str]); 4] = [
+const TOPICS: [(&str, &[&str]); 5] = [
     ("idempotent", &["segment.bytes=1048576", "retention.bytes=8000000"]),
     ("plain", &["segment.bytes=1048576", "retention.bytes=8000000"]),
     ("transactional", &["segment.ms=10000"]),
-    ("compacted", &["cleanup.policy=compact", "segment.ms=3000", "min.cleanable.dirty.ratio=0.01"]),
+    ("compacted", &COMPACTED),
+    ("transactional-compacted", &COMPACTED),
 ];
+const COMPACTED: [&str; 3] =
+    ["cleanup.policy=compact", "segment.ms=3000", "min.cleanable.dirty.ratio=0.01"];
 
 #[test]
 fn healthy_replicas_never_differ() -> TestResult<()> {
@@ -187,10 +190,11 @@ fn write(
 ) -> Result<(), ClientError> {
     let addresses = addresses.split(',').map(str::to_owned).collect();
     let brokers = Brokers::connect(addresses, Options::default())?;
+    let is_transactional = topic.starts_with("transactional");
     let mut producer = match topic {
         "plain" => Producer::new(brokers, compression),
-        "transactional" => {
-            Producer::transactional(brokers, compression, "load", Duration::from_secs(20))?
+        _ if is_transactional => {
+            Producer::transactional(brokers, compression, topic, Duration::from_secs(20))?
         }
         _ => Producer::idempotent(brokers, compression)?,
     };
@@ -210,12 +214,12 @@ fn write(
             std::thread::sleep(Duration::from_millis(50));
         }
         count.fetch_add(1, Ordering::Relaxed);
-        if topic == "transactional" && number % 5 == 4 {
+        if is_transactional && number % 5 == 4 {
             if prng.below(3) == 0 { producer.abort()? } else { producer.commit()? }
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    if topic == "transactional" { producer.commit() } else { Ok(()) }
+    if is_transactional { producer.commit() } else { Ok(()) }
 }
 
 /// One of 500 keys; every tenth record deletes its key.

@@ -1,13 +1,15 @@
 //! A file that remembers what is compared, so that a comparison can be interrupted.
 //!
 //! The first line names the options. Each other line has a topic's id, a partition, and the offset up to which its replicas are
-//! identical, or `done`. The last line of a partition counts. Partitions with differences are not in it: they are compared again.
+//! identical, or `done`, and a checksum of that and the replicas. The last line of a partition counts, unless it is damaged or the
+//! replicas are others now. Differences are not in it: they are compared again.
 
 use crate::target::Target;
 use quorate_base::{Offset, Uuid};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
-use std::io::{Read, Write};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thiserror::Error;
@@ -29,7 +31,7 @@ pub enum JournalError {
     OtherOptions(PathBuf, String, String),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Progress {
     UpTo(Offset),
     Done,
@@ -40,7 +42,7 @@ enum Progress {
 pub struct Journal {
     path: PathBuf,
     file: File,
-    progress: BTreeMap<(Uuid, i32), Progress>,
+    progress: BTreeMap<(Uuid, i32), (Progress, u64)>,
     written: Instant,
 }
 
@@ -50,8 +52,19 @@ impl Journal {
         let fault = |error| JournalError::Io(path.to_owned(), error);
         let file = OpenOptions::new().read(true).append(true).create(true).open(path);
         let mut file = file.map_err(fault)?;
-        let mut text = String::new();
-        file.read_to_string(&mut text).map_err(fault)?;
+        if !file.metadata().map_err(fault)?.is_file() {
+            return Err(fault(io::Error::other("it is no regular file")));
+        }
+        if matches!(file.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
+            return Err(fault(io::Error::other("another comparison uses it")));
+        }
+        // Another program's file may have any size.
+        let mut bytes = Vec::new();
+        (&file).take(options.len() as u64 + 100).read_to_end(&mut bytes).map_err(fault)?;
+        if bytes.starts_with(options.as_bytes()) {
+            file.read_to_end(&mut bytes).map_err(fault)?;
+        }
+        let text = String::from_utf8_lossy(&bytes).into_owned();
         let mut progress = BTreeMap::new();
         match text.split_once('\n') {
             Some((first, lines)) if first == options => {
@@ -62,7 +75,7 @@ impl Journal {
                 file.set_len(0).and_then(|()| writeln!(file, "{options}")).map_err(fault)?;
             }
             _ => {
-                let first = text.lines().next().unwrap_or_default().chars().take(80).collect();
+                let first = text.lines().next().unwrap_or_default().escape_debug().to_string();
                 return Err(JournalError::OtherOptions(path.to_owned(), first, options.to_owned()));
             }
         }
@@ -74,13 +87,18 @@ impl Journal {
 
     /// Whether the replicas of a partition were found to be identical.
     pub fn is_done(&self, target: &Target) -> bool {
-        self.progress.get(&key(target)) == Some(&Progress::Done)
+        self.progress(target) == Some(Progress::Done)
+    }
+
+    fn progress(&self, target: &Target) -> Option<Progress> {
+        let (progress, stored) = *self.progress.get(&key(target))?;
+        (stored == checksum(target, progress)).then_some(progress)
     }
 
     /// The offset up to which the replicas of a partition are identical.
     pub(crate) fn position(&self, target: &Target) -> Option<Offset> {
-        match self.progress.get(&key(target)) {
-            Some(Progress::UpTo(offset)) => Some(*offset),
+        match self.progress(target) {
+            Some(Progress::UpTo(offset)) => Some(offset),
             _ => None,
         }
     }
@@ -89,18 +107,24 @@ impl Journal {
     pub(crate) fn note(&mut self, target: &Target, offset: Offset) {
         if self.written.elapsed() >= INTERVAL {
             self.written = Instant::now();
-            self.write(target, &offset.to_string());
+            self.write(target, Progress::UpTo(offset));
         }
     }
 
     /// All replicas of a partition are identical.
     pub fn note_done(&mut self, target: &Target) {
-        self.write(target, DONE);
+        self.write(target, Progress::Done);
     }
 
-    fn write(&mut self, target: &Target, progress: &str) {
+    fn write(&mut self, target: &Target, progress: Progress) {
+        let checksum = checksum(target, progress);
+        let progress = match progress {
+            Progress::UpTo(offset) => offset.to_string(),
+            Progress::Done => DONE.to_owned(),
+        };
         // Without the line, the next run only repeats some work.
-        let _ = writeln!(self.file, "{} {} {progress}", target.topic_id, target.partition);
+        let _ =
+            writeln!(self.file, "{} {} {progress} {checksum}", target.topic_id, target.partition);
     }
 
     /// Everything is compared: the next comparison begins anew.
@@ -113,15 +137,22 @@ fn key(target: &Target) -> (Uuid, i32) {
     (target.topic_id, target.partition)
 }
 
+/// If another release computes another one, it only repeats some work.
+fn checksum(target: &Target, progress: Progress) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (target.copies(), progress).hash(&mut hasher);
+    hasher.finish()
+}
+
 /// `None` for lines that an interruption cut.
-fn read(line: &str) -> Option<((Uuid, i32), Progress)> {
+fn read(line: &str) -> Option<((Uuid, i32), (Progress, u64))> {
     let mut words = line.split(' ');
     let key = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
     let progress = match words.next()? {
         DONE => Progress::Done,
         offset => Progress::UpTo(offset.parse().ok()?),
     };
-    Some((key, progress))
+    Some((key, (progress, words.next()?.parse().ok()?)))
 }
 
 #[cfg(test)]
@@ -146,10 +177,12 @@ mod tests {
         let path = dir.path().join("journal");
         let mut journal = Journal::open(&path, "all").unwrap();
         journal.note_done(&target(1));
-        journal.write(&target(2), "500");
-        journal.write(&target(2), "700");
+        journal.write(&target(2), Progress::UpTo(500));
+        journal.write(&target(2), Progress::UpTo(700));
         // The machine stopped in the middle of a line.
         write!(journal.file, "{} 3 do", Uuid::ZERO).unwrap();
+        assert!(Journal::open(&path, "all").is_err(), "it is in use");
+        drop(journal);
         for _ in 0..2 {
             let journal = Journal::open(&path, "all").unwrap();
             assert!(journal.is_done(&target(1)) && !journal.is_done(&target(3)));

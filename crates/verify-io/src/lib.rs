@@ -6,8 +6,10 @@ mod pace;
 mod partition;
 mod replicas;
 pub mod report;
+mod run;
 mod sample;
 mod target;
+mod unpack;
 
 pub use journal::{Journal, JournalError};
 pub use pace::Pace;

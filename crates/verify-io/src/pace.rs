@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// After a pause, it makes up for this much time at most. More would be read without any limit.
+const BURST: Duration = Duration::from_secs(1);
 const MB: f64 = 1_000_000.0;
 
 /// Counts what is read.
@@ -11,6 +13,8 @@ pub struct Pace {
     bytes_per_second: f64,
     started: Instant,
     reported: Instant,
+    /// The time since the start at which more may be read.
+    due: Duration,
     /// Bytes that were read from all brokers.
     pub bytes: u64,
     /// Partitions to compare.
@@ -25,19 +29,35 @@ impl Pace {
     pub fn new(mb_per_second: f64, total: usize, report: fn(&str)) -> Pace {
         let now = Instant::now();
         let bytes_per_second = mb_per_second * MB;
-        Pace { report, bytes_per_second, started: now, reported: now, bytes: 0, total, done: 0 }
+        Pace {
+            report,
+            bytes_per_second,
+            started: now,
+            reported: now,
+            due: Duration::ZERO,
+            bytes: 0,
+            total,
+            done: 0,
+        }
     }
 
     /// After so many bytes were read: waits until the next ones may be. `share` is the compared part of this partition.
     pub fn read(&mut self, bytes: usize, share: f64) {
-        self.bytes += bytes as u64;
-        let due = Duration::try_from_secs_f64(self.bytes as f64 / self.bytes_per_second);
-        let wait = due.unwrap_or(Duration::MAX).saturating_sub(self.started.elapsed());
+        let wait = self.count(bytes, self.started.elapsed());
         if self.reported.elapsed() >= REPORT_INTERVAL {
             self.reported = Instant::now();
             (self.report)(&self.line(self.started.elapsed(), share));
         }
         std::thread::sleep(wait);
+    }
+
+    /// Returns how long to wait.
+    fn count(&mut self, bytes: usize, elapsed: Duration) -> Duration {
+        self.bytes += bytes as u64;
+        let cost = Duration::try_from_secs_f64(bytes as f64 / self.bytes_per_second);
+        let from = self.due.max(elapsed.saturating_sub(BURST));
+        self.due = from.saturating_add(cost.unwrap_or(Duration::MAX));
+        self.due.saturating_sub(elapsed)
     }
 
     /// Time since the start.
@@ -66,6 +86,12 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rate_holds_after_a_long_pause() {
+        let mut pace = Pace::new(1.0, 1, |_| {});
+        assert_eq!(pace.count(10_000_000, Duration::from_secs(3600)), Duration::from_secs(9));
+    }
 
     #[test]
     fn progress_says_what_is_left() {

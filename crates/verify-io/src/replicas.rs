@@ -1,7 +1,7 @@
 //! Reads replicas from their brokers as a consumer does. A request with a broker's id would count as that broker's progress
 //! and could move the high watermark.
 
-use crate::target::Target;
+use crate::target::{FindError, Target, find};
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
 use quorate_client::{ClientError, Connection, Options};
@@ -17,6 +17,8 @@ pub const FETCH_BYTES: i32 = 1024 * 1024;
 const DEBUGGING_CONSUMER: i32 = -2;
 /// Asks for the first offset on the broker's own disks. Older segments may be in remote storage, which all replicas share.
 const EARLIEST_LOCAL: i64 = -4;
+/// Asks for the offset after the last record.
+const LATEST: i64 = -1;
 
 /// A result for each broker.
 pub type Responses<T> = BTreeMap<NodeId, Result<T, ClientError>>;
@@ -28,6 +30,8 @@ pub struct Fetched {
     pub records: Bytes,
     /// All records below are on all replicas that are in sync.
     pub high_watermark: Offset,
+    /// The first offset, also of segments in remote storage.
+    pub log_start: Offset,
 }
 
 /// Connections to all brokers.
@@ -41,6 +45,19 @@ impl Replicas {
     /// Connects to these brokers when they are needed.
     pub fn new(client: Options, addresses: BTreeMap<NodeId, String>) -> Replicas {
         Replicas { client, addresses, connections: BTreeMap::new() }
+    }
+
+    /// The partition with this name as it is now; `None` if it was deleted. It also learns the brokers' addresses again.
+    pub fn look_up(&mut self, target: &Target) -> Result<Option<Target>, FindError> {
+        let known = self.addresses.values().cloned().collect();
+        match find(known, &self.client, Some(&target.topic), Some(target.partition)) {
+            Ok(mut cluster) => {
+                self.addresses.extend(cluster.addresses);
+                Ok(cluster.targets.pop())
+            }
+            Err(FindError::NoTopic(_) | FindError::NoPartition(..)) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads from several replicas at the same time.
@@ -74,31 +91,35 @@ impl Replicas {
             ClientError::check(what, response.error_code, None)?;
             let found = response.responses.into_iter().flat_map(|it| it.partitions).next();
             let found = found.ok_or_else(|| {
-                ClientError::Unexpected(format!("broker {broker} returned nothing for {target}"))
+                ClientError::Unexpected(format!("broker {broker} returned nothing for {target}: if the user has a quota, choose a rate below it"))
             })?;
             ClientError::check(what, found.error_code, None)?;
             let records = found.records.unwrap_or_default();
-            Ok(Fetched { records, high_watermark: found.high_watermark })
+            Ok(Fetched {
+                records,
+                high_watermark: found.high_watermark,
+                log_start: found.log_start_offset,
+            })
         };
         each(responses, read)
     }
 
     /// The first offset of each of these replicas.
     pub fn log_starts(&mut self, target: &Target, brokers: &[NodeId]) -> Responses<Offset> {
-        self.offsets(target, brokers, EARLIEST_LOCAL, DEBUGGING_CONSUMER)
+        self.offsets_at(target, brokers, EARLIEST_LOCAL)
     }
 
-    /// The offset of the first record with this time or a later one; -1 if there is none. Only the leader has it.
-    pub fn offset_at(&mut self, target: &Target, leader: NodeId, ms: i64) -> Responses<Offset> {
-        self.offsets(target, &[leader], ms, -1)
+    /// The offset after the last record of each of these replicas.
+    pub fn log_ends(&mut self, target: &Target, brokers: &[NodeId]) -> Responses<Offset> {
+        self.offsets_at(target, brokers, LATEST)
     }
 
-    fn offsets(
+    /// The offset of each replica's first record with this time or a later one; -1 if there is none.
+    pub fn offsets_at(
         &mut self,
         target: &Target,
         brokers: &[NodeId],
         timestamp: i64,
-        replica_id: i32,
     ) -> Responses<Offset> {
         let partition = ListOffsetsPartition {
             partition_index: target.partition,
@@ -110,12 +131,18 @@ impl Replicas {
             partitions: vec![partition],
             ..Default::default()
         };
-        let request = ListOffsetsRequest { replica_id, topics: vec![topic], ..Default::default() };
+        let request = ListOffsetsRequest {
+            replica_id: DEBUGGING_CONSUMER,
+            topics: vec![topic],
+            ..Default::default()
+        };
         let requests = brokers.iter().map(|broker| (*broker, request.clone())).collect();
         let responses = self.call_each(requests);
         each(responses, |broker, response: <ListOffsetsRequest as Request>::Response| {
             let found = response.topics.into_iter().flat_map(|it| it.partitions).next();
-            let found = found.unwrap_or_default();
+            let found = found.ok_or_else(|| {
+                ClientError::Unexpected(format!("broker {broker} returned no offset of {target}"))
+            })?;
             let what = || format!("offsets of {target} on broker {broker}");
             ClientError::check(what, found.error_code, None)?;
             Ok(found.offset)

@@ -59,7 +59,10 @@ fn summary(it: &Difference) -> String {
     let is_known = !odd.is_empty();
     let odd = brokers(odd);
     match it.kind() {
-        Kind::Damaged => format!("the data of {odd} is damaged"),
+        Kind::Damaged => {
+            let damaged = it.copies.iter().filter(|(_, held)| matches!(held, Held::Damaged(_)));
+            format!("the data of {} is damaged", brokers(damaged.map(|(id, _)| *id)))
+        }
         Kind::Missing if is_known => format!("records are missing on {odd}"),
         Kind::Missing => "some replicas lack records, and there is no majority".to_owned(),
         Kind::Undeleted => format!("{odd} has records that the majority has deleted"),

@@ -12,12 +12,13 @@ pub struct Sample {
     share: f64,
     /// Reaches 1 when the next part is to be compared.
     due: f64,
+    has_chosen: bool,
 }
 
 impl Sample {
     /// `share` of all records, from 0 to 1. Another `start` from 0 to 1 chooses other parts.
     pub fn new(share: f64, start: f64) -> Sample {
-        Sample { share, due: start }
+        Sample { share, due: start, has_chosen: false }
     }
 
     /// Whether everything is compared.
@@ -41,6 +42,12 @@ impl Sample {
             }
             next = after;
         }
+        // A sample of nothing would always be identical.
+        if !self.has_chosen && ranges.is_empty() && from < end {
+            let first = from + ((end - from - step).max(0) as f64 * self.due) as Offset;
+            ranges.push((first, first.saturating_add(step).min(end)));
+        }
+        self.has_chosen |= !ranges.is_empty();
         ranges
     }
 }

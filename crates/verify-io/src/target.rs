@@ -7,7 +7,7 @@ use quorate_protocol::messages::metadata_request::MetadataRequestTopic;
 use quorate_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 use quorate_protocol::{ErrorCode, KStr};
 use quorate_verify::Cleanup;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use thiserror::Error;
 
@@ -52,6 +52,18 @@ pub struct Target {
     pub cleanup: Cleanup,
 }
 
+impl Target {
+    /// Whether a comparison of one holds for the other: only the leader and the order of the replicas may differ.
+    pub fn has_same_copies(&self, other: &Target) -> bool {
+        self.copies() == other.copies() && self.cleanup == other.cleanup
+    }
+
+    /// Identifies the copies.
+    pub(crate) fn copies(&self) -> (Uuid, i32, BTreeSet<NodeId>) {
+        (self.topic_id, self.partition, self.replicas.iter().copied().collect())
+    }
+}
+
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
@@ -60,6 +72,8 @@ impl fmt::Display for Target {
 
 /// The partitions, and the addresses of the brokers.
 pub struct Cluster {
+    /// The cluster's id.
+    pub id: String,
     /// By topic and partition.
     pub targets: Vec<Target>,
     /// `host:port` of the running brokers.
@@ -108,7 +122,7 @@ pub fn find(
                 partition: it.partition_index,
                 leader: NodeId::known(it.leader_id),
                 replicas: NodeId::list(&it.replica_nodes),
-                cleanup: Cleanup::Compact,
+                cleanup: Cleanup::Unknown,
             });
         }
     }
@@ -121,13 +135,13 @@ pub fn find(
         }
     }
     targets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    let note = read_cleanup(&brokers, &mut targets);
-    Ok(Cluster { targets, addresses, note })
+    let note = read_cleanup(&brokers, &mut targets)?;
+    let id = metadata.cluster_id.map(|it| it.to_string()).unwrap_or_default();
+    Ok(Cluster { id, targets, addresses, note })
 }
 
-/// Looks up which topics are compacted. Topics whose policy stays unknown count as compacted: that can hide a missing record,
-/// but never reports one that is not missing. Returns a note about them.
-fn read_cleanup(brokers: &Brokers, targets: &mut [Target]) -> Option<String> {
+/// Looks up which topics are compacted. Returns a note about those whose policy the user may not see.
+fn read_cleanup(brokers: &Brokers, targets: &mut [Target]) -> Result<Option<String>, ClientError> {
     let mut names: Vec<String> = targets.iter().map(|it| it.topic.clone()).collect();
     names.dedup();
     let mut policies: BTreeMap<String, Cleanup> = BTreeMap::new();
@@ -140,7 +154,7 @@ fn read_cleanup(brokers: &Brokers, targets: &mut [Target]) -> Option<String> {
         };
         let resources = names.iter().map(resource).collect();
         let request = DescribeConfigsRequest { resources, ..Default::default() };
-        let results = brokers.call_any(request).map(|it| it.results).unwrap_or_default();
+        let results = brokers.call_any(request)?.results;
         for it in results {
             let Some(policy) = it.configs.into_iter().find_map(|it| it.value) else { continue };
             let is_compacted = policy.as_str().contains("compact");
@@ -158,7 +172,7 @@ fn read_cleanup(brokers: &Brokers, targets: &mut [Target]) -> Option<String> {
         )
     });
     for target in targets {
-        target.cleanup = policies.get(&target.topic).copied().unwrap_or(Cleanup::Compact);
+        target.cleanup = policies.get(&target.topic).copied().unwrap_or(Cleanup::Unknown);
     }
-    note
+    Ok(note)
 }

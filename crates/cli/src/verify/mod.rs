@@ -16,6 +16,7 @@ use quorate_verify_io::{
 use repair::Repair;
 use serde_json::{Value, json as object};
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::path::Path;
 
 const DEFAULT_RATE: f64 = 50.0;
@@ -51,7 +52,7 @@ pub fn command() -> Command {
             ),
             json(),
             flag("repair", "Show how the balancer would make bad copies again from good ones")
-                .conflicts_with_all(["json", "sample", "since"]),
+                .conflicts_with_all(["json", "sample", "since", "resume"]),
             flag("execute", "Repair them. A balancer must be running").requires("repair"),
             flag("move-back", "New copies move from the spare broker back to the old one")
                 .requires("repair"),
@@ -64,29 +65,50 @@ fn unfinished(message: impl Into<String>) -> Failure {
     Failure { message: message.into(), exit_code: 4 }
 }
 
-/// A number above 0, up to `max`.
-fn number(parsed: &Parsed, name: &str, default: f64, max: f64) -> Result<f64, Failure> {
+/// A number from `min` to `max`.
+fn number(
+    parsed: &Parsed,
+    name: &str,
+    default: f64,
+    (min, max): (f64, f64),
+) -> Result<f64, Failure> {
     let Some(text) = parsed.value(name) else { return Ok(default) };
-    let number = text.parse().ok().filter(|it: &f64| *it > 0.0 && *it <= max);
-    number.ok_or_else(|| {
-        let limit = if max.is_finite() { format!(" and at most {max}") } else { String::new() };
-        Failure::usage(format!("--{name}: {text} is no number above 0{limit}"))
+    let number = text.parse().ok().filter(|it| (min..=max).contains(it));
+    number
+        .ok_or_else(|| Failure::usage(format!("--{name}: {text} is no number from {min} to {max}")))
+}
+
+/// Prints a line to standard error. The comparison goes on if nobody reads it.
+fn tell(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
+}
+
+/// Opens the file of `--resume`.
+fn journal(parsed: &Parsed, path: &str, cluster: &Cluster) -> Result<Journal, Failure> {
+    let given = ["topic", "partition", "sample", "since"]
+        .map(|name| format!("{name} {}", parsed.value(name).unwrap_or("-")));
+    let options = format!("quorate verify, cluster {}, {}", cluster.id, given.join(", "));
+    Journal::open(Path::new(path), &options).map_err(|error| match error {
+        JournalError::OtherOptions(..) => Failure::usage(format!("--resume: {error}")),
+        JournalError::Io(..) => unfinished(format!("--resume: {error}")),
     })
 }
 
 /// Runs `quorate verify`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
-    let rate = number(parsed, "rate", DEFAULT_RATE, f64::INFINITY)?;
-    let share = number(parsed, "sample", 1.0, 1.0)?;
+    let rate = number(parsed, "rate", DEFAULT_RATE, (0.001, 1e9))?;
+    let share = number(parsed, "sample", 1.0, (0.000_001, 1.0))?;
     let partition = parsed.value("partition").map(|text| {
         let number = text.parse().ok().filter(|it: &i32| *it >= 0);
         number
             .ok_or_else(|| Failure::usage(format!("--partition: {text} is no partition's number")))
     });
     let since = parsed.value("since").map(|text| {
-        let time = time_argument::parse(text, wall_ms());
+        let time = time_argument::parse(text, wall_ms()).filter(|it| *it <= wall_ms());
         time.ok_or_else(|| {
-            Failure::usage(format!("--since: {text} is no time such as 2026-11-22T22:38 or 12h"))
+            Failure::usage(format!(
+                "--since: {text} is no time in the past, such as 2026-11-22T22:38 (UTC) or 12h"
+            ))
         })
     });
     let (partition, since_ms) = (partition.transpose()?, since.transpose()?);
@@ -95,34 +117,33 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let client = client_options(parsed, client)?;
     let mut cluster = list(&addresses, &client, parsed.value("topic"), partition)?;
     if let Some(note) = &cluster.note {
-        eprintln!("note: {note}");
+        tell(&format!("note: {note}"));
     }
     if cluster.targets.is_empty() {
         return Err(unfinished(
             "nothing was compared: the cluster has no topics, or the user lacks the permission DESCRIBE for all of them",
         ));
     }
-    let journal = parsed.value("resume").map(|path| {
-        let given = |name| parsed.value(name).unwrap_or("-");
-        let options =
-            format!("quorate verify, sample {}, since {}", given("sample"), given("since"));
-        Journal::open(Path::new(path), &options).map_err(|error| match error {
-            JournalError::OtherOptions(..) => Failure::usage(format!("--resume: {error}")),
-            JournalError::Io(..) => unfinished(format!("--resume: {error}")),
-        })
-    });
+    let journal = parsed.value("resume").map(|path| journal(parsed, path, &cluster)).transpose()?;
+    let mut open = cluster.targets.clone();
+    open.retain(|target| !journal.as_ref().is_some_and(|it| it.is_done(target)));
+    if let earlier @ 1.. = cluster.targets.len() - open.len() {
+        tell(&format!(
+            "note: {earlier} partition(s) were identical in an earlier run, and are not read again"
+        ));
+    }
     // Any number will do that differs between runs.
     let start = (wall_ms() % 1000) as f64 / 1000.0;
     let mut checker = Checker {
         replicas: Replicas::new(client.clone(), cluster.addresses.clone()),
-        pace: Pace::new(rate, cluster.targets.len(), |line| eprintln!("{line}")),
+        pace: Pace::new(rate, open.len(), tell),
         sample: Sample::new(share, start),
-        journal: journal.transpose()?,
+        journal,
         since_ms,
         down: BTreeMap::new(),
     };
     let as_json = parsed.has("json");
-    let mut found = check(&mut checker, &cluster.targets, !as_json);
+    let mut found = check(&mut checker, open, !as_json);
     if let Some(journal) = checker.journal.take_if(|_| is_finished(&found)) {
         journal.finish().map_err(|error| unfinished(format!("--resume: {error}")))?;
     }
@@ -130,7 +151,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if as_json {
         outln!("{}", all_json(&checker.pace, &cluster.targets, single, &found));
     } else {
-        outln!("{}", summary(&checker.pace, cluster.targets.len(), single, &found));
+        outln!("{}", summary(&checker, cluster.targets.len(), single, &found));
     }
     if parsed.has("repair") {
         let megabytes = parsed.value("rate").map(|_| rate);
@@ -139,7 +160,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             executes: parsed.has("execute"),
             bytes_per_second: megabytes.map(|it| (it * 1e6) as u64),
         };
-        if repair.run(addresses.clone(), client.clone(), &found)? {
+        let now = list(&addresses, &client, parsed.value("topic"), partition)?.targets;
+        if repair.run(addresses.clone(), client.clone(), &found, &now)? {
             // Their replicas and leaders are others now.
             let changed = |it: &Target| {
                 let same =
@@ -149,16 +171,20 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             cluster = list(&addresses, &client, parsed.value("topic"), partition)?;
             cluster.targets.retain(changed);
             checker.replicas = Replicas::new(client, cluster.addresses);
-            checker.pace = Pace::new(rate, cluster.targets.len(), |line| eprintln!("{line}"));
+            checker.down.clear();
+            checker.pace = Pace::new(rate, cluster.targets.len(), tell);
             outln!("comparing the repaired partitions again");
-            found = check(&mut checker, &cluster.targets, true);
-            outln!("{}", summary(&checker.pace, cluster.targets.len(), 0, &found));
+            found = check(&mut checker, cluster.targets.clone(), true);
+            outln!("{}", summary(&checker, cluster.targets.len(), 0, &found));
         }
     }
     match (is_identical(&found), is_finished(&found)) {
         (false, _) => Err(Failure::failed("")),
         (true, false) => Err(unfinished("")),
-        (true, true) => Ok(()),
+        // Other commands end with 1 then, which would mean a difference.
+        (true, true) => crate::output::failure().map_or(Ok(()), |why| {
+            Err(unfinished(format!("cannot write to standard output: {why}")))
+        }),
     }
 }
 
@@ -182,19 +208,17 @@ fn list(
 }
 
 /// Compares all partitions. Returns those that are not identical, or not compared to the end.
-fn check(checker: &mut Checker, targets: &[Target], prints: bool) -> Vec<(Target, Checked)> {
+fn check(checker: &mut Checker, targets: Vec<Target>, prints: bool) -> Vec<(Target, Checked)> {
     let mut found = Vec::new();
-    for target in targets {
-        if !checker.journal.as_ref().is_some_and(|it| it.is_done(target)) {
-            let checked = checker.check(target);
-            if prints {
-                out!("{}", report::text(target, &checked));
-            }
-            if !checked.is_identical() {
-                found.push((target.clone(), checked));
-            } else if let Some(journal) = &mut checker.journal {
-                journal.note_done(target);
-            }
+    for mut target in targets {
+        let checked = checker.check(&mut target);
+        if prints {
+            out!("{}", report::text(&target, &checked));
+        }
+        if !checked.is_identical() {
+            found.push((target, checked));
+        } else if let Some(journal) = &mut checker.journal {
+            journal.note_done(&target);
         }
         checker.pace.done += 1;
     }
@@ -227,11 +251,19 @@ fn all_json(pace: &Pace, targets: &[Target], single: usize, found: &[(Target, Ch
     })
 }
 
-fn summary(pace: &Pace, partitions: usize, single: usize, found: &[(Target, Checked)]) -> String {
+fn summary(
+    checker: &Checker,
+    partitions: usize,
+    single: usize,
+    found: &[(Target, Checked)],
+) -> String {
+    let pace = &checker.pace;
+    let is_part = !checker.sample.is_all() || checker.since_ms.is_some();
     let different = found.iter().filter(|(_, it)| !it.differences.is_empty()).count();
     let (mb, seconds) = (pace.bytes as f64 / 1e6, pace.elapsed().as_secs_f64());
     let mut text = format!("{partitions} partition(s), {mb:.1} MB read in {seconds:.0} s: ");
     text += &match (different, is_finished(found)) {
+        (0, true) if is_part => "all replicas are identical in the chosen records".to_owned(),
         (0, true) => "all replicas are identical".to_owned(),
         (0, false) => "no difference so far, but not everything could be compared".to_owned(),
         (different, _) => format!("{different} with differences"),

@@ -23,22 +23,32 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Shows the steps, and executes them if wanted. Returns whether anything was changed.
+    /// Shows the steps, and executes them if wanted. `now` has the partitions after the comparison. Returns whether anything was
+    /// changed.
     pub fn run(
         &self,
         addresses: Vec<String>,
         client: Options,
         found: &[(Target, Checked)],
+        now: &[Target],
     ) -> Result<bool, Failure> {
-        let mut replicas = Vec::new();
+        let (mut replicas, mut repaired) = (Vec::new(), Vec::new());
         let is_wrong = |it: &Checked| !it.differences.is_empty() || !it.stuck.is_empty();
         for (target, checked) in found.iter().filter(|(_, it)| is_wrong(it)) {
-            match wrong_copies(target, checked) {
-                Ok(wrong) => replicas.extend(wrong.into_iter().map(|broker| WrongReplica {
-                    topic: target.topic.clone(),
-                    partition: target.partition.unsigned_abs(),
-                    broker,
-                })),
+            let same =
+                now.iter().find(|it| it.topic_id == target.topic_id && it.has_same_copies(target));
+            let same = same.ok_or_else(|| {
+                "it has changed since it was compared. Repeat the command".to_owned()
+            });
+            match same.and_then(|it| wrong_copies(it, checked)) {
+                Ok(wrong) => {
+                    repaired.push((target, checked));
+                    replicas.extend(wrong.into_iter().map(|broker| WrongReplica {
+                        topic: target.topic.clone(),
+                        partition: target.partition.unsigned_abs(),
+                        broker,
+                    }));
+                }
                 Err(why) => outln!("{target} is not repaired: {why}"),
             }
         }
@@ -64,7 +74,7 @@ impl Repair {
         for note in plan.report.iter().flat_map(|it| &it.summary.notes) {
             outln!("  {note}");
         }
-        for (target, checked) in found {
+        for (target, checked) in repaired {
             checked.differences.iter().filter(|it| it.kind() == Kind::Content).for_each(|it| {
                 outln!(
                     "  {target}: only {} has its records at {}. They are gone afterwards: if somebody may need them, copy the \
@@ -96,7 +106,15 @@ fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeId>, 
     wrong.extend(checked.stuck.keys());
     for it in &checked.differences {
         let odd = it.odd();
-        if odd.is_empty() {
+        if it.kind() == Kind::Undeleted {
+            return Err(format!(
+                "the records at {} are only on {}. The others have deleted them, or lost them. Write their keys again, \
+                 with the right values or as deletions",
+                offsets(it),
+                brokers(odd)
+            ));
+        }
+        if !it.is_decided() {
             return Err(format!(
                 "at offset {} no majority tells which copy is right. Keep all of them until you know",
                 it.first
@@ -110,7 +128,31 @@ fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeId>, 
             brokers(wrong)
         ));
     }
+    check_election(target, checked, &wrong)?;
     Ok(wrong)
+}
+
+/// If the leader's copy is wrong, any good one may be elected, and all replicas get its first and last offset.
+fn check_election(
+    target: &Target,
+    checked: &Checked,
+    wrong: &BTreeSet<NodeId>,
+) -> Result<(), String> {
+    let Some(leader) = target.leader.filter(|it| wrong.contains(it)) else { return Ok(()) };
+    if checked.stuck.contains_key(&leader) {
+        return Err(format!(
+            "broker {leader} leads and has fewer records than a follower, which may have them from an old leader. Keep all \
+             copies until you know"
+        ));
+    }
+    let good = checked.log_starts.iter().filter(|(id, _)| !wrong.contains(id));
+    match (good.max_by_key(|(_, start)| **start), checked.log_starts.get(&leader)) {
+        (Some((broker, start)), Some(own)) if start > own => Err(format!(
+            "broker {broker} lacks the records before offset {start}, so they would be lost if it led instead of broker \
+             {leader}. Let a good replica lead that has them, or wait until they have expired"
+        )),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,262 @@
+//! `quorate verify` with brokers that fail, producers that do harm, and operators that make mistakes.
+
+use crate::scripted_brokers::{Brokers, Fault, State};
+use crate::support::DEADLINE;
+use bytes::Bytes;
+use quorate_base::Uuid;
+use quorate_client::records::Compression;
+use quorate_protocol::ErrorCode;
+use quorate_protocol::batch::{
+    TopicRecord, encode_topic_batch, encode_topic_records, with_position,
+};
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// The time of offset 0. Each offset is a millisecond later.
+const TIME: i64 = 1_700_000_000_000;
+const DENIED: Fault = Fault::Error(ErrorCode::TopicAuthorizationFailed);
+
+fn batch(offset: i64, record: TopicRecord) -> Bytes {
+    let records = [TopicRecord { timestamp_ms: TIME + offset, ..record }];
+    let packed = Compression::Zstd.compress(&encode_topic_records(&records)).unwrap();
+    with_position(
+        &encode_topic_batch(&records, &packed, Compression::Zstd.codec(), None),
+        offset,
+        1,
+    )
+}
+
+fn keyed(key: i64) -> TopicRecord {
+    TopicRecord { key: Some(key.to_string().into()), value: Some("v".into()), ..Default::default() }
+}
+
+fn log(records: i64) -> Vec<Bytes> {
+    (0..records).map(|offset| batch(offset, keyed(offset))).collect()
+}
+
+fn flip(state: &mut State, broker: usize, at: usize) {
+    let mut bytes = state.logs[broker][at].to_vec();
+    bytes[65] ^= 1;
+    state.logs[broker][at] = bytes.into();
+}
+
+fn command(brokers: &Brokers) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(["verify", "--bootstrap-server", &brokers.address()]);
+    command
+}
+
+#[track_caller]
+fn expect(brokers: &Brokers, args: &[&str], exit_code: i32, text: &str) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let out = || file.as_file().try_clone().unwrap();
+    let mut child = command(brokers).args(args).stdout(out()).stderr(out()).spawn().unwrap();
+    let started = Instant::now();
+    while child.try_wait().unwrap().is_none() && started.elapsed() < DEADLINE {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    child.kill().unwrap();
+    let (status, said) = (child.wait().unwrap(), fs::read_to_string(&file).unwrap());
+    assert!(status.code() == Some(exit_code) && said.contains(text), "{status}: {said}");
+}
+
+#[test]
+fn no_failure_hangs_or_passes_for_identical() {
+    let faults = [
+        (Fault::Closes, 1),
+        (Fault::Error(ErrorCode::CorruptMessage), 1),
+        (Fault::Error(ErrorCode::KafkaStorageError), 4),
+        (Fault::Error(ErrorCode::NotLeaderOrFollower), 4),
+        (Fault::Error(ErrorCode::OffsetOutOfRange), 4),
+        (Fault::Hangs, 4),
+        (Fault::Throttles, 4),
+        (DENIED, 4),
+    ];
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "request.timeout.ms=6000").unwrap();
+    let args = ["--command-config", file.path().to_str().unwrap()];
+    // All at once, because most of them wait for the broker.
+    std::thread::scope(|scope| {
+        for (fault, code) in faults {
+            for (offsets, code) in [(0..1, code), (4..6, code), (0..99, 4)] {
+                let thread = std::thread::Builder::new().name(format!("{fault:?} at {offsets:?}"));
+                let case = move || {
+                    let brokers = Brokers::start(3, &log(10));
+                    brokers.on_fetch(move |_, id, at| {
+                        (id == 1 && offsets.contains(&at)).then_some(fault)
+                    });
+                    let text = if code == 1 { "broker 1 is damaged" } else { "broker 1 cannot be" };
+                    expect(&brokers, &args, code, text);
+                };
+                thread.spawn_scoped(scope, case).unwrap();
+            }
+        }
+    });
+}
+
+#[test]
+fn resume_skips_only_what_all_replicas_agreed_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("journal");
+    let resume = ["--resume", path.to_str().unwrap()];
+    let brokers = Brokers::start(3, &log(50));
+    flip(&mut brokers.state(), 2, 3);
+    brokers.on_fetch(|_, id, _| (id == 2).then_some(DENIED));
+    // So slowly that the position is due to be written.
+    expect(&brokers, &[&resume[..], &["--rate", "0.0012"]].concat(), 4, "READ");
+    brokers.on_fetch(|_, _, _| None);
+    expect(&brokers, &resume, 1, "offset 3: the data of broker 2 is damaged");
+}
+
+#[test]
+fn resume_trusts_no_damaged_or_foreign_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("journal");
+    let resume = ["--resume", path.to_str().unwrap()];
+    let brokers = Brokers::start(3, &log(30));
+    brokers.on_fetch(|_, _, at| (at >= 28).then_some(DENIED));
+    expect(&brokers, &[&resume[..], &["--rate", "0.001"]].concat(), 4, "READ");
+    let written = fs::read_to_string(&path).unwrap();
+    brokers.on_fetch(|_, _, _| None);
+    flip(&mut brokers.state(), 2, 0);
+    let with = |text: &str, code, said| {
+        fs::write(&path, text).unwrap();
+        expect(&brokers, &resume, code, said);
+    };
+    with(&written, 0, "identical");
+    with(&written.replace(" 0 ", " 0 9"), 1, "damaged");
+    brokers.state().replicas = vec![0, 2];
+    with(&written, 1, "damaged");
+    brokers.state().cluster_id = "other";
+    with(&written, 2, "belongs to");
+    with("node.id=1\n", 2, "belongs to");
+    expect(&brokers, &["--resume", "/dev/zero"], 4, "no regular file");
+}
+
+#[test]
+fn lost_records_without_keys_need_no_policy() {
+    let log: Vec<_> = (0..5).map(|at| batch(at, TopicRecord { key: None, ..keyed(0) })).collect();
+    let brokers = Brokers::start(3, &log);
+    brokers.state().policy = None;
+    brokers.state().logs[1].remove(2);
+    expect(&brokers, &[], 1, "offset 2: records are missing on broker 1");
+}
+
+#[test]
+fn oldest_records_are_compared_where_they_exist() {
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().starts[2] = 8;
+    expect(&brokers, &[], 0, "identical");
+    flip(&mut brokers.state(), 1, 3);
+    expect(&brokers, &[], 1, "offset 3: the data of broker 1 is damaged");
+}
+
+#[test]
+fn since_finds_what_the_leader_has_lost() {
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().logs[0].drain(3..7);
+    expect(&brokers, &["--since", &(TIME + 5).to_string()], 1, "offsets 5 to 6");
+    expect(&brokers, &["--since", &(TIME + 7).to_string()], 0, "in the chosen records");
+}
+
+#[test]
+fn options_that_compare_nothing_do_not_succeed() {
+    let brokers = Brokers::start(2, &log(10));
+    flip(&mut brokers.state(), 1, 3);
+    expect(&brokers, &["--sample", "0.0001"], 1, "damaged");
+    for args in [["--since", "2999-01-01"], ["--rate", "1e-300"], ["--sample", "NaN"]] {
+        expect(&brokers, &args, 2, args[0]);
+    }
+}
+
+#[test]
+fn passing_damage_hides_no_lasting_damage() {
+    let brokers = Brokers::start(2, &log(210));
+    (0..105).for_each(|at| flip(&mut brokers.state(), 1, 2 * at));
+    brokers.on_fetch(|state, id, at| {
+        if id == 1 && at > 204 {
+            state.logs[1] = [&state.logs[0][..200], &state.logs[1][200..]].concat();
+        }
+        None
+    });
+    expect(&brokers, &[], 4, "compare it again");
+}
+
+#[test]
+fn partition_that_changes_meanwhile_is_followed() {
+    let case = |change: fn(&mut State), code, text| {
+        let brokers = Brokers::start(3, &log(10));
+        brokers.state().replicas = vec![0, 1];
+        flip(&mut brokers.state(), 2, 1);
+        brokers.on_fetch(move |state, _, at| {
+            if at == 4 {
+                change(state);
+            }
+            None
+        });
+        expect(&brokers, &[], code, text);
+    };
+    case(|it| it.replicas = vec![2, 0], 1, "broker 2 (leader): damaged");
+    case(|it| it.topic_id = Uuid::from_u128(78), 0, "identical");
+    case(|it| it.replicas.clear(), 4, "it was deleted meanwhile");
+}
+
+#[test]
+fn compression_bomb_is_no_damage() {
+    let large = TopicRecord { value: Some(vec![0; 65 << 20].into()), ..keyed(0) };
+    let headers = TopicRecord { headers: vec![Default::default(); 300_000], ..keyed(0) };
+    for bomb in [large, headers] {
+        let brokers = Brokers::start(3, &[batch(0, bomb), batch(1, keyed(0))]);
+        brokers.state().policy = Some("compact");
+        expect(&brokers, &[], 0, "identical");
+        brokers.state().logs[1].remove(0);
+        expect(&brokers, &[], 4, "the records at offset 0 were not compared");
+    }
+}
+
+#[test]
+fn compacted_topic_is_compared_despite_stuck_replica() {
+    let mut log = log(10);
+    log[8] = batch(8, keyed(1));
+    let brokers = Brokers::start(3, &log);
+    brokers.state().policy = Some("compact");
+    brokers.state().marks[2] = 5;
+    // Offset 1 is replaced by one that broker 2 never gets. Offset 2 is lost.
+    brokers.state().logs[0].drain(1..3);
+    expect(&brokers, &[], 1, "offset 2: records are missing on broker 0");
+}
+
+#[test]
+fn repair_keeps_records_without_another_copy() {
+    let case = |damage: fn(&mut State), why| {
+        let brokers = Brokers::start(3, &log(10));
+        damage(&mut brokers.state());
+        expect(&brokers, &["--repair"], 1, why);
+    };
+    let oldest_only_on_leader = |it: &mut State| {
+        it.starts = vec![0, 4, 4];
+        flip(it, 0, 6);
+    };
+    case(oldest_only_on_leader, "lacks the records before offset 4");
+    let lost_by_majority = |it: &mut State| {
+        it.policy = Some("compact");
+        it.logs[0].remove(3);
+        it.logs[1].remove(3);
+    };
+    case(lost_by_majority, "the records at offset 3 are only on broker 2");
+    let damage_and_tie = |it: &mut State| {
+        it.logs[1][3] = batch(3, keyed(99));
+        flip(it, 2, 3);
+    };
+    case(damage_and_tie, "no majority tells");
+}
+
+#[test]
+fn unwritable_output_is_no_difference() {
+    let brokers = Brokers::start(2, &log(3));
+    brokers.state().policy = None;
+    let full = || fs::File::options().write(true).open("/dev/full").unwrap();
+    assert_eq!(command(&brokers).stdout(full()).output().unwrap().status.code(), Some(4));
+    assert_eq!(command(&brokers).stderr(full()).output().unwrap().status.code(), Some(0));
+}

@@ -1,0 +1,325 @@
+//! Reads the replicas of one partition, and decides what it means if one fails: to wait, to go on without it, or damage.
+
+use crate::partition::Checker;
+use crate::replicas::{FETCH_BYTES, Fetched, Responses};
+use crate::target::Target;
+use quorate_base::{NodeId, Offset};
+use quorate_client::ClientError;
+use quorate_protocol::ErrorCode;
+use quorate_verify::Comparer;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// How long a replica may fail until the others are compared without it. Brokers that restart take longer, and then the
+/// command says so.
+const PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+/// A broker that did not respond is asked again after this time.
+const DOWN_TIME: Duration = Duration::from_secs(300);
+
+/// The comparison of one partition.
+pub(crate) struct Run<'a> {
+    pub(crate) checker: &'a mut Checker,
+    pub(crate) target: &'a Target,
+    /// Replicas that can be compared.
+    pub(crate) active: BTreeSet<NodeId>,
+    /// Since when a replica fails.
+    failing: BTreeMap<NodeId, Instant>,
+    pub(crate) unfinished: Vec<String>,
+    pub(crate) stuck: BTreeMap<NodeId, String>,
+    /// The partition was moved or deleted since it was listed.
+    pub(crate) is_outdated: bool,
+}
+
+/// The offsets that a replica has.
+#[derive(Clone, Copy)]
+pub(crate) struct Extent {
+    /// The first one, also of segments in remote storage.
+    pub(crate) log_start: Offset,
+    /// The first one on its own disks.
+    pub(crate) from: Offset,
+    /// Its high watermark.
+    pub(crate) end: Offset,
+}
+
+/// The offsets that all replicas have.
+pub(crate) struct Common {
+    pub(crate) from: Offset,
+    /// The lowest high watermark.
+    pub(crate) end: Offset,
+    pub(crate) extents: BTreeMap<NodeId, Extent>,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn new(checker: &'a mut Checker, target: &'a Target) -> Run<'a> {
+        let before = checker.down.len();
+        checker.down.retain(|_, (since, _)| since.elapsed() < DOWN_TIME);
+        if checker.down.len() < before {
+            // They may have other addresses now. If nobody says so, the old ones are tried.
+            let _ = checker.replicas.look_up(target);
+        }
+        let down = checker.down.clone();
+        let mut run = Run {
+            active: target.replicas.iter().copied().collect(),
+            checker,
+            target,
+            failing: BTreeMap::new(),
+            unfinished: Vec::new(),
+            stuck: BTreeMap::new(),
+            is_outdated: false,
+        };
+        for (broker, (_, why)) in down {
+            if run.active.contains(&broker) {
+                run.leave_out(broker, &why);
+            }
+        }
+        run
+    }
+
+    /// Reads what the comparer wants. The offsets are for the progress. `is_noted`: all earlier offsets are identical, so the
+    /// journal may get the position.
+    pub(crate) fn read_all(
+        &mut self,
+        comparer: &mut Comparer,
+        (from, end): (Offset, Offset),
+        is_noted: bool,
+    ) {
+        let enough = FETCH_BYTES.unsigned_abs() as usize;
+        loop {
+            let wanted = comparer.wanted(enough);
+            if wanted.is_empty() || self.active.len() < 2 {
+                return;
+            }
+            let mut bytes = 0;
+            let mut is_stalled = false;
+            // After a failure, one batch at a time, to find the one that the broker cannot read.
+            let (careful, others): (Vec<_>, Vec<_>) =
+                wanted.into_iter().partition(|(broker, _)| self.failing.contains_key(broker));
+            let mut responses = self.checker.replicas.fetch(self.target, &others, FETCH_BYTES);
+            responses.extend(self.checker.replicas.fetch(self.target, &careful, 1));
+            for (broker, fetched) in responses {
+                let result = fetched.map(|it| {
+                    bytes += it.records.len();
+                    comparer.add(broker, it.records)
+                });
+                match result {
+                    Ok(true) => drop(self.failing.remove(&broker)),
+                    Ok(false) => {
+                        is_stalled = true;
+                        let why = "it returns no records, although it had some there";
+                        self.failed(broker, why, Some(comparer));
+                    }
+                    Err(error) => {
+                        is_stalled |= self.handle(broker, &error, comparer);
+                    }
+                }
+            }
+            let share = (comparer.position() - from) as f64 / (end - from).max(1) as f64;
+            self.checker.pace.read(bytes, share);
+            if is_noted
+                && self.active.len() == self.target.replicas.len()
+                && let (Some(journal), Some(offset)) =
+                    (&mut self.checker.journal, comparer.identical_up_to())
+            {
+                journal.note(self.target, offset);
+            }
+            if is_stalled {
+                std::thread::sleep(RETRY_PAUSE);
+            }
+        }
+    }
+
+    /// Handles an error of a replica. True if it is to be asked again after a pause.
+    fn handle(&mut self, broker: NodeId, error: &ClientError, comparer: &mut Comparer) -> bool {
+        match error.error_code() {
+            Some(ErrorCode::OffsetOutOfRange) => {
+                let starts = self.checker.replicas.log_starts(self.target, &[broker]);
+                let start = starts.into_values().find_map(Result::ok).unwrap_or_default();
+                if start > comparer.position() {
+                    comparer.skip_to(start);
+                    return false;
+                }
+                let why = format!("its log ends before offset {}", comparer.position());
+                self.failed(broker, &why, Some(comparer));
+            }
+            // The broker fails at these bytes and not at others.
+            Some(ErrorCode::CorruptMessage | ErrorCode::UnknownServerError) => {
+                comparer.unreadable(broker, format!("the broker cannot read them: {error}"));
+                return false;
+            }
+            // If a file ends too early, the broker closes the connection. A timeout or a quota says nothing about the data.
+            None if is_closed(error) && !self.failing.contains_key(&broker) => {
+                self.failing.insert(broker, Instant::now());
+                return false;
+            }
+            None if is_closed(error) && self.is_responding(broker) => {
+                self.failing.insert(broker, Instant::now());
+                comparer.unreadable(
+                    broker,
+                    "the broker closes the connection instead of sending them".to_owned(),
+                );
+                return false;
+            }
+            _ => self.refused(broker, error, Some(comparer)),
+        }
+        true
+    }
+
+    /// Whether the broker responds to a request that reads no records.
+    fn is_responding(&mut self, broker: NodeId) -> bool {
+        let starts = self.checker.replicas.log_starts(self.target, &[broker]);
+        starts.into_values().all(|it| it.is_ok())
+    }
+
+    /// A replica failed with this error. Without the permission, there is no reason to wait.
+    fn refused(&mut self, broker: NodeId, error: &ClientError, comparer: Option<&mut Comparer>) {
+        if self.has_left(error) {
+            self.is_outdated = true;
+            self.active.clear();
+            return self.unfinished.push(format!("it was moved or deleted meanwhile: {error}"));
+        }
+        if error.error_code() != Some(ErrorCode::TopicAuthorizationFailed) {
+            return self.failed(broker, &error.to_string(), comparer);
+        }
+        let topic = &self.target.topic;
+        // Without DESCRIBE, the topic would not have been found.
+        let why = format!("the user lacks the permission READ for topic {topic}");
+        self.leave_out(broker, &why);
+        if let Some(comparer) = comparer {
+            comparer.leave_out(broker);
+        }
+    }
+
+    /// Whether a broker does not know the partition because it was moved or deleted.
+    fn has_left(&mut self, error: &ClientError) -> bool {
+        let is_unknown = matches!(
+            error.error_code(),
+            Some(
+                ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::UnknownTopicId
+                    | ErrorCode::InconsistentTopicId
+                    | ErrorCode::NotLeaderOrFollower
+            )
+        );
+        let target = self.target;
+        let is_other = |now: Option<Target>| now.is_none_or(|it| !it.has_same_copies(target));
+        is_unknown && !self.is_outdated && self.checker.replicas.look_up(target).is_ok_and(is_other)
+    }
+
+    /// A replica failed. After a while the others are compared without it.
+    fn failed(&mut self, broker: NodeId, why: &str, comparer: Option<&mut Comparer>) {
+        let since = *self.failing.entry(broker).or_insert_with(Instant::now);
+        if since.elapsed() < PATIENCE {
+            return;
+        }
+        self.leave_out(broker, why);
+        if let Some(comparer) = comparer {
+            comparer.leave_out(broker);
+        }
+    }
+
+    fn leave_out(&mut self, broker: NodeId, why: &str) {
+        self.active.remove(&broker);
+        self.unfinished
+            .push(format!("the replica on broker {broker} cannot be compared to the end: {why}"));
+    }
+
+    /// Asks the replicas which offsets all of them have. Waits a while for followers to reach the highest
+    /// high watermark at the start.
+    pub(crate) fn common(&mut self) -> Option<Common> {
+        let mut first = None;
+        loop {
+            let extents = self.all(Self::extents)?;
+            let from = extents.values().map(|it| it.from).max()?;
+            // The time until all brokers responded says nothing about a follower's progress.
+            let (started, before) = first.get_or_insert_with(|| (Instant::now(), extents.clone()));
+            let goal = before.values().map(|it| it.end).max()?;
+            let is_behind =
+                |(id, it): &(&NodeId, &Extent)| it.end < goal && !self.stuck.contains_key(id);
+            let behind: Vec<_> = extents.iter().filter(is_behind).collect();
+            if !behind.is_empty() && started.elapsed() < PATIENCE {
+                std::thread::sleep(RETRY_PAUSE);
+                continue;
+            }
+            for (broker, Extent { end, .. }) in behind {
+                let has = format!(
+                    "broker {broker} has only the records before offset {end}, others those before {goal}"
+                );
+                if before.get(broker).is_some_and(|it| it.end == *end) {
+                    self.stuck.insert(*broker, format!("{has}, and it gets no more"));
+                } else {
+                    self.unfinished.push(format!("{has}: it is still catching up"));
+                }
+            }
+            let end = extents.values().map(|it| it.end).min()?.max(from);
+            return Some(Common { from, end, extents });
+        }
+    }
+
+    fn extents(&mut self, brokers: &[NodeId]) -> Responses<Extent> {
+        let (replicas, target) = (&mut self.checker.replicas, self.target);
+        let known = |offsets: &Responses<Offset>| -> Vec<(NodeId, Offset)> {
+            offsets.iter().filter_map(|(id, it)| Some((*id, *it.as_ref().ok()?))).collect()
+        };
+        let starts = replicas.log_starts(target, brokers);
+        // Any offset that exists will do: the response has the high watermark.
+        let mut fetched = replicas.fetch(target, &known(&starts), 1);
+        // If the first batch is damaged, the end is left, where the broker reads nothing.
+        let is_refused = |it: &ClientError| is_closed(it) || it.error_code().is_some();
+        let failed = fetched.iter().filter(|(_, it)| it.as_ref().is_err_and(is_refused));
+        let ends = replicas.log_ends(target, &failed.map(|(id, _)| *id).collect::<Vec<_>>());
+        fetched.extend(replicas.fetch(target, &known(&ends), 1));
+        self.checker.pace.read(fetched.values().flatten().map(|it| it.records.len()).sum(), 0.0);
+        let extent =
+            |from, it: Fetched| Extent { log_start: it.log_start, from, end: it.high_watermark };
+        let both = |(id, start)| match start {
+            Ok(from) => Some((id, fetched.remove(&id)?.map(|it| extent(from, it)))),
+            Err(error) => Some((id, Err(error))),
+        };
+        starts.into_iter().filter_map(both).collect()
+    }
+
+    /// Asks all replicas, until each responds or is left out. `None` if fewer than two remain.
+    fn all<T>(
+        &mut self,
+        ask: impl Fn(&mut Self, &[NodeId]) -> Responses<T>,
+    ) -> Option<BTreeMap<NodeId, T>> {
+        while self.active.len() >= 2 {
+            let brokers: Vec<NodeId> = self.active.iter().copied().collect();
+            let mut found = BTreeMap::new();
+            for (broker, response) in ask(self, &brokers) {
+                match response {
+                    Ok(it) => drop(found.insert(broker, it)),
+                    Err(error) => {
+                        self.refused(broker, &error, None);
+                        if self.is_outdated {
+                            return None;
+                        }
+                        if error.error_code().is_none() && !self.active.contains(&broker) {
+                            self.checker.down.insert(broker, (Instant::now(), error.to_string()));
+                        }
+                    }
+                }
+            }
+            if found.len() == brokers.len() {
+                self.failing.clear();
+                return Some(found);
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
+        None
+    }
+
+    /// The first offset from that time on. Each replica is asked, because any may lack records. `None` if no record is that
+    /// new, or nobody knows.
+    pub(crate) fn offset_at(&mut self, ms: i64) -> Option<Offset> {
+        // Negative times have special meanings.
+        let found =
+            self.all(|run, ids| run.checker.replicas.offsets_at(run.target, ids, ms.max(0)))?;
+        found.into_values().filter(|it| *it >= 0).min()
+    }
+}
+
+fn is_closed(error: &ClientError) -> bool {
+    matches!(error, ClientError::Closed { .. } | ClientError::Io { .. })
+}
