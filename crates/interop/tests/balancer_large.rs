@@ -42,10 +42,13 @@ fn replicas_of(broker: i32) -> Replicas {
 
 #[test]
 fn first_move_begins_within_seconds() -> TestResult<()> {
+    let starting = Instant::now();
     let cluster = Cluster::builder("balancer-large")
         .controller(Controller::Quorate)
         .brokers(3, KafkaVersion::V4_4_0)
         .start()?;
+    // Most of the time goes to the real brokers, which share the processors. Their start shows how fast the machine is.
+    let limit = FIRST_MOVE.max(2 * starting.elapsed());
     let controller = cluster.controller.address();
     let ids = FIRST..=FIRST + BROKERS - 1;
     let brokers = ListeningBrokers::start(&controller, cluster.cluster_id, ids, replicas_of)?;
@@ -90,7 +93,7 @@ fn first_move_begins_within_seconds() -> TestResult<()> {
         responded.as_millis(),
         time.as_millis()
     );
-    ensure!(time < FIRST_MOVE, "the first move began after {} ms", time.as_millis());
+    ensure!(time < limit, "the first move began after {} ms", time.as_millis());
     balancer.stop()?;
     drop(brokers);
     cluster.discard();
