@@ -47,6 +47,7 @@ usage: cargo xtask TASK
                           memory, start, and losing a broker, with many partitions
   bench verify [--megabytes N]
                           how fast replicas on real brokers are compared, and what a producer notices
+  bench forwarded         topic creations through a real broker, with 1 and 20 clients
   bench balancer [FILE...]
                           plans for generated clusters, or those in files: data moved, CPU, memory
   fetch-kafka             the Kafka jars that demo, bench and tests need, through Maven

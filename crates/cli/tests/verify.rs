@@ -260,3 +260,21 @@ fn unwritable_output_is_no_difference() {
     assert_eq!(command(&brokers).stdout(full()).output().unwrap().status.code(), Some(4));
     assert_eq!(command(&brokers).stderr(full()).output().unwrap().status.code(), Some(0));
 }
+
+#[test]
+fn tiered_segments_are_neither_read_nor_missed() {
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().is_tiered = true;
+    for (id, start) in [2, 6, 4].into_iter().enumerate() {
+        let mut state = brokers.state();
+        state.starts[id] = start;
+        state.logs[id].drain(..start as usize);
+    }
+    brokers.on_fetch(|state, id, offset| {
+        assert!(offset >= state.starts[id], "broker {id} would read remote storage");
+        None
+    });
+    expect(&brokers, &[], 0, "identical");
+    flip(&mut brokers.state(), 2, 3);
+    expect(&brokers, &[], 1, "broker 2 is damaged");
+}

@@ -5,6 +5,7 @@
 //! decision.
 #![allow(clippy::disallowed_types, reason = "it measures how long decisions take")]
 
+#[allow(dead_code, reason = "the benchmark uses a part")]
 #[path = "../tests/world/mod.rs"]
 mod world;
 

@@ -47,6 +47,8 @@ pub struct State {
     pub policy: Option<&'static str>,
     pub logs: Vec<Vec<Bytes>>,
     pub starts: Vec<i64>,
+    /// Remote storage has the records before `starts`, from offset 0 on.
+    pub is_tiered: bool,
     pub marks: Vec<i64>,
     ports: Vec<u16>,
     script: Option<Script>,
@@ -181,6 +183,7 @@ impl State {
     fn offset(&self, id: usize, time: i64) -> AnyResponse {
         let offset = match time {
             -1 => self.marks[id],
+            -2 if self.is_tiered => 0,
             ..-1 => self.starts[id],
             _ => {
                 let first = self.logs[id].iter().find(|it| it.slice(35..).get_i64() >= time);
@@ -213,7 +216,7 @@ impl State {
         let records = Some(batches.concat().into());
         Ok(fetched(PartitionData {
             high_watermark,
-            log_start_offset,
+            log_start_offset: if self.is_tiered { 0 } else { log_start_offset },
             records,
             ..Default::default()
         }))
