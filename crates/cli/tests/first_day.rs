@@ -288,6 +288,10 @@ fn memory_is_estimated_without_a_cluster() {
 fn dead_address_is_named_before_the_timeout() {
     let failed = quorate(&["status", "-b", "127.0.0.1:1", "--timeout-ms", "6000"]);
     assert!(failed.err.starts_with("still looking for the leader: 127.0.0.1:1"), "{failed:?}");
+    assert!(
+        failed.out.contains("could not be asked") && !failed.out.contains("recover"),
+        "{failed:?}"
+    );
 }
 
 #[test]

@@ -46,7 +46,7 @@ impl Controller {
     fn start(&self, password: &str) -> Server {
         let mut settings = self.settings.clone();
         settings.push(format!(
-            "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
+            "listener.name.controller.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
              username=\"controller\" password=\"{password}\";"
         ));
         self.node.spawn(&settings)
@@ -72,6 +72,15 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
     controllers.iter().for_each(Controller::await_ready);
     let leads = |at: &usize| controllers[*at].metric("quorate_active") == Some(1.0);
     let first = wait_for("one leads", || (0..3).find(leads));
+    // The way back is open, although the controllers do not show their passwords.
+    let client = controllers[0].node.file() + ".client";
+    let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n\
+                 sasl.jaas.config=M required username=\"controller\" password=\"the-secret\";";
+    std::fs::write(&client, login).expect("a file");
+    let (_, address) = controllers[0].settings[0].split_once("://").expect("its listener");
+    let plan =
+        quorate(&["migrate", "plan", "--to-kafka", "-b", address, "--command-config", &client]);
+    assert!(plan.out.contains("3 of them go") && !plan.out.contains("would not start"), "{plan:?}");
     servers[first].take().expect("runs").signal("KILL");
     let others: Vec<usize> = (0..3).filter(|at| *at != first).collect();
     wait_for("another one leads", || others.iter().copied().find(leads));

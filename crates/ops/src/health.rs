@@ -103,6 +103,11 @@ pub fn without_leader(reports: &BTreeMap<String, Result<NodeReport, String>>) ->
             Err(why) => health.unknown.push(format!("{address}: {why}")),
         }
     }
+    if health.problems.is_empty() {
+        // The cluster may be healthy.
+        health.problems.push("The cluster could not be asked. Check the addresses, that a controller runs there, and this user's permissions".to_owned());
+        return health;
+    }
     health.problems.push(
         "No leader was found. Without one, metadata cannot change, but brokers keep serving. Only if the disks of a majority are lost \
          for good, use `quorate recover`".to_owned(),

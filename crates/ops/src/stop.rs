@@ -316,6 +316,8 @@ mod tests {
         assert!(ask(&seen, NodeId(10_002)).unwrap().contains("--stop 2,10002"));
         assert!(ask(&seen, NodeId(2)).unwrap_err().contains("--stop 2,10002"));
         assert!(!ask(&seen, NodeId(10_003)).unwrap().contains("combined"));
+        seen.voters.remove(&NodeId(10_003));
+        assert!(may_stop(&seen, NodeId(10_002), true).unwrap().contains("--stop 2,10002"));
     }
 
     #[test]

@@ -221,7 +221,7 @@ fn check_growth(
 
 fn check_file(observed: &ObservedQuorum, file: &NodeFile, findings: &mut Findings) {
     let subject = format!("node {}", file.id);
-    settings::check(&file.properties, &[], &subject, findings);
+    settings::check(&file.properties, true, &subject, findings);
     file.risks.iter().for_each(|it| findings.add(Warning, &subject, it));
     if let Some(info) = observed.info(file.id).filter(|info| !info.settings.is_empty()) {
         settings::compare_with_running(&file.properties, info, &subject, findings);
@@ -263,12 +263,7 @@ fn check_running(observed: &ObservedQuorum, old: &[NodeId], findings: &mut Findi
         let name = format!("{subject} as it runs");
         let reported = observed.info(*id).and_then(|info| settings::as_properties(info, &name));
         let Some(reported) = reported else { continue };
-        let all = observed.info(*id).into_iter().flat_map(|info| &info.settings);
-        let hidden: Vec<&str> = all
-            .filter(|(_, it)| it.in_file && it.value.is_none())
-            .map(|(name, _)| name.as_str())
-            .collect();
-        settings::check(&reported, &hidden, &subject, findings);
+        settings::check(&reported, false, &subject, findings);
         findings.add(
             Note,
             &subject,

@@ -11,10 +11,10 @@ use std::fmt::Write;
 const REPORTERS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
 
 /// Adds the findings about a file, or about the settings that a node reports.
-/// `hidden` are the settings that it has, but whose values it does not show.
+/// A node does not report its secrets, and with a listener's prefix not even their names.
 pub(super) fn check(
     properties: &Properties,
-    hidden: &[&str],
+    has_secrets: bool,
     subject: &str,
     findings: &mut Findings,
 ) {
@@ -61,7 +61,9 @@ pub(super) fn check(
             }
         }
         Err(ConfigError::Problems(problems)) => {
-            for problem in problems.iter().filter(|it| !may_be_about(&it.to_string(), hidden)) {
+            for problem in
+                problems.iter().filter(|it| has_secrets || !may_be_about_secret(&it.to_string()))
+            {
                 findings.add(Refusal, subject, format!("Quorate would not start: {problem}"));
             }
         }
@@ -69,12 +71,10 @@ pub(super) fn check(
     }
 }
 
-/// Whether a problem names one of these settings, or one that belongs to it: `ssl.keystore.location` to `ssl.keystore.key`.
-fn may_be_about(problem: &str, settings: &[&str]) -> bool {
-    let mut groups = settings.iter().filter_map(|it| {
-        table::find_prefixed(it).filter(|it| it.is_secret())?.name.rsplit_once('.')
-    });
-    groups.any(|(group, _)| problem.contains(group))
+/// Whether a problem may only mean that a secret is missing. A store can be given as a secret text instead of a location.
+fn may_be_about_secret(problem: &str) -> bool {
+    let mut secrets = table::nodes().filter(|it| it.is_secret());
+    secrets.any(|it| problem.contains(it.name)) || problem.contains("store.location")
 }
 
 /// Adds the differences between a file and the settings that the node was started with.
@@ -167,7 +167,7 @@ mod tests {
     fn checked(more: &str) -> Findings {
         let properties = Properties::parse(format!("{GOOD}{more}").as_bytes(), "f").unwrap();
         let mut findings = Findings::default();
-        check(&properties, &[], "node 1", &mut findings);
+        check(&properties, true, "node 1", &mut findings);
         findings
     }
 
