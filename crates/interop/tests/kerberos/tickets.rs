@@ -194,3 +194,37 @@ fn silent_and_lying_kdcs_are_skipped() -> TestResult<()> {
     liar.join().expect("no panic").map_err(fault)?;
     kdc.finish()
 }
+
+#[test]
+fn stale_keytab_does_not_lock_the_principal() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    for command in
+        ["addpol -maxfailure 2 strict", "modprinc -policy strict alice", "ktadd -k new alice"]
+    {
+        kdc.admin(command)?;
+    }
+    let stale = TicketSource::open(&kdc.settings("alice", "alice")).map_err(fault)?;
+    for host in ["localhost", "second", "third", "fourth"] {
+        wait_for("the key is refused", DEADLINE, || refused(stale.wait(host), "out of date"))?;
+    }
+    std::fs::rename(kdc.path("new"), kdc.path("alice")).map_err(fault)?;
+    wait_for("the new key works", DEADLINE, || stale.wait("localhost").map_err(fault))?;
+    kdc.finish()
+}
+
+#[test]
+fn broken_kdc_is_passed_over() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    let broken = TcpListener::bind("127.0.0.1:0").map_err(fault)?;
+    let first = format!("kdc = {}\nkdc = ", broken.local_addr().map_err(fault)?);
+    let conf = std::fs::read_to_string(kdc.path("krb5.conf")).map_err(fault)?;
+    std::fs::write(kdc.path("krb5.conf"), conf.replace("kdc = ", &first)).map_err(fault)?;
+    std::thread::spawn(move || {
+        for mut stream in broken.incoming().flatten() {
+            let _ = stream.write_all(&[0; 4]);
+            let _ = std::io::copy(&mut stream, &mut std::io::sink());
+        }
+    });
+    ticket(&kdc.settings("alice", "alice"))?;
+    kdc.finish()
+}

@@ -11,6 +11,7 @@ use picky_krb::constants::error_codes as codes;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 /// After this time without a whole response, the next KDC is asked.
@@ -28,6 +29,14 @@ const ERROR: u32 = 30;
 const PROOF_BY_TICKET: u32 = 1;
 const PROOF_BY_TIMESTAMP: u32 = 2;
 const KEY_TYPE_HINTS: u32 = 19;
+
+/// A key that the KDC has refused is not tried again for this long. KDCs lock a principal after a few failed logins, also for
+/// the nodes that have the right key.
+const REFUSED_KEY_PAUSE: Duration = Duration::from_secs(15 * 60);
+
+/// A fingerprint of the key that the KDC refused last, and when.
+#[derive(Default)]
+pub(super) struct RefusedKey(Mutex<Option<(Vec<u8>, Instant)>>);
 
 /// The KDCs of one realm. The one that responded last is asked first.
 pub(super) struct Kdc {
@@ -50,21 +59,18 @@ impl Kdc {
     }
 
     /// Gets a ticket-granting ticket with the newest key in a keytab.
-    pub fn log_in(&mut self, client: &Name, path: &Path) -> Result<Credential, String> {
+    pub fn log_in(
+        &mut self,
+        client: &Name,
+        path: &Path,
+        refused: &RefusedKey,
+    ) -> Result<Credential, String> {
         let keytab = Keytab::read(path, client)?;
         let version = keytab.newest_version();
         let keys: Vec<&Key> = keytab.keys_of(version).collect();
         let types: Vec<u32> = keys.iter().map(|it| it.key_type()).collect();
         let service = Name::ticket_granting(&self.realm, &self.realm);
         let request = Request::new(AS_REQUEST, client, &service, &types)?;
-        let mut response = self.send(&request.encode(None))?;
-        if error_code(&response) == Some(codes::KDC_ERR_PREAUTH_REQUIRED) {
-            let key = hinted_key(&response, &keys).unwrap_or(keys[0]);
-            let (seconds, micros) = unix_time(SystemTime::now());
-            let now = der::fields([(0, der::time(seconds)), (1, der::number(micros))]);
-            let proof = (PROOF_BY_TIMESTAMP, key.encrypt(Usage::Timestamp, &now)?);
-            response = self.send(&request.encode(Some(proof)))?;
-        }
         let wrong_key = || {
             format!(
                 "key version {version} of {client} in {} is not the key that the KDC has: the keytab \
@@ -72,10 +78,28 @@ impl Kdc {
                 path.display()
             )
         };
-        if let Some(codes::KDC_ERR_PREAUTH_FAILED | codes::KRB_AP_ERR_BAD_INTEGRITY) =
-            error_code(&response)
-        {
-            return Err(wrong_key());
+        let mut response = self.send(&request.encode(None))?;
+        if error_code(&response) == Some(codes::KDC_ERR_PREAUTH_REQUIRED) {
+            let key = hinted_key(&response, &keys).unwrap_or(keys[0]);
+            let (seconds, micros) = unix_time(SystemTime::now());
+            let now = der::fields([(0, der::time(seconds)), (1, der::number(micros))]);
+            let proof = (PROOF_BY_TIMESTAMP, key.encrypt(Usage::Timestamp, &now)?);
+            let (_, fingerprint) = key.checksum(Usage::TgsChecksum, &[]);
+            // The threads of all hosts take turns, so that only one of them fails.
+            let mut refused = refused.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if refused
+                .as_ref()
+                .is_some_and(|(it, at)| *it == fingerprint && at.elapsed() < REFUSED_KEY_PAUSE)
+            {
+                return Err(wrong_key());
+            }
+            response = self.send(&request.encode(Some(proof)))?;
+            if let Some(codes::KDC_ERR_PREAUTH_FAILED | codes::KRB_AP_ERR_BAD_INTEGRITY) =
+                error_code(&response)
+            {
+                *refused = Some((fingerprint, Instant::now()));
+                return Err(wrong_key());
+            }
         }
         let (ticket, content) = request.reply(AS_REPLY, &response)?;
         request.credential(ticket, &keytab.decrypt(Usage::AsReply, &content).ok_or_else(wrong_key)?)
@@ -220,6 +244,13 @@ fn error_code(response: &[u8]) -> Option<u32> {
     Der(response).application(ERROR)?.field(6)?.number()
 }
 
+/// False if another KDC may do better.
+fn is_final(response: &[u8]) -> bool {
+    let is_reply =
+        [AS_REPLY, TGS_REPLY].into_iter().any(|it| Der(response).application(it).is_some());
+    is_reply || error_code(response).is_some_and(|it| it != codes::KDC_ERR_SVC_UNAVAILABLE)
+}
+
 /// The key whose type the KDC prefers in its demand for pre-authentication.
 fn hinted_key<'k>(response: &[u8], keys: &[&'k Key]) -> Option<&'k Key> {
     let mut methods = Der(Der(response).application(ERROR)?.field(12)?.bytes()?).elements()?;
@@ -234,7 +265,10 @@ fn call_host(host: &str, message: &[u8]) -> io::Result<Vec<u8>> {
     let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
     for address in host.to_socket_addrs()? {
         match call(address, message) {
-            Ok(response) => return Ok(response),
+            Ok(response) if is_final(&response) => return Ok(response),
+            Ok(_) => {
+                last = io::Error::other("it is unavailable, or its response is not a valid reply")
+            }
             Err(error) => last = error,
         }
     }

@@ -3,7 +3,7 @@
 
 use super::conf::Krb5Conf;
 use super::files::{Keytab, read_ticket_cache};
-use super::kdc::Kdc;
+use super::kdc::{Kdc, RefusedKey};
 use super::name::Name;
 use super::{Credential, unix_time};
 use crate::refreshed::{Fetched, Refreshed};
@@ -25,6 +25,7 @@ const HOSTS_MAX: usize = 512;
 /// The tickets of one client, by the host of the server.
 pub struct TicketSource {
     settings: Arc<KerberosSettings>,
+    refused: Arc<RefusedKey>,
     hosts: Mutex<BTreeMap<String, Host>>,
 }
 
@@ -48,7 +49,11 @@ impl TicketSource {
             Keytab::read(path, client)?;
         }
         conf.kdcs(proof.realm())?;
-        Ok(TicketSource { settings: Arc::new(settings.clone()), hosts: Mutex::default() })
+        Ok(TicketSource {
+            settings: Arc::new(settings.clone()),
+            refused: Arc::default(),
+            hosts: Mutex::default(),
+        })
     }
 
     /// The ticket for a host, without waiting. The first call starts to fetch it.
@@ -97,8 +102,8 @@ impl TicketSource {
             let oldest = hosts.values().map(|it| it.used).min();
             hosts.retain(|_, it| Some(it.used) != oldest);
         }
-        let (settings, name) = (self.settings.clone(), host.clone());
-        let fetch = move || fetch(&settings, &name);
+        let (settings, refused, name) = (self.settings.clone(), self.refused.clone(), host.clone());
+        let fetch = move || fetch(&settings, &refused, &name);
         let ticket = Arc::new(Refreshed::start("Kerberos tickets", REJECTED_PAUSE, fetch)?);
         hosts.insert(host, Host { ticket: ticket.clone(), used: Instant::now() });
         Ok(ticket)
@@ -118,7 +123,7 @@ fn seconds_left(ticket: &Credential) -> i64 {
 }
 
 /// Logs in anew each time, because no ticket lasts longer than the one that granted it.
-fn fetch(settings: &KerberosSettings, host: &str) -> Fetched<Credential> {
+fn fetch(settings: &KerberosSettings, refused: &RefusedKey, host: &str) -> Fetched<Credential> {
     let service =
         settings.service_name.as_deref().ok_or("sasl.kerberos.service.name is missing")?;
     let conf = Krb5Conf::load(settings)?;
@@ -126,7 +131,7 @@ fn fetch(settings: &KerberosSettings, host: &str) -> Fetched<Credential> {
     let home = proof.realm().to_owned();
     let mut kdc = Kdc::of(&conf, &home)?;
     let mut granting = match proof {
-        Proof::Keytab(client, path) => kdc.log_in(&client, &path)?,
+        Proof::Keytab(client, path) => kdc.log_in(&client, &path, refused)?,
         Proof::Cached(ticket) => ticket,
     };
     let realm = conf.realm_of(host).unwrap_or(&home);
