@@ -89,6 +89,7 @@ fn the_console_shows_the_quorum_the_brokers_the_topics_and_what_is_moved() -> Te
         page.shows("1 partition without a leader")?;
         page.shows("archive-0 needs broker 3.")?;
         page.shows("1 reassignment cannot go on")?;
+        browser::fits_on_a_phone(&url, work.path())?;
         photograph(&url, work.path())
     })?;
 

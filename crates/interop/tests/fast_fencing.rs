@@ -86,6 +86,11 @@ fn leaders_of_a_killed_broker_move_at_once() -> TestResult<()> {
     let is_ack = |line: &str| line.contains("producer_send_success");
     producer.await_lines(100, "an acknowledgement", is_ack)?;
 
+    // A slow broker gets a tenth of its time, for longer than two heartbeats.
+    for (signal, ms) in [(Signal::STOP, 450), (Signal::CONT, 50)].repeat(10) {
+        cluster.broker(1).signal(signal)?;
+        std::thread::sleep(Duration::from_millis(ms));
+    }
     // Both lose their sessions, but only one of them is dead.
     cluster.broker(1).signal(Signal::STOP)?;
     cluster.broker(3).kill();

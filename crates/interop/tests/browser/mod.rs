@@ -22,6 +22,7 @@ pub fn chromium(work: &Path) -> Command {
         // The tests often run as root in a container.
         .args(["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"])
         .args(["--enable-logging=stderr", "--no-first-run", "--disable-extensions"])
+        .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
         .arg(format!("--user-data-dir={}", work.join("profile").display()))
         .arg("--virtual-time-budget=5000")
         .stdin(Stdio::null());
@@ -70,4 +71,23 @@ fn text_of(html: &str) -> String {
         text.push(' ');
     }
     text
+}
+
+/// Fails if the page is wider than a small phone. The browser has no window that is so narrow, so the page is in a frame.
+pub fn fits_on_a_phone(url: &str, work: &Path) -> TestResult<()> {
+    let html = format!(
+        "<iframe src='{url}' width=360 height=4000></iframe><script>setInterval(() => {{ const page = frames[0].document; \
+         if (page.body.dataset.updates) document.title = 'width ' + page.documentElement.scrollWidth }}, 500)</script>"
+    );
+    let (file, fault) = (work.join("phone.html"), |e| Failure(format!("chromium: {e}")));
+    std::fs::write(&file, html).map_err(fault)?;
+    let reads_frames = ["--disable-web-security", "--disable-site-isolation-trials"];
+    let output = chromium(work)
+        .args(reads_frames)
+        .args(["--hide-scrollbars", "--dump-dom"])
+        .arg(file)
+        .output();
+    let html = String::from_utf8_lossy(&output.map_err(fault)?.stdout).into_owned();
+    ensure!(html.contains("<title>width 360<"), "{html}");
+    Ok(())
 }
