@@ -1,7 +1,10 @@
-//! Checks the directories of a combined node, for `server`, `storage format` and `split-config`.
+//! Checks the directories of a combined node, for `server`, `storage format`, `recover` and `split-config`.
 
 use crate::failure::Failure;
-use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, overlap};
+use quorate_config::combined::{
+    CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, controller_id, overlap,
+};
+use quorate_inspect::recover::{Plan, Request};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_server::broker::BROKER_PROPERTIES;
 use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
@@ -38,6 +41,22 @@ pub fn check_new_cluster(node: &CombinedNode) -> Result<(), Failure> {
         node.controller_dir.display(),
         node.broker.file()
     )))
+}
+
+/// Refuses to make the broker of a combined node a voter. Neither half could start on that directory.
+pub fn check_recovery(request: &Request, plan: &Plan) -> Result<(), Failure> {
+    let owner =
+        request.target.as_ref().and_then(|dir| MetaProperties::load(&FileDisk, dir).ok()?);
+    let was_voter = |id| plan.old_addresses.iter().any(|(voter, _)| *voter == id);
+    let controller =
+        owner.filter(|it| !was_voter(it.node_id)).and_then(|it| controller_id(it.node_id));
+    match controller.filter(|it| was_voter(*it)) {
+        None => Ok(()),
+        Some(id) => Err(refused(format!(
+            "--target is the directory of the broker next to controller {id}. Name a controller's directory instead. If none is \
+             left, format one with --no-initial-controllers and --ignore-formatted"
+        ))),
+    }
 }
 
 fn check_places(node: &CombinedNode) -> Result<(), Failure> {

@@ -70,6 +70,7 @@ pub fn command() -> Command {
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let request = request(parsed)?;
     let plan = plan(&request)?;
+    crate::combined::check_recovery(&request, &plan)?;
     let probed = ask(parsed, &plan, &request)?;
     out!("{}", preview::text(&plan, &probed));
     let against = refusals(parsed, &plan, &probed);

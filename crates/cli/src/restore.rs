@@ -324,7 +324,10 @@ fn write(
 }
 
 fn refused(why: String) -> Failure {
-    let message = format!("{why}; nothing was written. Give log.dirs that are empty");
+    let message = format!(
+        "{why}; nothing was written. Move the controller's directory away, and keep it. Leave the directories of \
+         brokers alone, also on a combined node"
+    );
     Failure { message, exit_code: 3 }
 }
 

@@ -331,3 +331,29 @@ fn fsck_checks_each_half_by_itself() {
     let [data, more, own] = ["data", "more", "data-controller"].map(|it| node.path(it));
     says(quorate(&["fsck", &data, &more, &own]), 0, "node 10001");
 }
+
+#[test]
+fn recovery_leaves_the_broker_alone() {
+    let node = Combined::formatted();
+    let running = node.start();
+    let broker = node.await_broker(0);
+    drop(running);
+    await_end(broker);
+    let [data, own] = ["data", "data-controller"].map(|it| node.path(it));
+    // The broker has a copy of the log, and the controller's directory is lost.
+    fs::rename(format!("{own}/__cluster_metadata-0"), format!("{data}/__cluster_metadata-0"))
+        .unwrap();
+    fs::remove_dir_all(&own).unwrap();
+    let recover = |more: &[&str]| quorate(&[&["recover", "--no-probe", &data], more].concat());
+    says(
+        recover(&["--target", &data, "--set-endpoint", "1=127.0.0.1:1"]),
+        3,
+        "next to controller 10001",
+    );
+    says(node.format(&["--no-initial-controllers", "--ignore-formatted"]), 0, "");
+    says(
+        recover(&[&own, "--target", &own, "--execute", "--accept-loss"]),
+        0,
+        "start only the controllers",
+    );
+}

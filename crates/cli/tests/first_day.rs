@@ -312,3 +312,21 @@ fn denied_controller_names_who_denies_it() {
     let message = leader.observer(2).incident("login_refused");
     assert!(message.contains(&format!("the authorizer at {} denies", leader.address)), "{message}");
 }
+
+#[test]
+fn following_history_reads_a_new_controller() {
+    use std::io::{BufRead, BufReader};
+    let leader = alone(&[]);
+    let mut command = std::process::Command::new("timeout");
+    command.args(["90", env!("CARGO_BIN_EXE_quorate"), "history", "--follow", &leader.address]);
+    let mut child = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.next().is_some());
+    // Only its own audit log has what it denies.
+    let late = leader.observer(2);
+    let line = "{\"time\":\"2026-11-22T22:38:25.123Z\",\"principal\":\"User:late\",\"outcome\":\"denied\"}\n";
+    std::fs::write(late.node.dir().join("quorate-audit-20261122T223900.000Z.log"), line).unwrap();
+    assert!(lines.any(|it| it.contains("User:late")));
+    std::process::Command::new("kill").arg(child.id().to_string()).status().unwrap();
+    child.wait().unwrap();
+}

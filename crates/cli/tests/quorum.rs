@@ -44,6 +44,13 @@ fn a_lone_controller_is_shown_as_its_own_leader() {
     assert!(answer.out.contains("cluster-A"), "{answer:?}");
     let answer = quorate_with(home, &["quorum", "status", "--cluster", "second"]);
     assert!(answer.exit_code == 2 && answer.err.contains("are there: first"), "{answer:?}");
+    let both = [home, ("QUORATE_CLUSTER", "first"), ("QUORATE_BOOTSTRAP", "127.0.0.1:1")];
+    let refused = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .envs(both)
+        .arg("status")
+        .output()
+        .expect("it runs");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("Unset one"), "{refused:?}");
 
     let answer = quorate(&["quorum", "-b", &bootstrap, "replication"]);
     let lines: Vec<Vec<&str>> =

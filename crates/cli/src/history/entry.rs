@@ -176,6 +176,10 @@ pub fn asker_text(value: &Value) -> String {
     let text = |name: &str| value[name].as_str();
     let api = text("api").unwrap_or("a request");
     let who = text("principal").unwrap_or("somebody");
+    // Anybody can put any name into an Envelope. It only counts if the sender may forward requests.
+    if let Some(sender) = text("deniedPrincipal") {
+        return printable(&format!("{api} by {sender}, who claimed to forward it for {who}"));
+    }
     let from = text("clientAddress").unwrap_or("somewhere");
     let program = text("clientId").filter(|it| !it.is_empty());
     let program = program.map(|it| format!(" ({it})")).unwrap_or_default();
@@ -279,6 +283,12 @@ mod tests {
             "denied": [{ "operation": "DELETE", "resource": "TOPIC:orders" }],
             "results": [{ "item": "TOPIC:orders", "error": "TOPIC_AUTHORIZATION_FAILED" }],
         })
+    }
+
+    #[test]
+    fn forged_envelope_names_its_sender() {
+        let line = json!({ "api": "CreateTopics", "principal": "User:admin", "deniedPrincipal": "User:bob" });
+        assert!(asker_text(&line).starts_with("CreateTopics by User:bob, who claimed"));
     }
 
     #[test]

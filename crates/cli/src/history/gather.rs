@@ -1,9 +1,10 @@
 //! Gathers the audit logs of running controllers. Each has a thread, so one that hangs does not delay the others.
 
 use crate::output::printable;
+use crate::quorum::observe::addresses;
 use crate::quorum::questions::{ask, connect};
 use quorate_base::NodeId;
-use quorate_client::{Connection, Options};
+use quorate_client::{Connection, Options, Quorum};
 use quorate_ops::report::{AuditFile, AuditLines, Question};
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -35,10 +36,18 @@ impl Gathered {
     ) -> Gathered {
         let first_passes = controllers.len();
         let (to, messages) = sync_channel(16);
-        for (id, address) in controllers {
-            let (client, to, read) = (client.clone(), to.clone(), BTreeMap::new());
-            let reader = Reader { address, client, since_ms, to, read, connection: None };
-            std::thread::spawn(move || reader.run(id, follow));
+        let (client, for_search) = (client.clone(), client.clone());
+        let read = move |id: NodeId, address: &String, is_awaited: bool| {
+            let (address, client, to) = (address.clone(), client.clone(), to.clone());
+            let reader =
+                Reader { address, client, since_ms, to, read: BTreeMap::new(), connection: None };
+            std::thread::spawn(move || reader.run(id, is_awaited, follow));
+        };
+        controllers.iter().for_each(|(id, address)| read(*id, address, true));
+        if follow {
+            std::thread::spawn(move || {
+                watch_for_new(controllers, &for_search, |id, address| read(id, address, false))
+            });
         }
         Gathered { messages, first_passes }
     }
@@ -58,6 +67,24 @@ impl Gathered {
     }
 }
 
+/// Calls `found` for each controller that joins or moves, until the process ends.
+fn watch_for_new(
+    mut known: BTreeMap<NodeId, String>,
+    client: &Options,
+    found: impl Fn(NodeId, &String),
+) {
+    loop {
+        std::thread::sleep(2 * PAUSE);
+        let quorum = Quorum::new(known.values().cloned().collect(), client.clone(), PAUSE);
+        for (id, address) in quorum.describe().iter_mut().flat_map(addresses) {
+            if known.get(&id) != Some(&address) {
+                found(id, &address);
+                known.insert(id, address);
+            }
+        }
+    }
+}
+
 struct Reader {
     address: String,
     client: Options,
@@ -69,9 +96,9 @@ struct Reader {
 }
 
 impl Reader {
-    fn run(mut self, id: NodeId, follow: bool) {
+    fn run(mut self, id: NodeId, mut is_awaited: bool, follow: bool) {
         let mut worked = true;
-        for pass in 0_u64.. {
+        loop {
             let result = self.read_new_lines();
             if worked && let Err(why) = &result {
                 let why = printable(why);
@@ -80,7 +107,9 @@ impl Reader {
                 );
             }
             worked = result.is_ok();
-            if pass == 0 && (self.to.send(Message::FirstPassEnded).is_err() || !follow) {
+            if std::mem::take(&mut is_awaited)
+                && (self.to.send(Message::FirstPassEnded).is_err() || !follow)
+            {
                 return;
             }
             std::thread::sleep(PAUSE);

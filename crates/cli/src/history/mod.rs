@@ -270,11 +270,15 @@ impl<'a> History<'a> {
     /// Takes what is in the log, unless nothing changed.
     fn take(&mut self, event: &LogEvent) {
         if let LogEventKind::Snapshot(_) = event.kind {
-            // The audit logs mostly reach further back than the metadata log.
-            if self.began.replace(event.time_ms).is_none()
-                && self.entries.is_empty()
-                && !self.has_printed
-            {
+            self.began = Some(event.time_ms);
+            if self.has_printed || !self.entries.is_empty() {
+                eprintln!(
+                    "changes before offset {} were skipped, because a snapshot has replaced them. Run the command again to see \
+                     their requests",
+                    event.first
+                );
+            } else {
+                // The audit logs mostly reach further back than the metadata log.
                 for (records, line) in self.audits.take_before(event.first) {
                     self.keep(Entry {
                         time_ms: line.time_ms,

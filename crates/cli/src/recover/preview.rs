@@ -229,6 +229,13 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
     let list: Vec<&str> = addresses.iter().map(|(_, address)| address.as_str()).collect();
     let list = list.join(",");
     let mut steps = Vec::new();
+    if voters.iter().any(|it| quorate_config::combined::broker_id(it.key.id).is_some()) {
+        steps.push(
+            "Combined nodes start their brokers at once, and the wrong order of brokers can lose records. Run `quorate split-config` \
+             there, and start only the controllers for now. A broker's copy of the metadata log may be the longest: it should be \
+             among the directories of this command.".to_owned(),
+        );
+    }
     if has_moved {
         steps.push(format!(
             "On every controller and broker: controller.quorum.bootstrap.servers={list}, and on each controller its \

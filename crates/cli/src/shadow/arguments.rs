@@ -57,14 +57,22 @@ impl Bootstrap {
 
     /// From the file of a named cluster, or else from the environment.
     pub fn of_session(args: &Parsed) -> Result<Option<Bootstrap>, Failure> {
+        let list = std::env::var(VARIABLE).ok().filter(|list| !list.trim().is_empty());
         if let Some(file) = profile::file(args)? {
+            if list.is_some() && !args.has("cluster") {
+                return Err(Failure::usage(format!(
+                    "both QUORATE_CLUSTER and {VARIABLE} are set, and may name different clusters. Unset one"
+                )));
+            }
             let properties = read_properties(&file);
             let properties = properties.map_err(|why| Failure::usage(why.to_string()))?;
             let source = format!("{}: bootstrap.servers", file.display());
-            let given = properties.get("bootstrap.servers").map_or("", |it| it.value.as_str());
+            let given = properties
+                .get("bootstrap.servers")
+                .or(properties.get("bootstrap.controllers"))
+                .map_or("", |it| it.value.as_str());
             return Bootstrap::parse(given, &source).map(Some);
         }
-        let list = std::env::var(VARIABLE).ok().filter(|list| !list.trim().is_empty());
         list.map(|list| Bootstrap::parse(&list, VARIABLE)).transpose()
     }
 
