@@ -175,7 +175,10 @@ fn only_unknown_settings_are_reported() {
     .unwrap();
     assert_eq!(
         config.unknown,
-        ["foo.bar (server.properties:12)", "quorate.fast.failver (server.properties:13)"]
+        [
+            "foo.bar (server.properties:12)",
+            "quorate.fast.failver (server.properties:13; did you mean quorate.fast.failover?)"
+        ]
     );
 }
 
