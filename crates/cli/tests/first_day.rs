@@ -129,8 +129,13 @@ fn observer_counts_a_wrong_guess() {
     let port = free_port();
     let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let broker = std::cell::RefCell::new(it.broker(11, port));
+    listener.set_nonblocking(true).unwrap();
+    let watch = wait_for("the controller connects", || {
+        broker.borrow_mut().heartbeat().unwrap();
+        listener.accept().ok()
+    });
     // A proxy in front of the broker stops, and resets its connections.
-    drop((listener.accept().unwrap(), listener));
+    drop((listener, watch));
     let status = wait_for("a wrong guess is shown", || {
         let mut broker = broker.borrow_mut();
         broker.reconnect(&it.address, Default::default()).unwrap();

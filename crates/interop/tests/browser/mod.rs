@@ -1,7 +1,8 @@
 //! A headless browser that shows a page, for the tests of consoles.
 
 use quorate_interop::{Failure, TestResult, ensure};
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -79,15 +80,28 @@ pub fn fits_on_a_phone(url: &str, work: &Path) -> TestResult<()> {
         "<iframe src='{url}' width=360 height=4000></iframe><script>setInterval(() => {{ const page = frames[0].document; \
          if (page.body.dataset.updates) document.title = 'width ' + page.documentElement.scrollWidth }}, 500)</script>"
     );
-    let (file, fault) = (work.join("phone.html"), |e| Failure(format!("chromium: {e}")));
-    std::fs::write(&file, html).map_err(fault)?;
+    let fault = |e| Failure(format!("chromium: {e}"));
+    let outer = serve_once(html).map_err(fault)?;
     let reads_frames = ["--disable-web-security", "--disable-site-isolation-trials"];
     let output = chromium(work)
         .args(reads_frames)
-        .args(["--hide-scrollbars", "--dump-dom"])
-        .arg(file)
+        .args(["--hide-scrollbars", "--dump-dom", &outer])
         .output();
     let html = String::from_utf8_lossy(&output.map_err(fault)?.stdout).into_owned();
     ensure!(html.contains("<title>width 360<"), "{html}");
     Ok(())
+}
+
+/// The URL of a page with this content. A file would not do, because it may not read a frame that came over HTTP.
+fn serve_once(html: String) -> std::io::Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let url = format!("http://{}/", listener.local_addr()?);
+    std::thread::spawn(move || {
+        let has_request = |it: &TcpStream| {
+            BufReader::new(it).lines().map_while(Result::ok).any(|line| line.is_empty())
+        };
+        let mut stream = listener.incoming().flatten().find(has_request)?;
+        write!(stream, "HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n{html}").ok()
+    });
+    Ok(url)
 }
