@@ -33,7 +33,8 @@ pub struct BrokerInfo {
     pub port: i32,
     /// Its rack; empty if it has none.
     pub rack: String,
-    /// Whether the controller has its registration. Other brokers only appear in lists of replicas.
+    /// Whether the controller has its registration. Other brokers only appear in lists of replicas. Before Kafka 4.0 nobody
+    /// can tell them from fenced ones, so all count as registered.
     pub is_registered: bool,
     /// Whether it is registered and not fenced.
     pub is_alive: bool,
@@ -118,9 +119,9 @@ impl StateReader {
             ..Default::default()
         };
         let metadata = links.call(responder, request, i16::MAX, READ_TIMEOUT)?;
-        let described = describe_cluster(links, responder)?;
+        let (described, has_fenced) = describe_cluster(links, responder)?;
         let mut state = ClusterState {
-            brokers: brokers(&metadata, &described),
+            brokers: brokers(&metadata, &described, has_fenced),
             topics: topics(&metadata),
             controller: NodeId::known(metadata.controller_id),
         };
@@ -161,10 +162,11 @@ impl StateReader {
     }
 }
 
+/// The brokers, and whether the fenced ones are among them.
 fn describe_cluster(
     links: &mut BrokerLinks,
     broker: NodeId,
-) -> Result<DescribeClusterResponse, ClientError> {
+) -> Result<(DescribeClusterResponse, bool), ClientError> {
     let request = |include_fenced_brokers| DescribeClusterRequest {
         endpoint_type: 1,
         include_fenced_brokers,
@@ -173,15 +175,16 @@ fn describe_cluster(
     match links.call(broker, request(true), i16::MAX, READ_TIMEOUT) {
         // Kafka versions before 4.0 cannot list fenced brokers.
         Err(ClientError::NotInVersion { .. }) => {
-            links.call(broker, request(false), i16::MAX, READ_TIMEOUT)
+            Ok((links.call(broker, request(false), i16::MAX, READ_TIMEOUT)?, false))
         }
-        response => response,
+        response => Ok((response?, true)),
     }
 }
 
 fn brokers(
     metadata: &MetadataResponse,
     described: &DescribeClusterResponse,
+    has_fenced: bool,
 ) -> BTreeMap<NodeId, BrokerInfo> {
     let text = |it: &Option<KStr>| it.as_ref().map(KStr::to_string).unwrap_or_default();
     let mut brokers: BTreeMap<NodeId, BrokerInfo> = BTreeMap::new();
@@ -200,7 +203,8 @@ fn brokers(
     }
     let partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
     for broker in partitions.flat_map(|it| &it.replica_nodes) {
-        brokers.entry(NodeId(*broker)).or_default();
+        let unlisted = || BrokerInfo { is_registered: !has_fenced, ..Default::default() };
+        brokers.entry(NodeId(*broker)).or_insert_with(unlisted);
     }
     brokers
 }
@@ -251,4 +255,21 @@ fn disk(dir: DescribeLogDirsResult) -> DiskInfo {
     // Other files on the volume reduce the capacity.
     disk.capacity = u64::try_from(dir.usable_bytes).ok().map(|usable| usable + stored);
     disk
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restarting_broker_of_kafka_3_9_is_not_gone() {
+        let mut metadata =
+            MetadataResponse { topics: vec![Default::default()], ..Default::default() };
+        metadata.topics[0].partitions.push(Default::default());
+        metadata.topics[0].partitions[0].replica_nodes.push(7);
+        for has_fenced in [false, true] {
+            let broker = &brokers(&metadata, &Default::default(), has_fenced)[&NodeId(7)];
+            assert_eq!((broker.is_registered, broker.is_alive), (!has_fenced, false));
+        }
+    }
 }
