@@ -278,6 +278,12 @@ fn adapt(
         if is_placed(view, partition, goal) {
             continue;
         }
+        if state.target.is_none() && is_outdated_repair(goal, &state.replicas) {
+            let reason = "It has moved since it was compared. Compare it again.".to_owned();
+            change(operation, partition, None, reason);
+            has_changed = true;
+            continue;
+        }
         if let Some(next) = next_replicas(view, partition, goal) {
             go_on(operation, partition, goal, next);
             has_changed = true;
@@ -310,13 +316,16 @@ fn adapt(
         }
         let unfit = |id: &NodeId| view.is_lost(*id) || removed.contains(id);
         let lost: Vec<NodeId> = goal.to.iter().copied().filter(unfit).collect();
-        if lost.is_empty() {
+        let is_good = |id: &NodeId| goal.planned.is_some_and(|it| it.is_good_copy(*id));
+        let good_leads = state.leader.is_some_and(|it| is_good(&it) && !unfit(&it));
+        // A missing copy is made from the leader's, and needs no other follower.
+        let grows = goal.before().is_some_and(|it| it.len() < goal.to.len());
+        if lost.is_empty() || (good_leads && grows && lost.iter().all(is_good)) {
             continue;
         }
         has_changed = true;
         // Replacing it would delete what may be the only good copy, and copy a wrong one.
-        let is_good = |id: &NodeId| goal.planned.is_some_and(|it| it.is_good_copy(*id));
-        if lost.iter().any(is_good) && !state.leader.is_some_and(|it| is_good(&it) && !unfit(&it)) {
+        if lost.iter().any(is_good) && !good_leads {
             let reason = format!(
                 "Brokers {lost:?} are dead, and no good copy leads. Start them, check the number of replicas, and repair it again."
             );
@@ -341,6 +350,14 @@ fn adapt(
         }
     }
     has_changed || operation.changed.len() != before
+}
+
+/// Whether a repair that has not begun finds other replicas than those that were compared.
+fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
+    goal.planned.filter(|it| !it.via.is_empty() && goal.reached == 0).is_some_and(|it| {
+        replicas.iter().any(|id| !it.from.contains(id) && !goal.to.contains(id))
+            || goal.to.iter().any(|id| it.from.contains(id) && !replicas.contains(id))
+    })
 }
 
 /// Ends an operation that cannot succeed. What it moves is cancelled first.

@@ -123,3 +123,36 @@ fn good_copy_stays_if_its_broker_dies() {
         assert!(!driver.sent.iter().any(drops), "{:?}", driver.sent);
     }
 }
+
+#[test]
+fn missing_copy_is_made_although_a_follower_dies() {
+    let all = [1, 2, 3].map(NodeId);
+    let mut driver = Driver::new(&[&all]);
+    driver.via = vec![all.to_vec(), all[..2].to_vec()];
+    driver.plan = vec![(partition(0), all.to_vec())];
+    driver.pass(MINUTE);
+    driver.holds_moves = true;
+    let task = driver.task(ClientRequest::Run(cluster_to_repair().1));
+    driver.pass(MINUTE);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = false;
+    driver.pass(30 * MINUTE);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+    assert_eq!(driver.cluster.partitions[&partition(0)].replicas, all);
+}
+
+#[test]
+fn repair_leaves_a_partition_that_has_moved() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    driver.sent.clear();
+    let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+    (state.replicas, state.target) = ([3, 2].map(NodeId).to_vec(), None);
+    driver.pass(10 * MINUTE);
+    assert_eq!(driver.sent, []);
+}
