@@ -250,6 +250,27 @@ fn repair_keeps_records_without_another_copy() {
         flip(it, 2, 3);
     };
     case(damage_and_tie, "no majority tells");
+    let oldest_only_on_damaged = |it: &mut State| {
+        it.policy = Some("compact,delete");
+        it.starts = vec![0, 0, 4];
+        it.logs[0].remove(1);
+        flip(it, 1, 6);
+    };
+    case(oldest_only_on_damaged, "only some replicas have the record at offset 1");
+    let only_copy_is_damaged = |it: &mut State| {
+        it.policy = Some("compact");
+        it.logs[0].remove(3);
+        it.logs[1].remove(3);
+        flip(it, 2, 3);
+    };
+    case(only_copy_is_damaged, "no replica has a readable copy");
+    let short_one_has_it = |it: &mut State| {
+        it.starts = vec![0, 0, 6];
+        it.logs[1].truncate(4);
+        it.marks[1] = 4;
+        it.logs[0].remove(2);
+    };
+    case(short_one_has_it, "lacks the records before offset 6");
 }
 
 #[test]

@@ -30,6 +30,9 @@ pub struct Checked {
     pub unfinished: Vec<String>,
     /// Replicas that lack the end of the log and do not get it, with a sentence about it. All others were compared to the end.
     pub stuck: BTreeMap<NodeId, String>,
+    /// The first offset at which a replica of a compacted topic lacks a record whose successor nobody looked for. This happens
+    /// among the records that another replica has deleted already, and in samples.
+    pub unexplained: Option<Offset>,
     /// The first offset of each replica.
     pub log_starts: BTreeMap<NodeId, Offset>,
 }
@@ -141,9 +144,10 @@ impl Run<'_> {
 
     /// Compares the records that some replicas have deleted already, among those that have them.
     fn compare_oldest(&mut self, common: &Common, since: Offset, checked: &mut Checked) {
-        let starts: BTreeSet<Offset> =
-            common.extents.values().map(|it| it.from.max(since)).collect();
-        for (&from, &end) in starts.iter().zip(starts.iter().skip(1)) {
+        // One replica may end before another one begins.
+        let bounds = common.extents.values().flat_map(|it| [it.from, it.end.min(common.from)]);
+        let bounds: BTreeSet<Offset> = bounds.map(|it| it.max(since)).collect();
+        for (&from, &end) in bounds.iter().zip(bounds.iter().skip(1)) {
             let has = |id: &&NodeId| {
                 common.extents.get(id).is_some_and(|it| it.from <= from && it.end >= end)
             };
@@ -159,7 +163,13 @@ impl Run<'_> {
     /// `is_newest`: the range ends at a high watermark.
     fn compare_range(&mut self, whole: (Offset, Offset), is_newest: bool, checked: &mut Checked) {
         for range in self.checker.sample.ranges(whole.0, whole.1) {
-            let outcome = self.pass(range, whole, is_newest && self.checker.sample.is_all());
+            let to_the_end = is_newest && self.checker.sample.is_all();
+            let mut outcome = self.pass(range, whole, to_the_end);
+            if !to_the_end {
+                let removed = std::mem::take(&mut outcome.removed);
+                checked.unexplained = checked.unexplained.or(removed.first().map(|it| it.first));
+                outcome.more_removed = Default::default();
+            }
             self.note_gaps(&outcome);
             let (more_removed, odd) = outcome.more_removed;
             checked.more += outcome.more;
@@ -206,7 +216,7 @@ impl Run<'_> {
         let mut comparer = Comparer::new(active, range, self.target.cleanup, unpack);
         self.read_all(&mut comparer, whole, self.can_continue());
         if !to_the_end {
-            return finish(comparer, Offset::MIN);
+            return comparer.finish();
         }
         if comparer.needs_later_records() && !self.read_later(&mut comparer, whole) {
             return finish(comparer, Offset::MIN);

@@ -7,7 +7,7 @@ use quorate_balancer_server::Settings;
 use quorate_base::NodeId;
 use quorate_client::Options;
 use quorate_operations::{MoveLimits, Parameters};
-use quorate_verify::Kind;
+use quorate_verify::{Cleanup, Held, Kind};
 use quorate_verify_io::report::{brokers, offsets};
 use quorate_verify_io::{Checked, Target};
 use std::collections::BTreeSet;
@@ -102,6 +102,12 @@ fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeId>, 
             "it was not compared to the end, so nobody knows which copies are good. {why}"
         ));
     }
+    if let Some(offset) = checked.unexplained {
+        return Err(format!(
+            "only some replicas have the record at offset {offset}, and it may be the last one of its key. Repeat the command \
+             when all replicas begin at the same offset"
+        ));
+    }
     let mut wrong = checked.more_odd.clone();
     wrong.extend(checked.stuck.keys());
     for it in &checked.differences {
@@ -110,6 +116,15 @@ fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeId>, 
             return Err(format!(
                 "the records at {} are only on {}. The others have deleted them, or lost them. Write their keys again, \
                  with the right values or as deletions",
+                offsets(it),
+                brokers(odd)
+            ));
+        }
+        let is_unreadable = it.copies.iter().all(|(_, it)| matches!(it, Held::Damaged(_)));
+        if is_unreadable && target.cleanup != Cleanup::Delete {
+            return Err(format!(
+                "no replica has a readable copy of {}, so the damaged one may be the last. Copy the directory {target} on \
+                 {}, then move that replica to another broker",
                 offsets(it),
                 brokers(odd)
             ));
@@ -159,7 +174,7 @@ fn check_election(
 mod tests {
     use super::*;
     use quorate_base::Uuid;
-    use quorate_verify::{Cleanup, Difference, Held};
+    use quorate_verify::Difference;
 
     fn judge(copies: &[&[Held]]) -> Result<Vec<i32>, String> {
         judge_with(copies, &[])
