@@ -16,7 +16,8 @@ pub(super) fn choose(brokers: &[Broker<'_>], placed: &mut [Vec<usize>]) {
     let most = |led: &[Vec<usize>], settled: &[bool]| {
         (0..led.len()).filter(|it| !settled[*it]).max_by_key(|it| led[*it].len())
     };
-    while let Some(from) = most(&led, &settled) {
+    // A broker that leads one partition has none to spare. Without this check, each broker would search all others.
+    while let Some(from) = most(&led, &settled).filter(|it| led[*it].len() > 1) {
         hand_on(from, placed, &mut led, &mut settled);
     }
 }
