@@ -38,13 +38,10 @@ usage: cargo xtask TASK
   demo and test with --install
                           also install the tools that are missing
   drills [FILTER]...      all quorum tests with real Kafka, 20 rounds each; FILTER picks some
-  bench [--only SIDE]     create latency and rate, Quorate and Apache Kafka side by side;
-                          SIDE is quorate or java
-  bench failover [--only SIDE] [--rounds N]
-                          for how long nothing can be created when the leader of three is killed,
-                          told to stop, or silent
-  bench scale [--only SIDE] [--partitions N]
-                          memory, start, and losing a broker, with many partitions
+  bench [SCENARIO]... [--record] [--check]
+                          Quorate and Apache Kafka in turn: storm, departures, create, churn, failover,
+                          scaling; --record writes docs/benchmarks.md, --check names what became slower;
+                          `bench --help` lists the options for sizes
   bench verify [--megabytes N]
                           how fast replicas on real brokers are compared, and what a producer notices
   bench forwarded         topic creations through a real broker, with 1 and 20 clients
@@ -74,7 +71,7 @@ usage: cargo xtask TASK
   import-schema RELEASE   drafts schema text from Kafka's definitions of that release
 
 environment: QUORATE_CACHE  where jars are kept (default: target/cache)
-             QUORATE_BIN    the `quorate` that interop and suites test (default: built in release)
+             QUORATE_BIN    the `quorate` that interop, suites and bench use (default: built in release)
              QUORATE_KUBE_CACHE  where kube's programs are kept (default: ~/.cache/quorate/kube)
              QUORATE_SIGNING_KEY  the private key with which dist signs (PEM, Ed25519)";
 

@@ -24,19 +24,20 @@ pub fn binary_under_test() -> Result<PathBuf, String> {
     std::env::var_os("QUORATE_BIN").map_or_else(build_release, |built| Ok(PathBuf::from(built)))
 }
 
-/// Runs `cargo xtask bench [failover]`.
+/// Runs `cargo xtask bench`.
 pub fn bench(args: &[&str]) -> Result<(), String> {
     tools::check(Purpose::Kafka, false)?;
     fetch_kafka(&["4.3.0", "4.4.0"])?;
     run_program("quorate-bench", args)
 }
 
-/// Builds everything in release mode, and runs one of the harness's programs.
+/// Builds one of the harness's programs in release mode, and runs it in the root of the workspace.
 fn run_program(name: &str, args: &[&str]) -> Result<(), String> {
     println!("building in release");
-    let quorate = build_release()?;
+    let quorate = std::path::absolute(binary_under_test()?).map_err(|e| e.to_string())?;
     let mut program = Command::new(build_program(name, &[])?);
     program
+        .current_dir(crate::workspace_root())
         .args(args)
         .env("QUORATE_BIN", quorate)
         .env("QUORATE_CACHE", maven::cache_dir())
