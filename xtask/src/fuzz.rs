@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: runs libFuzzer on all code that reads bytes from outside. It works with stable Rust: code
 //! coverage and comparison tracing are LLVM options that need no nightly compiler. There is no sanitizer, because
-//! Quorate contains no unsafe code.
+//! that code contains nothing unsafe.
 use crate::steps::{cargo, metadata, output, run, target_directory};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 /// Every crate of the workspace, with the crates that it depends on. A crate may use only those and their own
 /// dependencies.
 const LAYERS: &[(&str, &[&str])] = &[
+    ("allocator", &[]),
     ("base", &[]),
     ("config", &["base"]),
     ("placement", &["base"]),
@@ -28,7 +29,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("security", &["config"]),
     ("client", &["metadata", "security"]),
     ("verify-io", &["verify", "client"]),
-    ("server", &["node-io", "client", "ops"]),
+    ("server", &["node-io", "client", "ops", "allocator"]),
     ("inspect", &["metadata", "storage", "client"]),
     ("shadow", &["controller", "storage", "client"]),
     ("operations", &["balancer"]),
@@ -105,6 +106,9 @@ const IMPURE_STD: &[(&str, &str)] = &[
     ("process", "processes belong to server"),
     ("thread", "threads belong to server"),
 ];
+
+/// The only crate with `unsafe` code.
+const MAY_BE_UNSAFE: &str = "allocator";
 
 /// The longest allowed file. A longer one has more than one subject.
 const LINES_MAX: usize = 800;
@@ -217,7 +221,7 @@ fn check_sources(
         let shown = file.strip_prefix(root).unwrap_or(&file).display().to_string();
         let generated = shown.contains("/generated/");
         let is_root = file.ends_with("src/lib.rs") || file.ends_with("src/main.rs");
-        if is_root && !text.contains("#![forbid(unsafe_code)]") {
+        if is_root && name != MAY_BE_UNSAFE && !text.contains("#![forbid(unsafe_code)]") {
             breaches.push(format!("{shown}: lacks #![forbid(unsafe_code)]"));
         }
         let lines = text.lines().count();

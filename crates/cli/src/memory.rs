@@ -1,9 +1,7 @@
 //! Where memory comes from.
 
-/// A large decision allocates a few times for each partition: with the C library's allocator that was half of its
-/// time, and musl's is slower still (`docs/conformance/speed.md`).
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
 
 /// No huge pages: they double what is resident without making anything faster. The allocator does not ask for any (its
 /// feature `no_thp`), and this is for systems that give them to everybody.
