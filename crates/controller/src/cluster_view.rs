@@ -1,17 +1,21 @@
 //! Queries on an image for decisions about partitions: live brokers, directories of replicas, and the topic's election
 //! settings.
 
+use crate::leaving::{Departure, Leaving, NOBODY, Rank};
 use crate::partition_change::PartitionContext;
 use crate::{ControllerConfig, Draft};
 use quorate_base::{NodeId, Uuid};
 use quorate_config::trimmed;
-use quorate_metadata::{ConfigResource, Image, Partition, Str, Topic};
+use quorate_metadata::{ConfigResource, Found, Image, Partition, Str, Topic};
 use quorate_protocol::features::MetadataVersion;
 
 /// An image, with this controller's settings as a fallback for the dynamic ones.
 pub struct ClusterView<'a> {
     image: &'a Image,
     config: &'a ControllerConfig,
+    leaving: &'a Leaving,
+    /// Later departures count as not begun.
+    last_departure: Rank,
 }
 
 /// The settings in a [`TopicElectionConfig`].
@@ -31,7 +35,32 @@ pub struct TopicElectionConfig {
 impl<'a> ClusterView<'a> {
     /// Creates a view of an image.
     pub fn new(image: &'a Image, config: &'a ControllerConfig) -> ClusterView<'a> {
-        ClusterView { image, config }
+        ClusterView { image, config, leaving: &NOBODY, last_departure: Rank::MAX }
+    }
+
+    /// Treats these brokers as if their departure were in the image.
+    pub(crate) fn without(self, leaving: &'a Leaving) -> ClusterView<'a> {
+        ClusterView { leaving, ..self }
+    }
+
+    /// The view at the time when this departure began.
+    pub(crate) fn at(&self, departure: Rank) -> ClusterView<'a> {
+        ClusterView { last_departure: departure, ..*self }
+    }
+
+    pub(crate) fn leaving(&self) -> &'a Leaving {
+        self.leaving
+    }
+
+    /// The broker's departures that have begun.
+    pub(crate) fn departures(&self, broker: NodeId) -> impl Iterator<Item = &'a Departure> {
+        let begun = self.leaving.of(broker).iter().filter(|(rank, _)| *rank <= self.last_departure);
+        begun.map(|(_, departure)| departure)
+    }
+
+    /// True if all replicas of the broker are leaving their ISRs, in steps.
+    pub(crate) fn is_leaving(&self, broker: NodeId) -> bool {
+        self.departures(broker).any(|it| !matches!(it, Departure::Directories(_)))
     }
 
     /// The image.
@@ -47,7 +76,13 @@ impl<'a> ClusterView<'a> {
     /// True for a registered broker that is neither fenced nor in controlled shutdown: it may be in an
     /// ISR (KIP-841). A log from Kafka may contain a broker with a negative id, which no record can name as a leader.
     pub fn is_active(&self, broker: NodeId) -> bool {
-        broker.0 >= 0 && self.image.cluster.broker(broker).is_some_and(|it| it.is_active())
+        // A controlled shutdown is in the image from its start, which may be after the time of this view.
+        let shuts_down =
+            || self.leaving.of(broker).iter().any(|(_, it)| *it == Departure::ShutDown);
+        let registration = self.image.cluster.broker(broker);
+        broker.0 >= 0
+            && registration.is_some_and(|it| it.is_active() || !it.fenced && shuts_down())
+            && !self.is_leaving(broker)
     }
 
     /// True if the broker is active and the replica's directory on it is not known to be offline.
@@ -57,7 +92,11 @@ impl<'a> ClusterView<'a> {
 
     /// See the function [`has_directory_online`].
     pub fn has_directory_online(&self, partition: &Partition, broker: NodeId) -> bool {
-        has_directory_online(self.image, partition, broker)
+        let has_failed = |it: &Departure| {
+            matches!(it, Departure::Directories(_)) && it.includes(broker, partition)
+        };
+        !self.departures(broker).any(has_failed)
+            && has_directory_online(self.image, partition, broker)
     }
 
     /// The directory for a new replica on a broker: the broker's only one, or "unassigned" if it has several, or
@@ -73,14 +112,22 @@ impl<'a> ClusterView<'a> {
 
     /// The topic's election settings.
     pub fn topic_rules(&self, topic: &Topic) -> TopicElectionConfig {
-        self.rules_or(topic, self.default_settings())
+        self.rules_or(
+            &topic.name,
+            self.image.topics.partition(topic.id, 0),
+            self.default_settings(),
+        )
     }
 
     /// The same for many topics, with [`ClusterView::default_settings`] looked up once.
-    fn rules_or(&self, topic: &Topic, defaults: ElectionSettings<'a>) -> TopicElectionConfig {
-        let replicas =
-            self.image.topics.partition(topic.id, 0).map_or(usize::MAX, |it| it.replicas().len());
-        let [min_isr, unclean] = self.election_settings(&topic.name, defaults);
+    fn rules_or(
+        &self,
+        topic: &Str,
+        first: Option<&Partition>,
+        defaults: ElectionSettings<'a>,
+    ) -> TopicElectionConfig {
+        let replicas = first.map_or(usize::MAX, |it| it.replicas().len());
+        let [min_isr, unclean] = self.election_settings(topic, defaults);
         let configured = min_isr
             .and_then(|it| trimmed(it).parse::<i32>().ok())
             .unwrap_or(self.config.settings.min_insync_replicas);
@@ -174,14 +221,30 @@ impl<'a> ElectionConfigCache<'a> {
 
     /// The settings of that topic, which must exist.
     pub fn rules(&mut self, topic: Uuid) -> TopicElectionConfig {
+        let topics = &self.view.image.topics;
+        self.cached(topic, || {
+            let known = topics.by_id(topic).expect("an indexed partition has a topic");
+            (&known.name, topics.partition(topic, 0))
+        })
+    }
+
+    /// The same for a partition that a walk has found, which is faster.
+    pub fn rules_of(&mut self, found: &Found<'_>) -> TopicElectionConfig {
+        self.cached(found.topic, || (found.name, found.first))
+    }
+
+    fn cached<'t>(
+        &mut self,
+        topic: Uuid,
+        find: impl FnOnce() -> (&'t Str, Option<&'t Partition>),
+    ) -> TopicElectionConfig {
         if let Some((id, rules)) = self.last
             && id == topic
         {
             return rules;
         }
-        let known = self.view.image.topics.by_id(topic);
-        let known = known.expect("an indexed partition has a topic");
-        let rules = self.view.rules_or(known, self.defaults);
+        let (name, first) = find();
+        let rules = self.view.rules_or(name, first, self.defaults);
         self.last = Some((topic, rules));
         rules
     }

@@ -20,6 +20,8 @@ pub struct ControllerConfig {
     pub metadata_max_idle_interval: Duration,
     /// Largest number of records in one append.
     pub max_records_per_batch: usize,
+    /// How many partitions the controller looks at in one step of a large decision. Tests make it smaller.
+    pub partitions_per_step: usize,
     /// All settings of the file under their own names, for DescribeConfigs of this node.
     pub static_settings: BTreeMap<Str, Str>,
     /// This node's registration.
@@ -60,6 +62,7 @@ impl Default for ControllerConfig {
             settings: ControllerSettings::default(),
             metadata_max_idle_interval: Duration::from_millis(500),
             max_records_per_batch: crate::MAX_RECORDS_PER_BATCH,
+            partitions_per_step: crate::PARTITIONS_PER_STEP,
             static_settings: BTreeMap::new(),
             own_registration: OwnRegistration::default(),
             supported_features: BTreeMap::new(),

@@ -1,8 +1,10 @@
 mod internal;
+mod steps;
 
 use crate::access::{Access, refusal};
 use crate::activation::activate;
 use crate::apis::{Handler, client_timeout, effect, handler};
+use crate::backlog::{Backlog, BacklogSize, Waiting};
 use crate::contained::contained;
 use crate::decide::controllers::{needs_registration, own_registration};
 use crate::decide::refused_registration::RefusedBrokers;
@@ -12,6 +14,7 @@ use crate::duplicates::Duplicates;
 use crate::event::{Action, Event};
 use crate::fast_fencing::{FencingResults, Guesses, fast_fencing};
 use crate::mutation_quota::MutationQuotas;
+use crate::pace::{Pace, Postponed, Work};
 use crate::periodic::Periodic;
 use crate::size::fitting;
 use crate::timeline::{Reply, Timeline};
@@ -37,7 +40,10 @@ pub struct Controller {
     prng: Prng,
     timeline: Timeline,
     heartbeats: Heartbeats,
+    /// Until then, heartbeats that have already arrived can still be handled.
+    no_fencing_until: Time,
     periodic: Periodic,
+    backlog: Backlog,
     /// The epoch in which this node is the active controller.
     active: Option<Epoch>,
     /// True once the image has all ACLs that existed when this process started.
@@ -73,7 +79,9 @@ impl Controller {
             prng: Prng::new(seed),
             timeline: Timeline::new(),
             heartbeats,
+            no_fencing_until: Time::ZERO,
             periodic: Periodic::default(),
+            backlog: Backlog::default(),
             active: None,
             acls_loaded: false,
             awaiting_raft: BTreeMap::new(),
@@ -114,8 +122,16 @@ impl Controller {
     /// When to send [`Event::Timeout`], and the reason.
     pub fn next_timeout(&self) -> Option<(Time, &'static str)> {
         let guess = self.guesses.next_due().map(|at| (at, "judge a guess of fast fencing"));
-        self.active
-            .and_then(|_| self.periodic.next(&self.heartbeats).into_iter().chain(guess).min())
+        let fencing = self.next_fencing().map(|at| (at, "broker session"));
+        let has_work = self.backlog.is_due(self.timeline.committed_offset());
+        let work = has_work.then_some((Time::ZERO, "the next step of a large decision"));
+        let all = [work, fencing, self.periodic.next(), guess].into_iter().flatten();
+        all.min_by_key(|(at, _)| *at).filter(|_| self.is_active())
+    }
+
+    /// How much work waits for later steps.
+    pub fn backlog(&self) -> BacklogSize {
+        self.backlog.size()
     }
 
     /// The value of `quorate.fast.fencing` that is in effect.
@@ -180,8 +196,9 @@ impl Controller {
         let step = &mut Step { now, next_offset, raft, actions };
         match event {
             Event::Request { token, context, request } => {
-                self.on_request(step, token, &context, request)
+                self.on_request(step, token, context, request)
             }
+            Event::Cancelled { token } => self.backlog.cancel(token),
             Event::Activated { epoch } => self.on_activated(step, epoch),
             Event::CaughtUp => self.acls_loaded = true,
             Event::Deactivated => self.on_deactivated(step),
@@ -200,6 +217,7 @@ impl Controller {
             Event::BrokerProcessDead { broker, epoch, silent_since } => {
                 self.on_broker_process_dead(step, broker, epoch, silent_since)
             }
+            Event::HeartbeatsQueued { since } => self.on_heartbeats_queued(now.time, since),
             Event::Timeout => self.on_timeout(step),
         }
     }
@@ -208,23 +226,30 @@ impl Controller {
         &mut self,
         step: &mut Step<'_>,
         token: RequestId,
-        context: &RequestContext,
+        context: RequestContext,
         request: ControllerRequest,
     ) {
         let version = context.api_version;
         if is_read(&request) {
             let mut bug = None;
             let view = self.read_view(step.raft.clone());
-            let response = view.respond(context, &request, |line| bug = Some(line));
+            let response = view.respond(&context, &request, |line| bug = Some(line));
             bug.into_iter().for_each(|line| step.log(LogLevel::Error, line));
             return step.respond(token, response);
         }
-        match contained(self.config.survives_panics, || self.access().reject(context, &request)) {
+        let waited = step.now.time.since(context.received_at);
+        match contained(self.config.survives_panics, || self.access().reject(&context, &request)) {
             Ok(Some(response)) => step.respond(token, response),
             Ok(None) if self.active.is_none() && handler(&request) == Handler::ActiveController => {
                 self.refuse(step, token, version, &request, ErrorCode::NotController)
             }
-            Ok(None) => self.decide(step, token, context, request),
+            Ok(None) if client_timeout(&request).is_some_and(|patience| waited >= patience) => {
+                self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
+            }
+            Ok(None) => {
+                self.note_signs_of_life(step, &context, &request);
+                self.decide_in_order(step, token, context, request)
+            }
             Err(why) => {
                 self.fail(step, token, version, &request, ErrorCode::UnknownServerError, &why)
             }
@@ -256,31 +281,30 @@ impl Controller {
     fn decide(
         &mut self,
         step: &mut Step<'_>,
+        mut draft: Draft,
         token: RequestId,
-        context: &RequestContext,
+        context: RequestContext,
         request: ControllerRequest,
     ) {
         let version = context.api_version;
-        let waited = step.now.time.since(context.received_at);
-        if client_timeout(&request).is_some_and(|patience| waited >= patience) {
-            return self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut);
-        }
-        self.note_signs_of_life(step, context, &request);
-        let mut draft = self.draft(step);
         // Moved out for this decision, which borrows the rest.
         let mut quotas = std::mem::take(&mut self.mutation_quotas);
         let rates = self.timeline.stable().client_quotas.clone();
         let decided = contained(self.config.survives_panics, || {
             let env = &mut self.env(step);
-            dispatch::decide(env, &rates, &mut draft, context, &request, &mut quotas)
+            dispatch::decide(env, &rates, &mut draft, &context, &request, &mut quotas)
         });
         self.mutation_quotas = quotas;
         let fail = |controller: &mut Controller, step: &mut Step<'_>, request: &_, why: &str| {
             controller.fail(step, token, version, request, ErrorCode::UnknownServerError, why)
         };
         let decided = match decided {
-            Ok(Some(decided)) => decided,
-            Ok(None) => return fail(self, step, &request, "the controller does not handle it"),
+            Ok(Ok(Some(decided))) => decided,
+            Ok(Err(Postponed(broker))) => {
+                self.append(step, draft);
+                return self.wait(broker, Waiting::Request(Box::new((token, context, request))));
+            }
+            Ok(Ok(None)) => return fail(self, step, &request, "the controller does not handle it"),
             Err(why) => return fail(self, step, &request, &why),
         };
         if let Some(Unwritable { is_too_large, why, .. }) = draft.unwritable_record() {
@@ -290,6 +314,9 @@ impl Controller {
             };
             return self.fail(step, token, version, &request, error, why);
         }
+        if self.must_wait_for_elections(&request, &draft) {
+            return self.wait_for_elections(step, Box::new((token, context, request)));
+        }
         // A user's request is done completely or not at all, so it has to fit into one append.
         let is_whole = draft.is_empty()
             || fitting(draft.records(), MAX_RECORDS_PER_USER_OP, BYTES_PER_APPEND_MAX)
@@ -298,6 +325,7 @@ impl Controller {
             return self.refuse(step, token, version, &request, ErrorCode::PolicyViolation);
         }
         self.append(step, draft);
+        self.end_outdated_shutdown(&request);
         if let Some(refused) = &decided.refused
             && let ControllerRequest::BrokerRegistration(request) = &request
         {
@@ -359,6 +387,11 @@ impl Controller {
             let message = format!("the bootstrap records cannot be written: {why}");
             return step.actions.push(Action::Fatal { message });
         }
+        // The last active controller may have stopped between two steps, and left partitions without a leader.
+        let topics = &draft.image().topics;
+        if draft.pace.needs_steps(topics.partition_count()) && topics.count_without_leader() > 0 {
+            draft.pace.work.push(Work::Elect);
+        }
         self.append(step, draft);
         self.register_self(step);
     }
@@ -377,6 +410,8 @@ impl Controller {
             );
         }
         self.heartbeats.deactivate(&self.timeline.latest().latest().cluster);
+        let undecided = std::mem::take(&mut self.backlog).into_waiting();
+        self.refuse_waiting(step, undecided, ErrorCode::NotController);
         for reply in waiting {
             // The next leader may still commit the decision, so the client has to check.
             self.refuse(
@@ -469,11 +504,16 @@ impl Controller {
 
     fn draft(&self, step: &Step<'_>) -> Draft {
         let limit = self.config.max_records_per_batch;
-        Draft::resume(self.timeline.latest().clone(), step.next_offset, limit)
+        let mut draft = Draft::resume(self.timeline.latest().clone(), step.next_offset, limit);
+        draft.pace = Pace::new(self.config.partitions_per_step, self.backlog.leaving());
+        draft
     }
 
     /// Appends a decision in as many batches as needed, each with the state at its end.
-    fn append(&mut self, step: &mut Step<'_>, draft: Draft) {
+    fn append(&mut self, step: &mut Step<'_>, mut draft: Draft) {
+        for work in std::mem::take(&mut draft.pace.work) {
+            self.add_work(step, &draft, work);
+        }
         if draft.is_empty() {
             return;
         }
@@ -481,8 +521,9 @@ impl Controller {
             let message = format!("dropped a decision, and wrote nothing of it: {why}");
             return step.log(LogLevel::Error, message);
         }
-        if let Some(line) =
-            operator_log::unclean_elections(self.timeline.latest().latest(), draft.image())
+        if !draft.pace.has_reported_unclean
+            && let Some(line) =
+                operator_log::unclean_elections(self.timeline.latest().latest(), draft.image())
         {
             self.unclean.insert(draft.next_offset(), line);
         }

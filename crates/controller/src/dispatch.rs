@@ -6,6 +6,7 @@ use crate::decide::{
     features, isr, partitions, producers, quotas, reassign, scram, tokens, topics,
 };
 use crate::mutation_quota::MutationQuotas;
+use crate::pace::Postponed;
 use crate::{Draft, Env, ReadView, RequestContext};
 use quorate_metadata::ClientQuotas;
 use quorate_protocol::{AnyResponse, ControllerRequest};
@@ -58,18 +59,18 @@ pub(crate) fn decide(
     context: &RequestContext,
     request: &ControllerRequest,
     mutation_quotas: &mut MutationQuotas,
-) -> Option<Decision> {
+) -> Result<Option<Decision>, Postponed> {
     use ControllerRequest as R;
     let (mut kraft_version, mut refused) = (None, None);
     let now = env.now.time;
     let response = match request {
         R::BrokerRegistration(it) => {
-            let (response, why) = brokers::register_broker(env, draft, context, it);
+            let (response, why) = brokers::register_broker(env, draft, context, it)?;
             refused = why;
             response.into()
         }
-        R::UnregisterBroker(it) => brokers::unregister_broker(env, draft, context, it).into(),
-        R::BrokerHeartbeat(it) => brokers::heartbeat(env, draft, context, it).into(),
+        R::UnregisterBroker(it) => brokers::unregister_broker(env, draft, context, it)?.into(),
+        R::BrokerHeartbeat(it) => brokers::heartbeat(env, draft, context, it)?.into(),
         R::AlterPartition(it) => isr::alter_partition(env, draft, context, it).into(),
         R::AssignReplicasToDirs(it) => {
             directories::assign_replicas_to_dirs(env, draft, context, it).into()
@@ -132,10 +133,10 @@ pub(crate) fn decide(
         | R::DescribeAcls(_)
         | R::DescribeUserScramCredentials(_)
         | R::DescribeDelegationToken(_)
-        | R::ListPartitionReassignments(_) => return None,
+        | R::ListPartitionReassignments(_) => return Ok(None),
 
         // Connections and raft handle these.
-        R::SaslHandshake(_) | R::SaslAuthenticate(_) | R::Envelope(_) => return None,
+        R::SaslHandshake(_) | R::SaslAuthenticate(_) | R::Envelope(_) => return Ok(None),
         R::Fetch(_)
         | R::FetchSnapshot(_)
         | R::Vote(_)
@@ -145,7 +146,7 @@ pub(crate) fn decide(
         | R::AddRaftVoter(_)
         | R::RemoveRaftVoter(_)
         | R::UpdateRaftVoter(_)
-        | R::TransferLeadership(_) => return None,
+        | R::TransferLeadership(_) => return Ok(None),
     };
-    Some(Decision { response, kraft_version, refused })
+    Ok(Some(Decision { response, kraft_version, refused }))
 }

@@ -1,3 +1,6 @@
+use crate::ControllerConfig;
+use crate::cluster_view::ClusterView;
+use crate::pace::Pace;
 use quorate_base::Offset;
 use quorate_metadata::{ApplyError, Image, Replayer};
 use quorate_protocol::MetadataRecord;
@@ -29,6 +32,7 @@ pub struct Draft {
     unwritable: Option<Unwritable>,
     /// A buffer for test encodings of records.
     scratch: Writer,
+    pub(crate) pace: Pace,
 }
 
 /// A record that cannot be written to the log, so the whole decision must fail.
@@ -78,12 +82,18 @@ impl Draft {
             kept: Vec::new(),
             unwritable: None,
             scratch: Writer::new(),
+            pace: Pace::default(),
         }
     }
 
     /// The image with every record pushed so far.
     pub fn image(&self) -> &Image {
         self.state.latest()
+    }
+
+    /// The image, with the brokers that are leaving. Every decision about leaders and ISRs has to use this.
+    pub(crate) fn view<'a>(&'a self, config: &'a ControllerConfig) -> ClusterView<'a> {
+        ClusterView::new(self.image(), config).without(&self.pace.leaving)
     }
 
     /// True inside a metadata transaction.
@@ -126,8 +136,10 @@ impl Draft {
             return Some(Unwritable { at, is_too_large: false, why });
         }
         let size = self.scratch.len();
-        let why = format!("its {name} has {size} bytes; the limit is {BYTES_PER_APPEND_MAX}");
-        (size > BYTES_PER_APPEND_MAX).then_some(Unwritable { at, is_too_large: true, why })
+        (size > BYTES_PER_APPEND_MAX).then(|| {
+            let why = format!("its {name} has {size} bytes; the limit is {BYTES_PER_APPEND_MAX}");
+            Unwritable { at, is_too_large: true, why }
+        })
     }
 
     /// The first record that cannot be written to the log. Then nothing of the decision may be written.

@@ -17,6 +17,11 @@ pub enum Event {
         /// The request.
         request: ControllerRequest,
     },
+    /// The client of a request has left. It may still get a response.
+    Cancelled {
+        /// Id of the request.
+        token: RequestId,
+    },
     /// This node leads, the first record of its epoch is committed, and everything before is replayed. The controller
     /// is active from now on.
     Activated {
@@ -72,6 +77,11 @@ pub enum Event {
         /// When it was last seen. A later heartbeat shows that it is alive.
         silent_since: Time,
     },
+    /// Heartbeats have arrived, but are not handled yet. Comes right before [`Event::Timeout`].
+    HeartbeatsQueued {
+        /// When the oldest one arrived.
+        since: Time,
+    },
     /// The time given by `next_timeout` has come.
     Timeout,
 }
@@ -99,6 +109,11 @@ pub enum Action {
         token: RequestId,
         /// What is wrong, and what to do about it.
         why: String,
+    },
+    /// The following records belong to this request, and the earlier ones do not. For the audit log.
+    Resume {
+        /// Id of the request.
+        token: RequestId,
     },
     /// Let raft write a new kraft.version. [`Event::KraftVersionUpgraded`] follows.
     UpgradeKraftVersion {

@@ -4,7 +4,7 @@
 
 use quorate_base::{NodeId, Offset, Time};
 use quorate_metadata::Cluster;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Sessions and heartbeat states of brokers.
@@ -15,6 +15,10 @@ use std::time::Duration;
 pub struct Heartbeats {
     session_timeout: Duration,
     contacts: BTreeMap<(NodeId, i64), Time>,
+    /// The same, oldest first.
+    by_age: BTreeSet<(Time, (NodeId, i64))>,
+    /// Brokers that wait for the controller. Their sessions do not end.
+    paused: BTreeSet<NodeId>,
     states: BTreeMap<NodeId, BrokerHeartbeatState>,
 }
 
@@ -34,7 +38,13 @@ struct BrokerHeartbeatState {
 impl Heartbeats {
     /// Starts without any session.
     pub fn new(session_timeout: Duration) -> Heartbeats {
-        Heartbeats { session_timeout, contacts: BTreeMap::new(), states: BTreeMap::new() }
+        Heartbeats {
+            session_timeout,
+            contacts: BTreeMap::new(),
+            by_age: BTreeSet::new(),
+            paused: BTreeSet::new(),
+            states: BTreeMap::new(),
+        }
     }
 
     /// Starts a new term as the active controller. Every unfenced broker gets a full session from `now`, because its
@@ -42,6 +52,7 @@ impl Heartbeats {
     /// kept.
     pub fn activate(&mut self, now: Time, cluster: &Cluster) {
         self.contacts.clear();
+        self.by_age.clear();
         let registered_at: BTreeMap<NodeId, Offset> =
             self.states.iter().map(|(id, standing)| (*id, standing.registered_at)).collect();
         self.states.clear();
@@ -54,7 +65,7 @@ impl Heartbeats {
             };
             self.states.insert(broker.id, standing);
             if !broker.fenced {
-                self.contacts.insert((broker.id, broker.epoch), now);
+                self.contact(broker.id, broker.epoch, now);
             }
         }
     }
@@ -62,6 +73,8 @@ impl Heartbeats {
     /// Ends the term as the active controller. Uncommitted registrations are forgotten.
     pub fn deactivate(&mut self, cluster: &Cluster) {
         self.contacts.clear();
+        self.by_age.clear();
+        self.paused.clear();
         self.states.retain(|id, _| cluster.broker(*id).is_some());
     }
 
@@ -81,18 +94,32 @@ impl Heartbeats {
     pub fn remove(&mut self, broker: NodeId) {
         self.states.remove(&broker);
         self.contacts.retain(|(id, _), _| *id != broker);
+        self.by_age.retain(|(_, (id, _))| *id != broker);
     }
 
     /// A heartbeat of this broker arrived. Even one that is rejected or handled late shows that the process is alive
     /// (KAFKA-15019).
     pub fn contact(&mut self, broker: NodeId, epoch: i64, at: Time) {
         let last = self.contacts.entry((broker, epoch)).or_insert(at);
+        self.by_age.remove(&(*last, (broker, epoch)));
         *last = at.max(*last);
+        self.by_age.insert((*last, (broker, epoch)));
+    }
+
+    /// The broker waits for the controller, so it is not fenced until [`Heartbeats::resume`].
+    pub(crate) fn pause(&mut self, broker: NodeId) {
+        self.paused.insert(broker);
+    }
+
+    pub(crate) fn resume(&mut self, broker: NodeId) {
+        self.paused.remove(&broker);
     }
 
     /// The broker's process is known to be dead, so its session ends.
     pub fn end_session(&mut self, broker: NodeId, epoch: i64) {
-        self.contacts.remove(&(broker, epoch));
+        if let Some(last) = self.contacts.remove(&(broker, epoch)) {
+            self.by_age.remove(&(last, (broker, epoch)));
+        }
     }
 
     /// Records the state after a heartbeat.
@@ -138,7 +165,7 @@ impl Heartbeats {
         if now.since(contact) < self.session_timeout {
             return None;
         }
-        self.contacts.remove(&key);
+        self.end_session(key.0, key.1);
         Some(key)
     }
 
@@ -148,7 +175,7 @@ impl Heartbeats {
     }
 
     fn earliest(&self) -> Option<(Time, (NodeId, i64))> {
-        self.contacts.iter().map(|(key, contact)| (*contact, *key)).min()
+        self.by_age.iter().copied().find(|(_, (broker, _))| !self.paused.contains(broker))
     }
 
     /// The offset of the broker's RegisterBroker record.
@@ -178,6 +205,14 @@ impl Heartbeats {
             && !standing.fenced
         {
             standing.controlled_shutdown_offset.get_or_insert(offset);
+        }
+    }
+
+    /// More records have moved the broker's leaderships, and end at `offset`.
+    pub(crate) fn extend_controlled_shutdown(&mut self, broker: NodeId, offset: Offset) {
+        let standing = self.states.get_mut(&broker);
+        if let Some(end) = standing.and_then(|it| it.controlled_shutdown_offset.as_mut()) {
+            *end = offset;
         }
     }
 

@@ -3,7 +3,8 @@
 use crate::cluster_view::ClusterView;
 use crate::decide::refusal::ApiError;
 use quorate_base::{NodeId, Uuid};
-use quorate_metadata::{Image, Partition, PartitionState};
+use quorate_metadata::Image;
+use quorate_protocol::records::PartitionRecord;
 use quorate_protocol::{ErrorCode, MetadataRecord};
 
 /// Most partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
@@ -25,11 +26,23 @@ pub fn record(
     replicas: Vec<NodeId>,
     isr: Vec<NodeId>,
 ) -> MetadataRecord {
-    let leader = isr.first().copied();
-    let directories = replicas.iter().map(|it| view.default_directory(*it)).collect();
-    let state = PartitionState { replicas, directories, isr, leader, ..Default::default() };
-    let partition = Partition::new(state).expect("a validated assignment makes a partition");
-    partition.to_record(topic, index, view.metadata_version())
+    let mut directories = Vec::new();
+    if view.metadata_version().supports_directories() {
+        directories.extend(replicas.iter().map(|it| view.default_directory(*it)));
+    }
+    // The vectors keep their memory.
+    let numbers = |ids: Vec<NodeId>| ids.into_iter().map(|it| it.0).collect();
+    MetadataRecord::Partition(PartitionRecord {
+        topic_id: topic,
+        partition_id: index,
+        leader: NodeId::or_minus_one(isr.first().copied()),
+        leader_epoch: 0,
+        partition_epoch: 0,
+        replicas: numbers(replicas),
+        isr: numbers(isr),
+        directories,
+        ..Default::default()
+    })
 }
 
 /// The error if no broker of a manual assignment is live.

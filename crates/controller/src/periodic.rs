@@ -1,23 +1,20 @@
-//! The active controller's periodic tasks: fence brokers without heartbeats, write records to an idle log, return
-//! leadership to preferred leaders, run unclean elections if allowed, and remove expired tokens.
+//! The active controller's periodic tasks: write records to an idle log, return leadership to preferred leaders, run
+//! unclean elections if allowed, and remove expired tokens.
 
 use crate::decide::broker_changes::{
     MAX_ELECTIONS_PER_IMBALANCE, balance_preferred_leaders, elect_unclean,
 };
-use crate::decide::brokers::fence_one_stale_broker;
 use crate::decide::tokens::sweep_expired_tokens;
-use crate::{ControllerConfig, Draft, Env, Heartbeats};
+use crate::{ControllerConfig, Draft, Env};
 use quorate_base::Time;
+use quorate_metadata::Position;
 use quorate_protocol::records::NoOpRecord;
 use std::time::Duration;
 
 /// A task with more to do runs again after this long, so that requests are handled in between.
-const SOON: Duration = Duration::from_millis(10);
+pub(crate) const SOON: Duration = Duration::from_millis(10);
 /// A task that panicked runs again after this long. The cause is probably in the metadata, which may change until then.
 const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(3600);
-/// The pause for [`Task::FenceStaleBroker`]. It has removed the session of the broker that it could not fence, so the next
-/// run is for another broker.
-const PAUSE_OF_FENCING: Duration = Duration::from_secs(1);
 
 /// When each task is due; `None` if it is off.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,14 +23,14 @@ pub(crate) struct Periodic {
     balance: Option<Time>,
     unclean: Option<Time>,
     tokens: Option<Time>,
-    /// No broker is fenced before this time, after a panic.
-    fencing_from: Option<Time>,
+    /// Where the next runs continue.
+    next_to_balance: Position,
+    next_unclean: Position,
 }
 
 /// The tasks, in the order in which they run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Task {
-    FenceStaleBroker,
     BalanceLeaders,
     ElectUnclean,
     ExpireTokens,
@@ -41,18 +38,12 @@ pub(crate) enum Task {
 }
 
 impl Task {
-    pub(crate) const ALL: [Task; 5] = [
-        Task::FenceStaleBroker,
-        Task::BalanceLeaders,
-        Task::ElectUnclean,
-        Task::ExpireTokens,
-        Task::NoOp,
-    ];
+    pub(crate) const ALL: [Task; 4] =
+        [Task::BalanceLeaders, Task::ElectUnclean, Task::ExpireTokens, Task::NoOp];
 
     /// The task's name in log lines.
     pub(crate) fn why(self) -> &'static str {
         match self {
-            Task::FenceStaleBroker => "broker session",
             Task::BalanceLeaders => "leader balance",
             Task::ElectUnclean => "unclean elections",
             Task::ExpireTokens => "delegation token expiry",
@@ -72,7 +63,7 @@ impl Periodic {
             unclean: after(config.settings.unclean_leader_election_interval),
             tokens: after(config.settings.delegation_tokens.expiry_check_interval)
                 .filter(|_| config.settings.delegation_tokens.secret_key.is_some()),
-            fencing_from: None,
+            ..Periodic::default()
         };
     }
 
@@ -83,11 +74,8 @@ impl Periodic {
         }
     }
 
-    fn due(&self, task: Task, heartbeats: &Heartbeats) -> Option<Time> {
+    fn due(&self, task: Task) -> Option<Time> {
         match task {
-            Task::FenceStaleBroker => {
-                heartbeats.next_expiry().map(|it| self.fencing_from.map_or(it, |from| it.max(from)))
-            }
             Task::BalanceLeaders => self.balance,
             Task::ElectUnclean => self.unclean,
             Task::ExpireTokens => self.tokens,
@@ -96,21 +84,20 @@ impl Periodic {
     }
 
     /// When the next task is due, and its name.
-    pub(crate) fn next(&self, heartbeats: &Heartbeats) -> Option<(Time, &'static str)> {
-        let times = Task::ALL.iter().filter_map(|it| Some((self.due(*it, heartbeats)?, it.why())));
+    pub(crate) fn next(&self) -> Option<(Time, &'static str)> {
+        let times = Task::ALL.iter().filter_map(|it| Some((self.due(*it)?, it.why())));
         times.min_by_key(|(time, _)| *time)
     }
 
     /// True if a task's time has come.
-    pub(crate) fn is_due(&self, task: Task, now: Time, heartbeats: &Heartbeats) -> bool {
-        self.due(task, heartbeats).is_some_and(|time| time <= now)
+    pub(crate) fn is_due(&self, task: Task, now: Time) -> bool {
+        self.due(task).is_some_and(|time| time <= now)
     }
 
     /// Postpones a task that panicked. Without that it would run again at once.
     pub(crate) fn postpone(&mut self, task: Task, now: Time) {
         let later = Some(now + PAUSE_AFTER_PANIC);
         match task {
-            Task::FenceStaleBroker => self.fencing_from = Some(now + PAUSE_OF_FENCING),
             Task::BalanceLeaders => self.balance = later,
             Task::ElectUnclean => self.unclean = later,
             Task::ExpireTokens => self.tokens = later,
@@ -124,16 +111,18 @@ impl Periodic {
         let now = env.now.time;
         let again = |more: bool, interval: Duration| Some(now + if more { SOON } else { interval });
         match task {
-            // One broker at a time, in the order of their last contact, each in a separate append.
-            Task::FenceStaleBroker => {
-                fence_one_stale_broker(env, draft);
-            }
             Task::BalanceLeaders => {
-                let more = balance_preferred_leaders(env, draft, MAX_ELECTIONS_PER_IMBALANCE);
+                let more = balance_preferred_leaders(
+                    env,
+                    draft,
+                    MAX_ELECTIONS_PER_IMBALANCE,
+                    &mut self.next_to_balance,
+                );
                 self.balance = again(more, env.config.settings.leader_imbalance_check_interval);
             }
             Task::ElectUnclean => {
-                let more = elect_unclean(env, draft, MAX_ELECTIONS_PER_IMBALANCE);
+                let more =
+                    elect_unclean(env, draft, MAX_ELECTIONS_PER_IMBALANCE, &mut self.next_unclean);
                 self.unclean = again(more, env.config.settings.unclean_leader_election_interval);
             }
             Task::ExpireTokens => {

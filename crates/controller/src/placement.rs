@@ -3,6 +3,7 @@
 
 use crate::cluster_view::ClusterView;
 use crate::decide::refusal::ApiError;
+use crate::leaving::Departure;
 use quorate_base::{NodeId, Prng};
 use quorate_metadata::Image;
 use quorate_placement::{Broker, PlacementError};
@@ -27,13 +28,15 @@ fn is_cordoned(broker: &quorate_metadata::Broker) -> bool {
 ///
 /// Errors: INVALID_REPLICATION_FACTOR, with Kafka's message.
 pub fn place(
-    image: &Image,
+    view: &ClusterView<'_>,
     partitions: usize,
     replication_factor: i16,
     prng: &mut Prng,
 ) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
-    let placed = quorate_placement::place(&usable_brokers(image), partitions, replicas, prng);
+    let mut brokers = usable_brokers(view.image());
+    brokers.iter_mut().for_each(|it| it.is_fenced |= view.is_leaving(it.id));
+    let placed = quorate_placement::place(&brokers, partitions, replicas, prng);
     placed.map_err(|error| {
         let why = match error {
             PlacementError::NoReplicas => format!(
@@ -73,7 +76,9 @@ pub fn validate_manual(
     sorted.sort_unstable();
     let mut previous = None;
     for broker in sorted {
-        let known = view.image().cluster.broker(broker).filter(|it| it.id.0 >= 0);
+        let known = view.image().cluster.broker(broker).filter(|it| {
+            it.id.0 >= 0 && !view.departures(broker).any(|it| *it == Departure::Unregistered)
+        });
         let Some(registered) = known else {
             return refuse(format!(
                 "The manual partition assignment includes broker {broker}, but no such broker is \

@@ -62,6 +62,11 @@ impl Timeline {
         self.stable_offset
     }
 
+    /// One past the last committed record.
+    pub(crate) fn committed_offset(&self) -> Offset {
+        self.committed_offset
+    }
+
     /// True if the committed records end inside a metadata transaction.
     pub(crate) fn in_transaction(&self) -> bool {
         self.committed.open_transaction().is_some()

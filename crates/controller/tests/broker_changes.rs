@@ -205,8 +205,11 @@ fn test_balance_partition_leaders() {
         with_partition(&mut desk, index, &[1, 2], &[2, 1]);
     }
     with_partition(&mut desk, 5, &[4, 2], &[2]);
-    let balance = |desk: &mut Desk, max| {
-        desk.decide(|env, draft, _| broker_changes::balance_preferred_leaders(env, draft, max))
+    let mut next = Default::default();
+    let mut balance = |desk: &mut Desk, max| {
+        desk.decide(|env, draft, _| {
+            broker_changes::balance_preferred_leaders(env, draft, max, &mut next)
+        })
     };
     let (more, records) = balance(&mut desk, 3);
     assert_eq!((more, records.len()), (true, 3));
@@ -222,8 +225,9 @@ fn test_maybe_trigger_unclean_leader_election_for_leaderless_partitions() {
     for index in 0..3 {
         with_partition(&mut desk, index, &[4, 2], &[]);
     }
-    let run = |desk: &mut Desk, max| {
-        desk.decide(|env, draft, _| broker_changes::elect_unclean(env, draft, max))
+    let mut next = Default::default();
+    let mut run = |desk: &mut Desk, max| {
+        desk.decide(|env, draft, _| broker_changes::elect_unclean(env, draft, max, &mut next))
     };
     assert_eq!(run(&mut desk, 2), (false, vec![]), "the topic does not allow it");
     desk.apply(config(4, "", "unclean.leader.election.enable", Some("true")));

@@ -118,9 +118,19 @@ impl Story {
                 directory.as_slice(),
             ),
             "balance" => {
-                assert!(!broker_changes::balance_preferred_leaders(env, draft, 100_000));
+                assert!(!broker_changes::balance_preferred_leaders(
+                    env,
+                    draft,
+                    100_000,
+                    &mut Default::default()
+                ));
             }
-            "uncleanElections" => assert!(!broker_changes::elect_unclean(env, draft, 100_000)),
+            "uncleanElections" => assert!(!broker_changes::elect_unclean(
+                env,
+                draft,
+                100_000,
+                &mut Default::default()
+            )),
             other => panic!("event {other}"),
         })
         .1

@@ -2,6 +2,7 @@
 
 // Shared code.
 mod desk;
+mod large;
 mod stage;
 mod stories;
 mod world;
@@ -25,6 +26,8 @@ mod partitions;
 mod quotas;
 mod reference;
 mod scram;
+mod steps;
+mod steps_mixed;
 mod survival;
 mod tokens;
 mod topic_policy;

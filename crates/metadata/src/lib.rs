@@ -49,5 +49,5 @@ pub use scram::{Scram, ScramCredential, ScramMechanism};
 pub use snapshot_stream::{LoadedSnapshot, SnapshotError, SnapshotStream};
 pub use tags::KeptTags;
 pub use text::Str;
-pub use topics::{Topic, Topics};
+pub use topics::{Found, Position, Topic, Topics};
 pub use zk_migration::ZkMigration;

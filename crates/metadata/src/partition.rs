@@ -270,6 +270,9 @@ impl Partition {
     }
 
     pub(crate) fn of_record(record: &PartitionRecord) -> Result<Partition, ApplyErrorKind> {
+        if let Some(compact) = Compact::of_record(record)? {
+            return Ok(Partition(Stored::Compact(compact)));
+        }
         Partition::new(PartitionState {
             directories: all_or_migrating(record.directories.clone(), record.replicas.len()),
             replicas: NodeId::list(&record.replicas),
@@ -406,6 +409,35 @@ impl Compact {
         }
         after.partition_epoch = next(self.partition_epoch, "partitionEpoch")?;
         Ok(Some(after))
+    }
+
+    /// The usual new partition, without the long form: a snapshot has millions of them. `None` for any other.
+    fn of_record(record: &PartitionRecord) -> Result<Option<Compact>, ApplyErrorKind> {
+        let count = record.replicas.len();
+        let is_usual = (1..=INLINE).contains(&count)
+            && record.directories.len() == count
+            && record.removing_replicas.is_empty()
+            && record.adding_replicas.is_empty()
+            && record.unknown_tags.is_empty();
+        let members = Compact::members(
+            record.isr.iter().copied().map(NodeId),
+            changed(&record.eligible_leader_replicas, &[]),
+            changed(&record.last_known_elr, &[]),
+        );
+        let Some((members, member_ends)) = members.filter(|_| is_usual) else { return Ok(None) };
+        let mut directories = [Uuid::ZERO; INLINE];
+        directories[..count].copy_from_slice(&record.directories);
+        Ok(Some(Compact {
+            leader: leader(record.leader)?.unwrap_or(NO_LEADER),
+            leader_epoch: record.leader_epoch,
+            partition_epoch: record.partition_epoch,
+            replicas: ids(record.replicas.iter().copied().map(NodeId)),
+            members,
+            directories,
+            replica_count: count as u8,
+            member_ends,
+            recovery: recovery(record.leader_recovery_state)?,
+        }))
     }
 
     fn of(state: &PartitionState) -> Option<Compact> {

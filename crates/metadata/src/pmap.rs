@@ -82,6 +82,14 @@ impl<K: Ord + Clone, V: Clone> PMap<K, V> {
         if !self.contains_key(key) {
             return None;
         }
+        self.get_mut_expected(key)
+    }
+
+    /// Like [`PMap::get_mut`], and faster if the key is there. If it is not, shared nodes are copied in vain.
+    pub fn get_mut_expected<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
         Arc::make_mut(self.root.as_mut()?).get_mut(key)
     }
 
@@ -90,7 +98,7 @@ impl<K: Ord + Clone, V: Clone> PMap<K, V> {
         if !self.contains_key(&key) {
             self.insert(key.clone(), value());
         }
-        self.get_mut(&key).expect("there was a value or it was just inserted")
+        self.get_mut_expected(&key).expect("there was a value or it was just inserted")
     }
 
     /// Sets the value of `key` and returns the previous one.
@@ -255,6 +263,11 @@ impl<K: Ord + Clone> PSet<K> {
     /// All members, ascending.
     pub fn iter(&self) -> impl Iterator<Item = &K> {
         self.0.keys()
+    }
+
+    /// The members from `first` on, ascending.
+    pub fn from(&self, first: K) -> impl Iterator<Item = &K> {
+        self.0.range(first..).map(|(key, ())| key)
     }
 }
 

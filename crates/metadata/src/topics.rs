@@ -3,7 +3,11 @@
 //!
 //! The key contains a number that this image has assigned to the topic, not the topic's id. It takes 8 bytes instead of
 //! 20 in the partitions and five indices, which saves a lot of memory with millions of partitions. Numbers are never
-//! reused, and are used in this file only. Nothing outside depends on them except for the order of the index iterators.
+//! reused, and are used in this module only. Nothing outside depends on them except for the order of the index iterators.
+
+mod walk;
+
+pub use walk::{Found, Position};
 
 use crate::partition::Partition;
 use crate::pmap::{Change, PMap, PSet};
@@ -14,8 +18,11 @@ use quorate_protocol::records::{
     ClearElrRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 use quorate_protocol::{KStr, MetadataRecord};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// How many topics after the last changed one are compared with an id, before it is looked up.
+const NEIGHBOURS_TRIED: usize = 16;
 
 /// A topic, without its partitions. Find them by its id.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,7 +38,7 @@ pub struct Topic {
     number: u32,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 struct Key {
     topic: u32,
     partition: i32,
@@ -44,10 +51,14 @@ pub struct Topics {
     by_name: PMap<Str, Uuid>,
     /// Topics with a `.` or `_` in the name, by the name that their metrics use.
     by_metric_name: PMap<Str, Uuid>,
-    by_number: PMap<u32, Uuid>,
+    by_number: PMap<u32, (Uuid, Str)>,
     next_number: u32,
+    /// The id and number of the topic whose partition changed last. See [`Topics::number_of`].
+    changed_last: Option<(Uuid, u32)>,
     partitions: PMap<Key, Partition>,
     on_broker: PMap<NodeId, PSet<Key>>,
+    /// Number of partitions that each broker leads; no entry for none.
+    led: PMap<NodeId, usize>,
     leaderless: PSet<Key>,
     without_preferred_leader: PSet<Key>,
     reassigning: PSet<Key>,
@@ -131,42 +142,6 @@ impl Topics {
         self.on_broker_keys(broker).map(|key| self.named(key))
     }
 
-    /// Like [`Topics::on_broker`], with the partitions themselves.
-    pub fn held_by(&self, broker: NodeId) -> impl Iterator<Item = (Uuid, i32, &Partition)> {
-        self.known(self.on_broker_keys(broker))
-    }
-
-    /// Every partition with the broker among its eligible leader replicas.
-    pub fn eligible_on(&self, broker: NodeId) -> impl Iterator<Item = (Uuid, i32, &Partition)> {
-        let held = self.held_by(broker);
-        let strays = self.known(self.with_stray_elr.iter());
-        let strays = strays.filter(move |(_, _, it)| !is_held(it, broker));
-        held.chain(strays).filter(move |(_, _, it)| it.elr().contains(&broker))
-    }
-
-    /// Every partition without a leader, with the partition itself.
-    pub fn leaderless(&self) -> impl Iterator<Item = (Uuid, i32, &Partition)> {
-        self.known(self.leaderless.iter())
-    }
-
-    /// The partitions of an index, with the ids of their topics.
-    fn known<'a>(
-        &'a self,
-        keys: impl Iterator<Item = &'a Key>,
-    ) -> impl Iterator<Item = (Uuid, i32, &'a Partition)> {
-        let mut partitions = self.partitions.cursor();
-        // The partitions of a topic follow each other.
-        let mut topic: Option<(u32, Uuid)> = None;
-        keys.map(move |key| {
-            let (_, id) = match topic {
-                Some(known) if known.0 == key.topic => known,
-                _ => *topic.insert((key.topic, self.named(key).0)),
-            };
-            let partition = partitions.get(key);
-            (id, key.partition, partition.expect("an index contains existing partitions only"))
-        })
-    }
-
     /// Number of partitions that [`Topics::on_broker`] returns, O(1) after finding the broker.
     pub fn count_on_broker(&self, broker: NodeId) -> usize {
         self.on_broker.get(&broker).map_or(0, PSet::len)
@@ -174,11 +149,13 @@ impl Topics {
 
     /// Every partition that the broker leads.
     pub fn led_by(&self, broker: NodeId) -> impl Iterator<Item = (Uuid, i32)> {
-        self.on_broker_keys(broker)
-            .filter(move |key| {
-                self.partitions.get(*key).is_some_and(|it| it.leader() == Some(broker))
-            })
-            .map(|key| self.named(key))
+        let held = self.found(self.on_broker_keys(broker));
+        held.filter(move |it| it.partition.leader() == Some(broker)).map(|it| (it.topic, it.index))
+    }
+
+    /// Number of partitions that [`Topics::led_by`] returns, O(1) after finding the broker.
+    pub fn count_led_by(&self, broker: NodeId) -> usize {
+        self.led.get(&broker).copied().unwrap_or(0)
     }
 
     fn on_broker_keys(&self, broker: NodeId) -> impl Iterator<Item = &Key> {
@@ -211,7 +188,8 @@ impl Topics {
     }
 
     fn named(&self, key: &Key) -> (Uuid, i32) {
-        let id = self.by_number.get(&key.topic).expect("an index contains existing topics only");
+        let (id, _) =
+            self.by_number.get(&key.topic).expect("an index contains existing topics only");
         (*id, key.partition)
     }
 
@@ -229,7 +207,7 @@ impl Topics {
         if let Some(metric) = metric_name(&name) {
             self.by_metric_name.insert(metric, id);
         }
-        self.by_number.insert(number, id);
+        self.by_number.insert(number, (id, name.clone()));
         self.by_id.insert(id, Arc::new(Topic { id, name, partition_count: 0, tags, number }));
         Ok(())
     }
@@ -249,13 +227,22 @@ impl Topics {
             self.by_metric_name.remove(&metric);
         }
         self.by_number.remove(&topic.number);
+        self.changed_last = None;
         // The partitions of a topic follow each other, so they are removed together, also from the indices.
-        let holders: BTreeSet<NodeId> =
-            self.numbered(topic.number).flat_map(|(_, it)| brokers(Some(it))).collect();
+        let mut holders: BTreeMap<NodeId, usize> = BTreeMap::new();
+        for (_, partition) in self.numbered(topic.number) {
+            for broker in brokers(Some(partition)) {
+                holders.entry(broker).or_default();
+            }
+            if let Some(leader) = holding_leader(partition) {
+                *holders.entry(leader).or_default() += 1;
+            }
+        }
         let key = |partition| Key { topic: topic.number, partition };
         let (first, last) = (key(0), key(i32::MAX));
         self.partitions.remove_range(&first, &last);
-        for broker in holders {
+        for (broker, led) in holders {
+            self.lead_fewer(broker, led);
             let Some(set) = self.on_broker.get_mut(&broker) else { continue };
             set.remove_range(&first, &last);
             if set.is_empty() {
@@ -281,12 +268,13 @@ impl Topics {
         }
         let id = record.topic_id;
         let new = Partition::of_record(record)?;
-        let topic = self.by_id.get_mut(&id).ok_or(ApplyErrorKind::UnknownTopic(id))?;
+        let topic = self.by_id.get_mut_expected(&id).ok_or(ApplyErrorKind::UnknownTopic(id))?;
         let key = Key { topic: topic.number, partition };
-        if !self.partitions.contains_key(&key) {
+        let old = self.partitions.insert(key, new.clone());
+        if old.is_none() {
             Arc::make_mut(topic).partition_count += 1;
         }
-        self.put(key, new);
+        self.index(key, old.as_ref(), &new);
         Ok(())
     }
 
@@ -295,16 +283,32 @@ impl Topics {
         record: &PartitionChangeRecord,
     ) -> Result<(), ApplyErrorKind> {
         let (id, partition) = (record.topic_id, record.partition_id);
-        let topic = self.by_id.get(&id).ok_or(ApplyErrorKind::UnknownTopic(id))?;
-        let key = Key { topic: topic.number, partition };
-        let place = self.partitions.get_mut(&key).ok_or_else(|| {
-            ApplyErrorKind::UnknownPartition { topic_id: id, topic: topic.name.clone(), partition }
-        })?;
+        let topic = self.number_of(id).ok_or(ApplyErrorKind::UnknownTopic(id))?;
+        let key = Key { topic, partition };
+        let Some(place) = self.partitions.get_mut_expected(&key) else {
+            let topic = self.by_id(id).map(|it| it.name.clone()).unwrap_or_default();
+            return Err(ApplyErrorKind::UnknownPartition { topic_id: id, topic, partition });
+        };
         let new = place.merge(record)?;
         let old = std::mem::replace(place, new.clone());
         self.elections.note(&old, &new);
         self.index(key, Some(&old), &new);
         Ok(())
+    }
+
+    /// The number of a topic whose partition changes. Ids are random, so a look-up by id waits for the memory a dozen times,
+    /// which was a third of a storm. But the changes of a broker's event come in the order of the numbers.
+    fn number_of(&mut self, id: Uuid) -> Option<u32> {
+        let near = self.changed_last.and_then(|(last_id, last)| {
+            if last_id == id {
+                return Some(last);
+            }
+            let mut following = self.by_number.range(last..).take(NEIGHBOURS_TRIED);
+            following.find(|(_, (it, _))| *it == id).map(|(number, _)| *number)
+        });
+        let number = near.or_else(|| Some(self.by_id(id)?.number))?;
+        self.changed_last = Some((id, number));
+        Some(number)
     }
 
     /// An empty topic name means every topic. As in Kafka, this counts as a change of each partition that had eligible
@@ -355,6 +359,11 @@ impl Topics {
         for broker in brokers(Some(new)).filter(|broker| !is_held_by(old, *broker)) {
             self.on_broker.get_or_insert_with(broker, PSet::new).set(key, true);
         }
+        let leaders = (old.and_then(holding_leader), holding_leader(new));
+        if leaders.0 != leaders.1 {
+            leaders.0.into_iter().for_each(|it| self.lead_fewer(it, 1));
+            leaders.1.into_iter().for_each(|it| *self.led.get_or_insert_with(it, || 0) += 1);
+        }
         let flag = |set: &mut PSet<Key>, belongs: fn(&Partition) -> bool| {
             let (before, after) = (old.is_some_and(belongs), belongs(new));
             if before != after {
@@ -365,6 +374,14 @@ impl Topics {
         flag(&mut self.without_preferred_leader, |it| !it.has_preferred_leader());
         flag(&mut self.reassigning, Partition::is_reassigning);
         flag(&mut self.with_stray_elr, |it| it.elr().iter().any(|broker| !it.is_on(*broker)));
+    }
+
+    fn lead_fewer(&mut self, broker: NodeId, by: usize) {
+        let Some(count) = self.led.get_mut_expected(&broker) else { return };
+        *count -= by;
+        if *count == 0 {
+            self.led.remove(&broker);
+        }
     }
 
     /// The records of each topic, followed by its partitions.
@@ -450,6 +467,11 @@ impl Topics {
 /// Whether the broker has a replica, or is at least in the ISR.
 fn is_held(partition: &Partition, broker: NodeId) -> bool {
     partition.is_on(broker) || partition.isr().contains(&broker)
+}
+
+/// The leader, if [`is_held`] is true for it. Any other one could never be replaced by an event of its broker.
+fn holding_leader(partition: &Partition) -> Option<NodeId> {
+    partition.leader().filter(|it| is_held(partition, *it))
 }
 
 /// The brokers for which [`is_held`] is true.

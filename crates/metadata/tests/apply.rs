@@ -445,7 +445,11 @@ fn elr_is_cleared_for_one_or_all_topics() {
         R::Partition(with_elr(OTHER)),
     ]);
     let eligible = |image: &Image| -> Vec<(Uuid, i32)> {
-        image.topics.eligible_on(NodeId(2)).map(|it| (it.0, it.1)).collect()
+        let named = image.topics.naming(NodeId(2), Default::default());
+        named
+            .filter(|it| it.partition.elr().contains(&NodeId(2)))
+            .map(|it| (it.topic, it.index))
+            .collect()
     };
     assert_eq!(eligible(&image).len(), 2);
     let clear =

@@ -2,7 +2,7 @@
 //! each other, and old versions.
 
 use quorate_base::{NodeId, Prng, Uuid};
-use quorate_metadata::{Image, Partition};
+use quorate_metadata::{Found, Image, Partition, Position};
 use quorate_protocol::MetadataRecord as R;
 use quorate_protocol::records::*;
 use std::collections::BTreeSet;
@@ -138,19 +138,37 @@ fn assert_indices(image: &Image) {
             scan(&|it| it.leader() == Some(NodeId(broker))
                 && (it.is_on(NodeId(broker)) || it.isr().contains(&NodeId(broker))))
         );
-        let eligible = scan(&|it| it.elr().contains(&NodeId(broker)));
-        let found: Vec<_> = topics.eligible_on(NodeId(broker)).map(|it| (it.0, it.1)).collect();
-        assert_eq!(found.len(), eligible.len());
-        assert_eq!(found.into_iter().collect::<BTreeSet<_>>(), eligible);
+        assert_eq!(topics.count_led_by(NodeId(broker)), led.len());
+        let mut named = scan(&|it| it.elr().contains(&NodeId(broker)));
+        named.extend(expected);
+        assert_walk(&named, |from| topics.naming(NodeId(broker), from));
+        assert!(topics.count_naming_at_most(NodeId(broker)) >= named.len());
     }
     let leaderless = scan(&|it| it.leader().is_none());
     assert_eq!(topics.without_leader().collect::<BTreeSet<_>>(), leaderless);
     assert_eq!(topics.count_without_leader(), leaderless.len());
+    assert_walk(&leaderless, |from| topics.leaderless(from));
     let not_preferred = scan(&|it| it.leader() != Some(it.preferred()));
+    assert_walk(&not_preferred, |from| topics.not_preferred(from));
     assert_eq!(topics.without_preferred_leader().collect::<BTreeSet<_>>(), not_preferred);
     assert_eq!(topics.count_not_preferred(), not_preferred.len());
     let reassigning = scan(&|it| !it.adding().is_empty() || !it.removing().is_empty());
     assert_eq!(topics.reassigning().collect::<BTreeSet<_>>(), reassigning);
+}
+
+/// A walk that stops after every third partition finds each expected one once.
+fn assert_walk<'a, I: Iterator<Item = Found<'a>>>(
+    expected: &BTreeSet<(Uuid, i32)>,
+    walk: impl Fn(Position) -> I,
+) {
+    let (mut found, mut next) = (Vec::new(), Some(Position::default()));
+    while let Some(from) = next {
+        let mut rest = walk(from);
+        found.extend(rest.by_ref().take(3).map(|it| (it.topic, it.index)));
+        next = rest.next().map(|it| it.position);
+    }
+    found.sort_unstable();
+    assert_eq!(found, expected.iter().copied().collect::<Vec<_>>());
 }
 
 fn history(prng: &mut Prng, from: &Image, length: u64) -> Image {

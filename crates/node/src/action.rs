@@ -125,6 +125,8 @@ pub enum Action {
         /// What is wrong, and what to do about it.
         why: String,
     },
+    /// The following records belong to this request, and the earlier ones do not. For the audit log.
+    Resume { token: RequestId },
     /// A line for the operator.
     Log {
         /// How urgent it is.

@@ -14,6 +14,13 @@ const REPLAY_RECORDS_PER_STEP: usize = 10_000;
 /// The size of one read from the log, for records that are no longer in memory.
 const READ_BYTES: u32 = 4 * 1024 * 1024;
 
+/// This many bytes of records at once are a sign of a burst: a storm of brokers, or topics that are created in bulk.
+const BURST_BYTES: u64 = 32 * 1024;
+/// A burst is over after this long without such records.
+const BURST_PAUSE: Duration = Duration::from_millis(500);
+/// About the size of a partition in a snapshot.
+const SNAPSHOT_BYTES_PER_PARTITION: u64 = 120;
+
 /// How far the log is replayed.
 #[derive(Debug)]
 pub(crate) struct ReplayProgress {
@@ -43,6 +50,8 @@ pub(crate) struct SnapshotSchedule {
     pub at: quorate_base::Time,
     /// Bytes of log after it.
     pub bytes: u64,
+    /// When the current burst of records ends, unless it goes on.
+    pub burst_until: Option<quorate_base::Time>,
     /// A snapshot is being written.
     pub writing: bool,
     /// Why the leader's last snapshot was not installed. Without numbers, because they differ with each attempt.
@@ -100,7 +109,7 @@ impl Node {
             (end, epoch, timestamp_ms) = (batch.end_offset, batch.epoch, batch.append_time_ms);
         }
         assert_eq!(end, high_watermark, "the high watermark is at the end of a batch");
-        self.advance_replay(end, epoch, timestamp_ms, bytes);
+        self.advance_replay(now, end, epoch, timestamp_ms, bytes);
         self.step_controller(now, ControllerEvent::Committed { end_offset: high_watermark });
     }
 
@@ -162,6 +171,7 @@ impl Node {
             records,
         };
         self.advance_replay(
+            now,
             header.end_offset(),
             header.partition_leader_epoch,
             header.max_timestamp,
@@ -170,11 +180,14 @@ impl Node {
         self.step_controller(now, event);
     }
 
-    fn advance_replay(&mut self, end: Offset, epoch: i32, timestamp_ms: i64, bytes: u64) {
+    fn advance_replay(&mut self, now: Now, end: Offset, epoch: i32, timestamp_ms: i64, bytes: u64) {
         self.applied.end = end;
         self.applied.epoch = epoch;
         self.applied.timestamp_ms = timestamp_ms;
         self.snapshots.bytes += bytes;
+        if bytes >= BURST_BYTES {
+            self.snapshots.burst_until = Some(now.time + BURST_PAUSE);
+        }
     }
 
     /// Handles the batches from [`Action::ReadLog`].
@@ -203,7 +216,12 @@ impl Node {
         let policy = self.config.snapshots;
         let by_time = !policy.max_interval.is_zero()
             && now.time.since(self.snapshots.at) >= policy.max_interval;
-        let due = by_time || self.snapshots.bytes >= policy.max_bytes_between;
+        // A snapshot during a burst is outdated at once, takes a processor, and keeps the old image in memory. So it waits,
+        // unless the log after the last snapshot has become larger than a new one.
+        self.snapshots.burst_until.take_if(|end| *end <= now.time);
+        let size = self.committed().topics.partition_count() as u64 * SNAPSHOT_BYTES_PER_PARTITION;
+        let waits = self.snapshots.burst_until.is_some() && self.snapshots.bytes < size;
+        let due = by_time || self.snapshots.bytes >= policy.max_bytes_between && !waits;
         let something_new = self.applied.end > self.snapshots.last.offset;
         // An open metadata transaction may still be aborted, and a snapshot must not contain half of it.
         let stable = !self.controller.in_transaction();
@@ -220,6 +238,11 @@ impl Node {
             control_records: self.snapshot_control_records(id.offset),
             last_contained_log_timestamp_ms: self.applied.timestamp_ms,
         })));
+    }
+
+    /// When a burst ends, which a snapshot may wait for.
+    pub(crate) fn burst_timeout(&self) -> Option<(quorate_base::Time, &'static str)> {
+        self.snapshots.burst_until.map(|end| (end, "the end of a burst of records"))
     }
 
     /// When the next snapshot by time is due, if there are new records.

@@ -98,6 +98,12 @@ pub enum Event {
     },
     /// Retention deleted snapshots.
     SnapshotsDeleted { ids: Vec<OffsetAndEpoch> },
+    /// Heartbeats of brokers wait in the driver's queue. Comes right before [`Event::Timeout`], so that their brokers are not
+    /// fenced.
+    HeartbeatsQueued {
+        /// When the oldest one arrived.
+        since: Time,
+    },
     /// The time returned by `next_timeout` has come.
     Timeout,
     /// Transfer leadership to a voter, or with `None` to the one that has caught up most. Ignored unless this node

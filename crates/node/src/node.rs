@@ -97,6 +97,7 @@ impl Node {
                 last: recovered.image_id,
                 at: now.time,
                 bytes: recovered.log_bytes_since_image,
+                burst_until: None,
                 writing: false,
                 rejected: None,
             },
@@ -131,6 +132,7 @@ impl Node {
             }
             Event::Cancelled { token } => {
                 self.forget_forwarded_change(token);
+                self.step_controller(now, ControllerEvent::Cancelled { token });
                 self.step_raft(
                     now,
                     RaftEvent::RequestCancelled { token: quorate_raft::RequestId(token) },
@@ -187,6 +189,9 @@ impl Node {
                     self.step_raft(now, RaftEvent::SnapshotDeleted { id });
                 }
             }
+            Event::HeartbeatsQueued { since } => {
+                self.step_controller(now, ControllerEvent::HeartbeatsQueued { since })
+            }
             Event::Timeout => {
                 self.step_raft(now, RaftEvent::Timeout);
                 self.run_until_idle(now, out);
@@ -211,6 +216,7 @@ impl Node {
             self.raft.next_timeout(),
             self.controller.next_timeout(),
             self.snapshot_timeout(),
+            self.burst_timeout(),
             self.registration_timeout(),
             self.forwarded_change_timeout(),
         ]
@@ -464,6 +470,7 @@ impl Node {
                 self.step_raft(now, RaftEvent::TransferLeader { to: None });
             }
             ControllerAction::Explain { token, why } => out.push(Action::Explain { token, why }),
+            ControllerAction::Resume { token } => out.push(Action::Resume { token }),
             ControllerAction::Log { level, message } => out.push(Action::Log { level, message }),
             ControllerAction::Fatal { message } => self.fail(message, out),
             ControllerAction::UpgradeKraftVersion { token, level, validate_only } => {

@@ -1,7 +1,7 @@
 use crate::Status;
 use crate::node::Node;
 use quorate_base::{NodeId, OffsetAndEpoch, Time};
-use quorate_controller::{FastFencing, FencingResults};
+use quorate_controller::{BacklogSize, FastFencing, FencingResults};
 use std::time::Duration;
 
 /// Everything that health checks and metrics show about a node, except for the committed image.
@@ -21,6 +21,8 @@ pub struct QuorumView {
     pub next_timeout: Option<(Time, &'static str)>,
     /// The value of `quorate.fast.fencing`, and the results of its guesses.
     pub fast_fencing: (FastFencing, FencingResults),
+    /// The work that waits for later steps.
+    pub backlog: BacklogSize,
 }
 
 impl Node {
@@ -38,6 +40,7 @@ impl Node {
                 self.controller.fast_fencing(),
                 self.controller.fencing_results().clone(),
             ),
+            backlog: self.controller.backlog(),
         }
     }
 

@@ -3,8 +3,8 @@
 use quorate_base::NodeId;
 use quorate_node::Event;
 use quorate_protocol::AnyResponse;
-use quorate_protocol::messages::CreateTopicsResponse;
 use quorate_protocol::messages::fetch_response::PartitionData;
+use quorate_protocol::messages::{CreateTopicsResponse, DeleteTopicsRequest};
 use quorate_testkit::driver::{Driver, config, create_topic, fetch, heartbeat, registration};
 use std::time::Duration;
 
@@ -166,6 +166,31 @@ fn snapshot_is_written_after_enough_bytes() {
         assert!(batch_ends_there, "{id} is at the end of a batch");
         assert!(image.topics.topic_count() > 0);
     }
+}
+
+#[test]
+fn snapshot_waits_for_the_end_of_a_burst() {
+    let mut config = config();
+    config.snapshots.max_bytes_between = 1500;
+    let mut driver = Driver::start(config);
+    driver.broker(11);
+    let before = driver.snapshots.len();
+    for n in 0..3 {
+        created(driver.ask(7, create_topic(&format!("topic-{n}"), 1_000, 1)));
+        driver.pass(Duration::from_millis(300));
+    }
+    assert_eq!(driver.snapshots.len(), before);
+    driver.pass(Duration::from_millis(300));
+    assert_eq!(driver.snapshots.len(), before + 1);
+
+    // A burst that does not end still gets snapshots.
+    for n in 0..3 {
+        created(driver.ask(7, create_topic(&format!("short-{n}"), 3_000, 1)));
+        let topic_names = vec![format!("short-{n}").into()];
+        driver
+            .ask(5, DeleteTopicsRequest { topic_names, timeout_ms: 60_000, ..Default::default() });
+    }
+    assert!(driver.snapshots.len() > before + 1);
 }
 
 #[test]

@@ -99,14 +99,13 @@ fn next(racks: &mut [Rack], extras: usize, prng: &mut Prng) -> Vec<usize> {
     // The racks with most extra replicas left go first. So no rack ever has more of them left than there are
     // partitions.
     racks.sort_by_cached_key(|it| (Reverse(it.extras), prng.next_u64()));
-    let mut chosen = Vec::new();
+    let mut chosen: Vec<Turn> = Vec::new();
     for (at, rack) in racks.iter_mut().enumerate() {
         let extra = usize::from(at < extras);
         rack.extras -= extra;
-        let taken: Vec<Turn> =
-            (0..rack.each + extra).filter_map(|_| rack.queue.pop_first()).collect();
-        rack.queue.extend(taken.iter().map(|it| it.after_one_more(prng)));
-        chosen.extend(taken);
+        let before = chosen.len();
+        chosen.extend((0..rack.each + extra).filter_map(|_| rack.queue.pop_first()));
+        rack.queue.extend(chosen[before..].iter().map(|it| it.after_one_more(prng)));
     }
     chosen.sort_unstable_by_key(|it| (it.fenced, it.lot));
     chosen.into_iter().map(|it| it.broker).collect()

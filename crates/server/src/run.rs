@@ -9,6 +9,7 @@ use crate::driver::disk::DiskThread;
 use crate::driver::meter::CoreView;
 use crate::driver::queue::{CoreQueue, QuorumRole, core_queue};
 use crate::driver::replay::ReplayThread;
+use crate::driver::retired::RetiredImages;
 use crate::driver::snapshots::{SnapshotThread, SnapshotTools};
 use crate::driver::source::{DiskSource, LogSource};
 use crate::driver::votes::VoteThread;
@@ -30,7 +31,6 @@ use crate::{logging, random};
 use quorate_base::{NodeId, Prng};
 use quorate_config::address::Listener;
 use quorate_config::{ConfigError, Properties, ServerConfig, combined};
-use quorate_controller::ReadView;
 use quorate_metadata::Image;
 use quorate_node::Event;
 use quorate_node_io::VoteFiles;
@@ -41,7 +41,6 @@ use quorate_storage::{
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thiserror::Error;
@@ -374,11 +373,6 @@ impl Server {
         let audit = Arc::new(audit);
         let (standing, _) = watch::channel(QuorumRole::default());
         let (reads, reads_seen) = watch::channel(None);
-        let (retired, to_drop) = channel::<Arc<ReadView>>();
-        // Freeing a large image takes as long as building it, so another thread does it.
-        std::thread::Builder::new()
-            .name("quorate-drop".to_owned())
-            .spawn(move || to_drop.into_iter().for_each(drop))?;
         let tools = CoreTools {
             clock,
             inbox,
@@ -393,7 +387,7 @@ impl Server {
             telemetry: telemetry.clone(),
             published,
             reads,
-            retired,
+            retired: RetiredImages::start()?,
         };
         let quotas = ConnectionQuotas::with_dynamic_config(
             &config.network,

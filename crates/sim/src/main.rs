@@ -9,14 +9,15 @@ use std::time::Instant;
 
 const USAGE: &str = "\
 usage: quorate-sim [--seeds N] [--start-seed S] [--threads N] [--verbose] [--keep-going]
-                   [--mutant NAME] [--mistakes | --mistake NAME]
+                   [--mutant NAME] [--mistakes | --mistake NAME] [--storms]
 
 Runs N seeds (default 100) from S (default 0) on that many threads (default 2). Stops at the first
 failing seed, unless told to keep going, and prints what reproduces it.
   --verbose      all transitions to standard error
   --mutant NAME  with this bug put in
   --mistakes     an operator makes a mistake in every run
-  --mistake NAME this one";
+  --mistake NAME this one
+  --storms       many brokers fail at once, and decisions about them take many steps";
 
 struct Args {
     seeds: u64,
@@ -24,6 +25,7 @@ struct Args {
     threads: u64,
     verbose: bool,
     keep_going: bool,
+    storms: bool,
     mutant: Option<Mutant>,
     /// In every run; that one, or any.
     mistakes: Option<Option<Mistake>>,
@@ -36,6 +38,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         threads: 2,
         verbose: false,
         keep_going: false,
+        storms: false,
         mutant: None,
         mistakes: None,
     };
@@ -49,6 +52,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--threads" => args.threads = number(value()?)?.max(1),
             "--verbose" => args.verbose = true,
             "--keep-going" => args.keep_going = true,
+            "--storms" => args.storms = true,
             "--mutant" => {
                 let name = value()?;
                 let found = Mutant::ALL.iter().find(|(known, ..)| *known == name);
@@ -87,6 +91,9 @@ fn main() -> ExitCode {
         let mut options = Options { mutant: args.mutant, ..Options::draw(seed) };
         if let Some(mistake) = args.mistakes {
             options = options.mistaken(mistake);
+        }
+        if args.storms {
+            options = options.stormy();
         }
         let outcome = run(&options, args.verbose);
         let mut totals = totals.lock().expect("no run panics outside of itself");

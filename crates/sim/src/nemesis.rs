@@ -203,6 +203,14 @@ impl World {
             Fault::Terminate => self.step_unless_frozen(victim, Event::Shutdown),
             Fault::AddVoter | Fault::RemoveVoter => self.change_voters(fault, victim),
             Fault::RaiseKraftVersion => self.raise_kraft_version(victim),
+            Fault::Broker if self.options.storm_step.is_some() => {
+                let thirds = 1 + self.nemesis.prng.below(3);
+                for id in self.brokers.keys().copied().collect::<Vec<_>>() {
+                    if self.nemesis.prng.chance(thirds, 3) {
+                        self.inject_broker_fault(id);
+                    }
+                }
+            }
             Fault::Broker => {
                 let ids: Vec<NodeId> = self.brokers.keys().copied().collect();
                 let id = ids[self.nemesis.prng.below(ids.len() as u64) as usize];

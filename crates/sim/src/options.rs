@@ -2,6 +2,7 @@
 //! that some seeds are all crashes and others all partitions (swarm testing).
 
 use crate::mutant::Mutant;
+use crate::nemesis::{FAULTS, Fault};
 use crate::operator::Mistake;
 use quorate_base::{NodeId, Prng};
 use std::time::Duration;
@@ -92,6 +93,8 @@ pub struct Options {
     pub metadata_level: Option<i16>,
     /// Eligible leader replicas are switched on, with this `min.insync.replicas`.
     pub elr_with_min_insync: Option<i32>,
+    /// Many brokers fail at once, and the controller looks at this many partitions in one step.
+    pub storm_step: Option<usize>,
 }
 
 impl Options {
@@ -102,9 +105,8 @@ impl Options {
         let voters = if p.chance(1, 2) { Voters::Static } else { Voters::Dynamic };
         let voter_count = *pick(p, &[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
         let observer_count = *pick(p, &[0, 0, 1, 1, 2]);
-        let weights = (0..crate::nemesis::FAULTS.len())
-            .map(|_| if p.chance(1, 3) { 0 } else { 1 + p.below(10) })
-            .collect();
+        let weights =
+            (0..FAULTS.len()).map(|_| if p.chance(1, 3) { 0 } else { 1 + p.below(10) }).collect();
         let node_count = voter_count + observer_count;
         let old = *pick(p, &[0, 0, 0, 1, 2, node_count]);
         let without_pre_vote = (1..=old.min(node_count)).map(NodeId).collect();
@@ -148,7 +150,25 @@ impl Options {
             timeout_percent: *pick(p, &[25, 100, 100]),
             metadata_level,
             elr_with_min_insync: elr.filter(|_| metadata_level.is_none()),
+            storm_step: None,
         }
+    }
+
+    /// The same with storms. The steps are tiny, so that a few partitions need many of them.
+    pub fn stormy(mut self) -> Options {
+        let p = &mut Prng::new(self.seed ^ 0x0073_746f_726d);
+        self.storm_step = Some(*pick(p, &[1, 1, 1, 2, 8]));
+        self.broker_count = if p.chance(1, 50) { 200 } else { *pick(p, &[3, 3, 4, 6, 12]) };
+        // Sessions must have time to end.
+        self.trouble = self.trouble.max(Duration::from_secs(30));
+        let others: u64 = self.fault_weights.iter().sum();
+        for (fault, weight) in FAULTS.iter().zip(&mut self.fault_weights) {
+            if matches!(fault, Fault::Broker) {
+                *weight = 1 + others / 4;
+            }
+        }
+        self.fault_pause = self.fault_pause.max(Duration::from_millis(500));
+        self
     }
 
     /// The ids of the first voters.

@@ -4,6 +4,8 @@ use crate::Options;
 use crate::trace::{COLUMNS, Trace};
 use crate::world::World;
 use quorate_base::{Epoch, NodeId, Offset, Time};
+use quorate_controller::BacklogSize;
+use quorate_metadata::{Found, Position};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
@@ -87,10 +89,11 @@ pub fn run(options: &Options, echo: bool) -> Outcome {
 
 fn failure(options: &Options, trace: &Trace, (message, location): (String, String)) -> Failure {
     let seed = options.seed;
+    let storms = if options.storm_step.is_some() { " --storms" } else { "" };
     let report = format!(
         "seed {seed}: {message}\nat {location}\n\noptions: {options:#?}\n\nthe last transitions, with \
          the columns\n{COLUMNS}\n\n{}\n\nseed {seed}: {message}\nto see it again: cargo xtask sim \
-         --seeds 1 --start-seed {seed} --verbose",
+         --seeds 1 --start-seed {seed} --verbose{storms}",
         trace.lines(LINES).join("\n"),
     );
     Failure { message, location, report }
@@ -216,6 +219,21 @@ fn unsettled(
     for (id, broker) in &world.brokers {
         if broker.epoch.is_none() || broker.fenced || broker.replica.applied < reached {
             return Some(format!("b{id} does not work at {reached}: {}", broker.summary()));
+        }
+    }
+    let node = &world.hosts[&active].process.as_ref().expect("it runs").node;
+    if world.options.storm_step.is_some() {
+        if node.quorum_view().backlog != BacklogSize::default() {
+            return Some(format!("c{active} is not done: {:?}", node.quorum_view().backlog));
+        }
+        let can_lead =
+            |id: &NodeId| node.committed().cluster.broker(*id).is_some_and(|it| it.is_active());
+        for Found { partition, .. } in node.committed().topics.leaderless(Position::default()) {
+            let eligible =
+                if partition.isr().is_empty() { partition.elr() } else { partition.isr() };
+            if eligible.iter().any(can_lead) {
+                return Some(format!("nobody elects a leader for {partition:?}"));
+            }
         }
     }
     for (id, acknowledged) in before {

@@ -101,6 +101,7 @@ impl Trace {
 /// As in the trace's second column.
 pub fn who(id: NodeId) -> String {
     match id.0 {
+        1001.. => format!("b{id}"),
         401.. => format!("r{id}"),
         201.. => format!("a{id}"),
         101.. => format!("b{id}"),

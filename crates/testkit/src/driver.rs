@@ -184,7 +184,10 @@ impl Driver {
                 }
                 Action::Fatal { message } => self.fatal = Some(message),
                 Action::Log { level: LogLevel::Error, message } => self.errors.push(message),
-                Action::RoleChanged { .. } | Action::Explain { .. } | Action::Log { .. } => {}
+                Action::RoleChanged { .. }
+                | Action::Explain { .. }
+                | Action::Resume { .. }
+                | Action::Log { .. } => {}
                 // A node that a request names (as a new voter) does not exist, so calls to it fail.
                 Action::Send { rpc, .. } => {
                     self.step(Event::PeerAnswered { rpc, result: Err(RpcFailure::Refused) });

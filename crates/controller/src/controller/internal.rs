@@ -4,9 +4,9 @@
 
 use super::{Controller, Step};
 use crate::contained::contained;
-use crate::decide::brokers::fence_dead_broker;
+use crate::decide::brokers::check_broker_epoch;
 use crate::decide::controllers::{needs_registration, own_registration, register_controller};
-use crate::periodic::Task;
+use crate::periodic::{SOON, Task};
 use crate::{Draft, Env, FastFencing, LogLevel, RequestContext};
 use quorate_base::{Incident, NodeId, Time};
 use quorate_protocol::ControllerRequest;
@@ -19,9 +19,10 @@ impl Controller {
         }
         let request = own_registration(&self.config);
         let context = RequestContext::internal(0);
-        let draft = self.draft_internally(step, "own registration", |env, draft| {
-            register_controller(env, draft, &context, &request);
-        });
+        let draft =
+            self.draft_internally(step, self.draft(step), "own registration", |env, draft| {
+                register_controller(env, draft, &context, &request);
+            });
         draft.into_iter().for_each(|it| self.append(step, it));
     }
 
@@ -50,13 +51,35 @@ impl Controller {
             );
             step.log(LogLevel::Info, message);
         }
-        if mode != FastFencing::On {
-            return;
+        // A wrong guess costs one fencing and unfencing, never data.
+        if mode == FastFencing::On && !self.backlog.is_busy_with(broker) {
+            self.heartbeats.end_session(broker, epoch);
+            self.on_session_ended(step, (broker, epoch), "fencing of a dead broker");
         }
-        let draft = self.draft_internally(step, "fencing of a dead broker", |env, draft| {
-            fence_dead_broker(env, draft, broker, epoch);
-        });
-        draft.into_iter().for_each(|it| self.append(step, it));
+    }
+
+    fn on_session_ended(
+        &mut self,
+        step: &mut Step<'_>,
+        (broker, epoch): (NodeId, i64),
+        task: &str,
+    ) {
+        // The session may belong to an incarnation that was replaced or unregistered.
+        if check_broker_epoch(self.timeline.latest().latest(), broker, epoch).is_ok() {
+            self.fence(step, self.draft(step), broker, task);
+        }
+    }
+
+    /// A heartbeat counts from its arrival. One that has arrived before a session ended may be the one that extends it.
+    pub(super) fn on_heartbeats_queued(&mut self, now: Time, since: Time) {
+        if self.heartbeats.next_expiry().is_some_and(|end| since < end && end <= now) {
+            self.no_fencing_until = now + SOON;
+        }
+    }
+
+    /// When the next broker is fenced, unless it sends a heartbeat.
+    pub(super) fn next_fencing(&self) -> Option<Time> {
+        self.heartbeats.next_expiry().map(|it| it.max(self.no_fencing_until))
     }
 
     /// A request shows that its process runs. That may be a surprise: it seemed dead, or another one has its id.
@@ -84,30 +107,37 @@ impl Controller {
             return;
         }
         self.guesses.judge(step.now.time);
+        // One broker at a time, in the order of their last contact.
+        if self.next_fencing().is_some_and(|at| at <= step.now.time)
+            && let Some(session) = self.heartbeats.take_expired(step.now.time)
+        {
+            self.on_session_ended(step, session, "broker session");
+        }
         for task in Task::ALL {
             // One task's records may make another task unnecessary: the log is not idle any more.
-            if !self.periodic.is_due(task, step.now.time, &self.heartbeats) {
+            if !self.periodic.is_due(task, step.now.time) {
                 continue;
             }
             let mut periodic = self.periodic;
             let run = |env: &mut Env<'_>, draft: &mut Draft| periodic.run(task, env, draft);
-            let Some(draft) = self.draft_internally(step, task.why(), run) else {
+            let Some(draft) = self.draft_internally(step, self.draft(step), task.why(), run) else {
                 self.periodic.postpone(task, step.now.time);
                 continue;
             };
             self.periodic = periodic;
             self.append(step, draft);
         }
+        self.work_on_backlog(step);
     }
 
     /// Makes a decision. If it panics, nothing is written, and the log says which one it was.
-    fn draft_internally(
+    pub(super) fn draft_internally(
         &mut self,
         step: &mut Step<'_>,
+        mut draft: Draft,
         what: &str,
         decide: impl FnOnce(&mut Env<'_>, &mut Draft),
     ) -> Option<Draft> {
-        let mut draft = self.draft(step);
         let survives = self.config.survives_panics;
         match contained(survives, || decide(&mut self.env(step), &mut draft)) {
             Ok(()) => Some(draft),

@@ -4,16 +4,22 @@
 //! for fencing and unregistering, first for unfencing and controlled shutdown. For two events, the caller pushes the
 //! registration afterwards: after a restart ([`on_unclean_shutdown`], [`on_clean_restart`]) the RegisterBroker record
 //! of the new incarnation, and after [`on_directories_offline`] the remaining directories.
+//!
+//! If the partitions are too many for one step, [`continue_work`] changes them. See [`crate::pace`].
 
 use crate::cluster_view::{ClusterView, ElectionConfigCache, TopicElectionConfig, push_all};
+use crate::decide::catch_up::catch_up;
 use crate::decide::elections;
+use crate::leaving::Departure;
+use crate::pace::Work;
 use crate::partition_change::{Election, PartitionChange};
-use crate::{ControllerConfig, Draft, Env};
+use crate::{Draft, Env};
 use quorate_base::{NodeId, Uuid};
-use quorate_metadata::{Broker, Image, Partition};
+use quorate_metadata::{Broker, Found, Image, Partition, Position};
 use quorate_protocol::records::{
     BrokerRegistrationChangeRecord, PartitionChangeRecord, UnregisterBrokerRecord,
 };
+use std::ops::Range;
 
 /// Kafka's limit for preferred elections in one run (`MAX_ELECTIONS_PER_IMBALANCE`).
 pub const MAX_ELECTIONS_PER_IMBALANCE: usize = 1_000;
@@ -25,12 +31,8 @@ const IN_CONTROLLED_SHUTDOWN: i8 = 1;
 /// Fences a broker: it leaves every ISR, its partitions get other leaders, then its registration becomes fenced. The
 /// broker must be registered.
 pub fn on_broker_fenced(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) {
-    let changes = {
-        let image = draft.image();
-        leave(image, env.config, BrokerOverride::as_removed(broker), in_isr_of(image, broker))
-    };
     let epoch = registered(draft.image(), broker).epoch;
-    push_all(draft, changes);
+    depart(env, draft, broker, &Departure::Fenced);
     draft.push(BrokerRegistrationChangeRecord {
         broker_id: broker.0,
         broker_epoch: epoch,
@@ -41,10 +43,13 @@ pub fn on_broker_fenced(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) {
 
 /// Unfences a broker, then elects leaders for partitions without one. The broker must be registered.
 pub fn on_broker_unfenced(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) {
-    let changes = {
-        let image = draft.image();
-        leave(image, env.config, BrokerOverride::as_unfenced(broker), image.topics.leaderless())
-    };
+    let mut changes = Vec::new();
+    if draft.pace.needs_steps(draft.image().topics.count_without_leader()) {
+        draft.pace.work.push(Work::Elect);
+    } else {
+        let leaderless = draft.image().topics.leaderless(Position::default());
+        changes = elect(&draft.view(env.config), Some(broker), leaderless);
+    }
     let epoch = registered(draft.image(), broker).epoch;
     draft.push(BrokerRegistrationChangeRecord {
         broker_id: broker.0,
@@ -55,34 +60,17 @@ pub fn on_broker_unfenced(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) 
     push_all(draft, changes);
 }
 
-/// False if the return of this broker certainly changes nothing for a partition without a leader.
-fn may_change(
-    view: &ClusterView<'_>,
-    rules: TopicElectionConfig,
-    partition: &Partition,
-    returned: NodeId,
-) -> bool {
-    let candidates = [partition.isr(), partition.elr(), partition.last_known_elr()];
-    candidates.into_iter().flatten().any(|it| *it == returned || view.is_active(*it))
-        || partition.is_reassigning()
-        || rules.unclean_election
-        || !partition.elr().is_empty() && !keeps_elr(view, rules, partition)
-}
-
-/// Whether the eligible leader replicas stay: there are some only while the ISR is too small.
-fn keeps_elr(view: &ClusterView<'_>, rules: TopicElectionConfig, partition: &Partition) -> bool {
-    view.image().features.elr_enabled() && partition.isr().len() < rules.min_isr
-}
-
 /// Starts (or continues) a controlled shutdown. The registration is changed once. The broker gives up its leaderships
 /// and leaves its ISRs as far as other replicas can take over. The broker must be registered.
 pub fn on_controlled_shutdown(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) {
-    let changes = {
-        let image = draft.image();
-        leave(image, env.config, BrokerOverride::as_removed(broker), in_isr_of(image, broker))
-    };
     let registration = registered(draft.image(), broker);
     let (epoch, already) = (registration.epoch, registration.in_controlled_shutdown);
+    let mut changes = Vec::new();
+    if draft.pace.needs_steps(draft.image().topics.count_naming_at_most(broker)) {
+        draft.pace.work.push(Work::Depart(broker, Departure::ShutDown));
+    } else {
+        changes = take_out(&draft.view(env.config), broker, &Departure::ShutDown);
+    }
     if !already {
         draft.push(BrokerRegistrationChangeRecord {
             broker_id: broker.0,
@@ -97,20 +85,8 @@ pub fn on_controlled_shutdown(env: &mut Env<'_>, draft: &mut Draft, broker: Node
 /// Removes a broker: it leaves its ISRs, then its registration is removed. As in Kafka it stays in ELRs, because it may
 /// return with all its records; those partitions are only checked for a new leader. The broker must be registered.
 pub fn on_broker_unregistered(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) {
-    let changes = {
-        let image = draft.image();
-        let mut changes =
-            leave(image, env.config, BrokerOverride::as_removed(broker), in_isr_of(image, broker));
-        changes.extend(leave(
-            image,
-            env.config,
-            BrokerOverride::as_removed(broker),
-            image.topics.eligible_on(broker),
-        ));
-        changes
-    };
     let epoch = registered(draft.image(), broker).epoch;
-    push_all(draft, changes);
+    depart(env, draft, broker, &Departure::Unregistered);
     draft.push(UnregisterBrokerRecord {
         broker_id: broker.0,
         broker_epoch: epoch,
@@ -122,33 +98,13 @@ pub fn on_broker_unregistered(env: &mut Env<'_>, draft: &mut Draft, broker: Node
 /// records. With ELR enabled, it is removed from ISRs and ELRs (KIP-966). Without, it leaves the ISRs as if fenced. The
 /// caller pushes the RegisterBroker record afterwards.
 pub fn on_unclean_shutdown(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) {
-    if !draft.image().features.elr_enabled() {
-        return on_clean_restart(env, draft, broker);
-    }
-    let (in_isr, in_elr) = {
-        let image = draft.image();
-        let in_isr =
-            leave(image, env.config, BrokerOverride::as_unclean(broker), in_isr_of(image, broker));
-        let in_elr = leave(
-            image,
-            env.config,
-            BrokerOverride::as_unclean(broker),
-            image.topics.eligible_on(broker),
-        );
-        (in_isr, in_elr)
-    };
-    push_all(draft, in_isr);
-    push_all(draft, in_elr);
+    depart(env, draft, broker, &Departure::UncleanRestart);
 }
 
 /// A broker registers with a new incarnation after a clean shutdown (it named its previous epoch). It leaves the ISRs
 /// as if fenced, and stays in the ELRs. The caller pushes the RegisterBroker record afterwards.
 pub fn on_clean_restart(env: &mut Env<'_>, draft: &mut Draft, broker: NodeId) {
-    let changes = {
-        let image = draft.image();
-        leave(image, env.config, BrokerOverride::as_removed(broker), in_isr_of(image, broker))
-    };
-    push_all(draft, changes);
+    depart(env, draft, broker, &Departure::CleanRestart);
 }
 
 /// Directories of a broker failed: the replicas in them leave their ISRs. Directories that the broker does not have are
@@ -160,74 +116,103 @@ pub fn on_directories_offline(
     broker: NodeId,
     offline: &[Uuid],
 ) {
-    let changes = {
-        let image = draft.image();
-        let listed = registered(image, broker).directories.iter();
-        let mut changes = Vec::new();
-        for directory in listed.filter(|it| offline.contains(it)) {
-            let there = partitions_in(image, broker, *directory);
-            changes.extend(leave(image, env.config, BrokerOverride::as_removed(broker), there));
-        }
-        changes
-    };
-    push_all(draft, changes);
+    let listed = registered(draft.image(), broker).directories.iter().copied();
+    let failed = listed.filter(|it| offline.contains(it)).collect();
+    depart(env, draft, broker, &Departure::Directories(failed));
 }
 
-/// Returns partitions to their preferred leaders, at most `max_changes` of them. True if there may be more, so that the
-/// caller should repeat it soon.
-pub fn balance_preferred_leaders(env: &mut Env<'_>, draft: &mut Draft, max_changes: usize) -> bool {
-    let changes = {
-        let view = ClusterView::new(draft.image(), env.config);
-        let mut rules = ElectionConfigCache::new(&view);
-        let mut changes = Vec::new();
-        for (topic, index) in draft.image().topics.without_preferred_leader() {
-            if changes.len() >= max_changes {
-                break;
-            }
-            let partition = draft.image().topics.partition(topic, index);
-            let partition = partition.expect("an indexed partition exists");
-            let change = view.with_partition_context(partition, rules.rules(topic), |around| {
-                PartitionChange::new(partition, topic, index, around)
-                    .election(Election::Preferred)
-                    .build()
-            });
-            changes.extend(change);
-        }
-        changes
-    };
-    let more = changes.len() >= max_changes;
-    push_all(draft, changes);
-    more
+/// Changes all partitions for a departure, unless earlier steps have done that.
+fn depart(env: &Env<'_>, draft: &mut Draft, broker: NodeId, departure: &Departure) {
+    if !draft.pace.has_departed(broker, departure) {
+        let changes = take_out(&draft.view(env.config), broker, departure);
+        push_all(draft, changes);
+    }
 }
 
-/// Elects out-of-sync leaders for partitions without a leader, if the topic allows it, at most `max`. True if there may
-/// be more.
-pub fn elect_unclean(env: &mut Env<'_>, draft: &mut Draft, max: usize) -> bool {
-    let changes = {
-        let view = ClusterView::new(draft.image(), env.config);
-        let mut rules = ElectionConfigCache::new(&view);
-        let mut changes = Vec::new();
-        for (topic, index, partition) in draft.image().topics.leaderless() {
-            if changes.len() >= max {
-                break;
+/// Makes one step of work: looks at up to `step` of the remaining partitions. Returns where the next step begins; `None` if the
+/// work is done.
+pub(crate) fn continue_work(
+    env: &Env<'_>,
+    draft: &mut Draft,
+    work: &Work,
+    remaining: Range<Position>,
+    step: usize,
+) -> Option<Position> {
+    let view = draft.view(env.config);
+    let topics = &view.image().topics;
+    let remains = |it: &Found<'_>| it.position < remaining.end;
+    let (changes, next) = match work {
+        Work::Depart(broker, _) => {
+            let mut named = topics.naming(*broker, remaining.start).take_while(remains);
+            let (mut rules, mut changes) = (ElectionConfigCache::new(&view), Vec::new());
+            for found @ Found { topic, index, partition, .. } in named.by_ref().take(step) {
+                catch_up(&view, || rules.rules_of(&found), (topic, index, partition), &mut changes);
             }
-            let rules = rules.rules(topic);
-            if rules.unclean_election {
-                changes.extend(elections::elect(
-                    &view,
-                    partition,
-                    topic,
-                    index,
-                    rules,
-                    Election::Unclean,
-                ));
-            }
+            (changes, named.next().map(|it| it.position))
         }
-        changes
+        Work::Elect => {
+            let mut leaderless = topics.leaderless(remaining.start).take_while(remains);
+            let changes = elect(&view, None, leaderless.by_ref().take(step));
+            (changes, leaderless.next().map(|it| it.position))
+        }
+        Work::Turn(_) => return None,
     };
-    let more = changes.len() >= max;
     push_all(draft, changes);
-    more
+    next
+}
+
+/// Returns partitions to their preferred leaders, at most `max_changes` of them. It begins at `next`, and moves that on.
+/// True if there may be more, so that the caller should repeat it soon.
+pub fn balance_preferred_leaders(
+    env: &mut Env<'_>,
+    draft: &mut Draft,
+    max_changes: usize,
+    next: &mut Position,
+) -> bool {
+    let found = draft.image().topics.not_preferred(*next);
+    let (changes, rest) = elect_some(env, draft, found, Election::Preferred, max_changes);
+    push_all(draft, changes);
+    *next = rest.unwrap_or_default();
+    rest.is_some()
+}
+
+/// Like [`balance_preferred_leaders`], but elects out-of-sync leaders for partitions without a leader, if the topic allows
+/// it.
+pub fn elect_unclean(
+    env: &mut Env<'_>,
+    draft: &mut Draft,
+    max_changes: usize,
+    next: &mut Position,
+) -> bool {
+    let found = draft.image().topics.leaderless(*next);
+    let (changes, rest) = elect_some(env, draft, found, Election::Unclean, max_changes);
+    push_all(draft, changes);
+    *next = rest.unwrap_or_default();
+    rest.is_some()
+}
+
+/// The elections of one step, and the first partition that it did not look at.
+fn elect_some<'a>(
+    env: &Env<'_>,
+    draft: &Draft,
+    partitions: impl Iterator<Item = Found<'a>>,
+    election: Election,
+    max_changes: usize,
+) -> (Vec<PartitionChangeRecord>, Option<Position>) {
+    let view = draft.view(env.config);
+    let mut rules = ElectionConfigCache::new(&view);
+    let mut changes = Vec::new();
+    for (seen, found) in partitions.enumerate() {
+        let Found { position, topic, index, partition, .. } = found;
+        if changes.len() >= max_changes || draft.pace.needs_steps(seen + 1) {
+            return (changes, Some(position));
+        }
+        let rules = rules.rules_of(&found);
+        if election != Election::Unclean || rules.unclean_election {
+            changes.extend(elections::elect(&view, partition, topic, index, rules, election));
+        }
+    }
+    (changes, None)
 }
 
 /// How a broker differs from its registration in the image, for the time of a decision.
@@ -249,8 +234,8 @@ impl BrokerOverride {
         BrokerOverride { as_removed: Some(broker), ..BrokerOverride::NOBODY }
     }
 
-    fn as_unfenced(broker: NodeId) -> BrokerOverride {
-        BrokerOverride { as_unfenced: Some(broker), ..BrokerOverride::NOBODY }
+    fn as_unfenced(broker: Option<NodeId>) -> BrokerOverride {
+        BrokerOverride { as_unfenced: broker, ..BrokerOverride::NOBODY }
     }
 
     fn as_unclean(broker: NodeId) -> BrokerOverride {
@@ -260,44 +245,108 @@ impl BrokerOverride {
 
 /// Replicas of `broker` leave the ISRs of these partitions.
 pub(crate) fn leave_isr(
-    image: &Image,
-    config: &ControllerConfig,
+    view: &ClusterView<'_>,
     broker: NodeId,
     partitions: Vec<(Uuid, i32)>,
 ) -> Vec<PartitionChangeRecord> {
-    leave(image, config, BrokerOverride::as_removed(broker), known(image, partitions.into_iter()))
+    let (mut rules, who) = (ElectionConfigCache::new(view), BrokerOverride::as_removed(broker));
+    let leave = |(topic, index)| {
+        let partition = view.image().topics.partition(topic, index).expect("it was checked");
+        change(view, rules.rules(topic), who, (topic, index, partition))
+    };
+    partitions.into_iter().filter_map(leave).collect()
 }
 
 /// Topic, index, and the partition itself.
-type Known<'a> = (Uuid, i32, &'a Partition);
+pub(crate) type Known<'a> = (Uuid, i32, &'a Partition);
 
-fn known<'a>(
-    image: &'a Image,
-    partitions: impl Iterator<Item = (Uuid, i32)>,
-) -> impl Iterator<Item = Known<'a>> {
-    partitions.map(|(topic, index)| {
-        let partition = image.topics.partition(topic, index);
-        (topic, index, partition.expect("an indexed partition exists"))
-    })
+/// The changes of all partitions for a departure that is decided at once. Unfinished departures come first. As in Kafka,
+/// changes of ISRs come before those of ELRs, and failed directories come one after the other.
+fn take_out(
+    view: &ClusterView<'_>,
+    broker: NodeId,
+    departure: &Departure,
+) -> Vec<PartitionChangeRecord> {
+    let checks_elr = is_unclean(view, departure) || *departure == Departure::Unregistered;
+    let group = |partition: &Partition| match departure {
+        Departure::Directories(failed) => {
+            failed.iter().position(|it| partition.directory_on(broker) == Some(*it))
+        }
+        _ if partition.isr().contains(&broker) => Some(0),
+        _ => (checks_elr && partition.elr().contains(&broker)).then_some(1),
+    };
+    let mut rules = ElectionConfigCache::new(view);
+    let (mut changes, mut own) = (Vec::new(), Vec::new());
+    for found @ Found { topic, index, .. } in
+        view.image().topics.naming(broker, Position::default())
+    {
+        let mut rules = || rules.rules_of(&found);
+        let partition = catch_up(view, &mut rules, (topic, index, found.partition), &mut changes);
+        let Some(group) = group(&partition) else { continue };
+        let change = departure_change(view, rules(), broker, departure, (topic, index, &partition));
+        own.extend(change.map(|it| (group, it)));
+    }
+    own.sort_by_key(|(group, _)| *group);
+    changes.extend(own.into_iter().map(|(_, it)| it));
+    changes
 }
 
-fn leave<'a>(
-    image: &Image,
-    config: &ControllerConfig,
-    who: BrokerOverride,
-    partitions: impl Iterator<Item = Known<'a>>,
+/// Without ELRs, it makes no difference how a broker has stopped.
+fn is_unclean(view: &ClusterView<'_>, departure: &Departure) -> bool {
+    *departure == Departure::UncleanRestart && view.image().features.elr_enabled()
+}
+
+/// The change of one partition for a departure.
+pub(crate) fn departure_change(
+    view: &ClusterView<'_>,
+    rules: TopicElectionConfig,
+    broker: NodeId,
+    departure: &Departure,
+    known: Known<'_>,
+) -> Option<PartitionChangeRecord> {
+    let who = match is_unclean(view, departure) {
+        true => BrokerOverride::as_unclean(broker),
+        false => BrokerOverride::as_removed(broker),
+    };
+    change(view, rules, who, known)
+}
+
+/// Elects leaders for these partitions. `returned` may lead, although the image has it as fenced.
+fn elect<'a>(
+    view: &ClusterView<'_>,
+    returned: Option<NodeId>,
+    leaderless: impl Iterator<Item = Found<'a>>,
 ) -> Vec<PartitionChangeRecord> {
-    let view = ClusterView::new(image, config);
-    let mut rules = ElectionConfigCache::new(&view);
+    let (mut rules, who) = (ElectionConfigCache::new(view), BrokerOverride::as_unfenced(returned));
     let mut changes = Vec::new();
-    for known in partitions {
-        let rules = rules.rules(known.0);
+    for found @ Found { topic, index, .. } in leaderless {
+        let rules = rules.rules_of(&found);
+        let partition = catch_up(view, || rules, (topic, index, found.partition), &mut changes);
         // In a large outage, most partitions wait for other brokers.
-        if who.as_unfenced.is_none_or(|returned| may_change(&view, rules, known.2, returned)) {
-            changes.extend(change(&view, rules, who, known));
+        if partition.leader().is_none() && may_change(view, rules, &partition, returned) {
+            changes.extend(change(view, rules, who, (topic, index, &partition)));
         }
     }
     changes
+}
+
+/// False if an election certainly changes nothing for a partition without a leader.
+fn may_change(
+    view: &ClusterView<'_>,
+    rules: TopicElectionConfig,
+    partition: &Partition,
+    returned: Option<NodeId>,
+) -> bool {
+    let candidates = [partition.isr(), partition.elr(), partition.last_known_elr()];
+    candidates.into_iter().flatten().any(|it| Some(*it) == returned || view.is_active(*it))
+        || partition.is_reassigning()
+        || rules.unclean_election
+        || !partition.elr().is_empty() && !keeps_elr(view, rules, partition)
+}
+
+/// Whether the eligible leader replicas stay: there are some only while the ISR is too small.
+fn keeps_elr(view: &ClusterView<'_>, rules: TopicElectionConfig, partition: &Partition) -> bool {
+    view.image().features.elr_enabled() && partition.isr().len() < rules.min_isr
 }
 
 fn change(
@@ -331,22 +380,10 @@ fn registered(image: &Image, broker: NodeId) -> &Broker {
     image.cluster.broker(broker).expect("the broker was checked to be registered")
 }
 
-fn in_isr_of(image: &Image, broker: NodeId) -> impl Iterator<Item = Known<'_>> {
-    image.topics.held_by(broker).filter(move |(_, _, it)| it.isr().contains(&broker))
-}
-
-fn partitions_in(
-    image: &Image,
-    broker: NodeId,
-    directory: Uuid,
-) -> impl Iterator<Item = Known<'_>> {
-    let is_there = move |it: &Partition| it.directory_on(broker) == Some(directory);
-    image.topics.held_by(broker).filter(move |(_, _, it)| is_there(it))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ControllerConfig;
     use quorate_base::Prng;
     use quorate_protocol::MetadataRecord;
     use quorate_protocol::records::{
@@ -424,10 +461,10 @@ mod tests {
             let view = ClusterView::new(&image, &config);
             let rules = ElectionConfigCache::new(&view).rules(TOPIC);
             let partition = image.topics.partition(TOPIC, 0).expect("it was created");
-            let who = BrokerOverride::as_unfenced(NodeId(1));
+            let who = BrokerOverride::as_unfenced(Some(NodeId(1)));
             let changes = change(&view, rules, who, (TOPIC, 0, partition));
             let is_elected = changes.iter().any(|it| it.leader >= 0);
-            if may_change(&view, rules, partition, NodeId(1)) {
+            if may_change(&view, rules, partition, Some(NodeId(1))) {
                 elected += u32::from(is_elected);
             } else {
                 assert!(changes.is_none(), "{partition:?}: {changes:?}");

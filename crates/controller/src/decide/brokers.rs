@@ -8,9 +8,11 @@ use crate::decide::refused_registration::{Misfit, RefusedRegistration};
 use crate::decide::registration_limits::{
     DIRECTORIES_MAX, invalid_id, too_large, too_many_brokers,
 };
+use crate::leaving::Departure;
+use crate::pace::Postponed;
 use crate::{Draft, Env, Heartbeats, RequestContext};
 use quorate_base::{NodeId, Offset, Uuid};
-use quorate_metadata::{Broker, Image};
+use quorate_metadata::Image;
 use quorate_protocol::features::Feature;
 use quorate_protocol::messages::broker_registration_request::Feature as BrokerSupports;
 use quorate_protocol::messages::*;
@@ -26,28 +28,29 @@ const SECURITY_PROTOCOLS: std::ops::RangeInclusive<i16> = 0..=3;
 ///
 /// A new incarnation gets a new epoch, which is the offset of the first record of this decision, and is fenced until it
 /// has caught up. The same incarnation keeps epoch and fencing. An error contains its reason.
-pub fn register_broker(
+pub(crate) fn register_broker(
     env: &mut Env<'_>,
     draft: &mut Draft,
     _context: &RequestContext,
     request: &BrokerRegistrationRequest,
-) -> (BrokerRegistrationResponse, Option<RefusedRegistration>) {
-    match try_register(env, draft, request) {
-        Ok(broker_epoch) => {
+) -> Result<(BrokerRegistrationResponse, Option<RefusedRegistration>), Postponed> {
+    Ok(match check_registration(env, draft, request) {
+        Ok(()) => {
+            let broker_epoch = register(env, draft, request)?;
             (BrokerRegistrationResponse { broker_epoch, ..Default::default() }, None)
         }
         Err(refused) => {
             let error_code = refused.error.code();
             (BrokerRegistrationResponse { error_code, ..Default::default() }, Some(refused))
         }
-    }
+    })
 }
 
-fn try_register(
-    env: &mut Env<'_>,
-    draft: &mut Draft,
+fn check_registration(
+    env: &Env<'_>,
+    draft: &Draft,
     request: &BrokerRegistrationRequest,
-) -> Result<i64, RefusedRegistration> {
+) -> Result<(), RefusedRegistration> {
     let refuse = |error, why: &str| RefusedRegistration::new(error, why);
     if request.cluster_id != *env.config.cluster_id {
         let why = format!(
@@ -83,8 +86,7 @@ fn try_register(
             "it is still migrating from ZooKeeper: finish that with Kafka's own controllers of 3.9";
         return Err(refuse(ErrorCode::BrokerIdNotRegistered, why));
     }
-    let has_directories = draft.image().features.metadata_version().supports_directories();
-    if has_directories {
+    if draft.image().features.metadata_version().supports_directories() {
         check_directories(draft.image(), id, &request.log_dirs)?;
     }
     if !request
@@ -95,9 +97,19 @@ fn try_register(
         let why = "a listener has no name, no host, no port, or an unknown security protocol: check advertised.listeners";
         return Err(refuse(ErrorCode::InvalidRegistration, why));
     }
-    check_features(draft.image(), env.raft.kraft_version, &request.features)?;
+    check_features(draft.image(), env.raft.kraft_version, &request.features)
+}
 
-    let new_epoch = draft.next_offset();
+/// Returns the broker's epoch.
+fn register(
+    env: &mut Env<'_>,
+    draft: &mut Draft,
+    request: &BrokerRegistrationRequest,
+) -> Result<i64, Postponed> {
+    let id = NodeId(request.broker_id);
+    let previous = draft.image().cluster.broker(id);
+    let has_directories = draft.image().features.metadata_version().supports_directories();
+    let new_epoch = draft.next_offset() - draft.len() as Offset;
     let kept = previous
         .filter(|it| it.incarnation_id == request.incarnation_id)
         .map(|it| (it.epoch, it.fenced, it.in_controlled_shutdown));
@@ -105,9 +117,12 @@ fn try_register(
     if kept.is_none() {
         // An unregistered id may still be in an ISR as its only member. Below request version 3 a broker cannot report
         // how it stopped; -1 never equals an epoch. Without ELR it makes no difference.
-        match previous_epoch == Some(request.previous_broker_epoch) {
-            true => on_clean_restart(env, draft, id),
-            false => on_unclean_shutdown(env, draft, id),
+        if previous_epoch == Some(request.previous_broker_epoch) {
+            prepare(draft, id, Departure::CleanRestart)?;
+            on_clean_restart(env, draft, id);
+        } else {
+            prepare(draft, id, Departure::UncleanRestart)?;
+            on_unclean_shutdown(env, draft, id);
         }
     }
     let (epoch, fenced, in_controlled_shutdown) = kept.unwrap_or((new_epoch, true, false));
@@ -125,6 +140,18 @@ fn try_register(
         ..Default::default()
     });
     Ok(epoch)
+}
+
+/// Postpones a departure that is too large to be decided now.
+fn prepare(draft: &mut Draft, id: NodeId, departure: Departure) -> Result<(), Postponed> {
+    let partitions = draft.image().topics.count_naming_at_most(id);
+    draft.pace.depart(id, departure, partitions)
+}
+
+fn fence(env: &mut Env<'_>, draft: &mut Draft, id: NodeId) -> Result<(), Postponed> {
+    prepare(draft, id, Departure::Fenced)?;
+    on_broker_fenced(env, draft, id);
+    Ok(())
 }
 
 /// Whether Kafka's nodes can read a registration with this endpoint. An unknown security protocol or a missing name would stop them,
@@ -238,16 +265,15 @@ fn check_features(
 }
 
 /// BrokerHeartbeat: the broker is alive, and reports its metadata offset and the state that it wants.
-pub fn heartbeat(
+pub(crate) fn heartbeat(
     env: &mut Env<'_>,
     draft: &mut Draft,
     _context: &RequestContext,
     request: &BrokerHeartbeatRequest,
-) -> BrokerHeartbeatResponse {
+) -> Result<BrokerHeartbeatResponse, Postponed> {
     let (id, epoch) = (NodeId(request.broker_id), request.broker_epoch);
-    let refuse = |error: ErrorCode| BrokerHeartbeatResponse {
-        error_code: error.code(),
-        ..Default::default()
+    let refuse = |error: ErrorCode| {
+        Ok(BrokerHeartbeatResponse { error_code: error.code(), ..Default::default() })
     };
     if let Err(error) = check_broker_epoch(draft.image(), id, epoch) {
         return refuse(error);
@@ -259,17 +285,27 @@ pub fn heartbeat(
     env.heartbeats.contact(id, epoch, env.now.time);
     let registered_at = env.heartbeats.registered_at(id).unwrap_or(epoch);
     let current = BrokerControlState::of(env.heartbeats, id);
-    let has_leaderships = || draft.image().topics.led_by(id).next().is_some();
+    // Until its last step, a controlled shutdown may still move a leadership.
+    let has_leaderships =
+        draft.image().topics.count_led_by(id) > 0 || draft.view(env.config).is_leaving(id);
     let next = current.next(env.heartbeats, request, registered_at, has_leaderships);
     if next != current {
         match next {
-            BrokerControlState::Fenced => on_broker_fenced(env, draft, id),
-            BrokerControlState::Unfenced => on_broker_unfenced(env, draft, id),
-            BrokerControlState::ControlledShutdown => on_controlled_shutdown(env, draft, id),
+            BrokerControlState::Fenced => fence(env, draft, id)?,
+            BrokerControlState::Unfenced => {
+                let leaderless = draft.image().topics.count_without_leader();
+                draft.pace.take_turn(id, leaderless)?;
+                on_broker_unfenced(env, draft, id);
+            }
+            BrokerControlState::ControlledShutdown => {
+                let partitions = draft.image().topics.count_naming_at_most(id);
+                draft.pace.take_turn(id, partitions)?;
+                on_controlled_shutdown(env, draft, id);
+            }
             BrokerControlState::ShutdownNow => {
                 // It is already fenced, so there is nothing to write, and it may shut down.
                 if !is_fenced(draft.image(), id) {
-                    on_broker_fenced(env, draft, id);
+                    fence(env, draft, id)?;
                 }
             }
         }
@@ -284,22 +320,22 @@ pub fn heartbeat(
         // Kafka.
         env.heartbeats.end_session(id, epoch);
     }
-    report_directories(env, draft, request);
-    BrokerHeartbeatResponse {
+    if draft.image().features.metadata_version().supports_directories() {
+        report_offline(env, draft, request)?;
+    }
+    report_cordoned(draft, request);
+    Ok(BrokerHeartbeatResponse {
         is_caught_up: request.current_metadata_offset >= registered_at,
         is_fenced: next.is_fenced(),
         should_shut_down: next == BrokerControlState::ShutdownNow,
         ..Default::default()
-    }
+    })
 }
 
-/// Offline and cordoned directories, as far as the finalized metadata.version supports them.
-fn report_directories(env: &mut Env<'_>, draft: &mut Draft, request: &BrokerHeartbeatRequest) {
+/// Cordoned directories, if the finalized metadata.version supports them.
+fn report_cordoned(draft: &mut Draft, request: &BrokerHeartbeatRequest) {
     let (id, broker_epoch) = (request.broker_id, request.broker_epoch);
     let version = draft.image().features.metadata_version();
-    if version.supports_directories() {
-        report_offline(env, draft, request);
-    }
     let Some(cordoned) = &request.cordoned_log_dirs else { return };
     if !version.supports_cordoned_dirs() {
         return;
@@ -319,16 +355,21 @@ fn report_directories(env: &mut Env<'_>, draft: &mut Draft, request: &BrokerHear
 }
 
 /// Handles directories that were online and are not any more. The last one is never removed: its broker stops itself.
-fn report_offline(env: &mut Env<'_>, draft: &mut Draft, request: &BrokerHeartbeatRequest) {
+fn report_offline(
+    env: &mut Env<'_>,
+    draft: &mut Draft,
+    request: &BrokerHeartbeatRequest,
+) -> Result<(), Postponed> {
     let id = NodeId(request.broker_id);
-    let Some(broker) = draft.image().cluster.broker(id) else { return };
+    let Some(broker) = draft.image().cluster.broker(id) else { return Ok(()) };
     let offline: BTreeSet<&Uuid> = request.offline_log_dirs.iter().collect();
     let is_offline = |it: &Uuid| offline.contains(it);
     let (offline, log_dirs): (Vec<Uuid>, Vec<Uuid>) =
         broker.directories.iter().partition(|it| is_offline(it));
     if offline.is_empty() {
-        return;
+        return Ok(());
     }
+    prepare(draft, id, Departure::Directories(offline.clone()))?;
     on_directories_offline(env, draft, id, &offline);
     if !log_dirs.is_empty() {
         draft.push(BrokerRegistrationChangeRecord {
@@ -338,6 +379,7 @@ fn report_offline(env: &mut Env<'_>, draft: &mut Draft, request: &BrokerHeartbea
             ..Default::default()
         });
     }
+    Ok(())
 }
 
 /// A broker's state from heartbeat to heartbeat.
@@ -374,7 +416,7 @@ impl BrokerControlState {
         heartbeats: &Heartbeats,
         request: &BrokerHeartbeatRequest,
         registered_at: Offset,
-        has_leaderships: impl Fn() -> bool,
+        has_leaderships: bool,
     ) -> BrokerControlState {
         match (self, request.want_fence, request.want_shut_down) {
             (BrokerControlState::Fenced, _, true) => BrokerControlState::ShutdownNow,
@@ -387,7 +429,7 @@ impl BrokerControlState {
             }
             (BrokerControlState::Unfenced, true, true) => BrokerControlState::ShutdownNow,
             (BrokerControlState::Unfenced, true, false) => BrokerControlState::Fenced,
-            (BrokerControlState::Unfenced, false, true) => match has_leaderships() {
+            (BrokerControlState::Unfenced, false, true) => match has_leaderships {
                 true => BrokerControlState::ControlledShutdown,
                 false => BrokerControlState::ShutdownNow,
             },
@@ -396,7 +438,7 @@ impl BrokerControlState {
                 let handed_over = heartbeats.controlled_shutdown_offset(NodeId(request.broker_id));
                 let everybody_knows =
                     handed_over.is_none_or(|it| it <= heartbeats.lowest_active_offset());
-                match everybody_knows && !has_leaderships() {
+                match everybody_knows && !has_leaderships {
                     true => BrokerControlState::ShutdownNow,
                     false => BrokerControlState::ControlledShutdown,
                 }
@@ -415,49 +457,38 @@ fn is_fenced(image: &Image, id: NodeId) -> bool {
 
 /// UnregisterBroker: an operator removes a broker permanently. If it is still alive, its heartbeats are rejected from
 /// then on.
-pub fn unregister_broker(
+pub(crate) fn unregister_broker(
     env: &mut Env<'_>,
     draft: &mut Draft,
     _context: &RequestContext,
     request: &UnregisterBrokerRequest,
-) -> UnregisterBrokerResponse {
+) -> Result<UnregisterBrokerResponse, Postponed> {
     let id = NodeId(request.broker_id);
     if draft.image().cluster.broker(id).is_none() {
-        return UnregisterBrokerResponse {
+        return Ok(UnregisterBrokerResponse {
             error_code: ErrorCode::BrokerIdNotRegistered.code(),
             error_message: Some(KStr::from(format!("Broker ID {id} is not currently registered"))),
             ..Default::default()
-        };
+        });
     }
+    prepare(draft, id, Departure::Unregistered)?;
     on_broker_unregistered(env, draft, id);
     env.heartbeats.remove(id);
     // Kafka's success response has an empty message instead of none.
-    UnregisterBrokerResponse { error_message: Some(KStr::from("")), ..Default::default() }
+    Ok(UnregisterBrokerResponse { error_message: Some(KStr::from("")), ..Default::default() })
 }
 
-/// Fences the broker whose session ended first, if any has. True if one was fenced, so that the caller checks for the
-/// next one.
-pub fn fence_one_stale_broker(env: &mut Env<'_>, draft: &mut Draft) -> bool {
-    let Some((id, epoch)) = env.heartbeats.take_expired(env.now.time) else { return false };
-    fence_silent(env, draft, id, epoch);
-    true
-}
-
-/// A broker's process is known to be dead, so its session ends now. A wrong guess costs one fencing and unfencing,
-/// never data.
-pub fn fence_dead_broker(env: &mut Env<'_>, draft: &mut Draft, id: NodeId, epoch: i64) {
-    env.heartbeats.end_session(id, epoch);
-    fence_silent(env, draft, id, epoch);
-}
-
-fn fence_silent(env: &mut Env<'_>, draft: &mut Draft, id: NodeId, epoch: i64) {
-    // The session may belong to an incarnation that was replaced or unregistered, or to a broker that was never
-    // unfenced.
-    let stale = |it: &Broker| it.epoch == epoch && !it.fenced;
-    if draft.image().cluster.broker(id).is_some_and(stale) {
-        on_broker_fenced(env, draft, id);
+/// Fences a broker whose session has ended, unless it was never unfenced.
+pub(crate) fn fence_silent_broker(
+    env: &mut Env<'_>,
+    draft: &mut Draft,
+    id: NodeId,
+) -> Result<(), Postponed> {
+    if !is_fenced(draft.image(), id) {
+        fence(env, draft, id)?;
         env.heartbeats.fence(id);
     }
+    Ok(())
 }
 
 /// The check for every request that a broker makes for itself.

@@ -38,9 +38,9 @@ pub fn assign_replicas_to_dirs(
         _ => return refuse(ErrorCode::StaleBrokerEpoch),
     };
     // All changes are decided with the current image, as in Kafka.
-    let image = draft.image().clone();
+    let (image, leaving) = (draft.image().clone(), draft.pace.leaving.clone());
     let (directories, chosen) = check_all(&image, broker, request);
-    let view = ClusterView::new(&image, env.config);
+    let view = ClusterView::new(&image, env.config).without(&leaving);
     let mut rules = ElectionConfigCache::new(&view);
     let mut changes = Vec::new();
     for ((topic, index), directory) in &chosen {
@@ -55,7 +55,7 @@ pub fn assign_replicas_to_dirs(
     let offline = chosen.into_iter().filter(|(_, it)| !directory_is_online(*it, &online));
     let offline = offline.map(|(partition, _)| partition).collect::<BTreeSet<_>>();
     let offline = offline.into_iter().collect();
-    push_all(draft, broker_changes::leave_isr(&image, env.config, broker, offline));
+    push_all(draft, broker_changes::leave_isr(&view, broker, offline));
     AssignReplicasToDirsResponse { directories, ..Default::default() }
 }
 

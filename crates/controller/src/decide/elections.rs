@@ -1,6 +1,7 @@
 //! ElectLeaders: preferred and unclean elections that an operator requests (KIP-183, KIP-460).
 
 use crate::cluster_view::{ClusterView, TopicElectionConfig};
+use crate::decide::catch_up::is_behind;
 use crate::decide::refusal::{ApiError, code_and_text};
 use crate::partition_change::{Election, PartitionChange};
 use crate::{ControllerConfig, Draft, Env, MAX_RECORDS_PER_USER_OP, RequestContext};
@@ -66,7 +67,7 @@ fn elect_named(
         for index in requested.partitions.iter().copied() {
             let outcome =
                 find(draft.image(), &requested.topic, index).and_then(|(topic, partition)| {
-                    decide(config, draft.image(), topic, partition, index, election)
+                    decide(&draft.view(config), topic, partition, index, election)
                 });
             if let Ok(record) = &outcome {
                 push_within(draft, limit, record)?;
@@ -88,12 +89,13 @@ fn elect_needed(
     election: Election,
     limit: usize,
 ) -> Result<Vec<ReplicaElectionResult>, ApiError> {
-    let image = draft.image().clone();
+    let (image, leaving) = (draft.image().clone(), draft.pace.leaving.clone());
+    let view = ClusterView::new(&image, config).without(&leaving);
     let mut results = Vec::new();
     for topic in image.topics.iter_by_name() {
         let mut partitions = Vec::new();
         for (index, partition) in image.topics.partitions(topic.id) {
-            let outcome = decide(config, &image, topic, partition, index, election);
+            let outcome = decide(&view, topic, partition, index, election);
             match &outcome {
                 Err(refusal) if refusal.error == ErrorCode::ElectionNotNeeded => continue,
                 Err(_) => {}
@@ -138,8 +140,7 @@ fn find<'a>(
 }
 
 fn decide(
-    config: &ControllerConfig,
-    image: &Image,
+    view: &ClusterView<'_>,
     topic: &Topic,
     partition: &Partition,
     index: i32,
@@ -152,9 +153,8 @@ fn decide(
     if not_needed {
         return Err(ApiError::from_code(ErrorCode::ElectionNotNeeded));
     }
-    let view = ClusterView::new(image, config);
     let rules = view.topic_rules(topic);
-    elect(&view, partition, topic.id, index, rules, election).ok_or_else(|| {
+    elect(view, partition, topic.id, index, rules, election).ok_or_else(|| {
         ApiError::from_code(match election {
             Election::Preferred => ErrorCode::PreferredLeaderNotAvailable,
             Election::Unclean | Election::Online => ErrorCode::EligibleLeadersNotAvailable,
@@ -162,7 +162,7 @@ fn decide(
     })
 }
 
-/// The record for the election of one partition; `None` if it changes nothing.
+/// The record for the election of one partition; `None` if it changes nothing, or if a departure has to change it first.
 pub(crate) fn elect(
     view: &ClusterView<'_>,
     partition: &Partition,
@@ -171,6 +171,9 @@ pub(crate) fn elect(
     rules: TopicElectionConfig,
     election: Election,
 ) -> Option<PartitionChangeRecord> {
+    if is_behind(view, rules, (topic, index, partition)) {
+        return None;
+    }
     view.with_partition_context(partition, rules, |around| {
         PartitionChange::new(partition, topic, index, around).election(election).build()
     })

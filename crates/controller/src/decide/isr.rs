@@ -78,7 +78,7 @@ fn alter(
 ) -> Result<PartitionData, ErrorCode> {
     let index = requested.partition_index;
     let isr = new_isr(context, requested);
-    let view = ClusterView::new(draft.image(), env.config);
+    let view = draft.view(env.config);
     let partition = draft.image().topics.partition(topic.id, index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let recovery = validate(&view, broker, partition, requested, &isr)?;
@@ -170,6 +170,8 @@ fn is_valid_isr(replicas: &[NodeId], isr: &[NodeId]) -> bool {
 fn may_join(view: &ClusterView<'_>, member: &BrokerState) -> bool {
     let registration = view.image().cluster.broker(NodeId(member.broker_id));
     registration.is_some_and(|it| {
-        it.is_active() && (member.broker_epoch == -1 || it.epoch == member.broker_epoch)
+        it.is_active()
+            && !view.is_leaving(it.id)
+            && (member.broker_epoch == -1 || it.epoch == member.broker_epoch)
     })
 }

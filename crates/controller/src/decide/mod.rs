@@ -7,6 +7,7 @@ pub mod acls;
 pub mod api_versions;
 pub mod broker_changes;
 pub mod brokers;
+pub(crate) mod catch_up;
 pub mod config_checks;
 pub mod configs;
 pub mod controllers;

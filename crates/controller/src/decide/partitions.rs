@@ -1,6 +1,5 @@
 //! CreatePartitions: adds partitions to existing topics (KIP-195).
 
-use crate::cluster_view::ClusterView;
 use crate::decide::names::without_duplicates;
 use crate::decide::refusal::{ApiError, code_and_text};
 use crate::decide::topic_policy::check_policy;
@@ -108,7 +107,7 @@ fn create(
     requested: &CreatePartitionsTopic,
     mutations: &mut MutationLimit<'_>,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
-    let view = ClusterView::new(draft.image(), env.config);
+    let view = draft.view(env.config);
     let topic = draft.image().topics.by_name(&requested.name);
     let topic =
         topic.ok_or_else(|| ApiError::without_message(ErrorCode::UnknownTopicOrPartition))?;
@@ -148,12 +147,7 @@ fn create(
             }
             assignments.iter().map(|it| NodeId::list(&it.broker_ids)).collect()
         }
-        None => placement::place(
-            view.image(),
-            additional as usize,
-            replication_factor as i16,
-            env.prng,
-        )?,
+        None => placement::place(&view, additional as usize, replication_factor as i16, env.prng)?,
     };
     let mut records = Vec::with_capacity(placed.len());
     for (index, replicas) in (have..).zip(placed) {

@@ -45,7 +45,7 @@ pub fn alter_partition_reassignments(
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
-            let view = ClusterView::new(draft.image(), env.config);
+            let view = draft.view(env.config);
             let allow = request.allow_replication_factor_change;
             let outcome = alter(&view, &topic.name, requested, allow);
             partitions.push(result(requested.partition_index, &outcome));

@@ -1,6 +1,5 @@
 //! CreateTopics and DeleteTopics.
 
-use crate::cluster_view::ClusterView;
 use crate::decide::configs;
 use crate::decide::effective_configs::effective_new_topic_configs;
 use crate::decide::names::without_duplicates;
@@ -15,7 +14,9 @@ use quorate_base::{NodeId, Uuid};
 use quorate_config::trimmed;
 use quorate_metadata::{Image, Str};
 use quorate_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use quorate_protocol::messages::create_topics_response::CreatableTopicResult;
+use quorate_protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult,
+};
 use quorate_protocol::messages::delete_topics_response::DeletableTopicResult;
 use quorate_protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -69,16 +70,18 @@ pub fn create_topics_within(
     let limit = draft.len() + MAX_RECORDS_PER_USER_OP;
     let existing = draft.image().clone();
     let mut results = Vec::with_capacity(request.topics.len());
+    let mut inherited = None;
     for topic in &wanted {
-        let before_topic = draft.checkpoint();
+        // After a savepoint, the next change copies parts of the image. Without settings, a refused topic pushes nothing.
+        let before_topic = (!topic.configs.is_empty()).then(|| draft.checkpoint());
         let created = check_name(&existing, &topic.name)
-            .and_then(|()| create(env, draft, context, topic, mutations));
+            .and_then(|()| create(env, draft, context, topic, mutations, &mut inherited));
         if created.is_ok() && draft.len() > limit {
             draft.rollback(before);
             return refuse_all(request, &ApiError::too_many_records());
         }
         results.push(created.unwrap_or_else(|refusal| {
-            draft.rollback(before_topic);
+            before_topic.into_iter().for_each(|it| draft.rollback(it));
             refused(&topic.name, &refusal)
         }));
     }
@@ -149,24 +152,30 @@ fn check_name(existing: &Image, name: &str) -> Result<(), ApiError> {
     }
 }
 
-/// Pushes a topic, its settings and its partitions. On an error, the caller rolls them back.
+/// Pushes a topic, its settings and its partitions. After an error, the caller rolls back a topic that has settings.
+/// `inherited` keeps the settings in the response for topics without their own, which are the same for all of them.
 fn create(
     env: &mut Env<'_>,
     draft: &mut Draft,
     context: &RequestContext,
     topic: &CreatableTopic,
     mutations: &mut MutationLimit<'_>,
+    inherited: &mut Option<Vec<CreatableTopicConfigs>>,
 ) -> Result<CreatableTopicResult, ApiError> {
     let topic_id = new_topic_id(env, draft.image());
     let name = topic.name.detached();
-    draft.push(TopicRecord { name: name.clone(), topic_id, ..Default::default() });
-    set_configs(env, draft, topic)?;
+    let mut record = Some(TopicRecord { name: name.clone(), topic_id, ..Default::default() });
+    if let Some(record) = record.take_if(|_| !topic.configs.is_empty()) {
+        draft.push(record);
+        set_configs(env, draft, topic)?;
+    }
     let placed = match topic.assignments.is_empty() {
         true => place(env, draft, topic)?,
         false => place_manually(env, draft, topic)?,
     };
     check_topic(env, draft.image(), context, topic, &placed)?;
     mutations.record(placed.len())?;
+    record.into_iter().for_each(|it| draft.push(it));
     let mut result =
         CreatableTopicResult { name, topic_id, error_message: None, ..Default::default() };
     let resource = Resource::Topic(&topic.name);
@@ -176,12 +185,16 @@ fn create(
         let configs = topic.configs.iter();
         let settings =
             configs.filter_map(|it| Some((it.name.as_str(), it.value.as_deref()?))).collect();
-        result.configs = Some(effective_new_topic_configs(env, draft.image(), &settings));
+        let effective = || effective_new_topic_configs(env, draft.image(), &settings);
+        result.configs = Some(match topic.configs.is_empty() {
+            true => inherited.get_or_insert_with(effective).clone(),
+            false => effective(),
+        });
     } else {
         result.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
     }
     for (index, (replicas, isr)) in (0..).zip(placed) {
-        let view = ClusterView::new(draft.image(), env.config);
+        let view = draft.view(env.config);
         let record = new_partitions::record(&view, topic_id, index, replicas, isr);
         draft.push(record);
     }
@@ -215,9 +228,6 @@ fn set_configs(env: &Env<'_>, draft: &mut Draft, topic: &CreatableTopic) -> Resu
         let why = format!("Null value not supported for topic configs: {}", nulls.join(","));
         return Err(ApiError::new(ErrorCode::InvalidConfig, why));
     }
-    if topic.configs.is_empty() {
-        return Ok(());
-    }
     let settings: Vec<(Str, Option<Str>)> = topic
         .configs
         .iter()
@@ -249,8 +259,8 @@ fn place(env: &mut Env<'_>, draft: &Draft, topic: &CreatableTopic) -> Result<Pla
         ));
     }
     let (partitions, factor) = size_of(env, topic);
-    let view = ClusterView::new(draft.image(), env.config);
-    let placed = placement::place(draft.image(), partitions.max(0) as usize, factor, env.prng)?;
+    let view = draft.view(env.config);
+    let placed = placement::place(&view, partitions.max(0) as usize, factor, env.prng)?;
     placed
         .into_iter()
         .map(|replicas| match new_partitions::initial_isr(&view, &replicas) {
@@ -277,7 +287,7 @@ fn place_manually(
         return given_too("numPartitions");
     }
     let refuse = |why: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, why));
-    let view = ClusterView::new(draft.image(), env.config);
+    let view = draft.view(env.config);
     let mut placed = BTreeMap::new();
     let mut factor = None;
     for assignment in &topic.assignments {

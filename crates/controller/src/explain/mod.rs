@@ -7,6 +7,7 @@
 //! ([`PartitionChange`](crate::partition_change::PartitionChange)).
 
 mod cause;
+mod in_steps;
 mod partition_history;
 mod potential_leaders;
 mod standing;

@@ -1,6 +1,7 @@
 //! Reads the log to find the events that led to the state of partitions.
 
 use super::cause::{Cause, Change, Event, LogPosition};
+use super::in_steps::{Unexplained, is_large, is_recent};
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::{ApplyError, Broker, Image, Partition, Replayed, Replayer, Str};
 use quorate_protocol::MetadataRecord;
@@ -95,6 +96,7 @@ pub struct PartitionHistory {
     waiting: Vec<(Key, Change)>,
     /// The broker event before the following changes.
     opened_by: Option<Cause>,
+    unexplained: Unexplained,
 }
 
 impl PartitionHistory {
@@ -108,6 +110,7 @@ impl PartitionHistory {
             before_transaction: None,
             waiting: Vec::new(),
             opened_by: None,
+            unexplained: Unexplained::default(),
         }
     }
 
@@ -166,6 +169,9 @@ impl PartitionHistory {
             return Ok(());
         }
         self.settle(closing(record));
+        if let Some((broker, cause)) = closing(record) {
+            self.explain_steps(at, broker, &cause);
+        }
         self.opened_by = opening(record);
         let broker = broker_of(record);
         let before = broker.and_then(|id| self.image_broker(id));
@@ -230,7 +236,10 @@ impl PartitionHistory {
             return;
         }
         let opened_by = self.opened_by.as_ref().filter(|cause| match cause {
-            Cause::Returned(_) => change.before.leader().is_none(),
+            // In a large cluster, the elections for several brokers are mixed.
+            Cause::Returned(_) => {
+                change.before.leader().is_none() && !is_large(self.replayer.latest())
+            }
             Cause::ShutDown(broker) => change.takes_out(*broker),
             _ => false,
         });
@@ -258,7 +267,31 @@ impl PartitionHistory {
             }
         }
         for ((key, change), cause) in waiting.iter().zip(causes) {
-            self.keep(*key, change, cause.unwrap_or_else(|| change.alone(&image)));
+            let cause = cause.or_else(|| self.returned(&image, change)).unwrap_or_else(|| {
+                self.unexplained.note(&image, *key, change);
+                change.alone(&image)
+            });
+            self.keep(*key, change, cause);
+        }
+    }
+
+    /// In a large cluster, a leader for a partition without one is elected some time after its broker has returned.
+    fn returned(&self, image: &Image, change: &Change) -> Option<Cause> {
+        let leader = change.after.leader().filter(|_| change.before.leader().is_none())?;
+        let has_just_returned = is_recent(self.broker_since(leader)?, change.at);
+        (is_large(image) && has_just_returned).then_some(Cause::Returned(leader))
+    }
+
+    /// Gives the changes of earlier steps the cause that the record of their broker shows.
+    fn explain_steps(&mut self, end: LogPosition, broker: NodeId, cause: &Cause) {
+        for (key, at) in self.unexplained.take(broker, end) {
+            let events =
+                self.pasts.partitions.get_mut(&key).into_iter().flat_map(PartitionEvents::events);
+            for event in events.filter(|it| it.at == at) {
+                if let Cause::FellBehind(_) | Cause::Elected | Cause::Preferred = event.cause {
+                    event.cause = cause.clone();
+                }
+            }
         }
     }
 

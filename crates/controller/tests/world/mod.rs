@@ -118,6 +118,7 @@ impl World {
                 Action::Explain { token, why } => {
                     self.explained.insert(token, why);
                 }
+                Action::Resume { .. } => {}
                 Action::Log { level, message } => self.told.push((level, message)),
             }
         }
@@ -140,8 +141,17 @@ impl World {
     /// Sends a request, commits its records, and returns the response.
     pub fn ask(&mut self, request: ControllerRequest) -> AnyResponse {
         let token = self.send(request);
-        self.commit();
+        self.settle();
         self.answers.remove(&token).expect("answered")
+    }
+
+    /// Commits everything, and makes all steps of large decisions.
+    pub fn settle(&mut self) {
+        self.commit();
+        while self.controller.backlog().decisions > 0 {
+            self.step(Event::Timeout);
+            self.commit();
+        }
     }
 
     /// Commits everything that was appended.

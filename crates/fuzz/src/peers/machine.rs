@@ -295,6 +295,7 @@ impl NodeUnderTest {
             Action::Publish { .. }
             | Action::RoleChanged { .. }
             | Action::Explain { .. }
+            | Action::Resume { .. }
             | Action::Log { .. } => {}
         }
     }

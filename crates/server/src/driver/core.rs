@@ -6,6 +6,7 @@ use super::meter::{CoreView, DISK_HANGS, Meter, VIEW_INTERVAL};
 use super::pending_writes::PendingWrites;
 use super::queue::{CoreInbox, DiskRead, Failure, Input, QuorumRole, Reply};
 use super::replay::ReplayThread;
+use super::retired::RetiredImages;
 use super::snapshots::SnapshotThread;
 use super::source::LogSource;
 use super::votes::{VoteThread, VotesGone};
@@ -19,12 +20,14 @@ use quorate_node::{Action, Event, LogLevel, Node, NodeConfig, Recovered, Request
 use quorate_protocol::AnyResponse;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
 
 /// How long a node that must stop tries to transfer its leadership first.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+
+/// The longest time for which inputs go before a timeout that is due.
+const INPUTS_FIRST_MAX: Duration = Duration::from_millis(50);
 
 /// Exit codes of the process.
 pub mod exit {
@@ -66,7 +69,7 @@ pub struct CoreTools {
     /// What clients' reads are answered from.
     pub reads: watch::Sender<Option<Arc<ReadView>>>,
     /// Drops old images on another thread.
-    pub retired: Sender<Arc<ReadView>>,
+    pub retired: RetiredImages,
 }
 
 /// Committed metadata.
@@ -128,8 +131,10 @@ struct ShutdownState {
 impl Core {
     fn run_loop(&mut self, actions: &mut Vec<Action>) -> NodeExit {
         // If timeouts and inputs are both due, they take turns. So a flood of requests cannot delay timeouts, and a
-        // long series of timeouts cannot delay requests.
+        // long series of timeouts cannot delay requests. Inputs get as much time as the last timeout took, because one
+        // step of a large decision causes a fetch from every broker.
         let mut timeout_was_last = false;
+        let mut inputs_until = Instant::now();
         loop {
             if let Some(ShutdownState { by: Some(by), exit_code }) = self.ending
                 && Instant::now() >= by
@@ -137,14 +142,15 @@ impl Core {
                 return NodeExit { exit_code };
             }
             let due = self.node.next_timeout().is_some_and(|(at, _)| at <= self.tools.clock.time());
-            let input = if due && !timeout_was_last {
-                None
-            } else if due {
+            let input = if !due {
+                self.tools.inbox.wait(self.next_wakeup())
+            } else if timeout_was_last || Instant::now() < inputs_until {
                 self.tools.inbox.take()
             } else {
-                self.tools.inbox.wait(self.next_wakeup())
+                None
             };
             let woke = Instant::now();
+            self.tools.retired.take_back(woke);
             let now = self.tools.clock.time_at(woke);
             self.meter.loop_started(now, &self.node);
             if self.meter.disk_hangs(now, &self.node) {
@@ -191,6 +197,10 @@ impl Core {
                     if !self.node.next_timeout().is_some_and(|(at, _)| reached(at)) {
                         continue;
                     }
+                    if let Some(arrived) = self.tools.inbox.oldest_heartbeat() {
+                        let event = Event::HeartbeatsQueued { since: arrived };
+                        self.node.step(self.tools.clock.now(), event, actions);
+                    }
                     Event::Timeout
                 }
             };
@@ -201,6 +211,9 @@ impl Core {
             }
             self.writings.step_done();
             self.meter.done(&taken, &self.node);
+            if timeout_was_last {
+                inputs_until = Instant::now() + woke.elapsed().min(INPUTS_FIRST_MAX);
+            }
         }
     }
 
@@ -302,6 +315,7 @@ impl Core {
                     warn_of_recovery(before.epoch, epoch);
                 }
                 Action::Explain { token, why } => self.writings.explained(token, why),
+                Action::Resume { token } => self.writings.resumed(token),
                 Action::Log { level, message } => log(&self.tools.telemetry, level, &message),
                 Action::Fatal { message } => {
                     self.meter.failed();
@@ -341,9 +355,11 @@ impl Core {
             }
             self.was_caught_up = self.node.has_caught_up();
         }
-        // It holds the old image too. If the dropping thread has ended, the process is about to exit.
-        if let Some(old) = self.tools.reads.send_replace(Some(Arc::new(view))) {
-            let _ = self.tools.retired.send(old);
+        // It holds the old image too.
+        if let Some(old) = self.tools.reads.send_replace(Some(Arc::new(view)))
+            && !self.tools.retired.retire(old)
+        {
+            self.tools.telemetry.core.images_freed.increment();
         }
     }
 }

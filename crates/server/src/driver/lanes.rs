@@ -6,6 +6,7 @@
 //! out.
 
 use super::queue::{Input, Queued};
+use quorate_base::Time;
 use quorate_controller::{Operation, Principal, RequestContext, cluster_operation};
 use quorate_node::{Event, RequestId};
 use quorate_protocol::ControllerRequest;
@@ -159,6 +160,17 @@ impl Lanes {
         self.take_of_clients()
     }
 
+    /// When the oldest heartbeat arrived that waits in the quorum's lane.
+    pub(super) fn oldest_heartbeat(&self) -> Option<Time> {
+        let arrived = |queued: &Queued| match &queued.input {
+            Input::Request(it) if matches!(it.request, ControllerRequest::BrokerHeartbeat(_)) => {
+                Some(it.context.received_at)
+            }
+            _ => None,
+        };
+        self.quorum.by_client.values().flatten().filter_map(arrived).min()
+    }
+
     fn take_of_clients(&mut self) -> Option<Queued> {
         self.others = 0;
         self.clients.take()
@@ -168,9 +180,10 @@ impl Lanes {
 #[cfg(test)]
 mod tests {
     use crate::driver::queue::{CoreInbox, CoreQueue, Input, OF_ONE_CLIENT_MAX, core_queue};
+    use quorate_base::Time;
     use quorate_controller::{Principal, RequestContext};
     use quorate_node::Event;
-    use quorate_protocol::messages::{DescribeConfigsRequest, VoteRequest};
+    use quorate_protocol::messages::{BrokerHeartbeatRequest, DescribeConfigsRequest, VoteRequest};
     use quorate_protocol::{ApiKey, ControllerRequest};
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -228,6 +241,24 @@ mod tests {
         all_ask(&queue, "alice", look(), 1).await;
         let before = (0..).take_while(|_| next(&inbox).expect("one waits").1 == ApiKey::Vote);
         assert_eq!(before.count(), super::OTHERS_AT_MOST);
+    }
+
+    #[tokio::test]
+    async fn oldest_waiting_heartbeat_is_found() {
+        let (queue, inbox) = core_queue();
+        let heartbeat = || BrokerHeartbeatRequest::default().into();
+        let mut answers = Vec::new();
+        for (millis, request) in [(1, vote()), (2, heartbeat()), (3, heartbeat())] {
+            let context = RequestContext {
+                received_at: Time::from_millis(millis),
+                ..RequestContext::internal(1)
+            };
+            answers.push(queue.request(context, request, 100, Vec::new()).await);
+        }
+        for expected in [Some(2), Some(2), Some(3), None] {
+            assert_eq!(inbox.oldest_heartbeat(), expected.map(Time::from_millis));
+            inbox.take();
+        }
     }
 
     #[tokio::test]

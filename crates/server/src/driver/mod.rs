@@ -9,6 +9,7 @@ pub mod meter;
 pub mod pending_writes;
 pub mod queue;
 pub mod replay;
+pub mod retired;
 pub mod shares;
 mod slow_events;
 pub mod snapshots;

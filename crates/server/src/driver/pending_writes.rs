@@ -1,6 +1,6 @@
 //! Tracks which log records each pending request wrote, and why it was refused, for the audit log.
 //!
-//! Records that are appended in the step that handles a request belong to that request. A voter change may be
+//! Records that are appended in the step that handles a request, or resumes it, belong to that request. A voter change may be
 //! appended in a later step, after the new voter has responded; there is only one voter change at a time.
 
 use crate::audit::RecordRange;
@@ -30,6 +30,12 @@ impl PendingWrites {
         ) {
             self.voter_change.get_or_insert(token);
         }
+    }
+
+    /// This step continues with a request that had to wait. Records that were written before it are not its own.
+    pub fn resumed(&mut self, token: RequestId) {
+        self.by_token.remove(&token);
+        self.asking = Some(token);
     }
 
     /// The step is over.

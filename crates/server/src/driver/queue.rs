@@ -8,12 +8,12 @@ use super::lanes::{Client, Lane, Lanes};
 use super::shares::Shares;
 use crate::audit::RecordRange;
 use crate::net::frame::FrameMemory;
-use quorate_base::{Epoch, NodeId};
+use quorate_base::{Epoch, NodeId, Time};
 use quorate_controller::RequestContext;
 use quorate_node::{Event, RequestId};
 pub use quorate_node_io::DiskRead;
 use quorate_protocol::{AnyResponse, ControllerRequest};
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -232,11 +232,21 @@ impl Drop for FailIfPanicking {
 impl CoreInbox {
     /// Returns the next input, if there is one.
     pub fn take(&self) -> Option<Queued> {
+        self.sorted().take()
+    }
+
+    /// When the oldest heartbeat of a broker arrived that still waits.
+    pub fn oldest_heartbeat(&self) -> Option<Time> {
+        self.sorted().oldest_heartbeat()
+    }
+
+    /// The lanes, with everything that has arrived.
+    fn sorted(&self) -> RefMut<'_, Lanes> {
         let mut lanes = self.lanes.borrow_mut();
         while let Ok(queued) = self.inputs.try_recv() {
             lanes.put(queued);
         }
-        lanes.take()
+        lanes
     }
 
     /// Waits for the next input; returns `None` after `deadline`.

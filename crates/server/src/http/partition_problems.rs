@@ -1,8 +1,8 @@
 //! Counts the partitions without enough copies, and logs when producers begin to be refused.
 
-use quorate_controller::cluster_view::ClusterView;
+use quorate_controller::cluster_view::{ClusterView, ElectionConfigCache};
 use quorate_controller::{ControllerConfig, PartitionProblem, ProblemCounts};
-use quorate_metadata::{ConfigResourceKind, Image};
+use quorate_metadata::{ConfigResourceKind, Image, Partition};
 use std::sync::{Mutex, PoisonError};
 
 /// Partitions that a log line names.
@@ -35,21 +35,26 @@ impl PartitionProblems {
         let has_new_rules = diff.configs().any(|it| is_rule(it.key.kind));
         let (before, after) =
             (ClusterView::new(older, &self.config), ClusterView::new(newer, &self.config));
+        let (mut before, mut after) =
+            (ElectionConfigCache::new(&before), ElectionConfigCache::new(&after));
         let mut counts = known.unwrap_or_default();
         let (mut names, mut refused) = (Vec::new(), 0);
         for change in diff.partitions() {
             let (topic, index) = change.key;
-            let problem = |view: &ClusterView<'_>, image: &Image, partition| {
-                let topic = image.topics.by_id(topic)?;
-                PartitionProblem::of(partition, view.topic_rules(topic).min_isr)
+            let problem = |rules: &mut ElectionConfigCache<'_>, partition: &Partition| {
+                // Looking up the topic is most of the work, and a partition without a leader does not need it.
+                let min_isr = partition.leader().map_or(0, |_| rules.rules(topic).min_isr);
+                PartitionProblem::of(partition, min_isr)
             };
-            let old = change.old.and_then(|it| problem(&before, older, it));
-            let new = change.new.and_then(|it| problem(&after, newer, it));
+            let old = change.old.and_then(|it| problem(&mut before, it));
+            let new = change.new.and_then(|it| problem(&mut after, it));
             counts.remove(old);
             counts.add(new);
             if new == Some(PartitionProblem::BelowMinIsr) && old != new {
                 refused += 1;
-                if let Some(topic) = newer.topics.by_id(topic).filter(|_| names.len() < NAMED_MAX) {
+                if names.len() < NAMED_MAX
+                    && let Some(topic) = newer.topics.by_id(topic)
+                {
                     names.push(format!("{}-{index}", topic.name));
                 }
             }

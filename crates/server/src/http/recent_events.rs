@@ -61,41 +61,43 @@ impl RecentEvents {
             BROKER,
             "brokers changed",
             diff.brokers().filter_map(|change| {
-                of_broker(change.old, change.new).map(|what| of_one_broker(change.key, what))
+                of_broker(change.old, change.new)
+                    .map(|what| move || of_one_broker(change.key, what))
             }),
         );
         self.told(
             at_ms,
             "topic",
             "topics were created or deleted",
-            diff.topics().filter_map(|change| match (change.old, change.new) {
-                (None, Some(new)) => {
-                    Some(format!("{} was created, {} partitions", new.name, new.partition_count))
-                }
-                (Some(old), None) => Some(format!("{} was deleted", old.name)),
-                _ => None,
+            diff.topics().filter_map(|change| {
+                let topic = change.old.xor(change.new)?;
+                Some(move || match change.new {
+                    Some(_) => {
+                        format!("{} was created, {} partitions", topic.name, topic.partition_count)
+                    }
+                    None => format!("{} was deleted", topic.name),
+                })
             }),
         );
         let elections = diff.partitions().filter_map(|change| {
-            let (old, new) = (change.old?, change.new?);
-            if old.leader() == new.leader() {
-                return None;
-            }
-            let name = topic_name(newer, change.key.0);
-            let who =
-                |leader: Option<NodeId>| leader.map_or("nobody".to_owned(), |id| id.to_string());
-            let (from, to) = (who(old.leader()), who(new.leader()));
-            Some(format!("{name}-{}: led by {to}, before by {from}", change.key.1))
+            let (old, new) = (change.old?.leader(), change.new?.leader());
+            (old != new).then_some(move || {
+                let name = topic_name(newer, change.key.0);
+                let [from, to] =
+                    [old, new].map(|it| it.map_or("nobody".to_owned(), |id| id.to_string()));
+                format!("{name}-{}: led by {to}, before by {from}", change.key.1)
+            })
         });
         self.told(at_ms, "election", "partitions got another leader, or lost theirs", elections);
     }
 
+    /// A change is a function that describes it, because a storm has millions, and only their number is kept.
     fn told(
         &self,
         at_ms: i64,
         kind: &'static str,
         many: &str,
-        changes: impl Iterator<Item = String>,
+        changes: impl Iterator<Item = impl FnOnce() -> String>,
     ) {
         let mut first = Vec::new();
         let mut count = 0;
@@ -109,7 +111,7 @@ impl RecentEvents {
             return self.add(at_ms, kind, format!("{count} {many}"));
         }
         for what in first {
-            self.add(at_ms, kind, what);
+            self.add(at_ms, kind, what());
         }
     }
 }

@@ -176,7 +176,7 @@ impl EventKind {
             | Event::BrokerProcessDead { .. } => EventKind::Peer,
             Event::Persisted { .. } => EventKind::Persisted,
             Event::LogRead { .. } => EventKind::LogRead,
-            Event::Timeout => EventKind::Timeout,
+            Event::HeartbeatsQueued { .. } | Event::Timeout => EventKind::Timeout,
             Event::TransferLeader { .. } | Event::Shutdown => EventKind::Order,
             _ => EventKind::Snapshot,
         }
@@ -230,6 +230,8 @@ pub struct CoreStats {
     pub new_leaders: Counter,
     /// Loaded snapshots, including the one at startup.
     pub snapshots_loaded: Counter,
+    /// Old images that the core thread had to free itself.
+    pub images_freed: Counter,
     /// Records that could not be applied.
     pub metadata_errors: Counter,
     /// Size of the newest snapshot that this process wrote.
@@ -255,6 +257,7 @@ impl Default for CoreStats {
             events: Counter::default(),
             new_leaders: Counter::default(),
             snapshots_loaded: Counter::default(),
+            images_freed: Counter::default(),
             metadata_errors: Counter::default(),
             snapshot_bytes: AtomicU64::new(0),
             snapshot_nanos: AtomicU64::new(0),

@@ -101,7 +101,7 @@ impl World {
                     self.invariants.of(id).published(id, &view.image, applied);
                 }
             }
-            Action::RoleChanged { .. } | Action::Explain { .. } => {}
+            Action::RoleChanged { .. } | Action::Explain { .. } | Action::Resume { .. } => {}
             Action::Log { level, message } => {
                 self.told_to_recover |= self.healed && message.contains("`quorate recover`");
                 if !matches!(

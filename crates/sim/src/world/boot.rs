@@ -10,7 +10,7 @@ use quorate_base::{
     Uuid,
 };
 use quorate_config::ControllerSettings;
-use quorate_controller::{ControllerConfig, OwnRegistration};
+use quorate_controller::{ControllerConfig, OwnRegistration, PARTITIONS_PER_STEP};
 use quorate_metadata::{Image, Listener, Str};
 use quorate_node::{Node, NodeConfig, SnapshotPolicy};
 use quorate_node_io::{SnapshotManager, VoteFiles, recover};
@@ -466,6 +466,7 @@ impl World {
                 features: registered,
             },
             supported_features: supported,
+            partitions_per_step: self.options.storm_step.unwrap_or(PARTITIONS_PER_STEP),
             bootstrap_records: self.bootstrap_records(),
             settings: ControllerSettings {
                 min_insync_replicas: self.options.elr_with_min_insync.unwrap_or(1),

@@ -141,7 +141,8 @@ impl World {
             world.schedule(at, SimEvent::Boot { node: id });
         }
         for n in 0..world.options.broker_count {
-            let id = 101 + n;
+            // The ids between belong to other clients.
+            let id = if n < 100 { 101 + n } else { 1001 + n };
             let seed = world.prng.next_u64();
             world.brokers.insert(NodeId(id), Broker::new(NodeId(id), seed));
             world.schedule_in(Duration::from_millis(100), SimEvent::Broker(NodeId(id)));
@@ -413,6 +414,7 @@ fn describe(event: &Event) -> String {
         Event::LogRead { from, .. } => format!("log read from {from}"),
         Event::LogStartMoved { start } => format!("log starts at {start}"),
         Event::SnapshotsDeleted { ids } => format!("{} snapshots deleted", ids.len()),
+        Event::HeartbeatsQueued { .. } => "heartbeats wait".to_owned(),
         Event::Timeout => "timeout".to_owned(),
         Event::TransferLeader { to } => format!("told to hand leadership to {to:?}"),
         Event::Shutdown => "SIGTERM".to_owned(),

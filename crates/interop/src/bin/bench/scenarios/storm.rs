@@ -11,13 +11,14 @@ pub const LED: &str = "return: all partitions have a leader";
 pub const RESIDENT: &str = "memory after the storm";
 pub const RESIDENT_RESTARTED: &str = "memory after the restart";
 
-/// The time that a controller gets to finish its snapshot and to return free memory.
+/// The time that a controller gets to finish its snapshot and to return free memory, for each 500,000 partitions.
 const SETTLE: Duration = Duration::from_secs(4);
 
 /// Runs the scenario once.
 pub fn run(setup: Setup, sheet: &mut Sheet) -> Outcome<()> {
     Rig::run(setup, Sessions::Usual, sheet, |rig, sheet| {
         let (all, partitions) = (rig.brokers.ids(), setup.size.partitions);
+        let settle = SETTLE.mul_f64((f64::from(partitions) / 500_000.0).max(1.0));
         let create = Bulk::create(0..setup.requests(), Placement::Racks(&all))?;
         let delete = Bulk::delete(0..setup.requests())?;
         rig.add_bystanders()?;
@@ -41,7 +42,7 @@ pub fn run(setup: Setup, sheet: &mut Sheet) -> Outcome<()> {
                 rig.await_offline(start, 0).map(|()| rig.last_work(start).max(unfenced))
             });
             rig.note_time(sheet, LED, time)?;
-            sleep(SETTLE);
+            sleep(settle);
             Ok(())
         })?;
         sheet.note(RESIDENT, Unit::Mib, rig.resident_mib()?);
@@ -49,7 +50,7 @@ pub fn run(setup: Setup, sheet: &mut Sheet) -> Outcome<()> {
 
         let time = rig.restart();
         rig.note_time(sheet, "restart: a broker gets a response", time)?;
-        sleep(SETTLE);
+        sleep(settle);
         sheet.note(RESIDENT_RESTARTED, Unit::Mib, rig.resident_mib()?);
         rig.forget_waits();
         rig.phase(sheet, "delete", |rig, sheet| {

@@ -1,0 +1,204 @@
+//! The work that decisions have left for later steps, and the events that wait for it.
+
+use crate::leaving::{Departure, Leaving};
+use crate::pace::Work;
+use crate::{RequestContext, RequestId};
+use quorate_base::{NodeId, Offset, Time};
+use quorate_metadata::Position;
+use quorate_protocol::ControllerRequest;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The most steps whose records are not committed yet. Some are written while the next is decided. More would only use
+/// memory, and every response would wait for them.
+const STEPS_IN_FLIGHT_MAX: usize = 4;
+/// The most events that wait for one broker. The broker itself sends one at a time, and again after a timeout.
+const WAITING_MAX: usize = 8;
+
+/// The most requests that wait for the end of the elections.
+const AFTER_ELECTIONS_MAX: usize = 64;
+
+/// Work that has been asked for, with its progress.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) work: Work,
+    /// The partitions that it has yet to look at. Topics that are created later need no change, and could keep it from ending.
+    pub(crate) remaining: Range<Position>,
+    /// It has few enough partitions to be one batch with its broker's record.
+    pub(crate) is_whole: bool,
+    /// It was asked for again after it had begun, so it also has to visit the partitions that it has passed.
+    pub(crate) again: bool,
+    pub(crate) since: Time,
+    /// Number of its partition changes, and of the unclean elections among them.
+    pub(crate) changed: usize,
+    pub(crate) unclean: u64,
+}
+
+/// A request with its id.
+pub(crate) type Request = Box<(RequestId, RequestContext, ControllerRequest)>;
+
+/// An event of a broker that is not decided yet.
+#[derive(Debug)]
+pub(crate) enum Waiting {
+    /// The broker's session has ended.
+    Silence,
+    Request(Request),
+}
+
+/// How much of the active controller's work waits for later steps, for metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BacklogSize {
+    /// Decisions that take turns. At most two for each broker, and one for elections.
+    pub decisions: usize,
+    /// Events of brokers that wait for one of them. At most eight for each broker.
+    pub waiting_events: usize,
+}
+
+/// Exists for one term. The next active controller learns from the brokers what remains to do.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    /// They take turns, so that a small one never waits until a large one is finished.
+    jobs: VecDeque<Job>,
+    /// The events of a broker are decided in their order. The first one has a job.
+    waiting: BTreeMap<NodeId, VecDeque<Waiting>>,
+    /// Requests that would clear ELRs, which the unfinished elections still need.
+    after_elections: Vec<Request>,
+    leaving: Arc<Leaving>,
+    /// Where the records of the last steps end.
+    step_ends: VecDeque<Offset>,
+}
+
+impl Backlog {
+    pub(crate) fn size(&self) -> BacklogSize {
+        let waiting_events =
+            self.waiting.values().map(VecDeque::len).sum::<usize>() + self.after_elections.len();
+        BacklogSize { decisions: self.jobs.len(), waiting_events }
+    }
+
+    pub(crate) fn leaving(&self) -> Arc<Leaving> {
+        self.leaving.clone()
+    }
+
+    /// Adds work on the partitions before `end`. False if it is already there.
+    pub(crate) fn add(&mut self, work: Work, end: Position, is_whole: bool, now: Time) -> bool {
+        match &work {
+            Work::Elect => {
+                if let Some(job) = self.jobs.iter_mut().find(|it| it.work == work) {
+                    job.again |= job.remaining.start != Position::default();
+                    job.remaining.end = end;
+                    return false;
+                }
+            }
+            Work::Depart(broker, departure) => {
+                if !Arc::make_mut(&mut self.leaving).begin(*broker, departure.clone()) {
+                    return false;
+                }
+            }
+            Work::Turn(_) => {}
+        }
+        let remaining = Position::default()..end;
+        self.jobs.push_back(Job {
+            work,
+            remaining,
+            is_whole,
+            again: false,
+            since: now,
+            changed: 0,
+            unclean: 0,
+        });
+        true
+    }
+
+    /// Whether a step can be made now.
+    pub(crate) fn is_due(&self, committed: Offset) -> bool {
+        let in_flight = self.step_ends.iter().filter(|end| **end > committed).count();
+        !self.jobs.is_empty() && in_flight < STEPS_IN_FLIGHT_MAX
+    }
+
+    /// Removes the job whose turn it is.
+    pub(crate) fn take_job(&mut self) -> Option<Job> {
+        self.jobs.pop_front()
+    }
+
+    /// The job needs another step, after all other jobs.
+    pub(crate) fn continue_later(&mut self, job: Job) {
+        self.jobs.push_back(job);
+    }
+
+    /// A step has written records up to `end`.
+    pub(crate) fn wrote(&mut self, end: Offset) {
+        if self.step_ends.len() == STEPS_IN_FLIGHT_MAX {
+            self.step_ends.pop_front();
+        }
+        self.step_ends.push_back(end);
+    }
+
+    /// Whether an event of this broker waits, so that the next one has to wait too.
+    pub(crate) fn is_busy_with(&self, broker: NodeId) -> bool {
+        self.waiting.contains_key(&broker)
+    }
+
+    /// Whether one more event of this broker can wait.
+    pub(crate) fn has_room_for(&self, broker: NodeId) -> bool {
+        self.waiting.get(&broker).is_none_or(|it| it.len() < WAITING_MAX)
+    }
+
+    pub(crate) fn wait(&mut self, broker: NodeId, event: Waiting) {
+        self.waiting.entry(broker).or_default().push_back(event);
+    }
+
+    /// The broker's job has ended. Returns its events, oldest first.
+    pub(crate) fn release(&mut self, broker: NodeId) -> VecDeque<Waiting> {
+        self.waiting.remove(&broker).unwrap_or_default()
+    }
+
+    /// All partitions have got this departure.
+    pub(crate) fn end(&mut self, broker: NodeId, departure: &Departure) {
+        Arc::make_mut(&mut self.leaving).end(broker, departure);
+    }
+
+    /// Ends the steps of the broker's controlled shutdown, if there are any.
+    pub(crate) fn end_shutdown(&mut self, broker: NodeId) {
+        if self.leaving.of(broker).iter().any(|(_, it)| *it == Departure::ShutDown) {
+            self.end(broker, &Departure::ShutDown);
+            self.jobs.retain(|it| it.work != Work::Depart(broker, Departure::ShutDown));
+        }
+    }
+
+    /// Whether partitions still wait for a broker that has returned.
+    pub(crate) fn is_electing(&self) -> bool {
+        self.jobs.iter().any(|it| it.work == Work::Elect)
+    }
+
+    /// Keeps a request until the elections are over. Returns it if too many wait.
+    pub(crate) fn wait_for_elections(&mut self, request: Request) -> Option<Request> {
+        if self.after_elections.len() >= AFTER_ELECTIONS_MAX {
+            return Some(request);
+        }
+        self.after_elections.push(request);
+        None
+    }
+
+    /// The elections are over. Returns the requests that waited for that.
+    pub(crate) fn release_after_elections(&mut self) -> Vec<Request> {
+        std::mem::take(&mut self.after_elections)
+    }
+
+    /// Forgets a request whose client has left, unless its job has begun. A late heartbeat would unfence a dead broker.
+    pub(crate) fn cancel(&mut self, token: RequestId) {
+        self.after_elections.retain(|it| it.0 != token);
+        let is_it = |it: &Waiting| matches!(it, Waiting::Request(request) if request.0 == token);
+        for events in self.waiting.values_mut() {
+            if let Some(at @ 1..) = events.iter().position(is_it) {
+                events.remove(at);
+            }
+        }
+    }
+
+    /// All events that wait.
+    pub(crate) fn into_waiting(self) -> impl Iterator<Item = Waiting> {
+        let requests = self.after_elections.into_iter().map(Waiting::Request);
+        self.waiting.into_values().flatten().chain(requests)
+    }
+}

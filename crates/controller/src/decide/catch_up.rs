@@ -1,0 +1,108 @@
+//! Applies the unfinished departures of brokers to one partition, so that it is as if each had been one decision.
+
+use crate::cluster_view::{ClusterView, ElectionConfigCache, TopicElectionConfig, push_all};
+use crate::decide::broker_changes::{Known, departure_change};
+use crate::leaving::{Departure, Rank};
+use crate::request_size::REPORTED_MAX;
+use crate::{Draft, Env};
+use quorate_base::{NodeId, Uuid};
+use quorate_metadata::{Image, Partition};
+use quorate_protocol::ControllerRequest;
+use quorate_protocol::records::PartitionChangeRecord;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+/// Adds the changes that the partition still lacks, in the order of the departures. Returns its state after them.
+pub(crate) fn catch_up<'a>(
+    view: &ClusterView<'_>,
+    mut rules: impl FnMut() -> TopicElectionConfig,
+    (topic, index, partition): Known<'a>,
+    changes: &mut Vec<PartitionChangeRecord>,
+) -> Cow<'a, Partition> {
+    let (mut partition, mut from) = (Cow::Borrowed(partition), 0);
+    while let Some((rank, broker, departure)) = next_departure(view, &partition, from) {
+        from = rank + 1;
+        let known = (topic, index, partition.as_ref());
+        if let Some(change) = departure_change(&view.at(rank), rules(), broker, departure, known) {
+            partition = Cow::Owned(partition.merge(&change).expect("a decided change applies"));
+            changes.push(change);
+        }
+    }
+    partition
+}
+
+/// The first departure from that rank on that takes a broker out of the partition's ISR or ELR.
+fn next_departure<'a>(
+    view: &ClusterView<'a>,
+    partition: &Partition,
+    from: Rank,
+) -> Option<(Rank, NodeId, &'a Departure)> {
+    let of = |members: &[NodeId], applies: &dyn Fn(NodeId, &Departure) -> bool| {
+        let all = members.iter().flat_map(|id| {
+            view.leaving().of(*id).iter().map(|(rank, departure)| (*rank, *id, departure))
+        });
+        all.filter(|(rank, id, it)| *rank >= from && applies(*id, it)).min_by_key(|it| it.0)
+    };
+    // Without ELRs, the last member stays in the ISR. Its departure is over when it does not lead.
+    let stays = partition.leader().is_none()
+        && partition.isr().len() == 1
+        && !view.image().features.elr_enabled();
+    let in_isr = of(partition.isr(), &|id, it| !stays && it.includes(id, partition));
+    let in_elr = of(partition.elr(), &|_, it| *it == Departure::UncleanRestart);
+    in_isr.into_iter().chain(in_elr).min_by_key(|it| it.0)
+}
+
+/// Whether a departure has yet to change this partition.
+pub(crate) fn is_behind(
+    view: &ClusterView<'_>,
+    rules: TopicElectionConfig,
+    known: Known<'_>,
+) -> bool {
+    let mut changes = Vec::new();
+    catch_up(view, || rules, known, &mut changes);
+    !changes.is_empty()
+}
+
+/// Lets the partitions catch up that a request may change.
+pub(crate) fn catch_up_for(env: &Env<'_>, draft: &mut Draft, request: &ControllerRequest) {
+    let view = draft.view(env.config);
+    let (mut rules, mut changes) = (ElectionConfigCache::new(&view), Vec::new());
+    for (topic, index) in named_partitions(view.image(), request) {
+        if let Some(partition) = view.image().topics.partition(topic, index) {
+            catch_up(&view, || rules.rules(topic), (topic, index, partition), &mut changes);
+        }
+    }
+    push_all(draft, changes);
+}
+
+/// The partitions in a request that changes leaders, ISRs or replicas. A report of a broker is decided only up to a limit;
+/// the other requests are refused if they are too large.
+fn named_partitions(image: &Image, request: &ControllerRequest) -> BTreeSet<(Uuid, i32)> {
+    let id = |name: &str| image.topics.by_name(name).map_or(Uuid::ZERO, |it| it.id);
+    match request {
+        ControllerRequest::AlterPartition(it) => {
+            let topics = it.topics.iter();
+            let all =
+                topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p.partition_index)));
+            all.take(REPORTED_MAX).collect()
+        }
+        ControllerRequest::AssignReplicasToDirs(it) => {
+            let topics = it.directories.iter().flat_map(|it| &it.topics);
+            let all =
+                topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p.partition_index)));
+            all.take(REPORTED_MAX).collect()
+        }
+        ControllerRequest::AlterPartitionReassignments(it) => {
+            let topics = it.topics.iter().map(|it| (id(&it.name), &it.partitions));
+            topics
+                .flat_map(|(id, all)| all.iter().map(move |it| (id, it.partition_index)))
+                .collect()
+        }
+        ControllerRequest::ElectLeaders(it) => {
+            let topics =
+                it.topic_partitions.iter().flatten().map(|it| (id(&it.topic), &it.partitions));
+            topics.flat_map(|(id, all)| all.iter().map(move |index| (id, *index))).collect()
+        }
+        _ => BTreeSet::new(),
+    }
+}

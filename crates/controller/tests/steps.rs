@@ -1,0 +1,310 @@
+//! Large decisions are made in steps, and nobody waits for them who need not.
+
+use crate::large::{self, BROKERS, directories, heartbeat, some_event, topic_id};
+use crate::world::{SESSION, Wants, World, error};
+use quorate_base::{NodeId, Prng};
+use quorate_controller::explain::{Cause, LogPosition, PartitionHistory, Scope};
+use quorate_controller::{Event, MAX_RECORDS_PER_BATCH, PARTITIONS_PER_STEP};
+use quorate_metadata::{Image, Partition, PartitionState};
+use quorate_protocol::messages::*;
+use quorate_protocol::records::ConfigRecord;
+use quorate_protocol::{ControllerRequest, ErrorCode};
+use std::time::Duration;
+
+const STEP: usize = 8;
+
+fn image() -> Image {
+    large::image(40, true, &mut Prng::new(1))
+}
+
+fn want_fence(world: &World, id: i32) -> ControllerRequest {
+    BrokerHeartbeatRequest { want_fence: true, ..heartbeat(world, id) }.into()
+}
+
+fn is_fenced(world: &World, id: i32) -> bool {
+    world.controller.committed().cluster.broker(NodeId(id)).is_none_or(|it| it.fenced)
+}
+
+fn next_step(world: &mut World) {
+    world.step(Event::Timeout);
+    world.commit();
+}
+
+#[test]
+fn steps_end_where_one_decision_ends() {
+    for seed in 0..12 {
+        let image = large::image(12, seed % 3 > 0, &mut Prng::new(seed));
+        let mut worlds = [usize::MAX, 10, 2].map(|it| (large::world(&image, it), Prng::new(seed)));
+        for _ in 0..40 {
+            let images = worlds.each_mut().map(|(world, prng)| {
+                let request = some_event(world, prng);
+                world.ask(request);
+                world.controller.committed().clone()
+            });
+            for other in &images[1..] {
+                let diff = images[0].diff(other);
+                assert_eq!(diff.partitions().next(), None, "seed {seed}");
+            }
+        }
+    }
+}
+
+/// Each broker departs once, while the earlier departures are unfinished. Users move partitions in between.
+#[test]
+fn overlapping_events_keep_their_order() {
+    for seed in 0..150 {
+        let prng = &mut Prng::new(seed);
+        let (mut image, allows_unclean) = (large::image(12, seed % 3 > 0, prng), seed % 2 == 0);
+        let (name, value) =
+            ("unclean.leader.election.enable".into(), Some(allows_unclean.to_string().into()));
+        let unclean = ConfigRecord { resource_type: 4, name, value, ..Default::default() };
+        image.apply(&unclean.into()).expect("applies");
+        let step = [1, 2, 12][prng.below(3) as usize];
+        let mut worlds = [usize::MAX, step].map(|it| large::world(&image, it));
+        let first = prng.below(BROKERS as u64) as i32;
+        for id in (0..BROKERS).map(|it| (first + it) % BROKERS + 1) {
+            let beat = heartbeat(&worlds[0], id);
+            let mut requests = vec![match prng.below(4) {
+                // With few partitions, a live broker's request only waits for its turn.
+                0 if step < 12 => BrokerHeartbeatRequest { want_shut_down: true, ..beat }.into(),
+                1 => UnregisterBrokerRequest { broker_id: id, ..Default::default() }.into(),
+                2 => BrokerHeartbeatRequest {
+                    offline_log_dirs: directories(id)[1..].to_vec(),
+                    ..beat
+                }
+                .into(),
+                _ => want_fence(&worlds[0], id),
+            }];
+            // An unclean election can leave a reassignment that any later decision completes. Steps skip partitions that
+            // a departure does not change, so they would not.
+            let moves = if allows_unclean { 0 } else { 3 };
+            requests.extend((0..moves).map(|it| {
+                // The replicas of partition 0 limit the min ISR of all others, and a step uses the current one.
+                let (topic, index) = (2 * id + prng.below(2) as i32, 1 + it);
+                let replicas = image.topics.partition(topic_id(topic), index).unwrap().replicas();
+                large::reassign(topic, index, vec![replicas[prng.below(3) as usize].0])
+            }));
+            for request in requests {
+                for world in &mut worlds {
+                    world.send(request.clone());
+                    world.commit();
+                }
+                (0..prng.below(2)).for_each(|_| next_step(&mut worlds[1]));
+            }
+        }
+        worlds[1].settle();
+        let [whole, in_steps] = worlds.each_ref().map(|it| it.controller.committed());
+        for change in whole.diff(in_steps).partitions() {
+            // A new replica has no directory yet if its broker still seems to have two.
+            let state =
+                |it: &Partition| PartitionState { directories: Vec::new(), ..it.to_state() };
+            assert_eq!(change.old.map(state), change.new.map(state), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn new_topics_keep_no_departure_from_ending() {
+    let mut world = large::world(&image(), 1);
+    world.send(want_fence(&world, 1));
+    for number in 0..image().topics.count_on_broker(NodeId(1)) {
+        let (name, replication_factor) = (format!("new{number}").into(), BROKERS as i16);
+        let topic = create_topics_request::CreatableTopic {
+            name,
+            num_partitions: 2,
+            replication_factor,
+            ..Default::default()
+        };
+        world.send(
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..Default::default() }
+                .into(),
+        );
+        next_step(&mut world);
+    }
+    assert!(is_fenced(&world, 1));
+}
+
+#[test]
+fn elr_is_not_cleared_before_its_election() {
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let mut world = large::world(&image(), STEP);
+    for id in 1..=BROKERS {
+        world.ask(want_fence(&world, id));
+    }
+    for id in 1..=BROKERS {
+        world.send(heartbeat(&world, id).into());
+    }
+    let configs = vec![AlterableConfig {
+        name: "min.insync.replicas".into(),
+        value: Some("1".into()),
+        ..Default::default()
+    }];
+    let resources = vec![AlterConfigsResource {
+        resource_type: 2,
+        resource_name: "t39".into(),
+        configs,
+        ..Default::default()
+    }];
+    world.ask(IncrementalAlterConfigsRequest { resources, ..Default::default() }.into());
+    assert!(world.written().contains(&"ClearElrRecord"));
+    assert_eq!(world.controller.committed().topics.count_without_leader(), 0);
+}
+
+#[test]
+fn heartbeat_of_closed_connection_unfences_nobody() {
+    let mut world = large::world(&image(), STEP);
+    world.send(want_fence(&world, 1));
+    let token = world.send(heartbeat(&world, 1).into());
+    world.step(Event::Cancelled { token });
+    world.settle();
+    assert!(is_fenced(&world, 1));
+}
+
+#[test]
+fn others_get_responses_between_steps() {
+    let mut world = large::world(&image(), STEP);
+    let fencing = world.send(want_fence(&world, 1));
+    let mut steps = 0;
+    while !world.answers.contains_key(&fencing) {
+        assert!(!is_fenced(&world, 1));
+        let other = world.send(heartbeat(&world, 2).into());
+        assert!(world.answers.contains_key(&other));
+        world.take_records();
+        next_step(&mut world);
+        assert!(world.take_records().len() <= STEP + 1);
+        steps += 1;
+    }
+    assert!(is_fenced(&world, 1));
+    assert_eq!(steps, image().topics.count_on_broker(NodeId(1)).div_ceil(STEP));
+}
+
+#[test]
+fn event_of_one_batch_waits_its_turn_and_is_one_batch() {
+    let mut world = large::world(&image(), 200);
+    world.take_records();
+    let fencing = world.send(want_fence(&world, 1));
+    assert_eq!(world.written(), [""; 0]);
+    next_step(&mut world);
+    assert_eq!(world.appends.len(), 1);
+    assert!(world.answers.contains_key(&fencing) && is_fenced(&world, 1));
+}
+
+#[test]
+fn steps_wait_for_their_commit() {
+    let mut world = large::world(&image(), STEP);
+    world.take_records();
+    world.send(want_fence(&world, 1));
+    (0..10).for_each(|_| world.step(Event::Timeout));
+    assert_eq!(world.appends.len(), 4);
+    assert!(world.controller.next_timeout().is_some_and(|(at, _)| at > world.now.time));
+    world.commit();
+    assert!(world.controller.next_timeout().is_some_and(|(at, _)| at <= world.now.time));
+}
+
+#[test]
+fn waiting_broker_keeps_its_session() {
+    let mut world = large::world(&image(), STEP);
+    let offline_log_dirs = directories(1)[1..].to_vec();
+    let waits =
+        world.send(BrokerHeartbeatRequest { offline_log_dirs, ..heartbeat(&world, 1) }.into());
+    while !world.answers.contains_key(&waits) {
+        world.wait(SESSION / 2);
+        for id in 2..=BROKERS {
+            world.send(heartbeat(&world, id).into());
+        }
+        next_step(&mut world);
+    }
+    next_step(&mut world);
+    world.settle();
+    assert!(!is_fenced(&world, 1));
+}
+
+#[test]
+fn heartbeat_counts_from_its_arrival() {
+    for (arrived, fenced) in [(SESSION - Duration::from_millis(1), false), (SESSION, true)] {
+        let mut world = World::active(30);
+        world.bring_up(1);
+        let since = world.now.time + arrived;
+        world.wait(2 * SESSION);
+        world.step(Event::HeartbeatsQueued { since });
+        next_step(&mut world);
+        assert_eq!(is_fenced(&world, 1), fenced, "it arrived after {arrived:?}");
+        // It may have come from another broker.
+        assert_eq!(world.timeout() == "broker session", !fenced);
+        world.commit();
+        assert!(is_fenced(&world, 1));
+    }
+}
+
+#[test]
+fn waiting_requests_are_limited_and_end_with_the_term() {
+    let mut world = large::world(&image(), STEP);
+    let tokens: Vec<_> = (0..9).map(|_| world.send(want_fence(&world, 1))).collect();
+    next_step(&mut world);
+    world.step(Event::Deactivated);
+    let errors: Vec<_> =
+        tokens.iter().map(|it| error(world.answers[it].error_codes()[0])).collect();
+    assert_eq!(errors[..8], [ErrorCode::NotController; 8]);
+    assert_eq!(errors[8], ErrorCode::RequestTimedOut);
+    assert_eq!(world.controller.backlog(), Default::default());
+}
+
+#[test]
+fn next_controller_elects_what_interrupted_steps_left() {
+    let mut world = large::world(&image(), STEP);
+    for id in 1..=3 {
+        world.send(want_fence(&world, id));
+    }
+    (0..8).for_each(|_| next_step(&mut world));
+    assert!(world.controller.committed().topics.count_without_leader() > 0);
+    world.step(Event::Deactivated);
+    world.step(Event::Activated { epoch: 2 });
+    world.settle();
+    assert_eq!(world.controller.committed().topics.count_without_leader(), 0);
+}
+
+#[test]
+fn broker_stops_after_all_have_read_the_last_step() {
+    let mut world = large::world(&image(), STEP);
+    assert!(!world.beat(1, 1, Wants::ShutDown).should_shut_down);
+    assert_eq!(world.controller.committed().topics.count_led_by(NodeId(1)), 0);
+    for (read, may_stop) in [(world.end - 2, false), (world.end - 1, true)] {
+        for id in 2..=BROKERS {
+            world.beat_at(id, id.into(), read, Wants::Nothing);
+        }
+        assert_eq!(world.beat(1, 1, Wants::ShutDown).should_shut_down, may_stop);
+    }
+}
+
+#[test]
+fn changes_of_all_steps_are_explained() {
+    let image = large::image(4_400, true, &mut Prng::new(1));
+    assert!((1..=2).all(|it| image.topics.count_on_broker(NodeId(it)) > MAX_RECORDS_PER_BATCH));
+    let mut world = large::world(&image, PARTITIONS_PER_STEP);
+    let mut history = PartitionHistory::new(Scope::Incomplete);
+    history.begin(image.clone(), LogPosition::default());
+    world.send(want_fence(&world, 1));
+    world.send(want_fence(&world, 2));
+    while world.controller.backlog().decisions > 0 {
+        world.wait(Duration::from_secs(1));
+        next_step(&mut world);
+    }
+    world.ask(heartbeat(&world, 1).into());
+    for (offset, (record, _)) in (0..).zip(world.take_records()) {
+        history.record(LogPosition { offset, ..Default::default() }, &record).expect("applies");
+    }
+    history.pause();
+    let (mut left, mut returned) = (0, 0);
+    for (topic, index) in (0..4_400).flat_map(|it| (0..4).map(move |index| (topic_id(it), index))) {
+        let past = history.past(topic, index);
+        for (broker, event) in past.left_isr {
+            assert_eq!(event.cause, Cause::Fenced(broker));
+            left += 1;
+        }
+        if history.image().topics.partition(topic, index).unwrap().leader() == Some(NodeId(1)) {
+            assert_eq!(past.leader.map(|it| it.cause), Some(Cause::Returned(NodeId(1))));
+            returned += 1;
+        }
+    }
+    assert!(left > MAX_RECORDS_PER_BATCH && returned > 100, "{left}, {returned}");
+}
