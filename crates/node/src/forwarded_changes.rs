@@ -4,6 +4,9 @@
 //! controllers, a new topic is often unknown to the broker that created it. So the response to a forwarded change waits
 //! until that broker has fetched the change and knows that it is committed.
 //!
+//! Another thread of the broker then applies the change, and no request tells when. So the response waits a moment longer. That also
+//! paces the broker's changes: if they arrive faster than that thread creates logs, it falls behind further and further.
+//!
 //! A broker sends one forwarded request at a time. So the wait is short, and there is none for a broker that does not
 //! fetch.
 
@@ -12,11 +15,16 @@ use crate::node::Node;
 use quorate_base::{NodeId, Now, Offset, Time};
 use quorate_controller::{Effect, RequestContext, effect};
 use quorate_protocol::{AnyResponse, ControllerRequest};
+use quorate_raft::Raft;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest wait.
 const PATIENCE: Duration = Duration::from_millis(200);
+/// The time for a broker to apply a change that it has fetched.
+const TO_APPLY: Duration = Duration::from_millis(2);
+/// The same for a change that creates or deletes logs. One log takes a broker about 5 ms.
+const TO_APPLY_TO_LOGS: Duration = Duration::from_millis(15);
 /// Brokers fetch at least every 500 ms. One that is silent for longer than this is down or frozen.
 const SILENCE: Duration = Duration::from_secs(1);
 /// If more responses than this are waiting, others are sent at once.
@@ -27,6 +35,7 @@ const WAITING_MAX: usize = 1_000;
 struct Undecided {
     broker: NodeId,
     log_end: Offset,
+    to_apply: Duration,
 }
 
 /// A response that waits for a broker.
@@ -35,6 +44,8 @@ struct Waiting {
     broker: NodeId,
     /// The broker has to know that everything below is committed.
     end: Offset,
+    /// How long the broker needs once it knows that. `None` if `until` includes it.
+    to_apply: Option<Duration>,
     until: Time,
     response: AnyResponse,
 }
@@ -59,7 +70,13 @@ impl Node {
             && effect(request) == Effect::Change
         {
             let log_end = self.raft.log_end().offset;
-            self.forwarded.undecided.insert(token, Undecided { broker, log_end });
+            let to_apply = match request {
+                ControllerRequest::CreateTopics(_)
+                | ControllerRequest::CreatePartitions(_)
+                | ControllerRequest::DeleteTopics(_) => TO_APPLY_TO_LOGS,
+                _ => TO_APPLY,
+            };
+            self.forwarded.undecided.insert(token, Undecided { broker, log_end, to_apply });
         }
     }
 
@@ -70,25 +87,20 @@ impl Node {
         token: RequestId,
         response: AnyResponse,
     ) -> Option<AnyResponse> {
-        let Some(Undecided { broker, log_end }) = self.forwarded.undecided.remove(&token) else {
+        let Some(Undecided { broker, log_end, to_apply }) = self.forwarded.undecided.remove(&token)
+        else {
             return Some(response);
         };
         let end = self.applied.end;
         let waits = end > log_end
             && self.forwarded.waiting.len() < WAITING_MAX
-            && !self.may_respond_through(now, broker, end);
+            && fetching(&self.raft, now, broker).is_some();
         if !waits {
             return Some(response);
         }
-        let until = now.time + PATIENCE;
-        self.forwarded.waiting.insert(token, Waiting { broker, end, until, response });
+        let (to_apply, until) = (Some(to_apply), now.time + PATIENCE);
+        self.forwarded.waiting.insert(token, Waiting { broker, end, to_apply, until, response });
         None
-    }
-
-    /// Whether a broker knows that all records below are committed, or does not fetch.
-    fn may_respond_through(&self, now: Now, broker: NodeId, end: Offset) -> bool {
-        let Some(observer) = self.raft.observer(broker) else { return true };
-        observer.knows_committed >= end || observer.last_fetch + SILENCE < now.time
     }
 
     /// The responses that have waited long enough.
@@ -96,12 +108,15 @@ impl Node {
         &mut self,
         now: Now,
     ) -> Vec<(RequestId, AnyResponse)> {
-        let is_ready =
-            |it: &Waiting| it.until <= now.time || self.may_respond_through(now, it.broker, it.end);
-        let ready = self.forwarded.waiting.iter().filter(|(_, it)| is_ready(it));
-        let ready: Vec<RequestId> = ready.map(|(token, _)| *token).collect();
-        let take = |token| Some((token, self.forwarded.waiting.remove(&token)?.response));
-        ready.into_iter().filter_map(take).collect()
+        let is_ready = |_: &RequestId, it: &mut Waiting| {
+            let Some(knows_committed) = fetching(&self.raft, now, it.broker) else { return true };
+            if let Some(to_apply) = it.to_apply.take_if(|_| knows_committed >= it.end) {
+                it.until = it.until.min(now.time + to_apply);
+            }
+            it.until <= now.time
+        };
+        let ready = self.forwarded.waiting.extract_if(.., is_ready);
+        ready.map(|(token, it)| (token, it.response)).collect()
     }
 
     /// The broker has disconnected.
@@ -115,4 +130,10 @@ impl Node {
         let next = self.forwarded.waiting.values().map(|it| it.until).min();
         next.map(|until| (until, "a broker has to learn of a change"))
     }
+}
+
+/// The offset below which a broker knows that all records are committed; `None` if it does not fetch.
+fn fetching(raft: &Raft, now: Now, broker: NodeId) -> Option<Offset> {
+    let observer = raft.observer(broker).filter(|it| now.time <= it.last_fetch + SILENCE)?;
+    Some(observer.knows_committed)
 }

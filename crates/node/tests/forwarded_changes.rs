@@ -37,6 +37,9 @@ fn response_waits_until_broker_knows_of_change() {
     assert!(!has_response(&driver, created), "the broker has not received that yet");
     let end = driver.node.status().log_end;
     fetch(&mut driver, end);
+    driver.pass(Duration::from_millis(10));
+    assert!(!has_response(&driver, created), "the broker still creates the log");
+    driver.pass(Duration::from_millis(6));
     let response = driver.responses.remove(&created);
     assert!(
         matches!(response, Some(AnyResponse::CreateTopics(it)) if it.topics[0].error_code == 0)
@@ -52,8 +55,10 @@ fn broker_with_uncommitted_records_does_not_know_of_change() {
     let end = driver.node.status().log_end;
     let waiting = fetch(&mut driver, end);
     driver.sync();
+    driver.pass(Duration::from_millis(20));
     assert!(has_response(&driver, waiting) && !has_response(&driver, created));
     fetch(&mut driver, end);
+    driver.pass(Duration::from_millis(20));
     assert!(has_response(&driver, created));
 }
 
@@ -72,6 +77,17 @@ fn wait_is_short_and_only_for_brokers_that_fetch() {
     let created = driver.forward(BROKER + 1, 7, create_topic("unknown", 1, 1));
     assert!(has_response(&driver, created));
     let created = driver.send(7, create_topic("direct", 1, 1));
+    assert!(has_response(&driver, created));
+}
+
+#[test]
+fn late_fetch_does_not_extend_the_wait() {
+    let (mut driver, _) = with_broker();
+    let created = driver.forward(BROKER, 7, create_topic("late", 1, 1));
+    driver.pass(Duration::from_millis(195));
+    let end = driver.node.status().log_end;
+    fetch(&mut driver, end);
+    driver.pass(Duration::from_millis(6));
     assert!(has_response(&driver, created));
 }
 

@@ -1,6 +1,6 @@
 //! What it costs that a client finds its new topic at the broker that created it.
 //!
-//! Quorate delays the response to a forwarded change until the broker has fetched it. A broker forwards one request at a
+//! Quorate delays the response to a forwarded change until the broker has fetched it, and a moment longer. A broker forwards one request at a
 //! time, so with many clients the delays add up.
 
 use crate::KAFKA;
@@ -33,7 +33,7 @@ pub fn run() -> TestResult<()> {
         cluster.discard();
     }
     println!(
-        "Times are medians. The difference is the way through the broker, and with Quorate also the wait for its fetch."
+        "Times are medians. The difference is the way through the broker, and with Quorate also the wait until it has the change."
     );
     Ok(())
 }
