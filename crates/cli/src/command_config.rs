@@ -24,15 +24,20 @@ const KNOWN: &str = include_str!("client_settings.txt");
 const LIKENESS: f64 = 0.85;
 
 /// How to connect: as `--command-config` says, or else as the node of `--config` reaches controllers, or
-/// else as the environment says, or else in plain text. What none says stays as in `defaults`.
-pub fn client_options(args: &Parsed, defaults: Options) -> Result<Options, Failure> {
+/// else as the environment says, or else in plain text. What none says stays as in `defaults`. `addresses` are
+/// those that the command contacts first.
+pub fn client_options(
+    args: &Parsed,
+    addresses: &[String],
+    defaults: Options,
+) -> Result<Options, Failure> {
     let own = args.value("command-config").map(|file| (file, "--command-config"));
     let node = || args.values("config").next().map(|file| (file, "--config"));
     let variable = std::env::var(VARIABLE).ok().filter(|file| !file.is_empty());
     let session = || variable.as_deref().map(|file| (file, VARIABLE));
     let cluster = match own.or_else(node) {
         Some(_) => None,
-        None => profile::file(args)?.map(|file| file.display().to_string()),
+        None => profile::login_for(args, addresses)?.map(|file| file.display().to_string()),
     };
     let cluster = cluster.as_deref().map(|file| (file, "--cluster"));
     let given = own.or_else(node).or(cluster).or_else(session);

@@ -53,7 +53,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if [a, b].iter().all(|it| Path::new(it).exists()) {
         parsed.refuse(&["command-config", "timeout-ms"], "when no running quorum is compared")?;
     }
-    let client = client_options(parsed, LiveOptions::client())?;
+    let addresses: Vec<String> =
+        sources.iter().filter(|it| !Path::new(it).exists()).cloned().collect();
+    let client = client_options(parsed, &addresses, LiveOptions::client())?;
     let (a_source, b_source) = (Source::parse(a, &client)?, Source::parse(b, &client)?);
     let (of_a, of_b) = load_pair(&a_source, &b_source, at, timeout)?;
     let found = differences(&of_a.image, &of_b.image);

@@ -3,7 +3,9 @@
 
 use crate::args::{Parsed, option};
 use crate::failure::Failure;
+use crate::output::printable;
 use clap::Arg;
+use quorate_storage::read_properties;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -30,6 +32,32 @@ pub fn file(args: &Parsed) -> Result<Option<PathBuf>, Failure> {
         Failure::usage(format!("--cluster {name}: neither XDG_CONFIG_HOME nor HOME is set"))
     })?;
     find(&directory, &name).map(Some)
+}
+
+/// The file whose login may go to these addresses. `--cluster` is meant for this command line. The variable may have been set long
+/// ago and for another cluster, so its login goes only to the addresses in its file.
+pub fn login_for(args: &Parsed, addresses: &[String]) -> Result<Option<PathBuf>, Failure> {
+    let Some(file) = file(args)? else { return Ok(None) };
+    if args.has("cluster") {
+        return Ok(Some(file));
+    }
+    let listed = address_list(&file)?;
+    let is_listed = |address: &&String| listed.split(',').any(|it| it.trim() == address.trim());
+    let Some(other) = addresses.iter().find(|it| !is_listed(it)) else { return Ok(Some(file)) };
+    eprintln!(
+        "note: the login of {VARIABLE} is not used, because {} does not list {}. If that address belongs to this cluster, \
+         add --cluster NAME",
+        file.display(),
+        printable(other)
+    );
+    Ok(None)
+}
+
+/// The addresses in a cluster's file, with commas between them.
+pub fn address_list(file: &Path) -> Result<String, Failure> {
+    let properties = read_properties(file).map_err(|why| Failure::usage(why.to_string()))?;
+    let given = properties.get("bootstrap.servers").or(properties.get("bootstrap.controllers"));
+    Ok(given.map(|it| it.value.clone()).unwrap_or_default())
 }
 
 fn directory(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {

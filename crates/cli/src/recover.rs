@@ -182,7 +182,8 @@ fn ask(parsed: &Parsed, plan: &Plan, request: &Request) -> Result<Vec<ProbeResul
     }
     let cluster = plan.source().inspection.meta().map(|meta| meta.cluster_id.clone());
     let client = Options { client_id: "quorate-recover".to_owned(), ..Options::default() };
-    let client = client_options(parsed, client)?;
+    let asked: Vec<String> = addresses.iter().map(|(_, address)| address.clone()).collect();
+    let client = client_options(parsed, &asked, client)?;
     Ok(probe(&addresses, &cluster.unwrap_or_default(), &client))
 }
 

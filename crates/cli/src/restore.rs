@@ -184,7 +184,8 @@ fn check_nobody_is_alive(
         return Ok(());
     }
     let client = Options { client_id: "quorate-restore".to_owned(), ..Options::default() };
-    let client = client_options(parsed, client)?;
+    let asked: Vec<String> = addresses.iter().map(|(_, address)| address.clone()).collect();
+    let client = client_options(parsed, &asked, client)?;
     let answers = probe(&addresses, cluster_id, &client);
     outln!("Contacted the controllers that {} and the backup name:", file.display());
     if answers.is_empty() {

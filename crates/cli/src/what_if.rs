@@ -161,7 +161,8 @@ impl State {
     fn load(args: &Parsed) -> Result<State, Failure> {
         match (Bootstrap::unless(args, args.has("dir"))?, args.value("dir")) {
             (Some(bootstrap), None) => {
-                State::of_quorum(&bootstrap, client_options(args, LiveOptions::client())?)
+                let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
+                State::of_quorum(&bootstrap, client)
             }
             (None, Some(dir)) => State::of_directory(Path::new(dir)),
             _ => Err(Failure::usage("one of --bootstrap and --dir is needed")),

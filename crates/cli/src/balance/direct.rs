@@ -1,14 +1,12 @@
 //! `quorate balance run | status | stop` without a REST API: the command writes the request into Kafka, and any balancer that
 //! runs next to the cluster executes it.
 
-use super::live::{capacities, responding_brokers};
+use super::live::{capacities, client_for, responding_brokers};
 use super::progress::{BrokerShare, Moved, Progress, comparison};
 use super::wanted::Wanted;
 use crate::args::Parsed;
-use crate::command_config::client_options;
 use crate::failure::Failure;
 use quorate_balancer_server::{DirectClient, Settings};
-use quorate_client::Options;
 use quorate_operations::{
     BrokerLoad, Call, ClientRequest, ClientResponse, ExecutorState, MoveLimits, Parameters, Phase,
     Refused, Task, TaskId, TaskStatus,
@@ -26,8 +24,7 @@ pub struct Direct(DirectClient);
 impl Direct {
     /// Connects to these brokers.
     pub fn new(parsed: &Parsed, bootstrap: &str) -> Result<Direct, Failure> {
-        let client_id = "quorate-balance".to_owned();
-        let client = client_options(parsed, Options { client_id, ..Default::default() })?;
+        let client = client_for(parsed, bootstrap)?;
         let capacities = capacities(parsed)?;
         let brokers = responding_brokers(bootstrap, &client)?;
         Ok(Direct::with(Settings { capacities, ..Settings::new(brokers, client) }))

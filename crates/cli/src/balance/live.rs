@@ -15,8 +15,7 @@ const MEASURE_SECONDS: u32 = 10;
 
 /// Reads the cluster of these brokers twice, and measures its load between.
 pub fn read_cluster(parsed: &Parsed, bootstrap: &str) -> Result<(Cluster, Confidence), Failure> {
-    let client_id = "quorate-balance".to_owned();
-    let client = client_options(parsed, Options { client_id, ..Default::default() })?;
+    let client = client_for(parsed, bootstrap)?;
     let seconds = parsed.value("measure").map(|text| number("measure", text));
     let seconds: u32 = seconds.transpose()?.unwrap_or(MEASURE_SECONDS);
     let mut cluster = LiveCluster::new(
@@ -39,14 +38,23 @@ pub fn read_cluster(parsed: &Parsed, bootstrap: &str) -> Result<(Cluster, Confid
 
 /// The addresses in a list, after one of them has responded as a broker. Everything after this retries without end.
 pub fn responding_brokers(list: &str, client: &Options) -> Result<Vec<String>, Failure> {
-    let brokers = list.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let brokers: Vec<String> = brokers.map(str::to_owned).collect();
+    let brokers = addresses(list);
     match Brokers::connect(brokers.clone(), client.clone()) {
         Ok(_) => Ok(brokers),
         Err(error) => Err(Failure::failed(format!(
             "no broker responds: {error}. --bootstrap-server needs brokers here, not controllers"
         ))),
     }
+}
+
+/// How to connect to the brokers in this list.
+pub fn client_for(parsed: &Parsed, list: &str) -> Result<Options, Failure> {
+    let client_id = "quorate-balance".to_owned();
+    client_options(parsed, &addresses(list), Options { client_id, ..Default::default() })
+}
+
+fn addresses(list: &str) -> Vec<String> {
+    list.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
 }
 
 /// What brokers can carry, if a file says it.

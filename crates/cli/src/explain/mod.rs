@@ -132,7 +132,7 @@ fn source(parsed: &Parsed) -> Result<Source, Failure> {
     let timeout_ms = timeout_ms.map_err(|_| Failure::usage("--timeout-ms takes a number"))?;
     let live = match Bootstrap::unless(parsed, !directories.is_empty())? {
         Some(bootstrap) => {
-            let client = client_options(parsed, LiveOptions::client())?;
+            let client = client_options(parsed, &bootstrap.addresses, LiveOptions::client())?;
             Some(LiveOptions::anonymous(bootstrap.controllers(&client), client))
         }
         None if directories.is_empty() => {

@@ -33,7 +33,7 @@ pub fn brokers(
     timeout: Duration,
 ) -> Result<BTreeMap<NodeId, Result<BrokerSettings, String>>, Failure> {
     let bootstrap = Bootstrap::from_args(args)?.addresses;
-    let options = client_options(args, options())?;
+    let options = client_options(args, &bootstrap, options())?;
     let brokers = Brokers::connect(bootstrap.clone(), options.clone())?;
     let asked = ask_each(&Quorum::new(bootstrap, options, timeout), brokers.addresses().clone());
     let settings = asked.into_iter().map(|(id, broker)| {
@@ -65,7 +65,9 @@ pub fn quorum(
             let all = brokers.values().flatten();
             let values = all.flat_map(|it| ADDRESSES.iter().filter_map(|name| it.get(*name)));
             let values = values.filter_map(|setting| setting.value.as_deref());
-            (addresses(values), client_options(args, options())?)
+            // These brokers have named the controllers.
+            let named_by = Bootstrap::from_args(args)?.addresses;
+            (addresses(values), client_options(args, &named_by, options())?)
         }
     };
     if addresses.is_empty() {

@@ -29,7 +29,7 @@ pub fn quorum_at(
 ) -> Result<Quorum, Failure> {
     let timeout = timeout_of(args, default_ms)?;
     let client = Options { client_id: "quorate-quorum".to_owned(), ..Options::default() };
-    let client = client_options(args, client)?;
+    let client = client_options(args, &addresses, client)?;
     Ok(Quorum::new(controller_addresses(&addresses, &client), client, timeout)
         .on_delay(explain_delay))
 }

@@ -64,14 +64,8 @@ impl Bootstrap {
                     "both QUORATE_CLUSTER and {VARIABLE} are set, and may name different clusters. Unset one"
                 )));
             }
-            let properties = read_properties(&file);
-            let properties = properties.map_err(|why| Failure::usage(why.to_string()))?;
             let source = format!("{}: bootstrap.servers", file.display());
-            let given = properties
-                .get("bootstrap.servers")
-                .or(properties.get("bootstrap.controllers"))
-                .map_or("", |it| it.value.as_str());
-            return Bootstrap::parse(given, &source).map(Some);
+            return Bootstrap::parse(&profile::address_list(&file)?, &source).map(Some);
         }
         list.map(|list| Bootstrap::parse(&list, VARIABLE)).transpose()
     }
@@ -160,7 +154,7 @@ pub fn cluster(
     stop: &AtomicBool,
 ) -> Result<LiveOptions, Failure> {
     let bootstrap = Bootstrap::from_args(args)?;
-    let client = client_options(args, quorate_shadow::client())?;
+    let client = client_options(args, &bootstrap.addresses, quorate_shadow::client())?;
     let addresses = bootstrap.controllers(&client);
     let patience = until.map_or(ANSWER_TIMEOUT, |it| it.saturating_duration_since(Instant::now()));
     let quorum = Quorum::new(addresses, client, patience);

@@ -39,7 +39,8 @@ pub fn check(
     let begins_alone = matches!(voters, InitialVoters::Standalone { .. });
     let others = peers::others(file, config)?;
     let client = Options { client_id: "quorate-format".to_owned(), ..Options::default() };
-    let client = client_options(args, client)?;
+    let asked: Vec<String> = others.iter().map(|it| it.address.clone()).collect();
+    let client = client_options(args, &asked, client)?;
     // Side by side: each may take seconds, and all of them may be down.
     let answers: Vec<Answer> = std::thread::scope(|scope| {
         let ask = |it: &peers::Peer| {
