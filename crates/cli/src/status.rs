@@ -5,11 +5,11 @@ use crate::failure::Failure;
 use crate::output::printable;
 use crate::quorum::leader::explain_delay;
 use crate::quorum::leader::quorum_of;
-use crate::quorum::observe::observe;
+use crate::quorum::observe::observe_from;
 use crate::quorum::{connection, questions, raise, several};
 use clap::Command;
 use quorate_base::NodeId;
-use quorate_client::Quorum;
+use quorate_client::{DescribedQuorum, Quorum};
 use quorate_ops::health::{Health, health, is_stuck, without_leader};
 use quorate_ops::{ObservedQuorum, Program};
 use quorate_protocol::features::MetadataVersion;
@@ -36,18 +36,19 @@ pub fn command() -> Command {
 pub fn run(args: &Parsed) -> Result<(), Failure> {
     let wanted = args.value("wait-for").map(parse_wanted).transpose()?;
     let quorum = quorum_of(args)?;
-    if wanted.is_none() {
-        await_leader(&quorum, args.has("json"))?;
-    }
     loop {
-        let observed = observe(&quorum)?;
+        let mut described = match wanted {
+            None => await_leader(&quorum, args.has("json"))?,
+            Some(_) => quorum.describe()?,
+        };
+        let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
         let missing = wanted.and_then(|(id, program)| what_is_missing(&observed, id, program));
         if missing.is_some() && !quorum.is_over() {
             quorum.pause();
             continue;
         }
         // Whoever waits for a node is in the middle of a restart, and knows that.
-        let health = || wanted.is_none().then(|| examine(&quorum, &observed));
+        let mut health = || wanted.is_none().then(|| examine(&quorum, &observed, &mut described));
         if args.has("json") {
             outln!("{}", as_json(&observed, health().as_ref()));
         } else {
@@ -64,13 +65,16 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
 }
 
 /// Without a leader, the controllers that still run know best what is wrong. Prints that, and fails.
-fn await_leader(quorum: &Quorum, json: bool) -> Result<(), Failure> {
+fn await_leader(quorum: &Quorum, json: bool) -> Result<DescribedQuorum, Failure> {
     const ROUND_MS: u32 = 3_000;
     let mut is_first = true;
     loop {
         let time = Duration::from_millis(quorum.left_ms().unsigned_abs().min(ROUND_MS).into());
         let round = Quorum::new(quorum.addresses().to_vec(), quorum.options().clone(), time);
-        let Err(mut failed) = round.describe() else { return Ok(()) };
+        let mut failed = match round.describe() {
+            Ok(described) => return Ok(described),
+            Err(failed) => failed,
+        };
         if failed.attempts.are_access_denied() {
             return Err(failed.into());
         }
@@ -94,13 +98,10 @@ fn await_leader(quorum: &Quorum, json: bool) -> Result<(), Failure> {
     }
 }
 
-fn examine(quorum: &Quorum, observed: &ObservedQuorum) -> Health {
+fn examine(quorum: &Quorum, observed: &ObservedQuorum, described: &mut DescribedQuorum) -> Health {
     let mut health = health(observed, &questions::reports(observed, quorum.options()));
-    health.problems.splice(..0, several::warning(quorum, observed.known_addresses()));
-    let hint = quorum
-        .describe()
-        .ok()
-        .and_then(|mut it| raise::hint(&mut it, &quorum.addresses().join(",")));
+    health.problems.splice(..0, several::warning_for(quorum, observed));
+    let hint = raise::hint(described, &quorum.addresses().join(","));
     health.facts.extend(hint.map(|it| ("upgrade", it)));
     health
 }

@@ -62,6 +62,23 @@ impl Connection {
         }
     }
 
+    /// Like [`Connection::connect`], but each step may take only `patience`. The kernel accepts connections for a frozen process,
+    /// so only its silence shows it. Later requests have the timeout of `options`.
+    pub fn connect_within(
+        address: &str,
+        options: Options,
+        patience: Duration,
+    ) -> Result<Connection, ClientError> {
+        let later = options.request_timeout;
+        let (connect_timeout, request_timeout) =
+            (options.connect_timeout.min(patience), later.min(patience));
+        let mut connection =
+            Connection::connect(address, Options { connect_timeout, request_timeout, ..options })?;
+        connection.session.set_request_timeout(later);
+        connection.stream.set_write_timeout(later).map_err(|source| connection.io(source))?;
+        Ok(connection)
+    }
+
     pub(crate) fn open(address: &str, options: Options) -> Result<Connection, ClientError> {
         let socket = Stream::dial(address, &options)?;
         let stream = match &options.security.tls {

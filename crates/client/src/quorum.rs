@@ -156,6 +156,11 @@ impl Quorum {
 
     /// A connection whose requests time out at the deadline.
     pub fn connect(&self, address: &str) -> Result<Admin, ClientError> {
+        self.connect_within(address, Duration::MAX)
+    }
+
+    /// The same, but a node that is silent for `patience` before it has accepted the login is given up.
+    pub fn connect_within(&self, address: &str, patience: Duration) -> Result<Admin, ClientError> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         let options = Options {
             connect_timeout: left.min(self.options.connect_timeout).max(CONNECT_TIMEOUT_MIN),
@@ -163,7 +168,7 @@ impl Quorum {
             request_timeout: left.max(Duration::from_secs(1)) + Duration::from_secs(2),
             ..self.options.clone()
         };
-        Ok(Admin::over(Connection::connect(address, options)?))
+        Ok(Admin::over(Connection::connect_within(address, options, patience)?))
     }
 
     fn describe_via(&self, address: &str) -> Result<DescribedQuorum, ClientError> {

@@ -1,13 +1,13 @@
 //! Gathers the audit logs of running controllers. Each has a thread, so one that hangs does not delay the others.
 
 use crate::output::printable;
-use crate::quorum::observe::addresses;
+use crate::quorum::observe::distinct_addresses;
 use crate::quorum::questions::{ask, connect};
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options, Quorum};
 use quorate_ops::report::{AuditFile, AuditLines, Question};
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
 
 /// While following: the pause between two looks at a controller's files.
@@ -37,17 +37,31 @@ impl Gathered {
         let first_passes = controllers.len();
         let (to, messages) = sync_channel(16);
         let (client, for_search) = (client.clone(), client.clone());
-        let read = move |id: NodeId, address: &String, is_awaited: bool| {
-            let (address, client, to) = (address.clone(), client.clone(), to.clone());
-            let reader =
-                Reader { address, client, since_ms, to, read: BTreeMap::new(), connection: None };
+        // Starts a reader, and returns the way to tell it a new address.
+        let start = move |id: NodeId, address: &str, is_awaited: bool| {
+            let (address, client, to) = (Some(address.to_owned()), client.clone(), to.clone());
+            let (moved, moves) = channel();
+            let reader = Reader {
+                address,
+                moves,
+                client,
+                since_ms,
+                to,
+                read: BTreeMap::new(),
+                connection: None,
+            };
             std::thread::spawn(move || reader.run(id, is_awaited, follow));
+            moved
         };
-        controllers.iter().for_each(|(id, address)| read(*id, address, true));
+        let mut readers: BTreeMap<NodeId, Sender<Option<String>>> =
+            controllers.iter().map(|(id, address)| (*id, start(*id, address, true))).collect();
         if follow {
-            std::thread::spawn(move || {
-                watch_for_new(controllers, &for_search, |id, address| read(id, address, false))
-            });
+            let changed = move |id, address: Option<&String>| match (readers.get(&id), address) {
+                (Some(reader), _) => drop(reader.send(address.cloned())),
+                (None, Some(address)) => drop(readers.insert(id, start(id, address, false))),
+                (None, None) => {}
+            };
+            std::thread::spawn(move || watch_addresses(controllers, &for_search, changed));
         }
         Gathered { messages, first_passes }
     }
@@ -67,26 +81,32 @@ impl Gathered {
     }
 }
 
-/// Calls `found` for each controller that joins or moves, until the process ends.
-fn watch_for_new(
+/// Calls `changed` for each controller that joins or moves, or whose address another one takes, until the process ends.
+fn watch_addresses(
     mut known: BTreeMap<NodeId, String>,
     client: &Options,
-    found: impl Fn(NodeId, &String),
+    mut changed: impl FnMut(NodeId, Option<&String>),
 ) {
     loop {
         std::thread::sleep(2 * PAUSE);
         let quorum = Quorum::new(known.values().cloned().collect(), client.clone(), PAUSE);
-        for (id, address) in quorum.describe().iter_mut().flat_map(addresses) {
+        for (id, address) in quorum.describe().iter_mut().flat_map(distinct_addresses) {
             if known.get(&id) != Some(&address) {
-                found(id, &address);
+                known
+                    .extract_if(.., |_, it| *it == address)
+                    .for_each(|(old, _)| changed(old, None));
+                changed(id, Some(&address));
                 known.insert(id, address);
             }
         }
     }
 }
 
+/// Reads the files of one controller, wherever that runs.
 struct Reader {
-    address: String,
+    /// `None` while another controller has it.
+    address: Option<String>,
+    moves: Receiver<Option<String>>,
     client: Options,
     since_ms: Option<i64>,
     to: SyncSender<Message>,
@@ -117,15 +137,17 @@ impl Reader {
     }
 
     fn read_new_lines(&mut self) -> Result<(), String> {
+        if let Some(address) = self.moves.try_iter().last() {
+            (self.address, self.connection) = (address, None);
+        }
+        let Some(address) = &self.address else { return Ok(()) };
         let mut connection =
-            self.connection.take().map_or_else(|| connect(&self.address, &self.client), Ok)?;
+            self.connection.take().map_or_else(|| connect(address, &self.client), Ok)?;
         let files: Vec<AuditFile> = ask(&mut connection, Question::AuditFiles)?;
         for file in files.iter().filter(|it| Some(it.written_ms) >= self.since_ms) {
             let from = self.read.entry(file.id).or_default();
-            if *from > file.bytes {
-                // A new file has got the id of a deleted one.
-                *from = 0;
-            }
+            // A crash may have cut off the end of the file.
+            *from = file.bytes.min(*from);
             while *from < file.bytes {
                 let question = Question::AuditLines { file: file.id, from: *from };
                 let AuditLines { text, next } = ask(&mut connection, question)?;

@@ -100,7 +100,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if request.addresses.is_empty() {
         parsed.refuse(&["command-config", "timeout-ms"], "when only directories are read")?;
     }
-    let client = client_options(parsed, LiveOptions::client())?;
+    let client = client_options(parsed, &request.addresses, LiveOptions::client())?;
     match request.run(client) {
         // Whoever reads the output has seen enough.
         Err(Stop::Output(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -206,7 +206,8 @@ impl Request {
         let mut audits = if self.audits.is_empty() {
             let quorum = Quorum::new(addresses.clone(), client.clone(), self.timeout)
                 .on_delay(explain_delay);
-            let controllers = observe::addresses(&mut quorum.describe().map_err(Failure::from)?);
+            let controllers =
+                observe::distinct_addresses(&mut quorum.describe().map_err(Failure::from)?);
             Audits::gathered(Gathered::start(
                 controllers,
                 &client,

@@ -39,7 +39,8 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     };
     for file in &mut files {
         if let (Some(config), ReadMetadata::Complete(image)) = (&file.config, &metadata) {
-            let risks = Risks::of(config).find(image, first_certificate_expires(config), wall_ms());
+            let risks =
+                Risks::of_file(config).find(image, first_certificate_expires(config), wall_ms());
             file.risks.extend(risks.into_iter().map(|(_, text)| text));
         }
     }
@@ -48,7 +49,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         observed: &observed,
         files,
         metadata,
-        several_quorums: several::warning(&quorum, observed.known_addresses()),
+        several_quorums: several::warning_for(&quorum, &observed),
         to_kafka,
         accept_outage: args.has("accept-outage"),
         command_config: command_config.filter(|_| is_secured).map(str::to_owned),

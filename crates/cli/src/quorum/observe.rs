@@ -8,9 +8,10 @@ use quorate_client::{Admin, CONTROLLERS, ClientError, DescribedQuorum, Quorum, h
 use quorate_ops::{Controller, ControllerInfo, ObservedQuorum, Program, Setting};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use quorate_protocol::{AnyRequest, AnyResponse, KStr};
+use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode, KStr};
 use quorate_server::driver::clock::wall_ms;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The resource type of a node's own settings in DescribeConfigs.
 const NODE: i8 = 4;
@@ -18,6 +19,12 @@ const NODE: i8 = 4;
 const STATIC_FILE: i8 = 4;
 /// The source of a default value.
 const DEFAULT: i8 = 5;
+/// A controller that works fetches more often than this.
+const FETCHES_WITHIN: Duration = Duration::from_secs(2);
+/// How long a controller that does not fetch has to accept a connection. Mostly it is frozen, or its machine is off.
+const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
+/// Why nothing is known about a controller, although its address responds.
+const OTHER_NODE: &str = "a node with another id has its address now";
 
 /// What the leader reports, without asking the controllers about themselves.
 pub fn of_leader(described: &mut DescribedQuorum) -> ObservedQuorum {
@@ -28,10 +35,34 @@ pub fn of_leader(described: &mut DescribedQuorum) -> ObservedQuorum {
 
 /// Asks the leader, and then each controller.
 pub fn observe(quorum: &Quorum) -> Result<ObservedQuorum, Failure> {
-    let mut described = quorum.describe()?;
-    let mut observed = of_leader(&mut described);
-    observed.controllers = ask_each(quorum, addresses(&mut described));
-    Ok(observed)
+    Ok(observe_from(quorum, &mut quorum.describe()?, Duration::MAX))
+}
+
+/// The same with a leader that was found already. A controller that fetches has `patience` to accept a connection.
+pub fn observe_from(
+    quorum: &Quorum,
+    described: &mut DescribedQuorum,
+    patience: Duration,
+) -> ObservedQuorum {
+    let mut observed = of_leader(described);
+    let fetches = |id| {
+        observed
+            .voters
+            .get(&id)
+            .into_iter()
+            .chain(&observed.observers)
+            .any(|it| it.key.id == id && it.fetched_within(FETCHES_WITHIN))
+    };
+    let controllers = at_once(addresses(described).into_iter(), |(id, address)| {
+        ask_one(
+            quorum,
+            id,
+            address,
+            if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) },
+        )
+    });
+    observed.controllers = controllers;
+    observed
 }
 
 /// Asks all these controllers or brokers at the same time, because some may not respond.
@@ -39,10 +70,36 @@ pub fn ask_each(
     quorum: &Quorum,
     addresses: BTreeMap<NodeId, String>,
 ) -> BTreeMap<NodeId, Controller> {
-    at_once(addresses.into_iter(), |(id, address)| {
-        let info = quorum.connect(&address).and_then(|mut admin| ask(&mut admin, id));
-        (id, Controller { address, info: info.map_err(|why| why.to_string()) })
-    })
+    at_once(addresses.into_iter(), |(id, address)| ask_one(quorum, id, address, Duration::MAX))
+}
+
+fn ask_one(
+    quorum: &Quorum,
+    id: NodeId,
+    address: String,
+    patience: Duration,
+) -> (NodeId, Controller) {
+    let info = quorum.connect_within(&address, patience).and_then(|mut admin| ask(&mut admin, id));
+    (id, Controller { address, info: info.map_err(|why| why.to_string()) })
+}
+
+/// The addresses at which no node responded.
+pub fn silent_addresses(observed: &ObservedQuorum) -> Vec<&str> {
+    let all = observed.controllers.values();
+    let silent = all.filter(|it| it.info.as_ref().is_err_and(|why| why != OTHER_NODE));
+    silent.map(|it| it.address.as_str()).collect()
+}
+
+/// Like [`addresses`], with one id for each address: a controller that is gone stays registered, and another one may have its
+/// address now. That one has fetched last.
+pub fn distinct_addresses(described: &mut DescribedQuorum) -> BTreeMap<NodeId, String> {
+    let mut all = Vec::from_iter(addresses(described));
+    let replicas = described.quorum.current_voters.iter().chain(&described.quorum.observers);
+    all.sort_by_key(|(id, _)| {
+        replicas.clone().filter(|it| it.replica_id == id.0).map(|it| it.last_fetch_timestamp).max()
+    });
+    let by_address: BTreeMap<String, NodeId> = all.into_iter().map(|(id, it)| (it, id)).collect();
+    by_address.into_iter().map(|(address, id)| (id, address)).collect()
 }
 
 /// The controllers' addresses, from the voter set and from those that registered.
@@ -68,7 +125,14 @@ fn ask(admin: &mut Admin, id: NodeId) -> Result<ControllerInfo, ClientError> {
     let supported = admin.connection().api_versions().supported_features.iter();
     let supported =
         supported.map(|it| (it.name.to_string(), (it.min_version, it.max_version))).collect();
-    let (program, settings) = settings(admin, id).unwrap_or((Program::Unknown, BTreeMap::new()));
+    let (program, settings) = match settings(admin, id) {
+        Ok(found) => found,
+        // A node describes only its own id.
+        Err(error) if error.error_code() == Some(ErrorCode::InvalidRequest) => {
+            return Err(ClientError::Unexpected(OTHER_NODE.to_owned()));
+        }
+        Err(_) => (Program::Unknown, BTreeMap::new()),
+    };
     Ok(ControllerInfo { program, supported, settings })
 }
 
@@ -93,6 +157,9 @@ fn settings(
         let why = format!("another answer to DescribeConfigs: {:?}", response.api_key());
         return Err(ClientError::Unexpected(why));
     };
+    for result in &response.results {
+        ClientError::check(|| format!("the settings of node {id}"), result.error_code, None)?;
+    }
     let (mut program, mut settings) = (Program::Unknown, BTreeMap::new());
     for config in response.results.into_iter().flat_map(|result| result.configs) {
         let is_documented = config.documentation.is_some_and(|text| !text.is_empty());
@@ -116,7 +183,7 @@ mod tests {
     use super::*;
     use quorate_client::Options;
     use std::net::TcpListener;
-    use std::time::{Duration, Instant};
+    use std::time::Instant;
 
     #[test]
     fn controller_that_does_not_respond_delays_no_other() {

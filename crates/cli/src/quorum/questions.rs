@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a single controller may take. The commands go on without it.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to one controller.
 pub fn connect(address: &str, client: &Options) -> Result<Connection, String> {

@@ -1,6 +1,8 @@
 //! Several quorums with the same cluster id. That happens if a controller was formatted alone by mistake.
 
+use super::observe::silent_addresses;
 use quorate_client::{DescribedQuorum, Options, Quorum};
+use quorate_ops::ObservedQuorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -59,8 +61,18 @@ pub fn list(quorums: &[Found]) -> String {
 
 /// Looks for a second quorum at the addresses of the command line, and at these. Returns what it found, and what to do.
 pub fn warning(quorum: &Quorum, more: impl Iterator<Item = String>) -> Option<String> {
-    let addresses: BTreeSet<String> = quorum.addresses().iter().cloned().chain(more).collect();
-    let found = find(&Vec::from_iter(addresses), quorum.options());
+    warning_at(quorum.addresses().iter().cloned().chain(more).collect(), quorum.options())
+}
+
+/// The same at all addresses that the controllers know. It does not wait again for those that were silent.
+pub fn warning_for(quorum: &Quorum, observed: &ObservedQuorum) -> Option<String> {
+    let silent = silent_addresses(observed);
+    let all = quorum.addresses().iter().cloned().chain(observed.known_addresses());
+    warning_at(all.filter(|it| !silent.contains(&it.as_str())).collect(), quorum.options())
+}
+
+fn warning_at(addresses: BTreeSet<String>, client: &Options) -> Option<String> {
+    let found = find(&Vec::from_iter(addresses), client);
     (found.len() > 1).then(|| {
         format!(
             "there are {} quorums with this cluster id:{}\nA controller may have been formatted alone by mistake. \

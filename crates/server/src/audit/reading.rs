@@ -3,12 +3,15 @@
 use super::file::audit_files;
 use quorate_ops::report::{AuditFile, AuditLines};
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The most bytes in one part. It is more than the longest line.
 const PART_BYTES: u64 = 512 * 1024;
+/// The most bytes of the first line that count for the id of a file.
+const ID_BYTES: u64 = 4 * 1024;
 
 /// The audit files in a directory, the oldest first.
 pub fn list(dir: &Path) -> io::Result<Vec<AuditFile>> {
@@ -37,13 +40,22 @@ pub fn lines(dir: &Path, id: u64, from: u64) -> io::Result<AuditLines> {
 
 /// Files are renamed and deleted at any time, so only an open one has an identity.
 fn open_each(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<(AuditFile, File)>>> {
-    let opened = audit_files(dir)?.into_iter().map(|path| {
-        let file = File::open(path)?;
-        let it = file.metadata()?;
-        let written_ms = it.mtime().saturating_add(1).saturating_mul(1000);
-        io::Result::Ok((AuditFile { id: it.ino(), bytes: it.len(), written_ms }, file))
-    });
+    let opened = audit_files(dir)?.into_iter().filter_map(|path| open(&path).transpose());
     Ok(opened.filter(|it| !it.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound)))
+}
+
+/// The id is a hash of the first line, which has a time. Unlike an inode, that stays the same if a controller moves to another
+/// machine with a copy of its files, and no later file gets it. `None` until the first line is complete.
+fn open(path: &Path) -> io::Result<Option<(AuditFile, File)>> {
+    let (file, mut first) = (File::open(path)?, Vec::new());
+    BufReader::new((&file).take(ID_BYTES)).read_until(b'\n', &mut first)?;
+    if !first.ends_with(b"\n") && (first.len() as u64) < ID_BYTES {
+        return Ok(None);
+    }
+    let id = BuildHasherDefault::<DefaultHasher>::default().hash_one(first);
+    let it = file.metadata()?;
+    let written_ms = it.mtime().saturating_add(1).saturating_mul(1000);
+    Ok(Some((AuditFile { id, bytes: it.len(), written_ms }, file)))
 }
 
 #[cfg(test)]
