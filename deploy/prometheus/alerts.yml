@@ -207,6 +207,13 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} ends within a day, or has ended."
           runbook: docs/guide/monitor.md#quoratecertificateexpirestoday
+      - alert: QuorateCredentialExpires
+        expr: 'quorate_incident_active{job="quorate",kind="certificate_expires"} == 1 unless on (cluster, instance) quorate_certificate_expiry_timestamp_seconds{job="quorate"} - time() < 14 * 86400'
+        for: 3m
+        labels: { severity: warn }
+        annotations:
+          summary: "The token or the Kerberos principal of {{ $labels.instance }} expires."
+          runbook: docs/guide/monitor.md#quoratecredentialexpires
       - alert: QuorateTlsStoreInvalid
         expr: 'quorate_tls_stores_invalid{job="quorate"} > 0'
         for: 2m

@@ -549,6 +549,9 @@ tests:
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="duplicate_node"}', values: '0+0x10 1+0x10' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="login_refused"}', values: '0+0x10 1+0x10' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="controllers_denied"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="certificate_expires"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c2",job="quorate",kind="certificate_expires"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_certificate_expiry_timestamp_seconds{cluster="main",instance="c2",job="quorate"}', values: '86400+0x21' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_rejected"}', values: '0+0x10 1+0x10' }
     alert_rule_test:
       - alertname: QuorateSecondQuorum
@@ -601,6 +604,16 @@ tests:
             exp_annotations:
               summary: 'c1 has an authorizer that denies the controllers.'
               runbook: docs/guide/monitor.md#quoratecontrollersdenied
+      - alertname: QuorateCredentialExpires
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateCredentialExpires
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'certificate_expires', severity: 'warn' }
+            exp_annotations:
+              summary: 'The token or the Kerberos principal of c1 expires.'
+              runbook: docs/guide/monitor.md#quoratecredentialexpires
       - alertname: QuorateBrokerRejected
         eval_time: 8m
         exp_alerts: []

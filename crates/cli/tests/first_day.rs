@@ -1,95 +1,12 @@
 //! What an operator is told after the mistakes of a first day, and in a bad night.
 
-use crate::support::{DEADLINE, Node, Server, decides, http_get, quorate, wait_for};
+use crate::support::running::{AUTHORIZER, alone, spawn, start};
+use crate::support::{DEADLINE, Node, decides, http_get, quorate, wait_for};
 use quorate_base::Uuid;
-use quorate_client::{Admin, NewTopic};
+use quorate_client::Admin;
 use quorate_testkit::{SimulatedBroker, free_port};
 use serde_json::Value;
 use std::net::TcpListener;
-
-const AUTHORIZER: &str =
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-
-struct Running {
-    server: Server,
-    node: Node,
-    address: String,
-    http: u16,
-}
-
-fn start(node: Node, format: &[&str], port: u16, settings: &[&str]) -> Running {
-    let (address, http) = (format!("127.0.0.1:{port}"), free_port());
-    let text = std::fs::read_to_string(node.file()).unwrap().replace("127.0.0.1:9093", &address);
-    std::fs::write(node.file(), text + &settings.join("\n")).unwrap();
-    let formatted =
-        quorate(&[&["storage", "format", "-t", "cluster-A", "-c", &node.file()], format].concat());
-    assert_eq!(formatted.exit_code, 0, "{formatted:?}");
-    let server = node.spawn(&[
-        format!("listeners=CONTROLLER://{address}"),
-        format!("quorate.http.listener=127.0.0.1:{http}"),
-        "quorate.audit.min.free.bytes=0".to_owned(),
-    ]);
-    Running { server, node, address, http }
-}
-
-fn alone(settings: &[&str]) -> Running {
-    let running = start(Node::dynamic(1), &["--standalone"], free_port(), settings);
-    wait_for("it is ready", || {
-        http_get(running.http, "/readyz", DEADLINE).filter(|it| it.0 == 200)
-    });
-    running
-}
-
-impl Running {
-    /// Starts a controller that is not a voter.
-    fn observer(&self, id: i32) -> Running {
-        let bootstrap = format!("controller.quorum.bootstrap.servers={}", self.address);
-        start(Node::dynamic(id), &["--no-initial-controllers"], free_port(), &[&bootstrap])
-    }
-
-    fn shows(&self, kind: &str, is_active: bool) -> Option<()> {
-        let line = format!("quorate_incident_active{{kind=\"{kind}\"}} {}", u8::from(is_active));
-        http_get(self.http, "/metrics", DEADLINE)?.1.contains(&line).then_some(())
-    }
-
-    /// Waits for an incident in the metrics. Returns its message in the console's data.
-    fn incident(&self, kind: &str) -> String {
-        wait_for(kind, || self.shows(kind, true));
-        let status: Value =
-            serde_json::from_str(&http_get(self.http, "/status", DEADLINE).unwrap().1).unwrap();
-        let found = status["incidents"].as_array().unwrap().iter().find(|it| it["kind"] == kind);
-        found.unwrap()["message"].as_str().unwrap().to_owned()
-    }
-
-    fn status_with(&self, text: &str) -> String {
-        wait_for(text, || {
-            Some(quorate(&["status", "-b", &self.address]).out).filter(|it| it.contains(text))
-        })
-    }
-
-    fn broker(&self, id: i32, port: u16) -> SimulatedBroker {
-        let uuid = Uuid::from_u128(1_000 + id as u128);
-        let mut broker =
-            SimulatedBroker::register_listening(&self.address, "cluster-A", id, uuid, uuid, port)
-                .unwrap();
-        assert!(!broker.heartbeat().unwrap().is_fenced);
-        broker
-    }
-
-    fn create(&self, topic: &str, brokers: &[i32]) {
-        let topic = NewTopic {
-            name: topic.to_owned(),
-            assignment: vec![brokers.to_vec()],
-            ..Default::default()
-        };
-        Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();
-    }
-
-    fn log(self) -> String {
-        self.server.signal("TERM");
-        self.server.end().1
-    }
-}
 
 #[test]
 fn status_names_what_needs_attention() {
@@ -116,11 +33,17 @@ fn status_names_what_needs_attention() {
         listed.lines().any(|it| it.starts_with("single-0") && it.contains("was fenced")),
         "{listed}"
     );
-    let log = it.log();
+    let (node, log) = it.stop();
     assert!(
         log.contains(&rejected) && log.contains("1 of them cannot tolerate another failure"),
         "{log}"
     );
+
+    // After a restart the console still has the incident, but it needs no attention.
+    let again = spawn(node, format!("127.0.0.1:{}", free_port()));
+    let (_, console) = wait_for("it runs", || http_get(again.http, "/status", DEADLINE));
+    assert!(console.contains("broker 13 cannot register"), "{console}");
+    assert!(again.shows("broker_rejected", false).is_some());
 }
 
 #[test]
@@ -144,7 +67,14 @@ fn observer_counts_a_wrong_guess() {
         status.contains("Broker 11 was alive").then_some(status)
     });
     assert!(status.contains("Do not switch it on"), "{status}");
-    assert!(!it.log().contains("broker 11 is fenced"));
+    let (node, log) = it.stop();
+    assert!(!log.contains("broker 11 is fenced"));
+
+    let again = spawn(node, format!("127.0.0.1:{}", free_port()));
+    let status = again.status_with("Broker 11 was alive");
+    assert!(status.contains("Do not switch it on"), "{status}");
+    let (_, metrics) = http_get(again.http, "/metrics", DEADLINE).unwrap();
+    assert!(metrics.contains("quorate_fast_fencing_recommended -1"), "{metrics}");
 }
 
 #[test]
@@ -316,22 +246,4 @@ fn denied_controller_names_who_denies_it() {
     let leader = alone(&[AUTHORIZER, "super.users=User:admin"]);
     let message = leader.observer(2).incident("login_refused");
     assert!(message.contains(&format!("the authorizer at {} denies", leader.address)), "{message}");
-}
-
-#[test]
-fn following_history_reads_a_new_controller() {
-    use std::io::{BufRead, BufReader};
-    let leader = alone(&[]);
-    let mut command = std::process::Command::new("timeout");
-    command.args(["90", env!("CARGO_BIN_EXE_quorate"), "history", "--follow", &leader.address]);
-    let mut child = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
-    assert!(lines.next().is_some());
-    // Only its own audit log has what it denies.
-    let late = leader.observer(2);
-    let line = "{\"time\":\"2026-11-22T22:38:25.123Z\",\"principal\":\"User:late\",\"outcome\":\"denied\"}\n";
-    std::fs::write(late.node.dir().join("quorate-audit-20261122T223900.000Z.log"), line).unwrap();
-    assert!(lines.any(|it| it.contains("User:late")));
-    std::process::Command::new("kill").arg(child.id().to_string()).status().unwrap();
-    child.wait().unwrap();
 }

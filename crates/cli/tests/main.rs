@@ -31,3 +31,4 @@ mod storage;
 mod undo;
 mod verify;
 mod what_if;
+mod worst_night;

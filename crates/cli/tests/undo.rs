@@ -1,5 +1,6 @@
 //! `quorate undo` on a running controller: what it restores, and what it refuses.
 
+use crate::support::running::alone;
 use crate::support::{Answer, DEADLINE, Node, Server, decides, quorate, wait_for};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
@@ -12,6 +13,9 @@ use quorate_protocol::messages::create_acls_request::AclCreation;
 use quorate_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use quorate_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
+};
+use quorate_protocol::messages::update_features_request::{
+    FeatureUpdateKey, UpdateFeaturesRequest,
 };
 use quorate_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
@@ -240,6 +244,47 @@ fn change_that_cannot_be_undone_is_refused_as_a_whole() {
     world.admin.delete_topic("orders").expect("deleted");
     refused(&world, &end.to_string(), "topic orders was deleted, and its records with it");
     refused(&world, &first.to_string(), "topic orders was deleted since");
+}
+
+#[test]
+fn reassignment_is_undone() {
+    let mut world = start();
+    let id = Uuid::from_u128(1_012);
+    let mut other =
+        SimulatedBroker::register(&world.address, "cluster-A", 12, id, id).expect("a broker");
+    other.heartbeat().expect("unfenced");
+    let replicas = |world: &World| {
+        let (image, _) = world.image();
+        let topic = image.topics.by_name("orders").expect("the topic").id;
+        image.topics.partition(topic, 0).expect("the partition").replicas().to_vec()
+    };
+    let (before, (_, first)) = (replicas(&world), world.image());
+    world.admin.reassign(&[(("orders".to_owned(), 0), Some(vec![12]))].into()).expect("it moves");
+    assert_ne!(replicas(&world), before);
+    let done = world.undo(&[&first.to_string(), "--execute"]);
+    assert!(done.exit_code == 0 && done.out.contains("orders-0: [12] -> [11]"), "{done:?}");
+    assert_eq!(replicas(&world), before);
+}
+
+#[test]
+fn raised_metadata_version_is_not_undone() {
+    let it = alone(&[]);
+    let (before, first) = image(&it.address);
+    let raised = FeatureUpdateKey {
+        feature: "metadata.version".into(),
+        max_version_level: before.metadata_version().level() + 1,
+        ..Default::default()
+    };
+    let request = UpdateFeaturesRequest { feature_updates: vec![raised], ..Default::default() };
+    let mut admin = Admin::connect(&it.address).expect("a connection");
+    assert_eq!(admin.connection().call(request).expect("a response").error_code, 0);
+    let (after, end) = image(&it.address);
+    let told = quorate(&["undo", "-b", &it.address, &format!("{first}-{}", end - 1), "--execute"]);
+    assert!(
+        told.exit_code == 1 && told.err.contains("metadata.version went from level"),
+        "{told:?}"
+    );
+    assert_eq!(image(&it.address).0.metadata_version(), after.metadata_version());
 }
 
 #[test]

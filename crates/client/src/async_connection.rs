@@ -1,4 +1,4 @@
-use crate::tls::{server_name, tls_fault};
+use crate::tls::server_name;
 use crate::{ClientError, Options, Session, Traffic};
 use bytes::BytesMut;
 use quorate_protocol::{AnyRequest, AnyResponse};
@@ -39,10 +39,7 @@ impl AsyncConnection {
             Some(tls) => {
                 let name = server_name(address);
                 let secured = async { TlsConnector::from(tls.held()).connect(name?, stream).await };
-                Box::new(secured.await.map_err(|error| {
-                    let why = tls_fault(&error, address).unwrap_or_else(|| error.to_string());
-                    ClientError::Tls { address: address.to_owned(), why }
-                })?)
+                Box::new(secured.await.map_err(|error| ClientError::of_stream(address, error))?)
             }
         };
         let session =

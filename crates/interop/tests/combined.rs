@@ -124,14 +124,14 @@ fn start(dir: &Path, id: usize) -> TestResult<Process> {
     Process::spawn(&format!("node {id}"), &mut command, &dir.join(format!("node-{id}.log")))
 }
 
-fn broker_process(node: &Process) -> TestResult<Pid> {
+pub fn broker_process(node: &Process) -> TestResult<Pid> {
     let log = fs::read_to_string(node.log()).unwrap_or_default();
     let last = log.rsplit_once("started the broker as process ");
     let id = last.and_then(|(_, rest)| Pid::from_raw(rest.split(',').next()?.parse().ok()?));
     id.ok_or_else(|| Failure(format!("no broker was started:\n{}", node.log_tail())))
 }
 
-fn await_end(broker: Pid) -> TestResult<()> {
+pub fn await_end(broker: Pid) -> TestResult<()> {
     wait_for("the broker ends", DEADLINE, || {
         ensure!(
             fs::read_link(format!("/proc/{}/fd/0", broker.as_raw_nonzero())).is_err(),

@@ -1,5 +1,6 @@
 //! Kerberos with a real KDC: among controllers, and with Kafka's clients, brokers and controllers.
 
+mod combined;
 mod kdc;
 mod tickets;
 

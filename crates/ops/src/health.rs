@@ -2,7 +2,7 @@
 
 use crate::quorum::list;
 use crate::report::{NodeReport, ReportedIncident};
-use crate::{ObservedQuorum, failures_tolerated};
+use crate::{ObservedQuorum, Program, failures_tolerated};
 use quorate_base::{Incident, NodeId, utc_text};
 use quorate_protocol::features::{Feature, level_name};
 use quorate_protocol::releases::oldest_release;
@@ -226,7 +226,11 @@ impl Health {
             .iter()
             .filter(|(id, _)| **id != leader)
             .for_each(|(_, it)| all.add(&it.report.fast_fencing));
-        self.facts.push(("fast fencing", all.text(&at.address)));
+        let may_have_guessed =
+            |id: &NodeId| !known.contains_key(id) && observed.program(*id) != Program::Kafka;
+        let missing: Vec<NodeId> =
+            observed.voters.keys().copied().filter(may_have_guessed).collect();
+        self.facts.push(("fast fencing", all.text(&at.address, &missing)));
     }
 }
 

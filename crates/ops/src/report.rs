@@ -3,6 +3,7 @@
 //! A question is JSON in a tagged field of a DescribeConfigs request without resources, and the response has the same field.
 //! So it uses the listener, the login and the ACLs that exist anyway. Kafka's controllers ignore the field.
 
+use crate::quorum::list;
 use quorate_base::{NodeId, utc_text};
 use quorate_config::FastFencing;
 use quorate_protocol::UnknownTags;
@@ -13,6 +14,8 @@ pub const TAG: u32 = 20_483;
 
 /// So many right guesses without a wrong one are enough to recommend fast fencing.
 const RIGHT_GUESSES_NEEDED: u64 = 3;
+/// How many wrong guesses are named. The logs have all of them.
+const WRONG_NAMED: usize = 32;
 
 /// The content of the tagged field, if there is one.
 pub fn field(tags: &UnknownTags) -> Option<&[u8]> {
@@ -44,7 +47,7 @@ pub enum Question {
 /// A file of the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditFile {
-    /// It stays the same when the file is closed and renamed.
+    /// It stays the same when the file is closed, renamed or copied.
     pub id: u64,
     /// Its size.
     pub bytes: u64,
@@ -109,7 +112,7 @@ pub struct ReportedIncident {
     pub is_active: bool,
 }
 
-/// The guesses of fast fencing since a controller started, or the sum of several controllers.
+/// The guesses of fast fencing on one controller, or the sum of several controllers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FencingReport {
@@ -135,19 +138,26 @@ impl FencingReport {
         self.wrong = self.wrong.saturating_add(other.wrong);
         self.unreachable = self.unreachable.saturating_add(other.unreachable);
         self.newest_wrong.extend(&other.newest_wrong);
+        self.newest_wrong.sort_by_key(|(_, at_ms)| *at_ms);
+        self.newest_wrong.drain(..self.newest_wrong.len().saturating_sub(WRONG_NAMED));
     }
 
-    /// The results and a recommendation, for people. `controller` is an address for the command in it.
-    pub fn text(&self, controller: &str) -> String {
+    /// Whether fast fencing suits this network; `None` if there are too few guesses.
+    pub fn is_safe(&self) -> Option<bool> {
+        (self.wrong > 0 || self.right >= RIGHT_GUESSES_NEEDED).then_some(self.wrong == 0)
+    }
+
+    /// The results and a recommendation, for people. `controller` is an address for the command in it. `missing` are
+    /// the controllers whose guesses are not included: one of them may have been wrong.
+    pub fn text(&self, controller: &str, missing: &[NodeId]) -> String {
         let FencingReport { mode, right, wrong, unreachable, .. } = self;
         let is_on = match FastFencing::from_name(mode) {
             Some(FastFencing::On) => true,
             Some(FastFencing::Observe) => false,
             Some(FastFencing::Off) | None => return mode.clone(),
         };
-        let mut text = format!(
-            "{mode}: {right} right and {wrong} wrong guesses that a broker had died, since the last restart."
-        );
+        let mut text =
+            format!("{mode}: {right} right and {wrong} wrong guesses that a broker had died.");
         if *right > 0 {
             let seconds = self.saved_ms as f64 / 1000.0;
             text += &format!(
@@ -169,14 +179,23 @@ impl FencingReport {
                 to.name()
             )
         };
-        text + &match (is_on, *wrong) {
-            (true, 0) => String::new(),
-            (true, _) => format!(" Switch it back in this network: {}", set(FastFencing::Observe)),
-            (false, 0) if *right >= RIGHT_GUESSES_NEEDED => {
+        text + &match (is_on, self.is_safe()) {
+            (true, Some(false)) => {
+                format!(" Switch it back in this network: {}", set(FastFencing::Observe))
+            }
+            (true, _) => String::new(),
+            (false, Some(true)) if missing.is_empty() => {
                 format!(" We recommend switching it on: {}", set(FastFencing::On))
             }
-            (false, 0) => format!(" A recommendation needs {RIGHT_GUESSES_NEEDED} right guesses."),
-            (false, _) => " Do not switch it on in this network.".to_owned(),
+            (false, Some(true)) => format!(
+                " That speaks for switching it on, unless controllers {} have guessed wrong. `quorate status` adds the guesses of all \
+                 that run.",
+                list(missing)
+            ),
+            (false, None) => {
+                format!(" A recommendation needs {RIGHT_GUESSES_NEEDED} right guesses.")
+            }
+            (false, Some(false)) => " Do not switch it on in this network.".to_owned(),
         }
     }
 }
@@ -189,17 +208,20 @@ mod tests {
     fn one_wrong_guess_ends_the_recommendation() {
         let mode = "observe".to_owned();
         let mut all = FencingReport { mode, right: 2, saved_ms: 15_000, ..Default::default() };
-        assert!(all.text("c:1").ends_with("needs 3 right guesses."));
+        assert!(all.text("c:1", &[]).ends_with("needs 3 right guesses."));
         all.add(&FencingReport { right: 1, saved_ms: 8_500, ..Default::default() });
-        assert!(all.text("c:1").contains("23.5 s") && all.text("c:1").ends_with("fencing=on"));
+        assert!(
+            all.text("c:1", &[]).contains("23.5 s") && all.text("c:1", &[]).ends_with("fencing=on")
+        );
+        assert!(all.text("c:1", &[NodeId(2)]).contains("unless controllers 2 have guessed wrong"));
         all.add(&FencingReport {
             wrong: 1,
             newest_wrong: vec![(NodeId(7), 0)],
             ..Default::default()
         });
-        let text = all.text("c:1");
+        let text = all.text("c:1", &[]);
         assert!(text.contains("Broker 7 was alive at 1970") && text.contains("Do not"), "{text}");
         all.mode = "on".to_owned();
-        assert!(all.text("c:1").ends_with("fencing=observe"));
+        assert!(all.text("c:1", &[]).ends_with("fencing=observe"));
     }
 }

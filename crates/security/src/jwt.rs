@@ -122,7 +122,12 @@ pub(crate) fn claimed(token: &str, claim: &str) -> Option<String> {
 
 /// When a token expires, since the Unix epoch, without verifying it.
 pub(crate) fn expires(token: &str) -> Option<Duration> {
-    let seconds = json(token.split('.').nth(1)?).ok()?.get("exp")?.as_f64()?;
+    claimed_time(token, "exp")
+}
+
+/// The time in a claim, since the Unix epoch, without verifying the token.
+pub(crate) fn claimed_time(token: &str, claim: &str) -> Option<Duration> {
+    let seconds = json(token.split('.').nth(1)?).ok()?.get(claim)?.as_f64()?;
     Duration::try_from_secs_f64(seconds).ok()
 }
 

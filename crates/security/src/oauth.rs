@@ -143,6 +143,22 @@ impl TokenSource {
         self.usable(self.token.wait(HTTP_TIMEOUT))
     }
 
+    /// The value of a claim in the newest token, also if that has expired.
+    pub fn claim(&self, name: &str) -> Option<String> {
+        jwt::claimed(self.token.current().ok()?.text.reveal(), name)
+    }
+
+    /// When the newest token expires, in seconds since 1970, if it should have been replaced by `now_seconds`. Issuers and their
+    /// agents replace a token before the last tenth of its life.
+    pub fn overdue(&self, now_seconds: i64) -> Option<i64> {
+        let token = self.token.current().ok()?;
+        let time =
+            |claim| i64::try_from(jwt::claimed_time(token.text.reveal(), claim)?.as_secs()).ok();
+        let ends = time("exp")?;
+        let life = (ends - time("iat").unwrap_or(ends)).max(0);
+        (now_seconds >= ends - life / 10).then_some(ends)
+    }
+
     /// Call this when another node has rejected the token. A new one is then fetched soon.
     pub fn is_rejected(&self) {
         self.token.refresh_soon();

@@ -84,6 +84,16 @@ impl ClientSecurity {
         of_token.or_else(|| self.tickets.as_ref()?.failure(host))
     }
 
+    /// The source of the OAUTHBEARER token, if that is the login.
+    pub fn token(&self) -> Option<&TokenSource> {
+        self.token.as_ref()
+    }
+
+    /// The source of the Kerberos tickets, if they are the login.
+    pub fn tickets(&self) -> Option<&TicketSource> {
+        self.tickets.as_ref()
+    }
+
     fn begin(
         &self,
         token: fn(&TokenSource) -> Result<Secret, String>,

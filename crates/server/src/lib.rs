@@ -13,6 +13,7 @@ pub mod logging;
 pub mod metrics;
 pub mod net;
 mod node_config;
+mod observations;
 pub mod random;
 pub mod risks;
 pub mod run;

@@ -1,5 +1,5 @@
-//! Finds what works today, and will fail after a restart or in a few weeks. The server looks when it starts and then every
-//! minute, and `quorate migrate plan` looks before a node is replaced.
+//! Finds what works today, and will fail after a restart or in a few weeks. The server looks when it starts and then
+//! regularly, and `quorate migrate plan` looks before a node is replaced.
 
 use crate::http::state::HttpState;
 use crate::node_config::{authorizer_config, own_login};
@@ -9,28 +9,61 @@ use quorate_config::ServerConfig;
 use quorate_config::connection::{ClientAuth, Protocol, TlsSettings};
 use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
 use quorate_metadata::Image;
-use quorate_security::outgoing::ClientSecurity;
+use quorate_security::kerberos::TicketSource;
+use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::stores::{KeyMaterial, load_keys};
 use quorate_security::{dn, tls};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A certificate that expires within this time is reported.
+/// A certificate or a principal that expires within this time is reported.
 const EXPIRES_SOON_MS: i64 = 14 * 24 * 3_600_000;
 /// How long the first look waits for the metadata to be current. Without a leader, it never is.
 const CATCH_UP: Duration = Duration::from_secs(10);
+/// The pause between two looks. Only a change is reported that often.
+const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// What is known from a node's file.
+/// What is known from a node's file, and from its login.
+#[derive(Default)]
 pub struct Risks {
-    /// The authorizer, and the user as which this node calls the others, if there are both.
-    login: Option<(AuthorizerConfig, Principal)>,
+    authorizer: Option<AuthorizerConfig>,
+    /// The user as which this node calls the others, unless a token names it.
+    user: Option<Principal>,
+    /// The claim of a token that names the user.
+    subject_claim: String,
+    /// The hosts of the controllers in the file.
+    hosts: Vec<String>,
+    login: Arc<ClientSecurity>,
 }
 
 impl Risks {
-    /// Reads the node's key store, if controllers log in with certificates.
-    pub fn of(config: &ServerConfig) -> Risks {
-        let authorizer = config.authorizer.as_ref().map(authorizer_config);
-        Risks { login: authorizer.and_then(|it| Some((it, own_user(config)?))) }
+    /// For a running node. Reads its key store, if controllers log in with certificates, and starts to fetch its tickets:
+    /// followers first connect to each other in an election, which must not depend on a KDC.
+    pub(crate) fn of(config: &ServerConfig, login: Arc<ClientSecurity>) -> Risks {
+        let voters = config.static_voters.iter().map(|it| &it.host);
+        let hosts: Vec<String> =
+            voters.chain(config.bootstrap_servers.iter().map(|(host, _)| host)).cloned().collect();
+        hosts.iter().for_each(|host| login.prepare_login(host));
+        let sasl = config.security.outgoing.sasl.as_ref();
+        Risks {
+            authorizer: config.authorizer.as_ref().map(authorizer_config),
+            user: config.authorizer.as_ref().and_then(|_| own_user(config)),
+            subject_claim: sasl.map(|it| it.oauth.subject_claim.clone()).unwrap_or_default(),
+            hosts,
+            login,
+        }
+    }
+
+    /// For a command. Waits for the node's token or ticket, if this machine has what that needs.
+    pub fn of_file(config: &ServerConfig) -> Risks {
+        let without_tls = OutgoingSettings { tls: None, ..config.security.outgoing.clone() };
+        let risks =
+            Risks::of(config, Arc::new(ClientSecurity::load(&without_tls).unwrap_or_default()));
+        if let Some(host) = risks.hosts.first() {
+            // Without them, only the file is checked.
+            let _ = risks.login.begin_login(host);
+        }
+        risks
     }
 
     /// Each risk, with cause and remedy. `expires_seconds` is the end of the node's first certificate.
@@ -40,19 +73,52 @@ impl Risks {
         expires_seconds: Option<i64>,
         now_ms: i64,
     ) -> Vec<(Incident, String)> {
-        let denied =
-            self.login.as_ref().and_then(|(it, user)| controllers_are_denied(it, user, image));
         let expires = expires_seconds.and_then(|it| expiring(it.saturating_mul(1000), now_ms));
         let all = [
-            (Incident::ControllersDenied, denied),
+            (Incident::ControllersDenied, self.denied(image).map(|(_, why)| why)),
             (Incident::BrokerRejected, unsupported_level(image)),
             (Incident::CertificateExpires, expires),
+            (Incident::CertificateExpires, self.expiring_token(now_ms)),
+            (Incident::CertificateExpires, self.expiring_principal(now_ms)),
         ];
         all.into_iter().filter_map(|(kind, text)| Some((kind, text?))).collect()
     }
 
+    /// The user of the controllers and the explanation, if this node's authorizer denies that user.
+    pub(crate) fn denied(&self, image: &Image) -> Option<(Principal, String)> {
+        let authorizer = self.authorizer.as_ref()?;
+        let of_token = || {
+            let subject = self.login.token()?.claim(&self.subject_claim)?;
+            Some(Principal::user(quorate_config::trimmed(&subject)))
+        };
+        let user = self.user.clone().or_else(of_token)?;
+        controllers_are_denied(authorizer, &user, image).map(|why| (user, why))
+    }
+
+    fn expiring_token(&self, now_ms: i64) -> Option<String> {
+        let ends_ms = self.login.token()?.overdue(now_ms / 1000)?.saturating_mul(1000);
+        Some(format!(
+            "the token of this controller {}, and there is no newer one. After that time, new connections to other controllers fail. \
+             Check what provides sasl.oauthbearer.token.endpoint.url",
+            expires_at(ends_ms, now_ms)
+        ))
+    }
+
+    fn expiring_principal(&self, now_ms: i64) -> Option<String> {
+        let tickets = self.login.tickets()?;
+        let (principal, ends) = self.hosts.iter().find_map(|host| tickets.client_ends(host))?;
+        let ends_ms = ends.saturating_mul(1000);
+        (ends_ms < now_ms + EXPIRES_SOON_MS).then(|| {
+            format!(
+                "the Kerberos principal {principal}, or its key, {}. After that time, this controller gets no tickets. Ask the KDC's \
+                 administrator to extend it, or for a new keytab",
+                expires_at(ends_ms, now_ms)
+            )
+        })
+    }
+
     /// Reports the risks of this process, until it ends.
-    pub(crate) async fn keep_reporting(self, state: Arc<HttpState>, login: Arc<ClientSecurity>) {
+    pub(crate) async fn keep_reporting(self: Arc<Risks>, state: Arc<HttpState>) {
         let _ = state.views().wait_for(Option::is_some).await;
         let catches_up = |within| {
             let mut views = state.views();
@@ -74,11 +140,19 @@ impl Risks {
                 }
             }
             found.iter().for_each(|(kind, message)| incidents.report(*kind, message));
-            if let Some(message) = not_renewed(&state, &login) {
+            if let Some(message) = not_renewed(&state, &self.login) {
                 incidents.report(Incident::LoginRefused, &message);
             }
             if is_current {
-                tokio::time::sleep(REPORT_AGAIN).await;
+                // The first token or ticket may arrive after the first look, so look again as soon as there is news.
+                let began = state.now().time;
+                while state.now().time.since(began) < REPORT_AGAIN {
+                    tokio::time::sleep(LOOK_AGAIN).await;
+                    let expires = state.telemetry.certificates.first_ends_seconds();
+                    if self.find(&state.image(), expires, state.now().wall_ms) != found {
+                        break;
+                    }
+                }
             } else {
                 is_current = catches_up(REPORT_AGAIN).await;
             }
@@ -102,9 +176,7 @@ fn keys(tls: &TlsSettings) -> Option<KeyMaterial> {
 fn own_user(config: &ServerConfig) -> Option<Principal> {
     let outgoing = &config.security.outgoing;
     if let Some(kerberos) = outgoing.sasl.as_ref().and_then(|it| it.kerberos.as_ref()) {
-        let (name, realm) = kerberos.principal.as_ref()?.rsplit_once('@')?;
-        let parts: Vec<String> = name.split('/').map(str::to_owned).collect();
-        return kerberos.rules.name(&parts, realm, realm).ok().map(|it| Principal::user(&it));
+        return TicketSource::user(kerberos).map(|it| Principal::user(&it));
     }
     if outgoing.protocol != Protocol::Ssl {
         return own_login(outgoing).map(|it| it.user);
@@ -129,13 +201,17 @@ fn not_renewed(state: &HttpState, login: &ClientSecurity) -> Option<String> {
     ))
 }
 
-fn expiring(expires_ms: i64, now_ms: i64) -> Option<String> {
+fn expires_at(expires_ms: i64, now_ms: i64) -> String {
     let verb = if expires_ms <= now_ms { "expired" } else { "expires" };
+    format!("{verb} at {}", utc_text(expires_ms))
+}
+
+fn expiring(expires_ms: i64, now_ms: i64) -> Option<String> {
     (expires_ms < now_ms + EXPIRES_SOON_MS).then(|| {
         format!(
-            "a certificate of this controller, or of its authority, {verb} at {}. After that time, new connections may fail. Replace \
+            "a certificate of this controller, or of its authority, {}. After that time, new connections may fail. Replace \
              it in the store: Quorate reads that again without a restart",
-            utc_text(expires_ms)
+            expires_at(expires_ms, now_ms)
         )
     })
 }
@@ -179,7 +255,7 @@ mod tests {
         image
             .apply(&RegisterBrokerRecord { broker_id: 7, features, ..Default::default() }.into())
             .unwrap();
-        let (risks, day) = (Risks { login: None }, 24 * 3_600);
+        let (risks, day) = (Risks::default(), 24 * 3_600);
         assert_eq!(risks.find(&image, Some(15 * day), 0), []);
         image.apply(&level(25).into()).unwrap();
         let found = risks.find(&image, Some(13 * day), 0);

@@ -23,6 +23,7 @@ use crate::net::peer::Peers;
 use crate::net::questions::Questions;
 use crate::net::security::{Security, SecurityError, SharedCredentials, load_tls};
 use crate::node_config::{authorizer_config, node_config, topic_defaults};
+use crate::observations::{ObservationsFile, ObservationsWriter};
 use crate::risks::Risks;
 use crate::runtimes::Runtimes;
 use crate::telemetry::Telemetry;
@@ -258,6 +259,7 @@ struct Server {
     disk: JoinHandle<()>,
     snapshots: JoinHandle<()>,
     audit: Arc<Audit>,
+    observations: ObservationsWriter,
     lock: Box<dyn quorate_storage::DiskLock>,
     listeners: String,
 }
@@ -294,6 +296,8 @@ impl Server {
         let dialects = config.metrics_dialects.clone();
         let state = HttpState::new(identity, telemetry.clone(), dialects, windows);
         let state = state.with_balancer(config.balancer.clone());
+        let observations = ObservationsFile::new(&config.metadata_dir, dir.directory_id);
+        let state = state.with_earlier(observations.read());
         let state = Arc::new(state.with_topic_defaults(topic_defaults(config)));
         if let Some(id) = dir.newest_snapshot
             && let Some(written_ms) = snapshot_written_ms(&dir.snapshots.path(id))
@@ -335,15 +339,10 @@ impl Server {
         let credentials: SharedCredentials =
             Arc::new(ImageCredentials::new(published_seen, on_disk, token_key));
         let security = Arc::new(Security::load(&config.security, &credentials)?);
-        // Followers first connect to each other in an election, which must not depend on a KDC.
-        let voters = config.static_voters.iter().map(|it| &it.host);
-        for host in voters.chain(config.bootstrap_servers.iter().map(|(host, _)| host)) {
-            security.outgoing.prepare_login(host);
-        }
+        let risks = Arc::new(Risks::of(config, security.outgoing.clone()));
+        state.knows_risks(risks.clone());
         watch_certificates(security.clone(), telemetry.clone())?;
-        runtimes
-            .http
-            .spawn(Risks::of(config).keep_reporting(state.clone(), security.outgoing.clone()));
+        runtimes.http.spawn(risks.keep_reporting(state.clone()));
         let NodeDir { log, reader, snapshots, votes, committed_store, lock, .. } = dir;
         let (disk, disk_thread) =
             DiskThread::start(log, committed_store, queue.clone(), telemetry.clone())?;
@@ -406,6 +405,7 @@ impl Server {
             Members::follow(views_of_members, image_seen.clone(), authorizer)
         };
         let audit_dir = config.audit.dir.as_ref().unwrap_or(&config.metadata_dir);
+        let observations = observations.keep_writing(state.clone())?;
         let context = ConnectionContext::new(queue.clone(), source, clock, config.network.clone())
             .with_telemetry(telemetry.clone())
             .with_security(security)
@@ -429,6 +429,7 @@ impl Server {
             disk: disk_thread,
             snapshots: snapshots_thread,
             audit,
+            observations,
             lock,
             listeners: listeners.join(","),
         })
@@ -453,6 +454,7 @@ impl Server {
         let ended = self.core.join();
         runtimes.end(LAST_ANSWERS);
         self.audit.close();
+        self.observations.finish();
         let synced = join_in_time(self.disk);
         let written = join_in_time(self.snapshots);
         drop(self.lock);

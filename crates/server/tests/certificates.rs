@@ -139,3 +139,14 @@ fn a_certificate_of_another_authority_is_refused_and_counted() {
     context.wait_until("the refusal is counted", || context.ended("tls") == 1);
     assert_eq!(context.principals(), [""; 0]);
 }
+
+#[test]
+fn proxy_of_a_stopped_node_refuses_no_login() {
+    let authority = Authority::new();
+    authority.write("client.pem", 2090);
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = proxy.local_addr().unwrap().port();
+    std::thread::spawn(move || drop(proxy.accept()));
+    let outcome = support::vote_at("127.0.0.1", port, &authority.security("client.pem").unwrap());
+    assert_eq!(outcome.map(drop), Err(RpcFailure::Disconnected));
+}

@@ -12,8 +12,20 @@ fn unit() -> String {
     fs::read_to_string(file).expect("the unit is there")
 }
 
+/// The settings that the guide adds for a combined node.
+fn drop_in() -> &'static str {
+    let guide = include_str!("../../../docs/guide/combined.md");
+    let block = guide.split_once("```ini\n").and_then(|(_, rest)| rest.split_once("```"));
+    block.expect("the guide has a drop-in").0
+}
+
 #[test]
 fn systemd_understands_it() {
+    verify("");
+    verify(drop_in());
+}
+
+fn verify(drop_in: &str) {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("quorate.service");
     // It does not matter whether the program is installed here.
@@ -21,6 +33,11 @@ fn systemd_understands_it() {
     let text = unit().replace("/usr/local/bin/quorate", &there);
     assert!(text.contains(&there), "ExecStart names another program than the guide installs");
     fs::write(&file, text).expect("written");
+    let more = folder.path().join("quorate.service.d");
+    fs::create_dir(&more).expect("a folder");
+    // The complaint about the last line shows that systemd has read the drop-in.
+    fs::write(more.join("combined.conf"), format!("{drop_in}[Service]\nNoSuchKey=1\n"))
+        .expect("written");
     let mut verify = Command::new("systemd-analyze");
     verify.args(["verify", "--man=no"]).arg(&file);
     let output = match verify.output() {
@@ -33,7 +50,7 @@ fn systemd_understands_it() {
     };
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     let about_us: Vec<&str> = said.lines().filter(|line| line.contains("quorate")).collect();
-    assert!(about_us.is_empty(), "{about_us:#?}");
+    assert!(matches!(about_us[..], [only] if only.contains("NoSuchKey")), "{about_us:#?}");
 }
 
 #[test]

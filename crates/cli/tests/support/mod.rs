@@ -1,5 +1,6 @@
 //! Runs the built binary.
 
+pub mod running;
 pub mod three;
 
 use quorate_client::Admin;

@@ -117,7 +117,7 @@ fn cached_tickets(bytes: &[u8]) -> Option<Vec<Credential>> {
         }
         let (ticket, _second_ticket) = (file.counted(4)?.to_vec(), file.counted(4)?);
         if let Some(key) = key.filter(|_| client == owner) {
-            tickets.push(Credential { client, service, ticket, key, ends });
+            tickets.push(Credential { client, service, ticket, key, ends, client_ends: None });
         }
     }
     Some(tickets)

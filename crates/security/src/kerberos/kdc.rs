@@ -121,7 +121,7 @@ impl Kdc {
         let response = self.send(&request.encode(Some(proof)))?;
         let (ticket, content) = request.reply(TGS_REPLY, &response)?;
         let plain = key.decrypt(Usage::TgsReply, &content).ok_or_else(|| request.unusable())?;
-        request.credential(ticket, &plain)
+        Ok(Credential { client_ends: granting.client_ends, ..request.credential(ticket, &plain)? })
     }
 
     fn send(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
@@ -193,6 +193,8 @@ impl<'a> Request<'a> {
                 ticket: ticket.to_vec(),
                 key: Key::decode(content.field(0)?)?,
                 ends: content.field(7)?.time()?,
+                // Some KDCs send the first day of 1970 for "never".
+                client_ends: content.field(3).and_then(Der::time).filter(|it| *it > 0),
             };
             (content.field(2)?.number()? == self.nonce).then_some(credential)
         };

@@ -24,6 +24,8 @@ pub struct Credential {
     pub(super) key: Key,
     /// When the ticket expires, in seconds since 1970.
     pub ends: i64,
+    /// When the client's principal or key expires, in seconds since 1970, if the KDC has said so.
+    pub(super) client_ends: Option<i64>,
 }
 
 /// `AP-REQ`: a ticket, and the proof that the sender has its session key. Nothing in it is verified.

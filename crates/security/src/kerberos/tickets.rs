@@ -79,6 +79,22 @@ impl TicketSource {
         hosts.get(&host_in_principal(host))?.ticket.failure()
     }
 
+    /// The client's principal, and when it or its key expires, in seconds since 1970. It is known with the ticket for this host.
+    pub fn client_ends(&self, host: &str) -> Option<(String, i64)> {
+        let hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        let ticket = hosts.get(&host_in_principal(host))?.ticket.current().ok()?;
+        Some((ticket.client.to_string(), ticket.client_ends?))
+    }
+
+    /// The name that a listener with the same settings gives this client. It reads `krb5.conf`, but no keytab.
+    pub fn user(settings: &KerberosSettings) -> Option<String> {
+        let conf = Krb5Conf::load(settings).ok();
+        let default_realm = conf.as_ref().and_then(Krb5Conf::default_realm);
+        let Name { components, realm } =
+            Name::parse(settings.principal.as_ref()?, default_realm).ok()?;
+        settings.rules.name(&components, &realm, default_realm.unwrap_or(&realm)).ok()
+    }
+
     fn ticket(&self, host: &str, patience: Duration) -> Result<Arc<Credential>, String> {
         let refreshed = self.refreshed(host)?;
         let ticket = refreshed.wait(patience);

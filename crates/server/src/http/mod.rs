@@ -55,7 +55,7 @@ pub async fn answer(state: &Arc<HttpState>, request: &Request) -> Answer {
     let view = state.view();
     match request.path.as_str() {
         "/livez" => verdict(health::alive(&state.signs(view.as_deref(), now))),
-        "/readyz" => verdict(health::ready(&state.signs(view.as_deref(), now))),
+        "/readyz" => verdict(state.readiness(view.as_deref(), now)),
         "/safe-to-stop" => stoppable(state, view.as_deref(), request, now),
         "/status" => {
             let hash = match request.has("hash", "1") {

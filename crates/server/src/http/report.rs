@@ -1,7 +1,7 @@
 //! The node's report, for `quorate status` and the console.
 
-use super::health;
 use super::state::HttpState;
+use crate::driver::meter::CoreView;
 use quorate_ops::report::{FencingReport, NodeReport};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,20 +10,9 @@ impl HttpState {
     pub fn report(&self) -> NodeReport {
         let (now, view, image) = (self.now(), self.view(), self.image());
         let (telemetry, problems) = (&self.telemetry, self.partition_problems());
-        let fast_fencing = view.as_ref().map(|view| {
-            let (mode, results) = &view.node.fast_fencing;
-            FencingReport {
-                mode: mode.name().to_owned(),
-                right: results.right,
-                saved_ms: u64::try_from(results.saved.as_millis()).unwrap_or(u64::MAX),
-                wrong: results.wrong,
-                newest_wrong: results.newest_wrong.iter().copied().collect(),
-                unreachable: telemetry.unreachable_brokers.get(),
-            }
-        });
         NodeReport {
             wall_ms: now.wall_ms,
-            not_ready: health::ready(&self.signs(view.as_deref(), now)).err(),
+            not_ready: self.readiness(view.as_deref(), now).err(),
             incidents: telemetry.incidents.newest(now.time),
             certificate_expires_ms: telemetry
                 .certificates
@@ -42,7 +31,24 @@ impl HttpState {
             without_leader: image.topics.count_without_leader(),
             below_min_isr: problems.below_min_isr,
             lack_replicas: problems.at_min_isr + problems.under_replicated,
-            fast_fencing: fast_fencing.unwrap_or_default(),
+            fast_fencing: self.fencing(view.as_deref()),
         }
+    }
+
+    /// The results of fast fencing on this controller, with those of its earlier processes.
+    pub(super) fn fencing(&self, view: Option<&CoreView>) -> FencingReport {
+        let mut all = self.earlier_fencing.clone();
+        if let Some((mode, results)) = view.map(|it| &it.node.fast_fencing) {
+            all.mode = mode.name().to_owned();
+            all.add(&FencingReport {
+                mode: String::new(),
+                right: results.right,
+                saved_ms: u64::try_from(results.saved.as_millis()).unwrap_or(u64::MAX),
+                wrong: results.wrong,
+                newest_wrong: results.newest_wrong.iter().copied().collect(),
+                unreachable: self.telemetry.unreachable_brokers.get(),
+            });
+        }
+        all
     }
 }

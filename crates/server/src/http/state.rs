@@ -15,15 +15,18 @@ use crate::metrics::dialect::Dialect;
 use crate::metrics::files::DiskStatus;
 use crate::metrics::process::ProcessStats;
 use crate::metrics::sample::{Brokers, ReassignmentStats, Sample, SnapshotStats};
+use crate::observations::Observations;
+use crate::risks::Risks;
 use crate::telemetry::Telemetry;
 use quorate_base::{NodeId, Now, Offset, Time, Uuid};
 use quorate_config::BalancerConfig;
 use quorate_config::address::Listener;
 use quorate_controller::{ControllerConfig, ProblemCounts};
 use quorate_metadata::Image;
+use quorate_ops::report::FencingReport;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 
@@ -73,6 +76,10 @@ pub struct HttpState {
     snapshot_seen: (AtomicI64, AtomicI64),
     metric_hash: (AtomicI64, AtomicU64),
     pub(super) files: watch::Sender<DiskStatus>,
+    /// The results of fast fencing before this process started.
+    pub(super) earlier_fencing: FencingReport,
+    /// They are known before the core thread starts.
+    risks: OnceLock<Arc<Risks>>,
 }
 
 #[derive(Clone, Copy)]
@@ -118,6 +125,36 @@ impl HttpState {
             snapshot_seen: (AtomicI64::new(0), AtomicI64::new(0)),
             metric_hash: (AtomicI64::new(-1), AtomicU64::new(0)),
             files: watch::Sender::new(DiskStatus::default()),
+            earlier_fencing: FencingReport::default(),
+            risks: OnceLock::new(),
+        }
+    }
+
+    /// Continues with what earlier processes have observed.
+    pub(crate) fn with_earlier(self, earlier: Observations) -> HttpState {
+        self.telemetry.incidents.restore(&earlier.incidents);
+        HttpState { earlier_fencing: earlier.fast_fencing, ..self }
+    }
+
+    /// Considers these risks in [`HttpState::readiness`].
+    pub(crate) fn knows_risks(&self, risks: Arc<Risks>) {
+        self.risks.get_or_init(|| risks);
+    }
+
+    /// Whether this node is ready. If not, the error says why.
+    ///
+    /// A node that denies the other controllers can still follow one of them. But a rolling restart must stop at the first such
+    /// node, so this is checked for each request, and not left to the next report of [`Risks`].
+    pub fn readiness(&self, view: Option<&CoreView>, now: Now) -> Result<(), String> {
+        health::ready(&self.signs(view, now))?;
+        let mut voters = view.iter().flat_map(|it| &it.node.quorum.voters);
+        let has_peers = voters.any(|it| it.key.id != self.identity.node_id);
+        match self.risks.get().filter(|_| has_peers).and_then(|it| it.denied(&self.image())) {
+            None => Ok(()),
+            Some((user, _)) => Err(format!(
+                "its authorizer denies {user}, as which controllers call each other. Add that user to super.users before you restart \
+                 another controller"
+            )),
         }
     }
 
@@ -198,7 +235,7 @@ impl HttpState {
         let now = self.now();
         let last_view = self.view();
         let signs = self.signs(last_view.as_deref(), now);
-        let not_ready = health::ready(&signs).err();
+        let not_ready = self.readiness(last_view.as_deref(), now).err();
         let view = last_view.clone().filter(|_| health::is_current(&signs));
         let PublishedImage { image, offset: applied } = self.published.borrow().clone();
         let hash_offset = self.metric_hash.0.load(Relaxed);
@@ -220,6 +257,7 @@ impl HttpState {
                 .as_deref()
                 .and_then(|view| health::voter_health(view, self.identity.node_id, now)),
             not_ready,
+            fencing: self.fencing(last_view.as_deref()),
             telemetry: self.telemetry.clone(),
             view,
             image,

@@ -15,6 +15,8 @@ pub fn status(state: &HttpState, hash: Option<(i64, u64)>) -> Value {
     let view = state.view();
     let alive = health::alive(&state.signs(view.as_deref(), now)).err();
     let (me, report) = (&state.identity, state.report());
+    let voters = view.iter().flat_map(|it| &it.node.quorum.voters).map(|it| it.key.id);
+    let other_voters: Vec<_> = voters.filter(|id| *id != me.node_id).collect();
     let mut out = json!({
         "node_id": me.node_id,
         "cluster_id": me.cluster_id,
@@ -27,7 +29,7 @@ pub fn status(state: &HttpState, hash: Option<(i64, u64)>) -> Value {
         "not_ready_reason": report.not_ready.or(alive),
         "incidents": report.incidents,
         "fast_fencing": report.fast_fencing,
-        "fast_fencing_advice": report.fast_fencing.text(&own_address(state)),
+        "fast_fencing_advice": report.fast_fencing.text(&own_address(state), &other_voters),
     });
     if let Some(view) = view.as_deref() {
         extend(&mut out, of_view(state, view, now));

@@ -77,8 +77,7 @@ fn by_incident(read: impl Fn(Incident) -> u64) -> Values {
 }
 
 fn guesses(s: &Sample) -> Values {
-    let results = s.view.iter().map(|it| &it.node.fast_fencing.1);
-    by_label("result", results.flat_map(|it| [("right", it.right), ("wrong", it.wrong)]).collect())
+    by_label("result", [("right", s.fencing.right), ("wrong", s.fencing.wrong)].into())
 }
 
 fn yes(flag: bool) -> f64 {
@@ -142,9 +141,10 @@ pub static METRICS: &[Metric] = &[
     row("quorate_snapshot_bytes", Gauge, "Size of the newest snapshot that this process wrote.", |s| maybe(Some(s.telemetry.core.last_snapshot().0 as f64).filter(|bytes| *bytes > 0.0))),
 
     row("quorate_brokers", Gauge, "Registered brokers by what they are doing; one in a controlled shutdown counts as active, too.", brokers),
-    row("quorate_fast_fencing_guesses_total", Counter, "Guesses that a broker's process had ended, by result: `right` if it stayed silent until the end of its session, else `wrong`.", guesses),
-    row("quorate_fast_fencing_saved_seconds_total", Counter, "Time from each right guess to the end of the broker's session: what quorate.fast.fencing=on saves.", |s| of_view(s, |it| it.node.fast_fencing.1.saved.as_secs_f64())),
-    row("quorate_fast_fencing_unreachable_total", Counter, "Broker processes that could not be watched, because none of their listeners could be reached. They are fenced at the end of their session.", |s| number(s.telemetry.unreachable_brokers.get() as f64)),
+    row("quorate_fast_fencing_guesses_total", Counter, "Guesses that a broker's process had ended, by result: `right` if it stayed silent until the end of its session, else `wrong`. A restart does not reset the figures of fast fencing.", guesses),
+    row("quorate_fast_fencing_saved_seconds_total", Counter, "Time from each right guess to the end of the broker's session: what quorate.fast.fencing=on saves.", |s| number(s.fencing.saved_ms as f64 / 1000.0)),
+    row("quorate_fast_fencing_recommended", Gauge, "What this controller's guesses say about quorate.fast.fencing=on: 1 use it, -1 do not, 0 too few guesses. One -1 outweighs all others.", |s| number(s.fencing.is_safe().map_or(0.0, |it| if it { 1.0 } else { -1.0 }))),
+    row("quorate_fast_fencing_unreachable_total", Counter, "Broker processes that could not be watched, because none of their listeners could be reached. They are fenced at the end of their session.", |s| number(s.fencing.unreachable as f64)),
     row("quorate_metadata_errors_total", Counter, "Records that could not be applied; the node stops at the first.", |s| number(s.telemetry.core.metadata_errors.get() as f64)),
     row("quorate_unclean_elections_total", Counter, "Partitions that got a leader from outside their ISR and their eligible replicas, and may have lost data.", |s| number(s.telemetry.unclean_elections.get() as f64)),
     row("quorate_image_topics", Gauge, "Topics.", |s| count(s.image.topics.topic_count())),

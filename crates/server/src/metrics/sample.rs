@@ -9,6 +9,7 @@ use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch};
 use quorate_controller::ProblemCounts;
 use quorate_controller::explain::reassignment_blockers;
 use quorate_metadata::{Broker, Image};
+use quorate_ops::report::FencingReport;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub struct Sample {
     pub standbys: Option<Vec<VoterHealth>>,
     /// Why this node is not ready; `None` if it is ready.
     pub not_ready: Option<String>,
+    /// The results of fast fencing.
+    pub fencing: FencingReport,
 }
 
 /// A snapshot in the metadata directory.

@@ -8,7 +8,7 @@ use super::resolver::Resolver;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
 use quorate_base::{Incident, Time};
-use quorate_client::{AsyncConnection, ClientError, Options, Traffic};
+use quorate_client::{Admin, AsyncConnection, ClientError, Connection, Options, Traffic};
 use quorate_config::address::HostPort;
 use quorate_node::{Event, PeerAddress, RpcFailure, RpcId};
 use quorate_protocol::batch::MAX_BATCH_BYTES;
@@ -46,7 +46,33 @@ struct Shared {
     telemetry: Arc<Telemetry>,
     names: Resolver,
     /// The addresses at which logins fail, and when to report that next.
-    failed_logins: Mutex<BTreeMap<String, Time>>,
+    failed_logins: Failing,
+    /// The addresses that close connections without a response, and when to look for the reason next.
+    closing: Failing,
+}
+
+/// Addresses with a failure that repeats, and when each is due next.
+#[derive(Default)]
+struct Failing(Mutex<BTreeMap<String, Time>>);
+
+impl Failing {
+    /// Notes a failure. True once it has lasted for [`LOGIN_GRACE`], and then once in each [`REPORT_AGAIN`].
+    fn is_due(&self, address: String, now: Time) -> bool {
+        let mut failing = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        failing.retain(|_, due| now < *due + REPORT_AGAIN);
+        let due = failing.entry(address).or_insert(now + LOGIN_GRACE);
+        let is_due = *due <= now;
+        if is_due {
+            *due = now + REPORT_AGAIN;
+        }
+        is_due
+    }
+
+    /// Forgets an address. True if it was the last one that failed.
+    fn was_last(&self, address: &str) -> bool {
+        let mut failing = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        failing.remove(address).is_some() && failing.is_empty()
+    }
 }
 
 /// An open connection to another controller.
@@ -173,7 +199,8 @@ impl Peers {
             free: Mutex::default(),
             telemetry,
             names: Resolver::new(LOOK_UPS_MAX),
-            failed_logins: Mutex::default(),
+            failed_logins: Failing::default(),
+            closing: Failing::default(),
         };
         Peers { shared: Arc::new(shared) }
     }
@@ -206,8 +233,14 @@ impl Peers {
                 let (api, failure, why) = (request.api_key(), failed.failure, failed.why);
                 let where_to = HostPort { host: &to.host, port: to.port };
                 tracing::debug!(%api, %where_to, ?failure, why, "no answer from a peer");
-                if failure == RpcFailure::Authentication {
-                    shared.report_failed_login(where_to.to_string(), &why);
+                match failure {
+                    RpcFailure::Authentication => {
+                        shared.report_failed_login(where_to.to_string(), &why)
+                    }
+                    RpcFailure::Disconnected | RpcFailure::Malformed => {
+                        shared.explain_closing(where_to.to_string())
+                    }
+                    _ => {}
                 }
                 failure
             });
@@ -222,17 +255,28 @@ impl Peers {
 impl Shared {
     /// Raft only learns that a login failed. The reason is known here.
     fn report_failed_login(&self, address: String, why: &str) {
-        let now = self.telemetry.clock.time();
-        let mut failing = self.failed_logins.lock().unwrap_or_else(PoisonError::into_inner);
-        failing.retain(|_, due| now < *due + REPORT_AGAIN);
-        let due = failing.entry(address).or_insert(now + LOGIN_GRACE);
-        if *due <= now {
-            *due = now + REPORT_AGAIN;
-            let message = format!(
-                "this controller cannot log in to another one: {why}. Compare the security settings of both"
-            );
-            self.telemetry.incidents.report(Incident::LoginRefused, &message);
+        if self.failed_logins.is_due(address, self.telemetry.clock.time()) {
+            report_login(&self.telemetry, why);
         }
+    }
+
+    /// A listener closes connections without a word if it expects TLS or a login and gets none, or the other way round. So does a
+    /// proxy in front of a stopped controller. The client of the commands finds out which it is, with further connections.
+    fn explain_closing(&self, address: String) {
+        if !self.closing.is_due(address.clone(), self.telemetry.clock.time()) {
+            return;
+        }
+        let (options, telemetry) = (self.options.clone(), self.telemetry.clone());
+        let explain = move || {
+            let connected = Connection::connect(&address, options);
+            if let Err(why) = connected.and_then(|it| Admin::over(it).describe_quorum())
+                && why.is_configuration_error()
+            {
+                report_login(&telemetry, &why.to_string());
+            }
+        };
+        // Without a thread there is no explanation this time.
+        let _ = std::thread::Builder::new().name("quorate-diagnosis".to_owned()).spawn(explain);
     }
 
     async fn exchange(
@@ -301,9 +345,13 @@ impl Shared {
             Err(late) => return Err(Failed::new(RpcFailure::Timeout, late)),
         };
         let open = OpenConnection::new(self.telemetry.clone());
-        let connection = AsyncConnection::open(stream, &address, self.options.clone()).await?;
-        let mut failing = self.failed_logins.lock().unwrap_or_else(PoisonError::into_inner);
-        if failing.remove(&address).is_some() && failing.is_empty() {
+        let opened = AsyncConnection::open(stream, &address, self.options.clone()).await;
+        // A crowded listener closes TLS handshakes too, so that is no sign of a process that has ended.
+        let connection = opened.map_err(Failed::from).map_err(|it| Failed {
+            peer_down: it.peer_down && self.options.security.tls.is_none(),
+            ..it
+        })?;
+        if self.failed_logins.was_last(&address) {
             self.telemetry.incidents.end(Incident::LoginRefused);
         }
         Ok(Peer { connection, counted: Traffic::default(), open })
@@ -323,6 +371,13 @@ impl Shared {
         }
         Err(last)
     }
+}
+
+fn report_login(telemetry: &Telemetry, why: &str) {
+    let message = format!(
+        "this controller cannot log in to another one: {why}. Compare the security settings of both"
+    );
+    telemetry.incidents.report(Incident::LoginRefused, &message);
 }
 
 /// Whether a peer refuses a request that the quorum needs, for lack of permission.

@@ -2,7 +2,7 @@
 //! `quorate status`.
 
 use crate::driver::clock::Clock;
-use quorate_base::{Incident, Now, Time};
+use quorate_base::{Incident, Time};
 use quorate_ops::report::ReportedIncident;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -28,7 +28,19 @@ fn lasts(kind: Incident) -> Duration {
 #[derive(Debug, Default)]
 struct OfKind {
     count: u64,
-    newest: VecDeque<(Now, String)>,
+    newest: VecDeque<Seen>,
+}
+
+#[derive(Debug)]
+struct Seen {
+    at_ms: i64,
+    /// It needs attention before this time.
+    until: Time,
+    message: String,
+}
+
+fn cleaned(message: &str) -> String {
+    message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].replace(char::is_control, " ")
 }
 
 /// The incidents by kind.
@@ -45,8 +57,7 @@ impl Incidents {
 
     /// Logs an incident, and remembers it.
     pub fn report(&self, kind: Incident, message: &str) {
-        let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)]
-            .replace(char::is_control, " ");
+        let message = cleaned(message);
         match kind {
             Incident::Election => tracing::info!("{message}"),
             _ => tracing::warn!("{message}"),
@@ -57,9 +68,28 @@ impl Incidents {
         self.all.send_modify(|all| {
             let OfKind { count, newest } = all.entry(kind).or_default();
             *count += 1;
-            newest.retain(|(_, known)| known != message && !replaces);
-            newest.push_front((now, message.to_owned()));
+            newest.retain(|it| it.message != message && !replaces);
+            let until = if lasts(kind).is_zero() { Time::ZERO } else { now.time + lasts(kind) };
+            newest.push_front(Seen { at_ms: now.wall_ms, until, message });
             newest.truncate(KEPT);
+        });
+    }
+
+    /// Adds the incidents of an earlier process, the newest first. A situation that still lasts is noticed again, so they need no
+    /// attention. Only lost records do: nobody reports them twice.
+    pub fn restore(&self, earlier: &[ReportedIncident]) {
+        let now = self.clock.now();
+        self.all.send_modify(|all| {
+            for kind in Incident::ALL {
+                let of_kind = earlier.iter().filter(|it| it.kind == kind.name()).take(KEPT);
+                all.entry(kind).or_default().newest.extend(of_kind.map(|it| {
+                    let age = Duration::from_millis(now.wall_ms.abs_diff(it.at_ms));
+                    let left =
+                        lasts(kind).checked_sub(age).filter(|_| kind == Incident::UncleanElection);
+                    let until = left.map_or(Time::ZERO, |left| now.time + left);
+                    Seen { at_ms: it.at_ms, until, message: cleaned(&it.message) }
+                }));
+            }
         });
     }
 
@@ -77,20 +107,19 @@ impl Incidents {
 
     /// Whether an incident of this kind needs attention.
     pub fn is_active(&self, kind: Incident, now: Time) -> bool {
-        let last = self.all.borrow().get(&kind).and_then(|it| Some(it.newest.front()?.0));
-        last.is_some_and(|at| now.since(at.time) < lasts(kind))
+        self.all.borrow().get(&kind).is_some_and(|it| it.newest.iter().any(|it| now < it.until))
     }
 
     /// All that are kept, the most urgent kind first.
     pub fn newest(&self, now: Time) -> Vec<ReportedIncident> {
         let all = self.all.borrow();
         let each = all.iter().flat_map(|(kind, it)| it.newest.iter().map(|one| (*kind, one)));
-        each.map(|(kind, (at, message))| ReportedIncident {
+        each.map(|(kind, it)| ReportedIncident {
             kind: kind.name().to_owned(),
             title: kind.title().to_owned(),
-            message: message.clone(),
-            at_ms: at.wall_ms,
-            is_active: now.since(at.time) < lasts(kind),
+            message: it.message.clone(),
+            at_ms: it.at_ms,
+            is_active: now < it.until,
         })
         .collect()
     }
@@ -99,6 +128,19 @@ impl Incidents {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_lost_records_need_attention_after_a_restart() {
+        let (before, after) = (Incidents::new(Clock::start()), Incidents::new(Clock::start()));
+        Incident::ALL.into_iter().for_each(|kind| before.report(kind, "it happened"));
+        after.restore(&before.newest(before.clock.time()));
+        let now = after.clock.time();
+        let active =
+            |at| Vec::from_iter(Incident::ALL.into_iter().filter(|it| after.is_active(*it, at)));
+        assert_eq!(after.newest(now).len(), Incident::ALL.len());
+        assert_eq!(active(now), [Incident::UncleanElection]);
+        assert_eq!(active(now + lasts(Incident::UncleanElection)), []);
+    }
 
     #[test]
     fn flood_of_one_kind_hides_no_other() {

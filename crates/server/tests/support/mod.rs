@@ -408,6 +408,11 @@ pub fn silent_core() -> (CoreQueue, CoreInbox) {
 
 /// Sends a vote request, as another controller would, and returns the result.
 pub fn vote(context: &TestEdge, host: &str, client: &Security) -> Result<AnyResponse, RpcFailure> {
+    vote_at(host, context.address.port(), client)
+}
+
+/// The same at any port.
+pub fn vote_at(host: &str, port: u16, client: &Security) -> Result<AnyResponse, RpcFailure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
@@ -422,8 +427,7 @@ pub fn vote(context: &TestEdge, host: &str, client: &Security) -> Result<AnyResp
         Telemetry::new(Clock::start()),
         client.outgoing.clone(),
     );
-    let to =
-        PeerAddress { node: Some(NodeId(1)), host: host.to_owned(), port: context.address.port() };
+    let to = PeerAddress { node: Some(NodeId(1)), host: host.to_owned(), port };
     peers.send(1, to, AnyRequest::Vote(VoteRequest::default()), DEADLINE);
     match inbox.wait(Some(Instant::now() + DEADLINE)).map(|queued| queued.input) {
         Some(Input::Event(event)) => match *event {
