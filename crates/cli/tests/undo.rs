@@ -1,6 +1,6 @@
 //! `quorate undo` on a running controller: what it restores, and what it refuses.
 
-use crate::support::running::alone;
+use crate::support::running::{AUTHORIZER, alone};
 use crate::support::{Answer, DEADLINE, Node, Server, decides, quorate, wait_for};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
@@ -21,10 +21,11 @@ use quorate_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     DeleteAclsRequest, IncrementalAlterConfigsRequest,
 };
+use quorate_storage::METADATA_DIR;
 use quorate_testkit::SimulatedBroker;
 
 struct World {
-    _node: Node,
+    node: Node,
     _server: Server,
     _broker: SimulatedBroker,
     address: String,
@@ -44,13 +45,16 @@ fn image(address: &str) -> (Image, i64) {
 
 /// A controller with the topic `orders`, whose retention is a second.
 fn start() -> World {
+    start_with(&[])
+}
+
+fn start_with(more: &[&str]) -> World {
     let node = Node::dynamic(1);
     let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-s"]);
     assert_eq!(format.exit_code, 0, "{format:?}");
-    let server = node.start_with(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
-        "super.users=User:ANONYMOUS".to_owned(),
-    ]);
+    let server = node.start_with(&Vec::from_iter(
+        [AUTHORIZER, "super.users=User:ANONYMOUS"].iter().chain(more).map(ToString::to_string),
+    ));
     let address = format!("127.0.0.1:{}", server.port());
     wait_for("the controller is active", || decides(&address).then_some(()));
     let mut prng = Prng::new(1);
@@ -68,7 +72,7 @@ fn start() -> World {
     };
     let (_, created) = image(&address);
     admin.create_topic(topic).expect("a topic");
-    World { _node: node, _server: server, _broker: broker, address, admin, created }
+    World { node, _server: server, _broker: broker, address, admin, created }
 }
 
 impl World {
@@ -285,6 +289,85 @@ fn raised_metadata_version_is_not_undone() {
         "{told:?}"
     );
     assert_eq!(image(&it.address).0.metadata_version(), after.metadata_version());
+}
+
+#[test]
+fn value_that_was_set_again_needs_consent() {
+    let mut world = start();
+    let (_, first) = world.image();
+    world.set_config("retention.ms", "-1");
+    world.allow("User:alice");
+    let offsets = format!("{first}-{}", world.image().1 - 1);
+    world.set_config("retention.ms", "7");
+    world.set_config("retention.ms", "-1");
+    world.forbid("User:alice");
+    world.allow("User:alice");
+    let refused = world.undo(&[&offsets, "--execute"]);
+    assert!(
+        refused.exit_code == 1 && refused.err.matches("to the same value").count() == 2,
+        "{refused:?}"
+    );
+    let done = world.undo(&[&offsets, "--execute", "--despite-later-changes"]);
+    assert!(
+        done.exit_code == 0 && done.out.starts_with("Cluster cluster-A, the change of 20"),
+        "{done:?}"
+    );
+}
+
+#[test]
+fn directory_must_continue_in_the_running_log() {
+    let snapshots = ["metadata.log.max.snapshot.interval.ms=500"];
+    let (mut world, mut twin) = (start_with(&snapshots), start());
+    let (own, early) = (world.node.dir(), world.node.dir().with_extension("early"));
+    let (_, first) = world.image();
+    world.set_config("retention.ms", "5");
+    std::fs::create_dir_all(early.join(METADATA_DIR)).expect("a directory");
+    let segment = format!("{METADATA_DIR}/00000000000000000000.log");
+    std::fs::copy(own.join(&segment), early.join(&segment)).expect("a copy");
+    world.set_config("cleanup.policy", "compact");
+    let last = world.image().1 - 1;
+    let offsets = format!("{first}-{last}");
+    wait_for("a snapshot has replaced both", || {
+        world.undo(&[&last.to_string()]).err.contains("not known any more").then_some(())
+    });
+    // Its log stays longer than the other one for the rest of the test.
+    (0..last + 300).for_each(|it| twin.set_config("retention.ms", &(it + 10).to_string()));
+    let undo = |dir: &std::path::Path| {
+        world.undo(&[&offsets, "--execute", "--directory", &dir.display().to_string()])
+    };
+    for (dir, why) in
+        [(early, "ends at offset"), (twin.node.dir(), "is not that of the running quorum")]
+    {
+        let refused = undo(&dir);
+        assert!(refused.exit_code == 1 && refused.err.contains(why), "{refused:?}");
+    }
+    let done = undo(&own);
+    assert!(
+        done.exit_code == 0
+            && done.out.contains("cleanup.policy")
+            && done.out.contains("retention.ms"),
+        "{done:?}"
+    );
+}
+
+#[test]
+fn directory_of_another_cluster_is_refused() {
+    let (it, other) = (alone(&[]), Node::dynamic(1));
+    assert_eq!(
+        quorate(&["storage", "format", "-t", "cluster-B", "-c", &other.file(), "-s"]).exit_code,
+        0
+    );
+    for dir in [other.dir(), other.dir().join(METADATA_DIR)].map(|it| it.display().to_string()) {
+        for line in
+            [&["undo", "1", "--directory"][..], &["history"], &["explain", "partitions", "--audit"]]
+        {
+            let refused = quorate(&[line, &[&dir, "-b", &it.address]].concat());
+            assert!(
+                refused.exit_code == 1 && refused.err.contains("belongs to cluster cluster-B"),
+                "{refused:?}"
+            );
+        }
+    }
 }
 
 #[test]

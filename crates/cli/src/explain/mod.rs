@@ -6,6 +6,7 @@ mod source;
 use crate::args::{Parsed, bootstrap, command_config, json, option, repeated, timeout, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
+use crate::history::sources::check_same_cluster;
 use crate::shadow::arguments::{Bootstrap, rules, wall_ms};
 use clap::Command;
 use quorate_client::LiveOptions;
@@ -130,20 +131,24 @@ fn source(parsed: &Parsed) -> Result<Source, Failure> {
     }
     let timeout_ms = parsed.value("timeout-ms").unwrap_or("30000").parse();
     let timeout_ms = timeout_ms.map_err(|_| Failure::usage("--timeout-ms takes a number"))?;
+    let timeout = Duration::from_millis(timeout_ms);
     let live = match Bootstrap::unless(parsed, !directories.is_empty())? {
         Some(bootstrap) => {
             let client = client_options(parsed, &bootstrap.addresses, LiveOptions::client())?;
-            Some(LiveOptions::anonymous(bootstrap.controllers(&client), client))
+            let controllers = bootstrap.controllers(&client);
+            check_same_cluster(&audits, &controllers, &client, timeout)?;
+            Some(LiveOptions::anonymous(controllers, client))
         }
         None if directories.is_empty() => {
             return Err(Failure::usage("one of --bootstrap and --dir is needed"));
         }
         None => {
             parsed.refuse(&["command-config", "timeout-ms"], "without --bootstrap")?;
+            check_same_cluster(&audits, &[], &LiveOptions::client(), timeout)?;
             None
         }
     };
-    Ok(Source { live, directories, audits, timeout: Duration::from_millis(timeout_ms) })
+    Ok(Source { live, directories, audits, timeout })
 }
 
 fn explanations(

@@ -60,7 +60,7 @@ impl Source {
         let mut audits = Audits::new(self.audits.clone());
         audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
         told.chronicle.attach_requesters(|at| {
-            let line = audits.of(at.offset, at.offset, at.epoch)?;
+            let line = audits.of((at.offset, at.offset, at.epoch), at.time_ms)?;
             Some(asker_text(&line.value))
         });
         Ok(told)

@@ -20,6 +20,10 @@ pub struct Line {
     pub value: Value,
 }
 
+/// A record and its line get their times from the same clock. If they are further apart than this, the line is of another cluster, or
+/// of an earlier one with the same id: offsets and epochs are alike in all of them.
+const COMMIT_MS_MAX: u64 = 600_000;
+
 /// Files, and what was read of them.
 #[derive(Debug)]
 pub struct Audits {
@@ -105,11 +109,12 @@ impl Audits {
         }
     }
 
-    /// The line of whoever had this part of the log written.
-    pub fn of(&self, first: Offset, last: Offset, epoch: Epoch) -> Option<&Line> {
+    /// The line of whoever had this part of the log written at that time.
+    pub fn of(&self, (first, last, epoch): (Offset, Offset, Epoch), time_ms: i64) -> Option<&Line> {
         let (key, line) = self.by_records.range(..=(epoch, first)).next_back()?;
         let line_last = line.value["records"]["last"].as_i64()?;
-        (key.0 == epoch && last <= line_last).then_some(line)
+        let is_then = line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX;
+        (key.0 == epoch && last <= line_last && is_then).then_some(line)
     }
 
     /// Takes the lines whose records are before this offset, each with their first and last offset and their epoch.
@@ -149,7 +154,9 @@ mod tests {
         let mut audits = Audits::new(vec![dir.path().to_owned()]);
         audits.read_on().unwrap();
         let who = |epoch, first, last| {
-            audits.of(first, last, epoch).map(|it| it.value["principal"].clone())
+            audits
+                .of((first, last, epoch), 1_795_387_105_000)
+                .map(|it| it.value["principal"].clone())
         };
         assert_eq!(who(1, 10, 12), Some("a".into()));
         // A large decision is appended in several batches.
@@ -158,6 +165,7 @@ mod tests {
         assert_eq!(who(1, 9, 9), None);
         assert_eq!(who(1, 31, 31), None);
         assert_eq!(who(3, 13, 13), None);
+        assert!(audits.of((10, 12, 1), 1_795_000_000_000).is_none(), "that was another cluster");
     }
 
     #[test]

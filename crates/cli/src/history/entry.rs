@@ -10,6 +10,9 @@ use std::fmt::Write;
 
 /// Changes told one by one in a text.
 const CHANGES_TOLD: usize = 20;
+/// How much is shown of a client id, and of other names that a client has chosen.
+const CLIENT_ID_CHARS_MAX: usize = 64;
+const NAME_CHARS_MAX: usize = 256;
 
 /// One entry.
 #[derive(Clone, Debug)]
@@ -157,7 +160,8 @@ impl Entry {
         if let Some(asked) = &self.asked {
             let _ = write!(out, "  {}", printable(&request_text(&asked.value)));
             if self.records.is_some() && self.changes.is_empty() {
-                let _ = write!(out, " {}", printable(&asked.value["parameters"].to_string()));
+                let what = asked.value.get("accepted").unwrap_or(&asked.value["parameters"]);
+                let _ = write!(out, " {}", printable(&what.to_string()));
             }
         }
         out.push('\n');
@@ -178,12 +182,45 @@ pub fn asker_text(value: &Value) -> String {
     let who = text("principal").unwrap_or("somebody");
     // Anybody can put any name into an Envelope. It only counts if the sender may forward requests.
     if let Some(sender) = text("deniedPrincipal") {
-        return printable(&format!("{api} by {sender}, who claimed to forward it for {who}"));
+        return printable(&format!(
+            "{api} by {sender}, who claimed to forward it for {}",
+            quoted(who, NAME_CHARS_MAX)
+        ));
     }
     let from = text("clientAddress").unwrap_or("somewhere");
     let program = text("clientId").filter(|it| !it.is_empty());
-    let program = program.map(|it| format!(" ({it})")).unwrap_or_default();
+    let program =
+        program.map(|it| format!(" ({})", quoted(it, CLIENT_ID_CHARS_MAX))).unwrap_or_default();
     printable(&format!("{api} by {who} at {from}{program}"))
+}
+
+/// A name that a client has chosen. Unless it is one plain word, it is in quotes, so that it cannot pass for a part of the history.
+fn quoted(name: &str, chars_max: usize) -> String {
+    let shown: String = name.chars().take(chars_max).collect();
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-:/@=*".contains(it);
+    match (shown.len() == name.len(), shown.chars().all(is_plain)) {
+        (true, true) => shown,
+        (true, false) => format!("{shown:?}"),
+        (false, _) => format!("{shown:?}..."),
+    }
+}
+
+/// Whether a line stands for changes of which it does not name all topics.
+pub fn may_hide_topics(value: &Value) -> bool {
+    if let Some(event) = value["event"].as_str() {
+        return matches!(event, "changesSuppressed" | "linesLost");
+    }
+    let is_cut =
+        |name: &str| value[name].get("cut").is_some() || value["more"][name].as_u64() > Some(0);
+    // The results of ACLs have numbers instead of names.
+    let names_all = match value["api"].as_str().and_then(kind_of) {
+        Some("acl") => !is_cut("parameters"),
+        Some("topic" | "config" | "partition") => {
+            !is_cut("results") || value["accepted"]["more"] == 0
+        }
+        _ => true,
+    };
+    value["records"].is_object() && !names_all
 }
 
 fn request_text(value: &Value) -> String {
@@ -204,7 +241,7 @@ fn request_text(value: &Value) -> String {
                 format!("{count} more denials of {who} in {api} were counted by node {node}")
             }
             "loginFailed" | "loginsSuppressed" => {
-                let who = text("claimedPrincipal").unwrap_or("somebody");
+                let who = quoted(text("claimedPrincipal").unwrap_or("somebody"), NAME_CHARS_MAX);
                 let how = text("mechanism").unwrap_or("several mechanisms");
                 let from = text("clientAddress").unwrap_or("several addresses");
                 let attempt = format!("login as {who} by {how} from {from}");
@@ -221,13 +258,18 @@ fn request_text(value: &Value) -> String {
     if let Some(denied) = value["denied"].as_array() {
         for it in denied {
             let (what, on) = (it["operation"].as_str(), it["resource"].as_str());
-            let _ = write!(out, ", {} on {}", what.unwrap_or("?"), on.unwrap_or("?"));
+            let _ = write!(
+                out,
+                ", {} on {}",
+                what.unwrap_or("?"),
+                quoted(on.unwrap_or("unknown"), NAME_CHARS_MAX)
+            );
         }
     } else if let Some(results) = value["results"].as_array() {
         for it in results.iter().filter(|it| it["error"] != "NONE") {
             let _ = write!(out, ", {}", it["error"].as_str().unwrap_or("?"));
             if let Some(item) = it["item"].as_str() {
-                let _ = write!(out, " for {item}");
+                let _ = write!(out, " for {}", quoted(item, NAME_CHARS_MAX));
             }
         }
     }
@@ -355,5 +397,23 @@ mod tests {
         ] {
             assert_eq!(mentions(&json!([text]), "t"), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn chosen_names_cannot_pass_for_history() {
+        let forged = "x): denied, by User:alice (y";
+        let line = json!({ "api": "DeleteTopics", "principal": "User:bob", "clientAddress": "::1", "clientId": forged });
+        assert_eq!(asker_text(&line), format!("DeleteTopics by User:bob at ::1 (\"{forged}\")"));
+        assert_eq!(quoted("abc", 2), "\"ab\"...");
+    }
+
+    #[test]
+    fn incomplete_lines_are_known() {
+        let line = |api: &str, accepted: Value| json!({ "api": api, "records": {}, "accepted": accepted, "parameters": { "cut": "" }, "more": { "results": 5 } });
+        assert!(!may_hide_topics(&line("DeleteTopics", json!({ "more": 0 }))));
+        assert!(may_hide_topics(&line("DeleteTopics", json!({ "more": 1 }))));
+        assert!(may_hide_topics(&line("DeleteTopics", Value::Null)));
+        assert!(may_hide_topics(&line("CreateAcls", json!({ "more": 0 }))));
+        assert!(may_hide_topics(&json!({ "event": "changesSuppressed" })));
     }
 }

@@ -4,6 +4,7 @@ pub mod audit;
 pub mod changes;
 pub mod entry;
 mod gather;
+pub mod sources;
 pub mod time_argument;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated, timeout, words};
@@ -14,7 +15,7 @@ use crate::quorum::observe;
 use crate::shadow::arguments::{Bootstrap, wall_ms};
 use audit::Audits;
 use clap::Command;
-use entry::{Entry, Filter};
+use entry::{Entry, Filter, may_hide_topics};
 use gather::Gathered;
 use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controller_addresses};
 use quorate_config::address::parse_host_port;
@@ -87,6 +88,9 @@ const KINDS: [&str; 14] = [
 
 /// The kinds of changes that mostly a user requests.
 const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
+
+/// How many incomplete lines of the audit are named.
+const DOUBTS_NAMED: usize = 3;
 
 /// While following: how long a change that is in the log waits for its line in the audit, which comes
 /// when it is answered.
@@ -203,6 +207,7 @@ impl Request {
 
     fn run(&self, client: Options) -> Result<(), Stop> {
         let addresses = controller_addresses(&self.addresses, &client);
+        sources::check_same_cluster(&self.audits, &addresses, &client, self.timeout)?;
         let mut audits = if self.audits.is_empty() {
             let quorum = Quorum::new(addresses.clone(), client.clone(), self.timeout)
                 .on_delay(explain_delay);
@@ -261,11 +266,20 @@ struct History<'a> {
     entries: VecDeque<(Entry, Instant)>,
     began: Option<i64>,
     has_printed: bool,
+    /// The newest lines that may be about the wanted topic without naming it, and how many there are.
+    doubtful: (VecDeque<Entry>, usize),
 }
 
 impl<'a> History<'a> {
     fn new(audits: Audits, request: &'a Request) -> History<'a> {
-        History { audits, request, entries: VecDeque::new(), began: None, has_printed: false }
+        History {
+            audits,
+            request,
+            entries: VecDeque::new(),
+            began: None,
+            has_printed: false,
+            doubtful: Default::default(),
+        }
     }
 
     /// Takes what is in the log, unless nothing changed.
@@ -298,17 +312,38 @@ impl<'a> History<'a> {
         let entry = Entry {
             time_ms: event.time_ms,
             records: Some((event.first, event.last, event.epoch)),
-            asked: self.audits.of(event.first, event.last, event.epoch).cloned(),
+            asked: self.audits.of((event.first, event.last, event.epoch), event.time_ms).cloned(),
             changes,
         };
         self.keep(entry);
     }
 
     fn keep(&mut self, entry: Entry) {
+        self.note_doubt(&entry);
         // Until it is known who asked, nothing can be said against it.
         let kept =
             if self.is_waiting(&entry) { Some(entry) } else { self.request.filter.apply(entry) };
         self.entries.extend(kept.map(|it| (it, Instant::now())));
+    }
+
+    /// Where the metadata log is gone, only the audit says what a request was about.
+    fn note_doubt(&mut self, entry: &Entry) {
+        let filter = &self.request.filter;
+        let is_old = entry.records.is_some() || self.began.is_some_and(|it| entry.time_ms < it);
+        let is_incomplete = entry.asked.as_ref().is_some_and(|it| may_hide_topics(&it.value));
+        if filter.topic.is_none() || !entry.changes.is_empty() || !is_old || !is_incomplete {
+            return;
+        }
+        let at_that_time =
+            Filter { since_ms: filter.since_ms, until_ms: filter.until_ms, ..Filter::default() };
+        if filter.apply(entry.clone()).is_none()
+            && let Some(entry) = at_that_time.apply(entry.clone())
+        {
+            let (newest, count) = &mut self.doubtful;
+            *count += 1;
+            newest.push_front(entry);
+            newest.truncate(DOUBTS_NAMED);
+        }
     }
 
     /// Prints everything taken so far, the requests that changed nothing among it, by time.
@@ -324,6 +359,14 @@ impl<'a> History<'a> {
         }
         self.has_printed = true;
         self.read_audits()?;
+        if let (newest, count @ 1..) = &self.doubtful {
+            let times: Vec<String> = newest.iter().map(|it| line::time(it.time_ms)).collect();
+            eprintln!(
+                "{count} older line(s) of the audit do not name all that was changed, and may be about this topic too. Run the \
+                 command without --topic to see them, for example at {}",
+                times.join(", ")
+            );
+        }
         let filter = &self.request.filter;
         // While following, the newest may still wait for their lines.
         let recent_ms = wall_ms() - i64::try_from(AUDIT_LAG.as_millis()).unwrap_or(0);
@@ -374,8 +417,8 @@ impl<'a> History<'a> {
     fn read_audits(&mut self) -> Result<(), Stop> {
         self.audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
         for (entry, _) in &mut self.entries {
-            if let (None, Some((first, last, epoch))) = (&entry.asked, entry.records) {
-                entry.asked = self.audits.of(first, last, epoch).cloned();
+            if let (None, Some(records)) = (&entry.asked, entry.records) {
+                entry.asked = self.audits.of(records, entry.time_ms).cloned();
             }
         }
         for line in self.audits.take_others() {

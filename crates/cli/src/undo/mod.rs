@@ -1,21 +1,22 @@
 //! `quorate undo`: gives the metadata the values that it had before a change in `quorate history`.
 
+mod change;
 mod plan;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, repeated, timeout, words};
 use crate::failure::Failure;
 use crate::history::furthest;
+use crate::history::sources::check_same_cluster;
+use crate::output::printable;
 use crate::quorum::leader::{quorum_of, refused};
+use change::{Change, Search};
 use clap::Command;
 use plan::Plan;
-use quorate_base::Offset;
+use quorate_base::{Offset, utc_text};
 use quorate_client::{DescribedQuorum, LiveImage};
-use quorate_inspect::history::read_directory;
-use quorate_metadata::{Image, LogEvent, LogEventKind};
 use quorate_protocol::{AnyRequest, AnyResponse};
-use quorate_storage::{FileDisk, MetaProperties};
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Describes the command line.
@@ -32,6 +33,7 @@ pub fn command() -> Command {
             words("OFFSET", "The offset of the change, or FIRST-LAST").required(true).num_args(1),
             bootstrap(),
             flag("execute", "Do it"),
+            flag("despite-later-changes", "Also if later changes have left a value as this change set it"),
             repeated(
                 "directory",
                 "DIR",
@@ -56,21 +58,22 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(parsed)?;
     let timeout = || Duration::from_millis(u64::from(quorum.left_ms().unsigned_abs()));
     let mut described = quorum.describe()?;
+    check_same_cluster(&directories, quorum.addresses(), quorum.options(), timeout())?;
+    let directory = (!directories.is_empty()).then(|| furthest(&directories)).transpose()?;
     let mut live = LiveImage::new(quorum.observer());
-    let mut change = Change::new(offsets);
-    live.report(timeout(), &mut |event| {
-        if directories.is_empty() {
-            change.take(&event);
+    let mut search = Search::new(offsets, directory.map(PathBuf::as_path));
+    live.report(timeout(), &mut |event| search.take(&event))?;
+    let Change { before, after, time_ms, changed_since } = search.finish(live.applied().offset)?;
+    let mut plan = Plan::new(&before, &after, live.image());
+    if !parsed.has("despite-later-changes") {
+        for (value, offset) in changed_since.iter().filter(|(it, _)| plan.values.contains(*it)) {
+            plan.obstacles.push(format!(
+                "{} was changed again since, last at offset {offset}, to the same value. Somebody may have wanted that. If not, add \
+                 --despite-later-changes",
+                printable(value)
+            ));
         }
-    })?;
-    if !directories.is_empty() {
-        let directory = furthest(&directories)?;
-        check_cluster(directory, &described.cluster_id)?;
-        read_directory(directory, &mut |event| change.take(&event))?;
     }
-    let end = live.applied().offset;
-    let (before, after) = change.images(end, directories.is_empty())?;
-    let plan = Plan::new(&before, &after, live.image());
     if !plan.obstacles.is_empty() {
         let why = plan.obstacles.join("\n  ");
         return Err(Failure::failed(format!("the change at {word} cannot be undone:\n  {why}")));
@@ -81,16 +84,24 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             return Ok(());
         }
         return Err(Failure::failed(format!(
-            "the change at {word} cannot be undone: nobody requested it. The cluster follows its brokers and \
-             controllers itself"
+            "the change at {word} cannot be undone: it has only what the cluster decides itself, such as leaders of partitions \
+             and registrations. kafka-leader-election.sh elects the preferred leaders again"
         )));
     }
     // A rule or a missing permission must not stop it halfway.
     for request in plan.requests().into_iter().filter_map(as_check) {
         send(&mut described, &request, "Nothing was changed")?;
     }
+    // Every cluster has a change at this offset.
+    outln!("Cluster {}, the change of {}:", printable(&described.cluster_id), utc_text(time_ms));
     for step in &plan.steps {
         outln!("{step}");
+    }
+    if plan.automatic > 0 {
+        outln!(
+            "{} other change(s) stay, because the cluster decides them itself: leaders and in-sync replicas of partitions, and registrations",
+            plan.automatic
+        );
     }
     if plan.changes_retention {
         outln!(
@@ -172,83 +183,10 @@ fn results(response: &AnyResponse) -> Vec<(i16, Option<String>)> {
     }
 }
 
-/// The metadata before and after the wanted offsets.
-struct Change {
-    offsets: RangeInclusive<Offset>,
-    before: Option<Box<Image>>,
-    after: Option<Box<Image>>,
-    /// The first offset that is known: the end of the snapshot.
-    begins: Offset,
-    voters: bool,
-}
-
-impl Change {
-    fn new(offsets: RangeInclusive<Offset>) -> Change {
-        Change { offsets, before: None, after: None, begins: 0, voters: false }
-    }
-
-    fn take(&mut self, event: &LogEvent) {
-        let is_wanted = event.last >= *self.offsets.start() && event.first <= *self.offsets.end();
-        match &event.kind {
-            LogEventKind::Snapshot(_) => {
-                let offsets = self.offsets.clone();
-                *self = Change { begins: event.first, ..Change::new(offsets) };
-            }
-            LogEventKind::Metadata { before, after, .. } if is_wanted => {
-                self.before.get_or_insert_with(|| before.clone());
-                self.after = Some(after.clone());
-            }
-            LogEventKind::Voters { .. } if is_wanted => self.voters = true,
-            _ => {}
-        }
-    }
-
-    fn images(self, end: Offset, is_live: bool) -> Result<(Box<Image>, Box<Image>), Failure> {
-        let first = *self.offsets.start();
-        if *self.offsets.end() >= end {
-            return Err(Failure::failed(format!(
-                "there is no change at offset {} yet: the committed log ends at {end}",
-                self.offsets.end()
-            )));
-        }
-        if first < self.begins {
-            let hint = match is_live {
-                true => {
-                    ". A controller's log directory reaches further back: name it with --directory"
-                }
-                false => "",
-            };
-            return Err(Failure::failed(format!(
-                "what was before offset {} is not known any more{hint}",
-                self.begins
-            )));
-        }
-        if self.voters {
-            return Err(Failure::failed(
-                "the voters changed there: quorate quorum add-controller and remove-controller change them again",
-            ));
-        }
-        self.before.zip(self.after).ok_or_else(|| {
-            Failure::failed(format!("no metadata changed at offset {first}: see quorate history"))
-        })
-    }
-}
-
 /// `4711`, or `4711-4720`.
 fn parse_offsets(text: &str) -> Option<RangeInclusive<Offset>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let number = |text: &str| text.parse::<Offset>().ok().filter(|it| *it >= 0);
     let (first, last) = (number(first)?, number(last)?);
     (first <= last).then_some(first..=last)
-}
-
-fn check_cluster(directory: &Path, cluster_id: &str) -> Result<(), Failure> {
-    let found = MetaProperties::load(&FileDisk, directory)?.map(|it| it.cluster_id);
-    match found {
-        Some(found) if found != cluster_id => Err(Failure::failed(format!(
-            "{} belongs to cluster {found}, and the running one is {cluster_id}",
-            directory.display()
-        ))),
-        _ => Ok(()),
-    }
 }

@@ -28,6 +28,8 @@ const TIMEOUT_MS: i32 = 60_000;
 /// `config_operation` of a request that sets or deletes a value.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+/// `permission_type` of an ACL that denies.
+const DENY: i8 = 2;
 const NOT_SET: &str = "(not set)";
 
 /// Settings or limits by name.
@@ -38,6 +40,8 @@ type Map<'a, V> = Option<&'a BTreeMap<Str, V>>;
 pub struct Plan {
     /// One line for each value that gets its old value back. Secrets are hidden.
     pub steps: Vec<String>,
+    /// The name of each of these values.
+    pub values: BTreeSet<String>,
     /// Why the change cannot be undone. With one of these, no request is to be sent.
     pub obstacles: Vec<String>,
     /// Number of values that are already as they were before the change.
@@ -91,7 +95,8 @@ impl Plan {
         plan
     }
 
-    /// The requests, in the order in which to send them. New ACLs come first, so that nobody loses access in between.
+    /// The requests, in the order in which to send them. ACLs that allow come first, and whatever may take a permission
+    /// away comes last. So nobody loses access in between, and the user of the command not halfway.
     pub fn requests(&self) -> Vec<AnyRequest> {
         let topics = self.partitions.iter().map(|(name, partitions)| ReassignableTopic {
             name: name.into(),
@@ -99,6 +104,13 @@ impl Plan {
             ..Default::default()
         });
         let topics: Vec<ReassignableTopic> = topics.collect();
+        let (denying, allowing): (Vec<_>, Vec<_>) =
+            self.acls_to_create.iter().cloned().partition(|it| it.permission_type == DENY);
+        let create = |creations: Vec<AclCreation>| {
+            (!creations.is_empty()).then(|| {
+                AnyRequest::CreateAcls(CreateAclsRequest { creations, ..Default::default() })
+            })
+        };
         let all = [
             (!topics.is_empty()).then(|| {
                 AnyRequest::AlterPartitionReassignments(AlterPartitionReassignmentsRequest {
@@ -107,14 +119,7 @@ impl Plan {
                     ..Default::default()
                 })
             }),
-            (!self.acls_to_create.is_empty()).then(|| {
-                let creations = self.acls_to_create.clone();
-                AnyRequest::CreateAcls(CreateAclsRequest { creations, ..Default::default() })
-            }),
-            (!self.acls_to_delete.is_empty()).then(|| {
-                let filters = self.acls_to_delete.clone();
-                AnyRequest::DeleteAcls(DeleteAclsRequest { filters, ..Default::default() })
-            }),
+            create(allowing),
             (!self.configs.is_empty()).then(|| {
                 AnyRequest::IncrementalAlterConfigs(IncrementalAlterConfigsRequest {
                     resources: self.configs.clone(),
@@ -134,12 +139,18 @@ impl Plan {
                     ..Default::default()
                 })
             }),
+            create(denying),
+            (!self.acls_to_delete.is_empty()).then(|| {
+                let filters = self.acls_to_delete.clone();
+                AnyRequest::DeleteAcls(DeleteAclsRequest { filters, ..Default::default() })
+            }),
         ];
         all.into_iter().flatten().collect()
     }
 
     fn step(&mut self, what: impl Display, now: impl Display, then: impl Display) {
         self.steps.push(format!("{what}: {now} -> {then}"));
+        self.values.insert(what.to_string());
     }
 
     fn changed_again(&mut self, what: impl Display, now: impl Display) {

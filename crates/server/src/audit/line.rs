@@ -36,6 +36,12 @@ pub fn write(fields: Fields, bytes_max: usize) -> Vec<u8> {
     line.into_bytes()
 }
 
+/// Whether [`write`] certainly truncates nothing.
+pub fn fits(fields: &Fields, bytes_max: usize) -> bool {
+    let bytes = fields.iter().map(|(name, value)| name.len() + value.to_string().len() + 4);
+    bytes.sum::<usize>() <= bytes_max / 2
+}
+
 /// A line that the audit writes about itself.
 pub fn note(now_ms: i64, node: NodeId, event: &'static str, more: Fields) -> Vec<u8> {
     let mut fields: Fields =

@@ -29,7 +29,6 @@ use outcome::{DeniedRequest, Outcome};
 use quorate_base::{Epoch, NodeId, Offset};
 use quorate_config::AuditConfig;
 use quorate_controller::RequestContext;
-use quorate_metadata::Str;
 use quorate_protocol::header::RequestFrame;
 use quorate_protocol::{AnyResponse, ControllerRequest};
 use rate_limiter::{DenialKey, RateLimiter};
@@ -211,6 +210,11 @@ impl Inner {
             fields.push(("more", json!({ "parameters": more_asked, "results": outcome.more() })));
         }
         if written.is_some() {
+            if outcome.more() > 0 || !line::fits(&fields, line::CHANGE_BYTES_MAX) {
+                // Earlier fields have more room.
+                let at = fields.iter().position(|(name, _)| *name == "parameters");
+                fields.insert(at.unwrap_or(fields.len()), ("accepted", outcome.accepted_json()));
+            }
             return self.change_line(&alike, fields);
         }
         let line = line::write(fields, line::REFUSAL_BYTES_MAX);
@@ -236,7 +240,7 @@ impl Inner {
             ("node", json!(self.node)),
             ("principal", json!(context.principal.to_string())),
             ("clientAddress", json!(context.client_address.to_string())),
-            ("clientId", json!(context.client_id.as_ref().map(Str::as_str))),
+            ("clientId", json!(context.client_id.as_ref().map(|it| outcome::shortened(it)))),
             ("listener", json!(context.listener.as_str())),
         ];
         if let Some(sender) = &context.envelope_sender {

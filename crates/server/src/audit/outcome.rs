@@ -5,11 +5,16 @@ use super::request_summary::{config_resource, quota_entity};
 use quorate_controller::{Operation, Resource, cluster_operation};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, KStr};
 use serde_json::{Value, json};
+use std::cell::LazyCell;
 
 /// Longer messages are truncated.
 const MESSAGE_CHARS_MAX: usize = 600;
 /// A line lists at most this many items of each kind.
 const ITEMS_MAX: usize = 100;
+/// Longer names are truncated. That of a topic always fits.
+const NAME_CHARS_MAX: usize = 300;
+/// The room for the names of accepted items, as JSON.
+const ACCEPTED_BYTES_MAX: usize = 40 * 1024;
 
 /// One result in a response.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,6 +33,8 @@ pub struct Outcome {
     /// First the code of the whole response, if it has one, then the items. At most [`ITEMS_MAX`] of each [`Kind`].
     pub items: Vec<Item>,
     kept: [usize; 3],
+    /// The names of accepted items, as many as fit, and the bytes that they need.
+    accepted: (Vec<String>, usize),
     /// Number of items by kind, without codes for the whole response.
     named: [usize; 3],
     /// Number of codes for the whole response, by kind.
@@ -79,7 +86,12 @@ impl Outcome {
 
     fn item(&mut self, code: i16, message: Option<&KStr>, name: impl FnOnce() -> String) {
         self.named[Kind::of(code) as usize] += 1;
-        self.add(code, message, || Some(name()));
+        let name = LazyCell::new(|| shortened(&name()));
+        if code == 0 && self.accepted.1 < ACCEPTED_BYTES_MAX {
+            self.accepted.1 += json!(*name).to_string().len() + 1;
+            self.accepted.0.push(name.clone());
+        }
+        self.add(code, message, || Some(name.clone()));
     }
 
     fn whole(&mut self, code: i16, message: Option<&KStr>) {
@@ -132,6 +144,12 @@ impl Outcome {
         all - self.items.len()
     }
 
+    /// The names of the accepted items, for a line that has no room for everything. Refused items cannot displace them.
+    pub fn accepted_json(&self) -> Value {
+        let names = &self.accepted.0;
+        json!({ "items": names, "more": self.named[Kind::Good as usize] - names.len() })
+    }
+
     /// For the audit line. `hide_messages`: leaves out messages, because they may repeat a secret.
     pub fn to_json(&self, hide_messages: bool) -> Value {
         let shown = self.items.iter().map(|it| {
@@ -145,6 +163,14 @@ impl Outcome {
             shown
         });
         Value::Array(shown.collect())
+    }
+}
+
+/// A name that a client has chosen, with a limited length.
+pub(super) fn shortened(name: &str) -> String {
+    match name.char_indices().nth(NAME_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &name[..end]),
+        None => name.to_owned(),
     }
 }
 

@@ -308,3 +308,26 @@ fn a_process_without_audit_writes_nothing() {
     desk.note(create_topics("t"), created(&[("t", ErrorCode::None)]), None);
     assert_eq!(desk.text(), "");
 }
+
+#[test]
+fn refused_items_displace_no_accepted_one() {
+    for (count, length) in [(20, 20_000), (100, 249), (5_000, 10)] {
+        for junk in ["x", "\u{1}"].map(|it| it.repeat(length)) {
+            let refused = vec![(junk.as_str(), ErrorCode::InvalidTopicException); count];
+            let own: Vec<String> = (0..500).map(|it| format!("own-{it}")).collect();
+            let own: Vec<_> = own.iter().map(|it| (it.as_str(), ErrorCode::None)).collect();
+            let response = created(&[&refused[..], &own, &[("victim", ErrorCode::None)]].concat());
+            let desk = desk();
+            desk.note(
+                create_topics(&junk),
+                response,
+                Some(RecordRange { first: 5, last: 9, epoch: 1 }),
+            );
+            let accepted = &desk.lines()[0]["accepted"];
+            assert_eq!(
+                (&accepted["items"][500], &accepted["more"]),
+                (&"TOPIC:victim".into(), &0.into())
+            );
+        }
+    }
+}
