@@ -33,7 +33,7 @@ pub enum Incident {
     UncleanElection,
     /// A broker cannot register, or could not register again.
     BrokerRejected,
-    /// A certificate of this controller expires soon.
+    /// A certificate, a token or the Kerberos principal of this controller expires soon.
     CertificateExpires,
     /// This machine's clock differs from the leader's.
     ClocksDiffer,
@@ -77,7 +77,9 @@ impl Incident {
             }
             Incident::UncleanElection => ("unclean_election", "Records may be lost"),
             Incident::BrokerRejected => ("broker_rejected", "A broker cannot register"),
-            Incident::CertificateExpires => ("certificate_expires", "A certificate expires"),
+            Incident::CertificateExpires => {
+                ("certificate_expires", "A certificate or credential expires")
+            }
             Incident::ClocksDiffer => ("clocks_differ", "Clocks differ"),
             Incident::Election => ("election", "Election"),
         }

@@ -2,12 +2,14 @@
 
 use crate::failure::Failure;
 use quorate_config::combined::{
-    CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, controller_id, overlap,
+    CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, controller_id, default_controller_dir,
+    overlap,
 };
+use quorate_config::{Properties, StorageConfig};
 use quorate_inspect::recover::{Plan, Request};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_server::broker::BROKER_PROPERTIES;
-use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
+use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties, read_properties};
 use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -21,7 +23,27 @@ pub fn check(node: &CombinedNode) -> Result<(), Failure> {
 /// The same, unless the node has run on them. Reading the logs would delay each restart, and a broker's disk that hangs
 /// would stop the controller. The supervisor checks the running quorum before each start of the broker.
 pub fn check_if_new(node: &CombinedNode) -> Result<(), Failure> {
-    if node.controller_dir.join(BROKER_PROPERTIES).exists() { Ok(()) } else { check(node) }
+    let dirs = |it: &Properties| {
+        ["log.dirs", "log.dir"].map(|name| it.get(name).map(|it| it.value.clone()))
+    };
+    let last = read_properties(&node.controller_dir.join(BROKER_PROPERTIES));
+    if last.is_ok_and(|it| dirs(&it) == dirs(&node.broker)) { Ok(()) } else { check(node) }
+}
+
+/// Refuses a controller on the directory of a combined node's broker. That is what remains if only `process.roles` is changed.
+pub fn check_not_a_broker(properties: &Properties) -> Result<(), Failure> {
+    let Ok(config) = StorageConfig::from_properties(properties) else { return Ok(()) };
+    let own = default_controller_dir(&config.metadata_dir);
+    match own.filter(|it| it.join(BROKER_PROPERTIES).exists()) {
+        None => Ok(()),
+        Some(own) => Err(refused(format!(
+            "{} belongs to the broker of a combined node, whose controller is in {}. For two services, restore \
+             process.roles=broker,controller, and run: quorate split-config {}",
+            config.metadata_dir.display(),
+            own.display(),
+            properties.file()
+        ))),
+    }
 }
 
 /// Refuses first voters next to a broker that has been part of a cluster.

@@ -40,6 +40,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                 node.command.display()
             )));
         }
+    } else {
+        combined::check_not_a_broker(&properties)?;
     }
     match quorate_server::run::run(file, &overrides, properties) {
         0 => Ok(()),

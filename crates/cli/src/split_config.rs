@@ -29,12 +29,15 @@ pub fn command() -> Command {
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let name = &parsed.words()[0];
     let file = Path::new(name);
-    let node = split(&read_properties(file)?)?.ok_or_else(|| {
+    let mut node = split(&read_properties(file)?)?.ok_or_else(|| {
         Failure::usage(format!(
             "{name}: process.roles is not broker,controller, so there is nothing to split"
         ))
     })?;
-    ServerConfig::from_properties(&node.controller)?;
+    let (left_out, unresolved) = node.keep_plugins_for_broker();
+    if unresolved.is_empty() {
+        ServerConfig::from_properties(&node.controller)?;
+    }
     combined::check(&node)?;
     let dir = parsed.value("to").map(Path::new).or(file.parent()).unwrap_or(Path::new(""));
     let halves = [
@@ -57,6 +60,19 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             .and_then(|()| write_properties(&path, properties, &comment))
             .map_err(|why| Failure::failed(format!("cannot write {}: {why}", path.display())))?;
         outln!("Wrote the file of {role} {id}. To run it: {program} {}", path.display());
+    }
+    if !left_out.is_empty() {
+        outln!(
+            "Only the broker has these settings, because Quorate cannot run Java classes: {}",
+            left_out.join(", ")
+        );
+    }
+    if !unresolved.is_empty() {
+        outln!(
+            "The controller does not start yet, because it resolves no ${{...}}. In its file, write the values of {}, or remove \
+             those that only the broker needs. Then remove config.providers there.",
+            unresolved.join(", ")
+        );
     }
     outln!(
         "Only you can read the files: give each to the user of its service. Stop the broker before the controller."

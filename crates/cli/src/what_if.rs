@@ -77,8 +77,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if parsed.has("dir") {
         parsed.refuse(&["command-config"], "with --dir: nothing is connected to")?;
     }
-    let config = rules(parsed.value("config"))?;
+    let mut config = rules(parsed.value("config"))?;
     let state = State::load(parsed)?;
+    if !parsed.has("config")
+        && let Some(least) = state.quorum.as_ref().and_then(ObservedQuorum::min_insync_replicas)
+    {
+        config.settings.min_insync_replicas = least;
+    }
     let limit = if parsed.has("list") { usize::MAX } else { NAMED };
     let answer = match question {
         "stop" => Answer::of_stop(&state, &config, &ids(value)?, limit)?,

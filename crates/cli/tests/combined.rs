@@ -1,10 +1,12 @@
 //! Combined nodes, with a script as the broker.
 
 use crate::support::{Answer, decides, free_ports, quorate, wait_for};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
+use quorate_client::{Admin, NewTopic};
 use quorate_controller::is_replaced;
 use quorate_protocol::records::RegisterBrokerRecord;
 use quorate_storage::{Disk, FileDisk, read_properties};
+use quorate_testkit::SimulatedBroker;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::{Child, Command, Stdio};
@@ -356,4 +358,86 @@ fn recovery_leaves_the_broker_alone() {
         0,
         "start only the controllers",
     );
+}
+
+#[test]
+fn safe_to_stop_considers_the_broker() {
+    let node = Combined::formatted();
+    node.configure("broker.session.timeout.ms=600000\nmin.insync.replicas=2");
+    let _server = node.start();
+    node.await_broker(0);
+    wait_for("the controller decides", || decides(&node.address).then_some(()));
+    let ask = |id| quorate(&["quorum", "safe-to-stop", id, "--accept-outage", "-b", &node.address]);
+    says(ask("1"), 3, "controller 10001 are a combined node");
+    let mut brokers = [1, 2].map(|id| {
+        let uuid = Uuid::from_u128(1_000 + id as u128);
+        let mut broker = SimulatedBroker::register(&node.address, CLUSTER, id, uuid, uuid).unwrap();
+        assert!(!broker.heartbeat().unwrap().is_fenced);
+        broker
+    });
+    says(ask("10001"), 0, "all partitions keep working");
+    let topic =
+        NewTopic { name: "orders".to_owned(), assignment: vec![vec![1, 2]], ..Default::default() };
+    Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
+    says(ask("10001"), 0, "1 partition(s) would stop working, such as orders-0 (accepted");
+    says(
+        quorate(&["what-if", "--stop", "1", "-b", &node.address]),
+        1,
+        "1 partition(s) below min.insync.replicas",
+    );
+    brokers[1].want_fence().unwrap();
+    says(ask("10001"), 3, "Wait until their other replicas are in sync");
+}
+
+#[test]
+fn hanging_disk_of_the_broker_does_not_prevent_a_stop() {
+    let node = Combined::formatted();
+    node.configure("quorate.broker.stop.timeout.ms=1");
+    let first = node.start();
+    let broker = node.await_broker(0);
+    drop(first);
+    await_end(broker);
+    let _ = fs::remove_file(node.path("data/.lock"));
+    assert!(Command::new("mkfifo").arg(node.path("data/.lock")).status().unwrap().success());
+    let server = node.start();
+    wait_for("the controller decides", || decides(&node.address).then_some(()));
+    signal("-TERM", server.0.id());
+    assert_eq!(server.exit_code(), Some(0));
+    assert!(node.read("log").contains("A disk in log.dirs may hang"), "{}", node.read("log"));
+}
+
+#[test]
+fn later_mistakes_with_directories_are_refused() {
+    let node = Combined::formatted();
+    let server = node.start();
+    node.await_broker(0);
+    drop(server);
+    symlink(node.path("data-controller"), node.path("link")).unwrap();
+    for (change, exit_code, hint) in [
+        ("log.dirs=~/data,~/link", 2, "neither in log.dirs"),
+        (ONLY_CONTROLLER, 3, "quorate split-config"),
+    ] {
+        node.configure(change);
+        let refused = node.start().exit_code();
+        assert!(
+            refused == Some(exit_code) && node.read("log").contains(hint),
+            "{}",
+            node.read("log")
+        );
+    }
+}
+
+#[test]
+fn split_leaves_java_classes_to_the_broker() {
+    let node = Combined::formatted();
+    let split = || quorate(&["split-config", "--force", &node.path("node")]);
+    node.configure("client.quota.callback.class=a.B\nconfig.providers=file");
+    says(split(), 0, "Only the broker has these settings");
+    assert!(
+        node.read("broker.properties").contains("a.B")
+            && !node.read("controller.properties").contains("a.B")
+    );
+    node.configure("config.providers=file\nssl.key.password=${file:x}");
+    says(split(), 0, "write the values of ssl.key.password");
+    says(quorate(&["server", &node.path("controller.properties")]), 2, "config.providers");
 }

@@ -75,6 +75,12 @@ fn observer_counts_a_wrong_guess() {
     assert!(status.contains("Do not switch it on"), "{status}");
     let (_, metrics) = http_get(again.http, "/metrics", DEADLINE).unwrap();
     assert!(metrics.contains("quorate_fast_fencing_recommended -1"), "{metrics}");
+
+    let (node, _) = again.stop();
+    let text = std::fs::read_to_string(node.file()).unwrap();
+    std::fs::write(node.file(), text + "\nquorate.fast.fencing=on").unwrap();
+    spawn(node, format!("127.0.0.1:{}", free_port()))
+        .status_with("- Fast fencing is on, but it took broker 11 for dead");
 }
 
 #[test]

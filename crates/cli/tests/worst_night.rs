@@ -4,6 +4,10 @@ use crate::support::running::{AUTHORIZER, Running, alone, spawn};
 use crate::support::{DEADLINE, http_get, quorate, wait_for};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use quorate_client::{Connection, Options};
+use quorate_protocol::messages::BrokerRegistrationRequest;
+use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
+use quorate_security::settings::Protocol;
 use quorate_testkit::free_port;
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::Value;
@@ -155,6 +159,58 @@ fn controller_without_a_login_gets_the_clients_explanation() {
     ]);
     let message = leader.observer(2).incident("login_refused");
     assert!(message.contains("it requires a login by PLAIN"), "{message}");
+}
+
+#[test]
+fn status_shows_differing_rules_and_refused_brokers() {
+    let open = ["allow.everyone.if.no.acl.found=true", AUTHORIZER];
+    let leader = alone(&[&open[..], &["quorate.topic.policy.replication.factor=3"]].concat());
+    let _other = leader.observer_with(2, free_port(), &open);
+    let status = leader.status_with("The controllers differ in their rules for topics");
+    assert!(status.contains("1: replication.factor 3") && status.contains("2: none"), "{status}");
+    assert!(!status.contains("their authorizer"), "{status}");
+
+    let secured = alone(&[
+        AUTHORIZER,
+        "super.users=User:a",
+        "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.controller.protocol=PLAIN",
+        &format!("listener.name.controller.plain.{}", PLAIN.replace(';', " user_b=\"secret\";")),
+    ]);
+    let register = |jaas: String| {
+        let get = |key: &str| {
+            Some(
+                if key == "sasl.mechanism" {
+                    "PLAIN"
+                } else {
+                    jaas.strip_prefix(key)?.strip_prefix('=')?
+                }
+                .to_owned(),
+            )
+        };
+        let login = OutgoingSettings::read(
+            Protocol::SaslPlaintext,
+            "sasl.mechanism",
+            &get,
+            &mut Vec::new(),
+        );
+        let options = Options {
+            security: ClientSecurity::load(&login).unwrap().into(),
+            ..Options::default()
+        };
+        Connection::connect(&secured.address, options)?.call(BrokerRegistrationRequest::default())
+    };
+    assert!(register(PLAIN.replacen("secret", "wrong", 1)).is_err());
+    assert_ne!(register(PLAIN.replace("\"a\"", "\"b\"")).unwrap().error_code, 0);
+    wait_for("both are shown", || {
+        let status =
+            quorate(&["status", "-b", &secured.address, "--command-config", &secured.node.file()])
+                .out;
+        (status.contains("a login by PLAIN from 127.0.0.1")
+            && status.contains("User:b lacks ClusterAction"))
+        .then_some(())
+    });
 }
 
 #[test]

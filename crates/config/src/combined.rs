@@ -52,6 +52,26 @@ pub struct CombinedNode {
     pub stop_timeout: Duration,
 }
 
+impl CombinedNode {
+    /// Takes the Java classes that only a broker needs out of the controller's settings. Returns their names, and those of the
+    /// controller's settings whose values need a provider. With such values `config.providers` stays, so that the controller
+    /// does not start and take them literally.
+    pub fn keep_plugins_for_broker(&mut self) -> (Vec<String>, Vec<String>) {
+        let has_providers = self.controller.get("config.providers").is_some();
+        let unresolved =
+            self.controller.iter().filter(|it| has_providers && it.value.contains("${"));
+        let unresolved: Vec<String> = unresolved.map(|it| it.key.clone()).collect();
+        let is_plugin = |key: &str| {
+            key == "client.quota.callback.class"
+                || (key.starts_with("config.providers") && unresolved.is_empty())
+        };
+        let plugins =
+            self.controller.iter().map(|it| it.key.clone()).filter(|it| is_plugin(it)).collect();
+        self.controller.remove(is_plugin);
+        (plugins, unresolved)
+    }
+}
+
 /// Splits a node's settings; `None` if it is not a combined node.
 pub fn split(properties: &Properties) -> Result<Option<CombinedNode>, ConfigError> {
     let mut values = Values::new(properties);
@@ -149,11 +169,13 @@ fn split_listeners(v: &mut Values<'_>, controller: &mut Properties, broker: &mut
     }
 }
 
+/// The controller's directory without `metadata.log.dir`, from the first one of the broker.
+pub fn default_controller_dir(first: &Path) -> Option<PathBuf> {
+    Some(first.with_file_name(format!("{}-controller", first.file_name()?.display())))
+}
+
 fn read_controller_dir(v: &mut Values<'_>, broker_dirs: &[PathBuf]) -> PathBuf {
-    let next_to_first = || {
-        let first = broker_dirs.first()?;
-        Some(first.with_file_name(format!("{}-controller", first.file_name()?.display())))
-    };
+    let next_to_first = || default_controller_dir(broker_dirs.first()?);
     let named = v.present("metadata.log.dir").map(|it| PathBuf::from(&it.value));
     let dir = named.or_else(next_to_first).filter(|dir| {
         !dir.to_string_lossy().contains(',') && !broker_dirs.iter().any(|it| overlap(dir, it))

@@ -86,7 +86,7 @@ pub(super) fn read_authorizer(v: &mut Values<'_>) -> Option<AuthorizerSettings> 
     Some(AuthorizerSettings { super_users, allow_everyone_if_no_acl_found, controllers })
 }
 
-fn read_principals(v: &mut Values<'_>, setting: &str) -> Vec<(String, String)> {
+pub(super) fn read_principals(v: &mut Values<'_>, setting: &str) -> Vec<(String, String)> {
     let mut principals = Vec::new();
     for principal in v.text(setting).unwrap_or_default().split(';').map(str::trim) {
         match principal.split_once(':') {

@@ -56,7 +56,10 @@ impl Rule {
     pub fn allows(&self, value: &str) -> bool {
         match self {
             Rule::Between(low, high) => value.trim().parse::<f64>().is_ok_and(|value| {
-                let is_literal = [low, high].into_iter().flatten().any(|it| *it < 0);
+                let has_negative = [low, high].into_iter().flatten().any(|it| *it < 0);
+                // In Kafka's settings, -2 stands for another setting's value. A range from there is not meant to include "unlimited".
+                let is_unlimited = value == -1.0 && *low == Some(-2) && *high != Some(-1);
+                let is_literal = has_negative && !is_unlimited;
                 let value = if value < 0.0 && !is_literal { i64::MAX as f64 } else { value };
                 low.is_none_or(|it| value >= it as f64) && high.is_none_or(|it| value <= it as f64)
             }),
@@ -147,6 +150,23 @@ impl TopicPolicy {
     }
 }
 
+/// All rules in one line, or `none`.
+impl fmt::Display for TopicPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rules =
+            [("partitions", &self.partitions), ("replication.factor", &self.replication_factor)];
+        let rules = rules.into_iter().filter_map(|(name, rule)| Some((name, rule.as_ref()?)));
+        let rules = rules.chain(self.configs.iter().map(|(name, rule)| (name.as_str(), rule)));
+        let mut all: Vec<String> = rules.map(|(name, rule)| format!("{name} {rule}")).collect();
+        all.extend(self.name.iter().map(|(pattern, _)| format!("name {pattern}")));
+        if all.is_empty() {
+            return f.write_str("none");
+        }
+        all.extend(self.except.iter().map(|it| format!("except {it}")));
+        f.write_str(&all.join(", "))
+    }
+}
+
 fn check(rule: Option<&Rule>, what: &str, value: &str, setting: &str) -> Result<(), String> {
     match rule {
         Some(rule) if !rule.allows(value) => Err(format!(
@@ -167,8 +187,12 @@ pub(super) fn read_topic_policy(v: &mut Values<'_>, properties: &Properties) -> 
                 Err(_) => v.wrong(property, "expected a regular expression for the whole name"),
             },
             "except" => {
-                let all = value.split(';').map(str::trim).filter(|it| !it.is_empty());
-                policy.except = all.map(str::to_owned).collect();
+                let all = crate::node::read_principals(v, &property.key).into_iter();
+                policy.except = all.map(|(kind, name)| format!("{kind}:{name}")).collect();
+                policy.except.sort();
+                if value.replace(' ', "").contains(",User:") {
+                    v.wrong(property, "expected semicolons between principals, not commas");
+                }
             }
             _ => {
                 let config = subject.strip_prefix("config.");
@@ -220,6 +244,9 @@ mod tests {
             ("..100", "-2", false),
             ("-1", "-1", true),
             ("-2..100", "-2", true),
+            ("-2..100", "-1", false),
+            ("-2..", "-1", true),
+            ("-5..5", "-1", true),
             ("0..1", "0.5", true),
             ("0..1", "NaN", false),
             ("1..100", "x", false),
@@ -258,6 +285,9 @@ mod tests {
 
     #[test]
     fn wrong_rules_stop_the_start() {
+        for wrong in ["admin", "User:a, User:b"] {
+            assert!(read(&format!("{PREFIX}except={wrong}")).unwrap_err().contains("semicolons"));
+        }
         for wrong in ["name=(", "partitions=many..", "config.retention=5", "colour=red"] {
             assert!(read(&format!("quorate.topic.policy.{wrong}")).is_err(), "{wrong}");
         }

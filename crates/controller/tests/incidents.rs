@@ -38,7 +38,11 @@ fn results_after_session(world: &mut World) -> FencingResults {
 }
 
 fn set_fast_fencing(world: &mut World, value: &str) -> Vec<i16> {
-    let (name, value) = (FastFencing::SETTING.into(), Some(value.into()));
+    set(world, FastFencing::SETTING, value)
+}
+
+fn set(world: &mut World, name: &str, value: &str) -> Vec<i16> {
+    let (name, value) = (name.into(), Some(value.into()));
     let configs = vec![AlterableConfig { name, value, ..Default::default() }];
     let resources = vec![AlterConfigsResource { resource_type: 4, configs, ..Default::default() }];
     let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
@@ -80,6 +84,9 @@ fn clean_shutdown_is_no_guess() {
 fn wrong_value_of_fast_fencing_is_refused() {
     let mut world = World::active(30);
     assert_eq!(set_fast_fencing(&mut world, "yes"), [ErrorCode::InvalidConfig.code()]);
+    for without_effect in ["quorate.fast.fencin", "quorate.topic.policy.partitions"] {
+        assert_eq!(set(&mut world, without_effect, "on"), [ErrorCode::InvalidConfig.code()]);
+    }
     assert_eq!(world.controller.fast_fencing(), FastFencing::Observe);
 }
 

@@ -4,6 +4,7 @@ use crate::quorum::list;
 use crate::report::{NodeReport, ReportedIncident};
 use crate::{ObservedQuorum, Program, failures_tolerated};
 use quorate_base::{Incident, NodeId, utc_text};
+use quorate_config::FastFencing;
 use quorate_protocol::features::{Feature, level_name};
 use quorate_protocol::releases::oldest_release;
 use std::collections::BTreeMap;
@@ -12,6 +13,10 @@ use std::collections::BTreeMap;
 const CLOCKS_APART_MS: i64 = 1_000;
 /// Less free space than this needs attention. A snapshot of a large cluster takes half of it.
 const DISK_FREE_MIB_MIN: u64 = 512;
+/// How long a refused login or registration is shown.
+const REFUSAL_SHOWN_MS: i64 = 300_000;
+/// How long a wrong guess needs attention if fast fencing is on.
+const WRONG_GUESS_MATTERS_MS: i64 = 24 * 3_600_000;
 
 /// A controller's report, with the times around it on this machine's clock, in milliseconds since 1970.
 #[derive(Clone, Debug, Default)]
@@ -69,6 +74,8 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     health.problems.extend(others.into_iter().map(line));
     health.add_version(observed);
     health.check_clocks(&known);
+    health.compare_settings(&known);
+    health.add_refusals(&known);
     let expires = known.iter().filter_map(|(id, it)| Some((it.report.certificate_expires_ms?, id)));
     if let Some((ms, id)) = expires.min() {
         let text = format!("the first one expires at {}, on controller {id}", utc_text(ms));
@@ -214,6 +221,41 @@ impl Health {
         }
     }
 
+    fn compare_settings(&mut self, known: &Known<'_>) {
+        let mut all: BTreeMap<&str, BTreeMap<&str, Vec<NodeId>>> = BTreeMap::new();
+        for (id, it) in known {
+            for (subject, value) in &it.report.shared_settings {
+                all.entry(subject).or_default().entry(value).or_default().push(*id);
+            }
+        }
+        for (subject, values) in all.into_iter().filter(|(_, values)| values.len() > 1) {
+            let lines = values.iter().map(|(value, ids)| format!("\n  {}: {value}", list(ids)));
+            self.problems.push(format!(
+                "The controllers differ in their {subject}, so a failover changes what is allowed. Make their files alike:{}",
+                lines.collect::<String>()
+            ));
+        }
+    }
+
+    /// A broker that is refused never gets into the metadata. But strangers are refused too, so this is no problem by itself.
+    fn add_refusals(&mut self, known: &Known<'_>) {
+        for (id, TimedReport { report, .. }) in known {
+            let recent = report
+                .refusals
+                .iter()
+                .filter(|(at_ms, _)| report.wall_ms.saturating_sub(*at_ms) < REFUSAL_SHOWN_MS);
+            self.facts.extend(recent.map(|(at_ms, what)| {
+                let at = utc_text(*at_ms);
+                (
+                    "refused",
+                    format!(
+                        "{at} by controller {id}: {what}. `quorate history --refused` shows all"
+                    ),
+                )
+            }));
+        }
+    }
+
     /// Only a leader guesses, so its setting counts. The others may have led before.
     fn add_fast_fencing(&mut self, observed: &ObservedQuorum, known: &Known<'_>) {
         let leader = observed.leader_id;
@@ -226,6 +268,17 @@ impl Health {
             .iter()
             .filter(|(id, _)| **id != leader)
             .for_each(|(_, it)| all.add(&it.report.fast_fencing));
+        let is_on = FastFencing::from_name(&all.mode) == Some(FastFencing::On);
+        let is_recent =
+            |at_ms: i64| of_leader.report.wall_ms.saturating_sub(at_ms) < WRONG_GUESS_MATTERS_MS;
+        if let Some((broker, at_ms)) =
+            all.newest_wrong.last().filter(|(_, at_ms)| is_on && is_recent(*at_ms))
+        {
+            self.problems.push(format!(
+                "Fast fencing is on, but it took broker {broker} for dead at {}. Switch it back with the command below",
+                utc_text(*at_ms)
+            ));
+        }
         let may_have_guessed =
             |id: &NodeId| !known.contains_key(id) && observed.program(*id) != Program::Kafka;
         let missing: Vec<NodeId> =

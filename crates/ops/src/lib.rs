@@ -10,6 +10,7 @@ pub mod quorum;
 pub mod replacement;
 pub mod report;
 pub mod stop;
+pub mod stop_node;
 pub mod what_if;
 pub mod zookeeper;
 

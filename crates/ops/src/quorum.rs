@@ -126,6 +126,11 @@ impl ObservedQuorum {
         own.chain(listed.flat_map(quorate_config::parts)).map(str::to_owned)
     }
 
+    /// The leader's `min.insync.replicas`, which holds for topics without their own; `None` if it is not known.
+    pub fn min_insync_replicas(&self) -> Option<i32> {
+        self.info(self.leader_id)?.settings.get("min.insync.replicas")?.value.as_ref()?.parse().ok()
+    }
+
     /// Reads the leader's response to DescribeQuorum, which arrived at `now_ms` of this machine's clock. No controller has
     /// been asked about itself yet.
     pub fn new(

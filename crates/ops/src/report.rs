@@ -8,6 +8,7 @@ use quorate_base::{NodeId, utc_text};
 use quorate_config::FastFencing;
 use quorate_protocol::UnknownTags;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The tagged field. Raft uses the numbers below it.
 pub const TAG: u32 = 20_483;
@@ -94,6 +95,14 @@ pub struct NodeReport {
     pub lack_replicas: usize,
     /// Its experience with fast fencing.
     pub fast_fencing: FencingReport,
+    /// The broker that it runs, if it is a combined node.
+    pub own_broker: Option<NodeId>,
+    /// Why it gets no new ticket or token.
+    pub not_renewed: Option<String>,
+    /// The last refused login and registration, each with its time in milliseconds since 1970.
+    pub refusals: Vec<(i64, String)>,
+    /// The settings of its file that must be the same on all controllers, by subject.
+    pub shared_settings: BTreeMap<String, String>,
 }
 
 /// An incident, as a controller reports it.

@@ -163,14 +163,14 @@ pub fn keeps_vote(
 }
 
 fn may_stop_observer(observed: &ObservedQuorum, id: NodeId) -> Result<String, String> {
-    if observed.replica(id).is_none() {
-        let voters = list(observed.voters.keys());
-        return Err(format!("node {id} is unknown to the quorum; its voters are {voters}"));
-    }
     // Kafka's leader still lists the broker of a former combined node as a controller.
     let controller = other_half(id, |it| it > id && observed.voters.contains_key(&it));
     if let Some(both) = controller {
         return Err(format!("node {id} is not a voter{both}"));
+    }
+    if observed.replica(id).is_none() {
+        let voters = list(observed.voters.keys());
+        return Err(format!("node {id} is unknown to the quorum; its voters are {voters}"));
     }
     if observed.controllers.contains_key(&id) {
         return Ok(format!("node {id} is not a voter; the quorum does not count on it"));

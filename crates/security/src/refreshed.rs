@@ -13,6 +13,9 @@ const REFRESH_MIN: Duration = Duration::from_secs(1);
 /// Values are fetched at least this often. An endpoint can name any lifetime, even one that no clock can represent.
 const REFRESH_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// A fetch that takes longer than this counts as failed. A file or a name look-up that hangs has no timeout.
+const FETCH_MAX: Duration = Duration::from_secs(15);
+
 /// The result of a fetch: the value, and the time until the next fetch.
 pub(crate) type Fetched<T> = Result<(T, Duration), String>;
 
@@ -30,6 +33,8 @@ struct State<T> {
     value: Option<Arc<T>>,
     /// Why the last fetch failed.
     failure: Option<String>,
+    /// When the running fetch began.
+    fetching_since: Option<Instant>,
     /// A reader has requested a newer value.
     refresh_soon: bool,
     closed: bool,
@@ -49,7 +54,13 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
         refresh_pause: Duration,
         fetch: impl Fn() -> Fetched<T> + Send + 'static,
     ) -> Result<Refreshed<T>, String> {
-        let state = State { value: None, failure: None, refresh_soon: false, closed: false };
+        let state = State {
+            value: None,
+            failure: None,
+            fetching_since: None,
+            refresh_soon: false,
+            closed: false,
+        };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() });
         let refreshed = Refreshed { shared: shared.clone() };
         std::thread::Builder::new()
@@ -75,9 +86,9 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
         state.answer()
     }
 
-    /// Why the last fetch failed, if it did.
+    /// Why the last fetch failed, if it did, or if it does not end.
     pub fn failure(&self) -> Option<String> {
-        self.shared.lock().failure.clone()
+        self.shared.lock().failure_at(Instant::now())
     }
 
     /// Requests an early fetch, because the value seems to be out of date.
@@ -88,6 +99,18 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
 }
 
 impl<T> State<T> {
+    fn failure_at(&self, now: Instant) -> Option<String> {
+        let hangs =
+            self.fetching_since.is_some_and(|it| now.saturating_duration_since(it) > FETCH_MAX);
+        let why = || {
+            format!(
+                "the attempt has not ended within {} s: a file, a name look-up or a server hangs",
+                FETCH_MAX.as_secs()
+            )
+        };
+        hangs.then(why).or_else(|| self.failure.clone())
+    }
+
     fn answer(&self) -> Result<Arc<T>, String> {
         self.value.clone().ok_or_else(|| {
             self.failure
@@ -113,8 +136,10 @@ fn keep<T>(
     let mut retry = RETRY_MIN;
     loop {
         let began = Instant::now();
+        shared.lock().fetching_since = Some(began);
         let fetched = fetch();
         let mut state = shared.lock();
+        state.fetching_since = None;
         let pause = match fetched {
             Ok((value, refresh)) => {
                 if state.failure.take().is_some() {
@@ -160,6 +185,21 @@ fn keep<T>(
 mod tests {
     use super::*;
     use std::sync::mpsc::channel;
+
+    #[test]
+    fn fetch_that_hangs_is_a_failure() {
+        let ((begins, began), (_hold, held)) = (channel(), channel::<()>());
+        let value = Refreshed::start("a value", Duration::ZERO, move || {
+            let _ = begins.send(());
+            held.recv().map(|()| ((), Duration::MAX)).map_err(|error| error.to_string())
+        })
+        .expect("a thread");
+        began.recv().expect("it is fetched");
+        let state = value.shared.lock();
+        let since = state.fetching_since.expect("it runs");
+        assert_eq!(state.failure_at(since + FETCH_MAX), None);
+        assert!(state.failure_at(since + 2 * FETCH_MAX).is_some_and(|it| it.contains("hangs")));
+    }
 
     /// The issuer chooses the lifetime of its tokens.
     #[test]

@@ -1,10 +1,11 @@
 //! Finds what works today, and will fail after a restart or in a few weeks. The server looks when it starts and then
 //! regularly, and `quorate migrate plan` looks before a node is replaced.
 
+use crate::driver::meter::CoreView;
 use crate::http::state::HttpState;
 use crate::node_config::{authorizer_config, own_login};
 use crate::telemetry::REPORT_AGAIN;
-use quorate_base::{Incident, utc_text};
+use quorate_base::{Incident, NodeId, utc_text};
 use quorate_config::ServerConfig;
 use quorate_config::connection::{ClientAuth, Protocol, TlsSettings};
 use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
@@ -13,6 +14,7 @@ use quorate_security::kerberos::TicketSource;
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::stores::{KeyMaterial, load_keys};
 use quorate_security::{dn, tls};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +22,8 @@ use std::time::Duration;
 const EXPIRES_SOON_MS: i64 = 14 * 24 * 3_600_000;
 /// How long the first look waits for the metadata to be current. Without a leader, it never is.
 const CATCH_UP: Duration = Duration::from_secs(10);
+/// The broker of a combined node has this long to register for the first time.
+const BROKER_REGISTERS_WITHIN: Duration = Duration::from_secs(90);
 /// The pause between two looks. Only a change is reported that often.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
@@ -34,6 +38,8 @@ pub struct Risks {
     /// The hosts of the controllers in the file.
     hosts: Vec<String>,
     login: Arc<ClientSecurity>,
+    /// Only the leader's settings count, so a difference shows only after a failover. `quorate status` compares these.
+    pub(crate) shared_settings: BTreeMap<String, String>,
 }
 
 impl Risks {
@@ -51,6 +57,7 @@ impl Risks {
             subject_claim: sasl.map(|it| it.oauth.subject_claim.clone()).unwrap_or_default(),
             hosts,
             login,
+            shared_settings: shared_settings(config),
         }
     }
 
@@ -117,6 +124,28 @@ impl Risks {
         })
     }
 
+    /// Open connections need no ticket, so nothing else shows that the next election would fail.
+    pub(crate) fn not_renewed(&self, view: &CoreView) -> Option<String> {
+        let mut listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
+        let why = listeners.find_map(|it| self.login.renewal_failure(&it.host))?;
+        Some(format!(
+            "this controller cannot renew its ticket or token: {why}. Once it has expired, new connections to other controllers fail, \
+             and so does the next election. Repair that before you restart a controller"
+        ))
+    }
+
+    fn of_process(&self, state: &HttpState) -> Vec<(Incident, String)> {
+        let (telemetry, image) = (&state.telemetry, state.image());
+        let mut found =
+            self.find(&image, telemetry.certificates.first_ends_seconds(), state.now().wall_ms);
+        let Some(view) = state.view() else { return found };
+        found.extend(self.not_renewed(&view).map(|it| (Incident::LoginRefused, it)));
+        let broker = telemetry.supervised_broker.get().filter(|_| view.caught_up.is_some());
+        let missing = broker.and_then(|id| missing_broker(*id, &image, telemetry.uptime()));
+        found.extend(missing.map(|it| (Incident::BrokerRejected, it)));
+        found
+    }
+
     /// Reports the risks of this process, until it ends.
     pub(crate) async fn keep_reporting(self: Arc<Risks>, state: Arc<HttpState>) {
         let _ = state.views().wait_for(Option::is_some).await;
@@ -130,8 +159,7 @@ impl Risks {
         };
         let mut is_current = catches_up(CATCH_UP).await;
         loop {
-            let expires = state.telemetry.certificates.first_ends_seconds();
-            let found = self.find(&state.image(), expires, state.now().wall_ms);
+            let found = self.of_process(&state);
             let incidents = &state.telemetry.incidents;
             // Only this task reports these, so it knows when they are over.
             for kind in [Incident::ControllersDenied, Incident::CertificateExpires] {
@@ -140,16 +168,12 @@ impl Risks {
                 }
             }
             found.iter().for_each(|(kind, message)| incidents.report(*kind, message));
-            if let Some(message) = not_renewed(&state, &self.login) {
-                incidents.report(Incident::LoginRefused, &message);
-            }
             if is_current {
                 // The first token or ticket may arrive after the first look, so look again as soon as there is news.
                 let began = state.now().time;
                 while state.now().time.since(began) < REPORT_AGAIN {
                     tokio::time::sleep(LOOK_AGAIN).await;
-                    let expires = state.telemetry.certificates.first_ends_seconds();
-                    if self.find(&state.image(), expires, state.now().wall_ms) != found {
+                    if self.of_process(&state) != found {
                         break;
                     }
                 }
@@ -166,6 +190,21 @@ pub fn first_certificate_expires(config: &ServerConfig) -> Option<i64> {
     let listeners = config.security.listeners.values().filter_map(|it| it.tls.as_ref());
     let all = listeners.chain(&config.security.outgoing.tls);
     all.filter_map(|it| tls::expires_seconds(&keys(it)?.chain, it)).min()
+}
+
+fn shared_settings(config: &ServerConfig) -> BTreeMap<String, String> {
+    let authorizer = config.authorizer.as_ref().map_or("none".to_owned(), |it| {
+        let users: BTreeSet<String> =
+            it.super_users.iter().map(|(kind, name)| format!("{kind}:{name}")).collect();
+        let (users, everyone) =
+            (Vec::from_iter(users).join(";"), it.allow_everyone_if_no_acl_found);
+        format!("super.users={users}, allow.everyone.if.no.acl.found={everyone}")
+    });
+    let all = [
+        ("authorizer", authorizer),
+        ("rules for topics", config.controller.topic_policy.to_string()),
+    ];
+    all.into_iter().map(|(subject, it)| (subject.to_owned(), it)).collect()
 }
 
 fn keys(tls: &TlsSettings) -> Option<KeyMaterial> {
@@ -190,15 +229,14 @@ fn own_user(config: &ServerConfig) -> Option<Principal> {
     Some(Principal::user(&listener.mapping.name(&subject)?))
 }
 
-/// Open connections need no ticket, so nothing else shows that the next election would fail.
-fn not_renewed(state: &HttpState, login: &ClientSecurity) -> Option<String> {
-    let view = state.view()?;
-    let mut listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
-    let why = listeners.find_map(|it| login.renewal_failure(&it.host))?;
-    Some(format!(
-        "this controller cannot renew its ticket or token: {why}. Once it has expired, new connections to other controllers fail, \
-         and so does the next election. Repair that before you restart a controller"
-    ))
+/// A broker that never registers is missing from the metadata, so nothing else would show it.
+fn missing_broker(id: NodeId, image: &Image, uptime: Duration) -> Option<String> {
+    (uptime > BROKER_REGISTERS_WITHIN && image.cluster.broker(id).is_none()).then(|| {
+        format!(
+            "broker {id} of this combined node has not registered. Its own log says why. If it was not started, check whether a disk in \
+             log.dirs hangs"
+        )
+    })
 }
 
 fn expires_at(expires_ms: i64, now_ms: i64) -> String {
@@ -261,5 +299,10 @@ mod tests {
         let found = risks.find(&image, Some(13 * day), 0);
         assert!(found[0].1.starts_with("broker 7 supports metadata.version 1 to 21"), "{found:?}");
         assert!(found[1].1.contains("expires at 1970-01-14"), "{found:?}");
+
+        let missing = |id, seconds| {
+            missing_broker(NodeId(id), &image, Duration::from_secs(seconds)).is_some()
+        };
+        assert_eq!([missing(7, 600), missing(8, 10), missing(8, 600)], [false, false, true]);
     }
 }

@@ -2,14 +2,19 @@
 
 use super::leader::quorum_of;
 use super::observe::observe;
-use super::word_id;
+use super::{questions, word_id};
 use crate::args::Parsed;
 use crate::failure::Failure;
+use quorate_base::NodeId;
+use quorate_client::{LiveImage, Quorum};
 use quorate_config::StorageConfig;
-use quorate_ops::{keeps_vote, may_stop};
+use quorate_controller::ControllerConfig;
+use quorate_ops::stop_node::{may_stop_broker, others_can_log_in, own_broker};
+use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
 use quorate_storage::read_properties;
 use serde_json::json;
 use std::path::Path;
+use std::time::Duration;
 
 /// Prints the answer, and ends with 3 if it is no.
 pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
@@ -20,12 +25,17 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     };
     let next_configs = args.values("config").map(read).collect::<Result<Vec<_>, _>>()?;
     let quorum = quorum_of(args)?;
+    let mut live = LiveImage::new(quorum.observer());
     loop {
         let observed = observe(&quorum)?;
         let verdict = next_configs
             .iter()
             .try_for_each(|(file, config)| keeps_vote(&observed, id, file, config))
-            .and_then(|()| may_stop(&observed, id, args.has("accept-outage")));
+            .and_then(|()| may_stop(&observed, id, args.has("accept-outage")))
+            .and_then(|text| {
+                Ok(text
+                    + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?)
+            });
         if verdict.is_err() && args.has("wait") && !quorum.is_over() {
             quorum.pause();
             continue;
@@ -42,4 +52,30 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
         }
         return if may { Ok(()) } else { Err(Failure { message: String::new(), exit_code: 3 }) };
     }
+}
+
+/// Judges what the controllers report. Returns a sentence to append, or why the answer is no. Only a combined node needs the metadata.
+fn beyond_vote(
+    quorum: &Quorum,
+    observed: &ObservedQuorum,
+    live: &mut LiveImage,
+    id: NodeId,
+    accept_outage: bool,
+) -> Result<String, String> {
+    let reports = questions::reports(observed, quorum.options());
+    if observed.voters.contains_key(&id) {
+        others_can_log_in(&reports, id)?;
+    }
+    let Some(broker) = own_broker(&reports, id) else { return Ok(String::new()) };
+    let time =
+        Duration::from_millis(quorum.left_ms().unsigned_abs().into()).max(questions::TIMEOUT);
+    live.catch_up(time).map_err(|why| {
+        format!("broker {broker} stops too, and its partitions cannot be read: {why}")
+    })?;
+    let mut config = ControllerConfig::default();
+    if let Some(least) = observed.min_insync_replicas() {
+        config.settings.min_insync_replicas = least;
+    }
+    may_stop_broker((live.image(), &config), &reports, (id, broker), accept_outage)
+        .map(|it| format!(". {it}"))
 }

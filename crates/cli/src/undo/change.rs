@@ -86,7 +86,10 @@ impl<'a> Search<'a> {
                  directory of a controller that has caught up"
             )));
         }
-        if reached == end && last.is_none_or(|it| it.content_hash() != snapshot.content_hash()) {
+        // If it begins too late, that is the better message.
+        let is_same =
+            reached == end && last.is_some_and(|it| it.content_hash() == snapshot.content_hash());
+        if !is_same && self.begins <= *self.offsets.start() {
             return Err(Failure::failed(format!(
                 "the log in {name} is not that of the running quorum: their metadata differs at offset {end}. Name the directory of a \
                  controller that has caught up"

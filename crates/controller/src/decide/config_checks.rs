@@ -65,8 +65,12 @@ pub fn check(
             check_broker_name(name)?;
             // A wrong value that Kafka's controller has accepted must not block other changes.
             let mut changed = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
-            let wrong =
-                changed.find_map(|(name, value)| table::find_own_dynamic(name)?.check(value).err());
+            let wrong = changed.find_map(|(name, value)| match table::find_own_dynamic(name) {
+                Some(setting) => setting.check(value).err(),
+                None => name.starts_with("quorate.").then(|| {
+                    format!("{name} would have no effect: it is unknown, or Quorate reads it only from a controller's file.")
+                }),
+            });
             wrong.map_or(Ok(()), invalid_config)
         }
         ConfigResourceKind::BrokerLogger => {

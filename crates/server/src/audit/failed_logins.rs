@@ -43,6 +43,11 @@ impl Audit {
     pub fn log_failed_login(&self, attempt: &FailedLogin, listener: &str, why: &str, now_ms: i64) {
         let Some(Inner { node, queue, .. }) = &self.0 else { return };
         let shared = queue.shared();
+        // Without the claimed name, which may be a mistyped password.
+        let (mechanism, address) = (attempt.mechanism, &attempt.address);
+        let text =
+            format!("a login by {mechanism} from {address}: {}", super::outcome::shortened(why));
+        shared.stats.note_refusal("login", now_ms, text);
         let strangers = || shared.strangers.lock().unwrap_or_else(PoisonError::into_inner);
         if !strangers().should_write(attempt, Instant::now()) {
             shared.stats.suppressed.increment();

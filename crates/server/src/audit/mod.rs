@@ -165,6 +165,13 @@ impl Inner {
         };
         let outcome = Outcome::of(response).explained_by(explanation.as_deref());
         let is_denied = outcome.is_denied();
+        if is_denied && matches!(response, AnyResponse::BrokerRegistration(_)) {
+            let RequestContext { principal, client_address, .. } = &pending.context;
+            let text = format!(
+                "a broker at {client_address}, because {principal} lacks ClusterAction on the cluster"
+            );
+            self.queue.shared().stats.note_refusal("registration", now_ms, text);
+        }
         let is_wanted = match pending.class {
             RequestClass::Change => written.is_some() || !outcome.is_misdirected(),
             RequestClass::Routine => is_denied || (self.routine && !outcome.is_misdirected()),

@@ -39,7 +39,11 @@ enum Order {
 
 /// The handle of the thread that supervises the broker.
 #[derive(Clone)]
-pub(crate) struct SupervisedBroker(watch::Sender<Order>);
+pub(crate) struct SupervisedBroker {
+    orders: watch::Sender<Order>,
+    /// The thread needs no longer than this to stop, unless a disk hangs.
+    stops_within: Duration,
+}
 
 impl SupervisedBroker {
     /// Keeps the broker running from now on.
@@ -59,23 +63,29 @@ impl SupervisedBroker {
             io::Error::other(format!("the broker's files cannot be written to {dir}: {why}"))
         })?;
         let (orders, order) = watch::channel(Order::Run);
+        let stops_within = node.stop_timeout.saturating_add(OTHER_BROKERS + PAUSE_MIN);
+        telemetry.supervised_broker.get_or_init(|| broker);
         let supervisor = Supervisor { node, cluster_id, files, views, published, telemetry, order };
         // The kernel sends the broker SIGTERM when this thread ends.
         let thread = std::thread::Builder::new().name("quorate-broker".to_owned());
         thread.spawn(move || supervisor.run())?;
-        Ok(SupervisedBroker(orders))
+        Ok(SupervisedBroker { orders, stops_within })
     }
 
     /// Stops the broker. When this returns, no controlled shutdown needs the controller any more.
     pub async fn stop(&self) {
-        self.0.send_replace(Order::Stop);
-        self.0.closed().await;
+        self.orders.send_replace(Order::Stop);
+        if tokio::time::timeout(self.stops_within, self.orders.closed()).await.is_err() {
+            tracing::warn!(
+                "the controller stops without waiting any longer for the broker. A disk in log.dirs may hang"
+            );
+        }
     }
 
     /// Kills the broker, and waits for its end.
     pub async fn kill(&self) {
-        self.0.send_replace(Order::Kill);
-        self.0.closed().await;
+        self.orders.send_replace(Order::Kill);
+        self.orders.closed().await;
     }
 }
 

@@ -10,6 +10,7 @@ impl HttpState {
     pub fn report(&self) -> NodeReport {
         let (now, view, image) = (self.now(), self.view(), self.image());
         let (telemetry, problems) = (&self.telemetry, self.partition_problems());
+        let risks = self.risks.get();
         NodeReport {
             wall_ms: now.wall_ms,
             not_ready: self.readiness(view.as_deref(), now).err(),
@@ -32,6 +33,10 @@ impl HttpState {
             below_min_isr: problems.below_min_isr,
             lack_replicas: problems.at_min_isr + problems.under_replicated,
             fast_fencing: self.fencing(view.as_deref()),
+            own_broker: telemetry.supervised_broker.get().copied(),
+            not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
+            refusals: telemetry.audit.refusals(),
+            shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }
     }
 

@@ -79,7 +79,7 @@ pub struct HttpState {
     /// The results of fast fencing before this process started.
     pub(super) earlier_fencing: FencingReport,
     /// They are known before the core thread starts.
-    risks: OnceLock<Arc<Risks>>,
+    pub(super) risks: OnceLock<Arc<Risks>>,
 }
 
 #[derive(Clone, Copy)]

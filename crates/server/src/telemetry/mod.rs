@@ -16,7 +16,7 @@ use quorate_protocol::ApiKey;
 use std::array;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// A number that only goes up.
@@ -88,6 +88,8 @@ pub struct Telemetry {
     pub incidents: Incidents,
     /// Broker processes that fast fencing cannot watch, because none of their listeners can be reached.
     pub unreachable_brokers: Counter,
+    /// The broker of a combined node.
+    pub supervised_broker: OnceLock<NodeId>,
     stopping: AtomicBool,
 }
 
@@ -107,6 +109,7 @@ impl Telemetry {
             elr_elections: Counter::default(),
             incidents: Incidents::new(clock),
             unreachable_brokers: Counter::default(),
+            supervised_broker: OnceLock::new(),
             stopping: AtomicBool::new(false),
         })
     }
@@ -381,6 +384,20 @@ pub struct AuditStats {
     pub lost: LabelledCounter,
     /// Denials that were counted, but not logged one by one.
     pub suppressed: Counter,
+    /// The last refusal of each kind that can keep a broker out: when, in milliseconds since 1970, and what.
+    refusals: Mutex<BTreeMap<&'static str, (i64, String)>>,
+}
+
+impl AuditStats {
+    /// Remembers a refusal for `quorate status`. It is no incident, because strangers can cause it.
+    pub fn note_refusal(&self, kind: &'static str, at_ms: i64, text: String) {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).insert(kind, (at_ms, text));
+    }
+
+    /// The last refusal of each kind.
+    pub fn refusals(&self) -> Vec<(i64, String)> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
 }
 
 /// Requests to other controllers.
