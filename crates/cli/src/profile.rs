@@ -4,6 +4,7 @@
 use crate::args::{Parsed, option};
 use crate::failure::Failure;
 use crate::output::printable;
+use crate::peers;
 use clap::Arg;
 use quorate_storage::read_properties;
 use std::ffi::OsString;
@@ -51,6 +52,29 @@ pub fn login_for(args: &Parsed, addresses: &[String]) -> Result<Option<PathBuf>,
         printable(other)
     );
     Ok(None)
+}
+
+/// Fails if a file on the command line names only other addresses than the variable's cluster. The command would act on a cluster
+/// that was not meant, and send that file's login there.
+pub fn check_other_files(args: &Parsed, addresses: &[String]) -> Result<(), Failure> {
+    if args.has("cluster") {
+        return Ok(());
+    }
+    for file in args.values("command-config").chain(args.values("config")).map(Path::new) {
+        let listed = address_list(file)?;
+        let mut named: Vec<String> = quorate_config::parts(&listed).map(str::to_owned).collect();
+        named.extend(peers::configured(file)?.into_iter().map(|it| it.address));
+        named.retain(|it| !it.is_empty());
+        if !named.is_empty() && !named.iter().any(|it| addresses.contains(it)) {
+            return Err(Failure::usage(format!(
+                "{VARIABLE} names {}, but {} names {}. Say which cluster is meant, with --cluster or --bootstrap",
+                addresses.join(","),
+                file.display(),
+                named.join(",")
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// The addresses in a cluster's file, with commas between them.

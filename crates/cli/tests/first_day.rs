@@ -171,6 +171,11 @@ fn questions_need_their_permissions() {
             serde_json::from_slice(field(&response.unknown_tags).unwrap()).unwrap();
         assert!(content.unwrap_err().starts_with("User:ANONYMOUS needs the permission"));
     }
+    let status = quorate(&["status", "-b", &it.address]);
+    assert!(
+        status.err.contains("needs the permission Alter") && !status.err.contains("no leader"),
+        "{status:?}"
+    );
 }
 
 #[test]

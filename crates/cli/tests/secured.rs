@@ -231,7 +231,7 @@ fn who_is_not_let_in_is_told_at_once_what_to_set() {
     for expected in [
         "login as User:admin by PLAIN from 127.0.0.1: refused by node 1",
         "login as User:admin by SCRAM-SHA-512 from 127.0.0.1: refused by node 1",
-        "login as User:CN=rcgen self signed cert by SSL from 127.0.0.1: refused by node 1",
+        "login as \"User:CN=rcgen self signed cert\" by SSL from 127.0.0.1: refused by node 1",
         "login as somebody by SSL from 127.0.0.1: refused by node 1",
     ] {
         assert!(told.out.contains(expected), "{expected}: {told:?}");

@@ -90,14 +90,18 @@ impl World {
     }
 
     fn set_config(&mut self, name: &str, value: &str) {
+        self.set_config_of((2, "orders"), name, value);
+    }
+
+    fn set_config_of(&mut self, (resource_type, resource): (i8, &str), name: &str, value: &str) {
         let configs = vec![AlterableConfig {
             name: name.into(),
             value: Some(value.into()),
             ..Default::default()
         }];
         let resource = AlterConfigsResource {
-            resource_type: 2,
-            resource_name: "orders".into(),
+            resource_type,
+            resource_name: resource.into(),
             configs,
             ..Default::default()
         };
@@ -204,6 +208,8 @@ fn metadata_is_as_before_the_change() {
         assert!(shown.out.contains(line), "{line}: {shown:?}");
     }
     assert_eq!(world.image().0.content_hash(), after.content_hash());
+    let history = quorate(&["history", "--last", "1", "--topic", "orders", &world.address]);
+    assert!(history.out.contains("accepted as a check that changes nothing"), "{history:?}");
 
     let done = world.undo(&[&offsets, "--execute"]);
     assert!(done.exit_code == 0 && done.out.ends_with("Undone\n"), "{done:?}");
@@ -368,6 +374,52 @@ fn directory_of_another_cluster_is_refused() {
             );
         }
     }
+    let refused =
+        quorate(&["quorum", "add-controller", "--config", &other.file(), "-b", &it.address]);
+    assert!(refused.err.contains("belongs to cluster cluster-B"), "{refused:?}");
+}
+
+#[test]
+fn setting_of_a_broker_needs_its_check() {
+    let mut world = start();
+    let (id, port) = (Uuid::from_u128(1_012), quorate_testkit::free_port());
+    let mut silent =
+        SimulatedBroker::register_listening(&world.address, "cluster-A", 12, id, id, port)
+            .expect("a broker");
+    silent.heartbeat().expect("unfenced");
+    let first = world.image().1;
+    world.set_config_of((4, "12"), "num.io.threads", "9");
+    let offsets = format!("{first}-{}", world.image().1 - 1);
+    let refused = world.undo(&[&offsets, "--execute"]);
+    assert!(
+        refused.exit_code == 1 && refused.err.contains("only a broker can check"),
+        "{refused:?}"
+    );
+    assert_eq!(world.undo(&[&offsets, "--execute", "--without-broker"]).exit_code, 0);
+}
+
+#[test]
+fn user_who_fills_the_audit_is_still_named() {
+    let mut world = start_with(&[
+        "quorate.audit.file.bytes=1048576",
+        "quorate.audit.total.bytes=2097152",
+        "quorate.audit.min.free.bytes=0",
+    ]);
+    for (count, bytes) in [20_000; 30].into_iter().chain([1_000; 30]).chain([1; 10]).enumerate() {
+        world.set_config_of((4, ""), &"x".repeat(bytes), &count.to_string());
+    }
+    world.admin.delete_topic("orders").expect("deleted");
+    assert!(
+        quorate(&["status", "-b", &world.address])
+            .out
+            .contains("User:ANONYMOUS has made so many changes")
+    );
+    wait_for("the deletion has its user", || {
+        let history = quorate(&["history", "--topic", "orders", "--last", "1", &world.address]).out;
+        history
+            .contains("probably one of these: 1 more changes of User:ANONYMOUS by DeleteTopics")
+            .then_some(())
+    });
 }
 
 #[test]

@@ -66,6 +66,17 @@ fn login_of_the_variable_stays_in_its_cluster() {
         assert!(logs_in("listed", line), "{line}");
     }
     assert!(logs_in("prod", "status --cluster prod -b AT"));
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.env("XDG_CONFIG_HOME", home.path()).env("QUORATE_CLUSTER", "listed");
+    let refused = command
+        .args(["undo", "1", "--command-config"])
+        .arg(home.path().join("quorate/prod.properties"));
+    let refused = refused.output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("Say which cluster is meant"),
+        "{refused:?}"
+    );
 }
 
 #[test]

@@ -37,6 +37,13 @@ pub enum ClientError {
         /// The reason, with the setting that may fix it.
         why: String,
     },
+    /// The login was accepted, but its user may not do what every command needs.
+    #[error("{address} denies this user: it needs the permission {operation} on the cluster")]
+    Denied {
+        address: String,
+        /// The name of the operation in Kafka's ACLs.
+        operation: &'static str,
+    },
     /// There was no response in time.
     #[error("{address} did not respond to {api:?} within {} ms", timeout.as_millis())]
     Timeout {
@@ -144,7 +151,10 @@ impl ClientError {
 
     /// True if another attempt would fail as well, until this client's or the server's settings change.
     pub fn is_configuration_error(&self) -> bool {
-        matches!(self, ClientError::Tls { .. } | ClientError::Login { .. })
+        matches!(
+            self,
+            ClientError::Tls { .. } | ClientError::Login { .. } | ClientError::Denied { .. }
+        )
     }
 }
 

@@ -180,7 +180,14 @@ impl Quorum {
         if level.is_none_or(|it| it.max_version_level < DIRECT_METADATA_VERSION) {
             return Err(why_without_metadata(&mut admin));
         }
-        let cluster = admin.describe_cluster(CONTROLLERS)?;
+        // Controllers require ALTER for this, although it changes nothing (KIP-919).
+        let cluster =
+            admin.describe_cluster(CONTROLLERS).map_err(|error| match error.error_code() {
+                Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    ClientError::Denied { address: address.to_owned(), operation: "Alter" }
+                }
+                _ => error,
+            })?;
         let node = cluster.brokers.iter().find(|node| node.broker_id == cluster.controller_id);
         let mut leader = match node {
             Some(node) if cluster.controller_id >= 0 => {

@@ -24,7 +24,7 @@ impl Stream {
         let fault = |source| ClientError::Connect { address: address.to_owned(), source };
         let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
         let greeting = options.request_timeout.min(GREETING_TIMEOUT);
-        for resolved in look_up(address).map_err(fault)? {
+        for resolved in look_up(address, greeting).map_err(fault)? {
             match TcpStream::connect_timeout(&resolved, options.connect_timeout) {
                 Ok(socket) => {
                     socket.set_nodelay(true).map_err(fault)?;
@@ -106,12 +106,12 @@ impl Read for Stream {
 
 /// The addresses of `host:port`. A DNS lookup cannot be canceled, so it runs on a separate thread, which may be
 /// abandoned.
-fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
+fn look_up(address: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
     let (found, wait) = channel();
     let requested = address.to_owned();
     std::thread::Builder::new()
         .spawn(move || found.send(requested.to_socket_addrs().map(Iterator::collect)))?;
-    wait.recv_timeout(GREETING_TIMEOUT).unwrap_or_else(|_| {
+    wait.recv_timeout(timeout).unwrap_or_else(|_| {
         Err(io::Error::new(ErrorKind::TimedOut, "the name server does not respond"))
     })
 }

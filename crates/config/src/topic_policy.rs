@@ -196,10 +196,19 @@ pub(super) fn read_topic_policy(v: &mut Values<'_>, properties: &Properties) -> 
             }
             _ => {
                 let config = subject.strip_prefix("config.");
-                let is_known = ["partitions", "replication.factor"].contains(&subject)
-                    || config
-                        .is_some_and(|it| crate::table::find_in(crate::table::TOPIC, it).is_some());
-                let Some(rule) = Rule::parse(value).filter(|_| is_known) else {
+                let setting = config.and_then(|it| crate::table::find_in(crate::table::TOPIC, it));
+                let is_known =
+                    ["partitions", "replication.factor"].contains(&subject) || setting.is_some();
+                // A mistyped range looks like a text, and would refuse every topic.
+                let is_possible = |text: &String| match setting {
+                    Some(setting) => setting.check(text).is_ok(),
+                    None => text.parse::<u32>().is_ok(),
+                };
+                let is_usable = |rule: &Rule| match rule {
+                    Rule::Between(..) => is_known,
+                    Rule::OneOf(all) => is_known && all.iter().all(is_possible),
+                };
+                let Some(rule) = Rule::parse(value).filter(is_usable) else {
                     let why = match is_known {
                         true => {
                             "expected a number, a range such as 1..100, 2.. or ..100, or values such as delete|compact"
@@ -285,6 +294,13 @@ mod tests {
 
     #[test]
     fn wrong_rules_stop_the_start() {
+        for wrong in ["partitions=1-100", "config.retention.ms=7d", "config.cleanup.policy=delet"] {
+            assert!(read(&format!("{PREFIX}{wrong}")).unwrap_err().contains("a range"), "{wrong}");
+        }
+        assert!(
+            read(&format!("{PREFIX}partitions=3|6\n{PREFIX}config.cleanup.policy=compact,delete"))
+                .is_ok()
+        );
         for wrong in ["admin", "User:a, User:b"] {
             assert!(read(&format!("{PREFIX}except={wrong}")).unwrap_err().contains("semicolons"));
         }

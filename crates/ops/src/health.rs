@@ -15,6 +15,8 @@ const CLOCKS_APART_MS: i64 = 1_000;
 const DISK_FREE_MIB_MIN: u64 = 512;
 /// How long a refused login or registration is shown.
 const REFUSAL_SHOWN_MS: i64 = 300_000;
+/// How long a change without a line in the audit log needs attention.
+const COUNTED_CHANGE_MATTERS_MS: i64 = 3_600_000;
 /// How long a wrong guess needs attention if fast fencing is on.
 const WRONG_GUESS_MATTERS_MS: i64 = 24 * 3_600_000;
 
@@ -82,12 +84,8 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
         health.facts.push(("certificates", text));
     }
     let elections: Vec<_> =
-        incidents.iter().filter(|(_, it)| kind(it) == Some(Incident::Election)).collect();
-    for (id, it) in elections.iter().rev().take(ELECTIONS_SHOWN) {
-        health
-            .facts
-            .push(("election", format!("{} controller {id} {}", utc_text(it.at_ms), it.message)));
-    }
+        incidents.iter().filter(|(_, it)| kind(it) == Some(Incident::Election)).copied().collect();
+    health.add_elections(observed.leader_id, &elections);
     health.add_fast_fencing(observed, &known);
     health
 }
@@ -160,6 +158,18 @@ impl Health {
             {
                 self.problems.push(format!("The disk of controller {id} has only {mib} MiB left. It stops when the disk is full"));
             }
+            if let Some((at_ms, user)) = &it.report.last_counted_change
+                && it.report.wall_ms.saturating_sub(*at_ms) < COUNTED_CHANGE_MATTERS_MS
+            {
+                self.problems.push(format!(
+                    "{user} has made so many changes that the audit log of controller {id} only counts them. Look at that client, or raise \
+                     quorate.audit.total.bytes"
+                ));
+            }
+            let why = it.report.unusable_file.iter();
+            self.problems.extend(
+                why.map(|why| format!("Controller {id} runs, but could not start again: {why}")),
+            );
             if it.report.is_audit_failing {
                 self.problems.push(format!("Controller {id} cannot write its audit log, so changes have no user. Its log says why"));
             }
@@ -218,6 +228,24 @@ impl Health {
         } else if known.len() > 1 {
             self.facts
                 .push(("clocks", format!("those of controllers {} agree", list(known.keys()))));
+        }
+    }
+
+    /// The leader has won its last request for an election. Later requests of others have changed nothing, and must not hide it.
+    fn add_elections(&mut self, leader: NodeId, oldest_first: &[(NodeId, &ReportedIncident)]) {
+        let won = oldest_first.iter().rposition(|(id, _)| *id == leader);
+        let others = (0..oldest_first.len()).rev().filter(|at| Some(*at) != won);
+        for at in won.into_iter().chain(others).take(ELECTIONS_SHOWN) {
+            let (id, it) = oldest_first[at];
+            let result = match won {
+                Some(won) if at == won => ". It has led since",
+                Some(won) if at > won => ". That has changed nothing",
+                _ => "",
+            };
+            self.facts.push((
+                "election",
+                format!("{} controller {id} {}{result}", utc_text(it.at_ms), it.message),
+            ));
         }
     }
 
@@ -300,6 +328,17 @@ mod tests {
         let mut health = Health::default();
         health.check_clocks(&[(NodeId(1), &timed((0, 5, 10))), (NodeId(2), &timed(second))].into());
         health
+    }
+
+    #[test]
+    fn failed_requests_hide_no_election() {
+        let (request, mut health) = (ReportedIncident::default(), Health::default());
+        health.add_elections(NodeId(1), &[1, 3, 3, 3].map(|id| (NodeId(id), &request)));
+        assert!(
+            health.facts[0].1.contains("controller 1") && health.facts[0].1.ends_with("led since"),
+            "{health:?}"
+        );
+        assert!(health.facts[1].1.ends_with("changed nothing"), "{health:?}");
     }
 
     #[test]

@@ -81,6 +81,8 @@ pub struct NodeReport {
     pub disk_free_bytes: Option<u64>,
     /// Whether the last write to its audit log has failed.
     pub is_audit_failing: bool,
+    /// When a change last got no line in the audit log, in milliseconds since 1970, and the user who had used up the room.
+    pub last_counted_change: Option<(i64, String)>,
     /// The number of registered brokers.
     pub brokers: usize,
     /// Those that are fenced.
@@ -99,7 +101,9 @@ pub struct NodeReport {
     pub own_broker: Option<NodeId>,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
-    /// The last refused login and registration, each with its time in milliseconds since 1970.
+    /// Why it could not start with its stores or keytabs as they are now.
+    pub unusable_file: Option<String>,
+    /// The newest refused logins and registrations, each with its time in milliseconds since 1970.
     pub refusals: Vec<(i64, String)>,
     /// The settings of its file that must be the same on all controllers, by subject.
     pub shared_settings: BTreeMap<String, String>,

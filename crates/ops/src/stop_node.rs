@@ -1,34 +1,49 @@
 //! What else speaks against stopping a controller, beyond its vote. Only Quorate's controllers report that.
 
-use crate::health::Reports;
-use crate::report::NodeReport;
+use crate::health::{Reports, TimedReport};
 use crate::what_if::{TopicPartition, fence};
+use crate::{ObservedQuorum, Program};
 use quorate_base::NodeId;
+use quorate_config::combined;
 use quorate_controller::ControllerConfig;
 use quorate_metadata::Image;
-
-fn others(reports: &Reports, id: NodeId) -> impl Iterator<Item = (&NodeId, &NodeReport)> {
-    let others = reports.iter().filter(move |(other, _)| **other != id);
-    others.filter_map(|(other, it)| Some((other, &it.as_ref().ok()?.report)))
-}
+use std::collections::BTreeMap;
 
 /// Fails if another controller may be unable to open the connections that an election needs.
 pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
-    let failing =
-        others(reports, id).find_map(|(other, it)| Some((other, it.not_renewed.as_ref()?)));
+    let mut others = reports.iter().filter(|(other, _)| **other != id);
+    let failing = others
+        .find_map(|(other, it)| Some((other, it.as_ref().ok()?.report.not_renewed.as_ref()?)));
     failing.map_or(Ok(()), |(other, why)| Err(format!("controller {other} says: {why}")))
 }
 
-/// The broker that stops with this controller, if they are a combined node.
-pub fn own_broker(reports: &Reports, id: NodeId) -> Option<NodeId> {
-    reports.get(&id)?.as_ref().ok()?.report.own_broker
+/// Fails if this controller could not start again.
+pub fn can_return(reports: &Reports, id: NodeId) -> Result<(), String> {
+    let why = reports.get(&id).and_then(|it| it.as_ref().ok()?.report.unusable_file.as_ref());
+    why.map_or(Ok(()), |why| {
+        Err(format!("controller {id} could not start again: {why}. Repair that first"))
+    })
+}
+
+/// The broker of each combined node, by the id of its controller. Without a report, the ids decide: the broker of a controller that
+/// hangs still works.
+pub fn own_brokers(observed: &ObservedQuorum, reports: &Reports) -> BTreeMap<NodeId, NodeId> {
+    let of = |(id, report): (&NodeId, &Result<TimedReport, String>)| {
+        let broker = match report {
+            Ok(it) => it.report.own_broker,
+            Err(_) if observed.program(*id) == Program::Kafka => None,
+            Err(_) => combined::broker_id(*id).filter(|it| observed.replica(*it).is_some()),
+        };
+        Some((*id, broker?))
+    };
+    reports.iter().filter_map(of).collect()
 }
 
 /// Whether the broker of the combined node with controller `id` may stop, with the reason. A controller is back after a second, and
 /// its broker after minutes. `accept_outage`: partitions may stop working if they have all their replicas, so that no waiting helps.
 pub fn may_stop_broker(
     (image, config): (&Image, &ControllerConfig),
-    reports: &Reports,
+    own_brokers: &BTreeMap<NodeId, NodeId>,
     (id, broker): (NodeId, NodeId),
     accept_outage: bool,
 ) -> Result<String, String> {
@@ -38,13 +53,13 @@ pub fn may_stop_broker(
         return Ok(format!("Its broker {broker} stops too, but does not work anyway"));
     }
     let with = format!("broker {broker} stops with controller {id}");
-    if let Some(down) =
-        others(reports, id).filter_map(|(_, it)| it.own_broker).find(|it| !works(*it))
-    {
+    if let Some(down) = own_brokers.values().copied().find(|it| !works(*it)) {
         return Err(format!("{with}, and broker {down} of another combined node is not back yet"));
     }
     let effect = fence(image, config, &[broker]).map_err(|why| why.to_string())?;
-    let harmed = [effect.offline, effect.unclean, effect.under_min_isr].concat();
+    let mut harmed = [effect.offline, effect.unclean, effect.under_min_isr].concat();
+    harmed.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+    harmed.dedup();
     let Some(example) = harmed.first() else {
         return Ok(format!("Its broker {broker} stops too, and all partitions keep working"));
     };
@@ -68,7 +83,8 @@ pub fn may_stop_broker(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::TimedReport;
+    use crate::report::NodeReport;
+    use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
     use quorate_protocol::records::RegisterBrokerRecord;
 
     fn with(id: i32, report: NodeReport) -> Reports {
@@ -88,8 +104,7 @@ mod tests {
 
     #[test]
     fn broker_of_the_last_node_must_be_back() {
-        let reports =
-            with(10_002, NodeReport { own_broker: Some(NodeId(2)), ..Default::default() });
+        let brokers = [(NodeId(10_002), NodeId(2))].into();
         for fenced in [true, false] {
             let mut image = Image::empty();
             for (broker_id, fenced) in [(1, false), (2, fenced)] {
@@ -99,11 +114,25 @@ mod tests {
             }
             let verdict = may_stop_broker(
                 (&image, &ControllerConfig::default()),
-                &reports,
+                &brokers,
                 (NodeId(10_001), NodeId(1)),
                 true,
             );
             assert_eq!(verdict.is_err(), fenced, "{verdict:?}");
         }
+    }
+
+    #[test]
+    fn silent_controller_is_taken_for_a_combined_node() {
+        let observers = vec![ReplicaState { replica_id: 1, ..Default::default() }];
+        let observed = ObservedQuorum::new(
+            "c",
+            BTreeMap::new(),
+            &PartitionData { observers, ..Default::default() },
+            0,
+        );
+        let silent = [10_001, 10_002].map(|id| (NodeId(id), Err("it hangs".to_owned())));
+        assert_eq!(own_brokers(&observed, &silent.into()), [(NodeId(10_001), NodeId(1))].into());
+        assert_eq!(own_brokers(&observed, &with(10_001, NodeReport::default())), [].into());
     }
 }

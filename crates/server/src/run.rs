@@ -539,6 +539,7 @@ async fn shut_down_on_signal(
 fn watch_certificates(security: Arc<Security>, telemetry: Arc<Telemetry>) -> std::io::Result<()> {
     let record = move |security: &Security| {
         telemetry.certificates.set(security.first_certificate_ends(), security.unusable_stores());
+        telemetry.certificates.unusable_file.send_replace(security.unusable_file());
     };
     record(&security);
     let look = move || loop {

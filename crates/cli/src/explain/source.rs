@@ -61,7 +61,7 @@ impl Source {
         audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
         told.chronicle.attach_requesters(|at| {
             let line = audits.of((at.offset, at.offset, at.epoch), at.time_ms)?;
-            Some(asker_text(&line.value))
+            Some(asker_text(&line.value()))
         });
         Ok(told)
     }

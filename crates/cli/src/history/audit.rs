@@ -10,14 +10,29 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::rc::Rc;
 
 /// One line.
 #[derive(Clone, Debug)]
 pub struct Line {
     /// When it was written, in milliseconds since the Unix epoch.
     pub time_ms: i64,
+    /// The last offset of its records, if it has any.
+    last: Option<Offset>,
+    /// As parsed JSON, the lines would need fourteen times as much memory.
+    text: Rc<[u8]>,
+}
+
+impl Line {
+    /// The line with this text, which is the JSON of `value`.
+    pub fn new(time_ms: i64, value: &Value, text: &[u8]) -> Line {
+        Line { time_ms, last: value["records"]["last"].as_i64(), text: text.into() }
+    }
+
     /// All of it.
-    pub value: Value,
+    pub fn value(&self) -> Value {
+        serde_json::from_slice(&self.text).unwrap_or_default()
+    }
 }
 
 /// A record and its line get their times from the same clock. If they are further apart than this, the line is of another cluster, or
@@ -33,6 +48,8 @@ pub struct Audits {
     read: BTreeMap<(u64, u64), u64>,
     /// Lines whose records are to be looked up, by epoch and first offset.
     by_records: BTreeMap<(Epoch, Offset), Line>,
+    /// Lines that stand for several changes, with their first and last offset.
+    counted: Vec<(Offset, Offset, Line)>,
     /// Lines that no line of the log answers to, as they were read.
     others: Vec<Line>,
     /// Lines that are none.
@@ -42,8 +59,8 @@ pub struct Audits {
 impl Audits {
     /// Of directories or single files.
     pub fn new(places: Vec<PathBuf>) -> Audits {
-        let (read, by_records, others) = Default::default();
-        Audits { places, gathered: None, read, by_records, others, unreadable: 0 }
+        let (read, by_records, counted, others) = Default::default();
+        Audits { places, gathered: None, read, by_records, counted, others, unreadable: 0 }
     }
 
     /// Of running controllers.
@@ -93,18 +110,21 @@ impl Audits {
         let read = serde_json::from_slice::<Value>(line).ok();
         let line = read.and_then(|value| {
             let time_ms = parse_utc(value["time"].as_str()?)?;
-            Some(Line { time_ms, value })
+            Some((Line::new(time_ms, &value, line), value))
         });
-        let Some(line) = line else {
+        let Some((line, value)) = line else {
             self.unreadable += 1;
             return;
         };
-        let records = &line.value["records"];
+        let (records, offsets) = (&value["records"], &value["offsets"]);
+        if let Some((first, last)) = offsets["first"].as_i64().zip(offsets["last"].as_i64()) {
+            self.counted.push((first, last, line.clone()));
+        }
         let epoch = records["epoch"].as_i64().and_then(|it| Epoch::try_from(it).ok());
         match epoch.zip(records["first"].as_i64()) {
             Some(key) => drop(self.by_records.insert(key, line)),
             // That an audit began or ended is not history.
-            None if line.value["event"] == "started" || line.value["event"] == "ended" => {}
+            None if value["event"] == "started" || value["event"] == "ended" => {}
             None => self.others.push(line),
         }
     }
@@ -112,18 +132,23 @@ impl Audits {
     /// The line of whoever had this part of the log written at that time.
     pub fn of(&self, (first, last, epoch): (Offset, Offset, Epoch), time_ms: i64) -> Option<&Line> {
         let (key, line) = self.by_records.range(..=(epoch, first)).next_back()?;
-        let line_last = line.value["records"]["last"].as_i64()?;
+        let line_last = line.last?;
         let is_then = line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX;
         (key.0 == epoch && last <= line_last && is_then).then_some(line)
     }
 
+    /// For a change without a line of its own: the line with the fewest offsets among those that may have counted it.
+    pub fn counting(&self, offset: Offset, time_ms: i64) -> Option<&Line> {
+        let around = self.counted.iter().filter(|(first, last, line)| {
+            (*first..=*last).contains(&offset) && line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX
+        });
+        around.min_by_key(|(first, last, _)| last.abs_diff(*first)).map(|(_, _, line)| line)
+    }
+
     /// Takes the lines whose records are before this offset, each with their first and last offset and their epoch.
     pub fn take_before(&mut self, offset: Offset) -> Vec<((Offset, Offset, Epoch), Line)> {
-        let last = |line: &Line| line.value["records"]["last"].as_i64();
-        let old =
-            self.by_records.extract_if(.., |_, line| last(line).is_some_and(|it| it < offset));
-        old.filter_map(|((epoch, first), line)| Some(((first, last(&line)?, epoch), line)))
-            .collect()
+        let old = self.by_records.extract_if(.., |_, line| line.last.is_some_and(|it| it < offset));
+        old.filter_map(|((epoch, first), line)| Some(((first, line.last?, epoch), line))).collect()
     }
 
     /// The lines without records that were read since the last call, by time.
@@ -156,7 +181,7 @@ mod tests {
         let who = |epoch, first, last| {
             audits
                 .of((first, last, epoch), 1_795_387_105_000)
-                .map(|it| it.value["principal"].clone())
+                .map(|it| it.value()["principal"].clone())
         };
         assert_eq!(who(1, 10, 12), Some("a".into()));
         // A large decision is appended in several batches.

@@ -51,7 +51,8 @@ impl Filter {
     pub fn apply(&self, mut entry: Entry) -> Option<Entry> {
         let too_early = self.since_ms.is_some_and(|since| entry.time_ms < since);
         let too_late = self.until_ms.is_some_and(|until| entry.time_ms > until);
-        let asked = entry.asked.as_ref().map(|it| &it.value);
+        let asked = entry.asked.as_ref().map(Line::value);
+        let asked = asked.as_ref();
         let text = |name: &str| asked.and_then(|it| it[name].as_str());
         let other_principal = self.principal.as_ref().is_some_and(|wanted| {
             let is =
@@ -139,7 +140,7 @@ impl Entry {
             shown.insert("lastOffset".to_owned(), json!(last));
             shown.insert("epoch".to_owned(), json!(epoch));
         }
-        let asked = self.asked.as_ref().map_or(Value::Null, |it| it.value.clone());
+        let asked = self.asked.as_ref().map_or(Value::Null, Line::value);
         shown.insert("request".to_owned(), asked);
         let changes = self.changes.iter().map(
             |it| json!({ "kind": it.kind, "key": it.key, "before": it.before, "after": it.after }),
@@ -157,10 +158,12 @@ impl Entry {
                 false => write!(out, "  offsets {first}-{last} epoch {epoch}"),
             };
         }
-        if let Some(asked) = &self.asked {
-            let _ = write!(out, "  {}", printable(&request_text(&asked.value)));
+        if let Some(asked) = self.asked.as_ref().map(Line::value) {
+            let is_counted = self.records.is_some() && asked.get("offsets").is_some();
+            let doubt = if is_counted { "probably one of these: " } else { "" };
+            let _ = write!(out, "  {doubt}{}", printable(&request_text(&asked)));
             if self.records.is_some() && self.changes.is_empty() {
-                let what = asked.value.get("accepted").unwrap_or(&asked.value["parameters"]);
+                let what = asked.get("accepted").unwrap_or(&asked["parameters"]);
                 let _ = write!(out, " {}", printable(&what.to_string()));
             }
         }
@@ -232,7 +235,13 @@ fn request_text(value: &Value) -> String {
             "changesSuppressed" => {
                 let who = text("principal").unwrap_or("several principals");
                 let api = text("api").unwrap_or("several APIs");
-                format!("{count} more changes of {who} by {api} were counted by node {node}")
+                let offsets = value
+                    .get("offsets")
+                    .map(|it| format!(", between offsets {} and {}", it["first"], it["last"]));
+                format!(
+                    "{count} more changes of {who} by {api} were counted by node {node}{}",
+                    offsets.unwrap_or_default()
+                )
             }
             "linesLost" => format!("{count} line(s) of the audit of node {node} were lost"),
             "denialsSuppressed" => {
@@ -255,6 +264,9 @@ fn request_text(value: &Value) -> String {
     }
     let mut out = asker_text(value);
     let _ = write!(out, ": {}", text("outcome").unwrap_or("unknown"));
+    if value["parameters"]["validateOnly"] == true {
+        out += " as a check that changes nothing";
+    }
     if let Some(denied) = value["denied"].as_array() {
         for it in denied {
             let (what, on) = (it["operation"].as_str(), it["resource"].as_str());
@@ -312,7 +324,8 @@ mod tests {
             after: json!({ "leader": 2, "isr": [1, 2] }),
         };
         let changes: Vec<Change> = topics.iter().map(change).collect();
-        let asked = (!asked.is_null()).then_some(Line { time_ms: 5000, value: asked });
+        let asked =
+            (!asked.is_null()).then(|| Line::new(5000, &asked, asked.to_string().as_bytes()));
         let records = (!changes.is_empty()).then_some((10, 11, 3));
         Entry { time_ms: 5000, records, asked, changes }
     }
@@ -381,7 +394,7 @@ mod tests {
         });
         let shown = entry(line, &["a\u{7}"]).to_text();
         assert_eq!(shown.lines().count(), 2, "{shown}");
-        assert!(shown.contains("User:\\u{1b}[2K\\u{a}forged\\u{202e} by PLAIN"), "{shown}");
+        assert!(shown.contains(r#""User:\u{1b}[2K\nforged\u{202e}" by PLAIN"#), "{shown}");
         assert!(!shown.replace('\n', "").contains(char::is_control), "{shown}");
     }
 

@@ -226,8 +226,18 @@ impl Request {
         let mut history = History::new(audits, self);
         let mut damage = None;
         if self.addresses.is_empty() {
-            damage = read_directory(furthest(&self.directories)?, &mut |it| history.take(&it))
-                .map_err(Failure::from)?;
+            let directory = furthest(&self.directories)?;
+            damage =
+                read_directory(directory, &mut |it| history.take(&it)).map_err(Failure::from)?;
+            let offsets = history.entries.iter().filter_map(|(it, _)| Some(it.records?.0));
+            if let Some(committed) = sources::committed_in(directory)
+                && let Some(first) = offsets.filter(|it| *it >= committed).min()
+            {
+                eprintln!(
+                    "{} does not know whether the changes from offset {first} on were committed. The running controllers do",
+                    directory.display()
+                );
+            }
         } else {
             let options = LiveOptions::anonymous(addresses, client);
             let mut live = LiveImage::new(options).with_events();
@@ -309,10 +319,16 @@ impl<'a> History<'a> {
         if changes.is_empty() {
             return;
         }
+        let is_requested = changes.iter().any(|it| REQUESTED.contains(&it.kind));
+        let counted = || self.audits.counting(event.first, event.time_ms).filter(|_| is_requested);
         let entry = Entry {
             time_ms: event.time_ms,
             records: Some((event.first, event.last, event.epoch)),
-            asked: self.audits.of((event.first, event.last, event.epoch), event.time_ms).cloned(),
+            asked: self
+                .audits
+                .of((event.first, event.last, event.epoch), event.time_ms)
+                .or_else(counted)
+                .cloned(),
             changes,
         };
         self.keep(entry);
@@ -330,8 +346,8 @@ impl<'a> History<'a> {
     fn note_doubt(&mut self, entry: &Entry) {
         let filter = &self.request.filter;
         let is_old = entry.records.is_some() || self.began.is_some_and(|it| entry.time_ms < it);
-        let is_incomplete = entry.asked.as_ref().is_some_and(|it| may_hide_topics(&it.value));
-        if filter.topic.is_none() || !entry.changes.is_empty() || !is_old || !is_incomplete {
+        let is_incomplete = || entry.asked.as_ref().is_some_and(|it| may_hide_topics(&it.value()));
+        if filter.topic.is_none() || !entry.changes.is_empty() || !is_old || !is_incomplete() {
             return;
         }
         let at_that_time =

@@ -1,8 +1,9 @@
 //! Offsets and epochs are alike in all clusters. So the logs that a command combines must belong to the same one.
 
 use crate::failure::Failure;
+use quorate_base::Offset;
 use quorate_client::{Options, Quorum};
-use quorate_storage::{FileDisk, MetaProperties};
+use quorate_storage::{COMMITTED, FileDisk, MetaProperties, parse_committed};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,6 +12,12 @@ fn cluster_of(path: &Path) -> Option<String> {
     let path = path.canonicalize().ok()?;
     let mut near = path.ancestors().take(2);
     near.find_map(|it| Some(MetaProperties::load(&FileDisk, it).ok()??.cluster_id))
+}
+
+/// The offset below which a directory of Quorate knows that its records were committed.
+pub fn committed_in(directory: &Path) -> Option<Offset> {
+    let text = std::fs::read_to_string(directory.join(COMMITTED)).ok()?;
+    Some(parse_committed(&text).ok()?.held())
 }
 
 /// Fails if these paths and the controllers at `addresses` say that they belong to different clusters.

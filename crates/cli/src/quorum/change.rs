@@ -11,7 +11,7 @@ use quorate_config::address::parse_listener;
 use quorate_ops::majority;
 use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
-use quorate_protocol::{AnyRequest, AnyResponse};
+use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 use quorate_storage::{FileDisk, MetaProperties, read_properties};
 use std::path::Path;
 
@@ -20,6 +20,8 @@ pub struct NewVoter {
     pub id: NodeId,
     pub directory_id: Uuid,
     listeners: Vec<Listener>,
+    /// The cluster of its directory, if that was read.
+    cluster_id: Option<String>,
 }
 
 /// Why the voter set was not changed.
@@ -55,6 +57,13 @@ pub fn add_voter(
     voter: &NewVoter,
     timeout_ms: i32,
 ) -> Result<(), ChangeError> {
+    if let Some(own) = voter.cluster_id.as_ref().filter(|it| **it != described.cluster_id) {
+        let why = format!(
+            "its directory belongs to cluster {own}, but this quorum to cluster {}",
+            described.cluster_id
+        );
+        return Err(ChangeError::Refused { code: ErrorCode::InconsistentClusterId.code(), why });
+    }
     let request = AddRaftVoterRequest {
         cluster_id: Some(described.cluster_id.as_str().into()),
         timeout_ms,
@@ -187,7 +196,7 @@ pub fn from_file(file: &Path) -> Result<NewVoter, Failure> {
         Failure::failed(format!("{} has no directory.id: start the node once", dir.display()))
     })?;
     let listeners = vec![wire(listener)];
-    Ok(NewVoter { id: config.node_id, directory_id, listeners })
+    Ok(NewVoter { id: config.node_id, directory_id, listeners, cluster_id: Some(meta.cluster_id) })
 }
 
 fn from_options(args: &Parsed) -> Result<NewVoter, Failure> {
@@ -204,7 +213,7 @@ fn from_options(args: &Parsed) -> Result<NewVoter, Failure> {
             "add-controller needs --config, or --id, --directory-id and --endpoint",
         ));
     }
-    Ok(NewVoter { id, directory_id, listeners })
+    Ok(NewVoter { id, directory_id, listeners, cluster_id: None })
 }
 
 fn wire(listener: quorate_config::address::Listener) -> Listener {

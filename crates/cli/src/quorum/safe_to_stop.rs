@@ -9,7 +9,7 @@ use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum};
 use quorate_config::StorageConfig;
 use quorate_controller::ControllerConfig;
-use quorate_ops::stop_node::{may_stop_broker, others_can_log_in, own_broker};
+use quorate_ops::stop_node::{can_return, may_stop_broker, others_can_log_in, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
 use quorate_storage::read_properties;
 use serde_json::json;
@@ -65,8 +65,10 @@ fn beyond_vote(
     let reports = questions::reports(observed, quorum.options());
     if observed.voters.contains_key(&id) {
         others_can_log_in(&reports, id)?;
+        can_return(&reports, id)?;
     }
-    let Some(broker) = own_broker(&reports, id) else { return Ok(String::new()) };
+    let brokers = own_brokers(observed, &reports);
+    let Some(&broker) = brokers.get(&id) else { return Ok(String::new()) };
     let time =
         Duration::from_millis(quorum.left_ms().unsigned_abs().into()).max(questions::TIMEOUT);
     live.catch_up(time).map_err(|why| {
@@ -76,6 +78,6 @@ fn beyond_vote(
     if let Some(least) = observed.min_insync_replicas() {
         config.settings.min_insync_replicas = least;
     }
-    may_stop_broker((live.image(), &config), &reports, (id, broker), accept_outage)
+    may_stop_broker((live.image(), &config), &brokers, (id, broker), accept_outage)
         .map(|it| format!(". {it}"))
 }

@@ -46,6 +46,7 @@ impl Bootstrap {
     pub fn unless(args: &Parsed, has_other: bool) -> Result<Option<Bootstrap>, Failure> {
         match (Bootstrap::given(args)?, has_other) {
             (None, false) => Bootstrap::of_session(args),
+            (None, true) if args.has("cluster") => Bootstrap::of_session(args),
             (given, _) => Ok(given),
         }
     }
@@ -65,7 +66,9 @@ impl Bootstrap {
                 )));
             }
             let source = format!("{}: bootstrap.servers", file.display());
-            return Bootstrap::parse(&profile::address_list(&file)?, &source).map(Some);
+            let bootstrap = Bootstrap::parse(&profile::address_list(&file)?, &source)?;
+            profile::check_other_files(args, &bootstrap.addresses)?;
+            return Ok(Some(bootstrap));
         }
         list.map(|list| Bootstrap::parse(&list, VARIABLE)).transpose()
     }

@@ -2,7 +2,7 @@
 
 use super::plan::Plan;
 use crate::failure::Failure;
-use quorate_base::Offset;
+use quorate_base::{Epoch, Offset};
 use quorate_inspect::history::read_directory;
 use quorate_metadata::{Image, LogEvent, LogEventKind};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ impl<'a> Search<'a> {
         if let (LogEventKind::Snapshot(image), Some(directory)) = (&event.kind, self.directory)
             && *self.offsets.start() < event.first
         {
-            self.failure = self.read_older(directory, event.first, image).err();
+            self.failure = self.read_older(directory, (event.first, event.epoch), image).err();
         }
     }
 
@@ -61,15 +61,16 @@ impl<'a> Search<'a> {
     fn read_older(
         &mut self,
         directory: &Path,
-        end: Offset,
+        (end, epoch): (Offset, Epoch),
         snapshot: &Image,
     ) -> Result<(), Failure> {
         *self = Search::new(self.offsets.clone(), self.directory);
-        let (mut reached, mut last) = (0, None);
+        let (mut reached, mut last_epoch, mut last) = (0, 0, None);
         let damage = read_directory(directory, &mut |event| {
             let is_snapshot = matches!(event.kind, LogEventKind::Snapshot(_));
             if is_snapshot || event.first < end {
                 self.note(&event);
+                last_epoch = event.epoch;
                 reached = if is_snapshot { event.first } else { event.last + 1 };
                 if let LogEventKind::Snapshot(image) | LogEventKind::Metadata { after: image, .. } =
                     event.kind
@@ -87,11 +88,11 @@ impl<'a> Search<'a> {
             )));
         }
         // If it begins too late, that is the better message.
-        let is_same =
-            reached == end && last.is_some_and(|it| it.content_hash() == snapshot.content_hash());
+        let is_same = (reached, last_epoch) == (end, epoch)
+            && last.is_some_and(|it| it.content_hash() == snapshot.content_hash());
         if !is_same && self.begins <= *self.offsets.start() {
             return Err(Failure::failed(format!(
-                "the log in {name} is not that of the running quorum: their metadata differs at offset {end}. Name the directory of a \
+                "the log in {name} is not that of the running quorum: they differ at offset {end}. Name the directory of a \
                  controller that has caught up"
             )));
         }

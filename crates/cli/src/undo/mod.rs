@@ -1,5 +1,6 @@
 //! `quorate undo`: gives the metadata the values that it had before a change in `quorate history`.
 
+mod brokers;
 mod change;
 mod plan;
 
@@ -13,7 +14,7 @@ use change::{Change, Search};
 use clap::Command;
 use plan::Plan;
 use quorate_base::{Offset, utc_text};
-use quorate_client::{DescribedQuorum, LiveImage};
+use quorate_client::{Connection, LiveImage};
 use quorate_protocol::{AnyRequest, AnyResponse};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -33,6 +34,7 @@ pub fn command() -> Command {
             words("OFFSET", "The offset of the change, or FIRST-LAST").required(true).num_args(1),
             bootstrap(),
             flag("execute", "Do it"),
+            flag("without-broker", "Do not have a broker check settings of brokers first"),
             flag("despite-later-changes", "Also if later changes have left a value as this change set it"),
             repeated(
                 "directory",
@@ -90,7 +92,10 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     // A rule or a missing permission must not stop it halfway.
     for request in plan.requests().into_iter().filter_map(as_check) {
-        send(&mut described, &request, "Nothing was changed")?;
+        send(described.leader.connection(), &request, "Nothing was changed")?;
+        if !parsed.has("without-broker") {
+            brokers::check(&request, live.image(), quorum.options())?;
+        }
     }
     // Every cluster has a change at this offset.
     outln!("Cluster {}, the change of {}:", printable(&described.cluster_id), utc_text(time_ms));
@@ -108,13 +113,18 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             "Records that brokers have deleted do not come back. With a shorter retention, or compaction, they delete more"
         );
     }
+    if plan.changes_durability {
+        outln!(
+            "With unclean elections, or with fewer replicas in sync, a failure can lose acknowledged records"
+        );
+    }
     if !parsed.has("execute") {
         outln!("Nothing was changed. To undo the change at {word}, add --execute");
         return Ok(());
     }
     for request in plan.requests() {
         send(
-            &mut described,
+            described.leader.connection(),
             &request,
             "Earlier steps are done. Run the command again without --execute to see what is left",
         )?;
@@ -141,9 +151,9 @@ fn as_check(mut request: AnyRequest) -> Option<AnyRequest> {
     Some(request)
 }
 
-/// Sends one request to the leader. An error of any part is a failure, whose message ends with `state`.
-fn send(described: &mut DescribedQuorum, request: &AnyRequest, state: &str) -> Result<(), Failure> {
-    let response = described.leader.connection().send(request)?;
+/// Sends one request. An error of any part is a failure, whose message ends with `state`.
+fn send(connection: &mut Connection, request: &AnyRequest, state: &str) -> Result<(), Failure> {
+    let response = connection.send(request)?;
     let refusals: Vec<String> = results(&response)
         .into_iter()
         .filter_map(|(code, message)| refused(code, message.as_deref()).err())

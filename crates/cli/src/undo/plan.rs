@@ -50,6 +50,8 @@ pub struct Plan {
     pub automatic: usize,
     /// Whether a setting changes that decides which records brokers delete.
     pub changes_retention: bool,
+    /// Whether a setting changes that decides whether a failure loses records.
+    pub changes_durability: bool,
     configs: Vec<AlterConfigsResource>,
     quotas: Vec<EntryData>,
     acls_to_create: Vec<AclCreation>,
@@ -274,9 +276,14 @@ impl Plan {
             };
             let maps = (it.old, it.new, images.now.configs.get(resource));
             let restored = self.entries(maps, |name| config_name(resource, name), shown);
-            self.changes_retention |= restored
-                .iter()
-                .any(|(name, _)| name.contains("retention.") || name.ends_with("cleanup.policy"));
+            self.changes_retention |= restored.iter().any(|(name, _)| {
+                name.contains("retention.")
+                    || name.starts_with("remote.")
+                    || name.ends_with("cleanup.policy")
+            });
+            self.changes_durability |= restored.iter().any(|(name, _)| {
+                ["unclean.leader.election.enable", "min.insync.replicas"].contains(&name.as_str())
+            });
             let config = |(name, value): &(Str, Option<Str>)| AlterableConfig {
                 name: name.into(),
                 config_operation: if value.is_some() { SET } else { DELETE },

@@ -87,6 +87,16 @@ fn combined_node_uses_kerberos_over_tls() -> TestResult<()> {
     let expires = "the Kerberos principal kafka/localhost@QUORATE.TEST, or its key, expires at";
     wait_for("the end of the principal is announced", DEADLINE, || says(status()?, expires))?;
 
+    std::fs::remove_file(kdc.path("kafka")).map_err(fault)?;
+    let may_stop = || {
+        quorate(&format!(
+            "quorum safe-to-stop 2 --accept-outage -b {second} --command-config {alice}"
+        ))
+    };
+    wait_for("the lost keytab is noticed", DEADLINE, || {
+        says(may_stop()?, "no: controller 2 could not start again")
+    })?;
+
     let broker = broker_process(&node)?;
     node.kill();
     let _ = rustix::process::kill_process(broker, Signal::KILL);

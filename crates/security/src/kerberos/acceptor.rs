@@ -47,6 +47,11 @@ impl Acceptor {
         })
     }
 
+    /// Why the keytab cannot be read now. The keys that were read before are still used.
+    pub fn failure(&self) -> Option<String> {
+        self.keytab.failure()
+    }
+
     /// The content of the ticket, if the KDC made it for this principal.
     pub(super) fn decrypt(&self, request: &ApRequest<'_>) -> Result<Ticket, String> {
         let (wanted, own) = (&request.service, &self.principal);

@@ -47,7 +47,7 @@ impl Audit {
         let (mechanism, address) = (attempt.mechanism, &attempt.address);
         let text =
             format!("a login by {mechanism} from {address}: {}", super::outcome::shortened(why));
-        shared.stats.note_refusal("login", now_ms, text);
+        shared.stats.note_refusal(now_ms, text);
         let strangers = || shared.strangers.lock().unwrap_or_else(PoisonError::into_inner);
         if !strangers().should_write(attempt, Instant::now()) {
             shared.stats.suppressed.increment();

@@ -4,7 +4,7 @@ use quorate_base::UtcDate;
 use quorate_storage::DiskSpace;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -54,6 +54,7 @@ pub struct AuditFiles {
 #[derive(Debug)]
 struct Current {
     file: File,
+    inode: u64,
     bytes: u64,
     started_ms: i64,
     unsynced: bool,
@@ -82,8 +83,17 @@ impl AuditFiles {
     fn try_append(&mut self, lines: &[u8], now_ms: i64) -> Result<(), WriteError> {
         self.check_space()?;
         let age_ms = i64::try_from(self.limits.file_age.as_millis()).unwrap_or(i64::MAX);
+        let path = self.limits.dir.join(CURRENT);
+        let inode = fs::metadata(&path).ok().map(|it| it.ino());
+        if self.current.take_if(|it| Some(it.inode) != inode).is_some() {
+            tracing::warn!(
+                "somebody has moved or deleted {}, so history lacks the users of its changes. A new file begins. Quorate deletes \
+                 old files itself",
+                path.display()
+            );
+        }
         if self.current.is_none() {
-            self.current = Some(open(&self.limits.dir.join(CURRENT), now_ms)?);
+            self.current = Some(open(&path, now_ms)?);
         }
         let full = self.current.as_ref().is_some_and(|it| {
             let grown = it.bytes + lines.len() as u64 > self.limits.file_bytes;
@@ -91,7 +101,7 @@ impl AuditFiles {
         });
         if full {
             self.close(now_ms)?;
-            self.current = Some(open(&self.limits.dir.join(CURRENT), now_ms)?);
+            self.current = Some(open(&path, now_ms)?);
         }
         let current = self.current.as_mut().expect("opened above");
         current.file.write_all(lines)?;
@@ -169,7 +179,7 @@ fn open(path: &Path, now_ms: i64) -> io::Result<Current> {
     let born = born.and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
     let born_ms = born.and_then(|it| i64::try_from(it.as_millis()).ok());
     let started_ms = born_ms.filter(|_| bytes > 0).unwrap_or(now_ms);
-    Ok(Current { file, bytes, started_ms, unsynced: false })
+    Ok(Current { inode: file.metadata()?.ino(), file, bytes, started_ms, unsynced: false })
 }
 
 /// Closed files with their sizes, the oldest first.
@@ -297,5 +307,15 @@ mod tests {
         files.append(b"kept\n", 0).unwrap();
         files.sync().unwrap();
         assert_eq!(texts(&dir), ["kept\n"]);
+    }
+
+    #[test]
+    fn deleted_file_begins_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut files, path) = (AuditFiles::new(limits(dir.path())), dir.path().join(CURRENT));
+        files.append(b"one\n", 0).unwrap();
+        fs::remove_file(&path).unwrap();
+        files.append(b"two\n", 0).unwrap();
+        assert_eq!(fs::read_to_string(path).unwrap(), "two\n");
     }
 }

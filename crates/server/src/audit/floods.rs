@@ -94,4 +94,8 @@ fn one_users_changes_push_no_others_out_of_the_files() {
     assert!(lines.iter().any(|it| it["records"]["first"] == 40), "alice's change is there");
     let of_bob = lines.iter().filter(|it| it["principal"] == "User:bob").count();
     assert!((500..5_000).contains(&of_bob), "{of_bob}");
+    let text = desk.text();
+    let last =
+        text.lines().rfind(|it| it.contains("changesSuppressed")).expect("the others are counted");
+    assert!(last.contains("User:bob") && last.contains("\"last\":19999"), "{last}");
 }

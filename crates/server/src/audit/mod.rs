@@ -7,6 +7,7 @@
 //! connection waits for their lines.
 
 mod allowance;
+mod change_limiter;
 mod failed_logins;
 pub mod file;
 #[cfg(test)]
@@ -31,7 +32,7 @@ use quorate_config::AuditConfig;
 use quorate_controller::RequestContext;
 use quorate_protocol::header::RequestFrame;
 use quorate_protocol::{AnyResponse, ControllerRequest};
-use rate_limiter::{DenialKey, RateLimiter};
+use rate_limiter::DenialKey;
 use request_summary::{RequestClass, RequestSummary};
 use serde_json::json;
 use std::path::Path;
@@ -160,7 +161,7 @@ impl Inner {
     fn line(&self, pending: PendingEntry, reply: Option<&Reply>, now_ms: i64) -> Option<Vec<u8>> {
         let Some(Reply { response, written, explanation, .. }) = reply else {
             let fields = self.fields(&pending, "unknown", now_ms);
-            let write = || self.change_line(&alike(&pending, false), fields);
+            let write = || self.change_line(&alike(&pending, false), fields, None, now_ms);
             return (pending.class == RequestClass::Change).then(write).flatten();
         };
         let outcome = Outcome::of(response).explained_by(explanation.as_deref());
@@ -170,7 +171,7 @@ impl Inner {
             let text = format!(
                 "a broker at {client_address}, because {principal} lacks ClusterAction on the cluster"
             );
-            self.queue.shared().stats.note_refusal("registration", now_ms, text);
+            self.queue.shared().stats.note_refusal(now_ms, text);
         }
         let is_wanted = match pending.class {
             RequestClass::Change => written.is_some() || !outcome.is_misdirected(),
@@ -222,7 +223,7 @@ impl Inner {
                 let at = fields.iter().position(|(name, _)| *name == "parameters");
                 fields.insert(at.unwrap_or(fields.len()), ("accepted", outcome.accepted_json()));
             }
-            return self.change_line(&alike, fields);
+            return self.change_line(&alike, fields, *written, now_ms);
         }
         let line = line::write(fields, line::REFUSAL_BYTES_MAX);
         let has_room = self.counted(&self.queue.shared().limiter, |limiter| {
@@ -232,11 +233,24 @@ impl Inner {
     }
 
     /// The line for a change. `None` if this principal has used up its room for the day.
-    fn change_line(&self, alike: &DenialKey, fields: Fields) -> Option<Vec<u8>> {
+    fn change_line(
+        &self,
+        alike: &DenialKey,
+        fields: Fields,
+        written: Option<RecordRange>,
+        now_ms: i64,
+    ) -> Option<Vec<u8>> {
         let line = line::write(fields, line::CHANGE_BYTES_MAX);
         let has_room = self.counted(&self.queue.shared().changes, |changes| {
-            changes.has_room(alike, line.len(), Instant::now())
+            changes.has_room(alike, line.len(), written, Instant::now())
         });
+        if !has_room {
+            self.queue
+                .shared()
+                .stats
+                .last_counted_change
+                .send_replace(Some((now_ms, alike.principal.clone())));
+        }
         has_room.then_some(line)
     }
 
@@ -273,11 +287,7 @@ impl Inner {
     }
 
     /// Returns whether to write a line. If not, counts it.
-    fn counted(
-        &self,
-        limiter: &Mutex<RateLimiter<DenialKey>>,
-        admits: impl FnOnce(&mut RateLimiter<DenialKey>) -> bool,
-    ) -> bool {
+    fn counted<L>(&self, limiter: &Mutex<L>, admits: impl FnOnce(&mut L) -> bool) -> bool {
         let admitted = admits(&mut limiter.lock().unwrap_or_else(PoisonError::into_inner));
         if !admitted {
             self.queue.shared().stats.suppressed.increment();

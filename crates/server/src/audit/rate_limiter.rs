@@ -2,6 +2,8 @@
 //! window are logged and the rest are counted. All of them together can use only a part of the files.
 
 use super::allowance::Allowance;
+use super::line::Fields;
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::mem;
 use std::time::{Duration, Instant};
@@ -14,6 +16,16 @@ pub struct DenialKey {
     /// The client's address.
     pub address: String,
     pub api: &'static str,
+}
+
+impl DenialKey {
+    pub(super) fn fields(&self) -> Fields {
+        vec![
+            ("principal", json!(self.principal)),
+            ("clientAddress", json!(self.address)),
+            ("api", json!(self.api)),
+        ]
+    }
 }
 
 /// Refusals are counted by kind. Each kind also has a cause, and the lines of one cause can use only a part of the

@@ -2,6 +2,7 @@
 //! queue, or cannot be written, are counted. The count is logged when writing works again.
 
 use super::allowance::Allowance;
+use super::change_limiter::ChangeLimiter;
 use super::failed_logins::{self, FailedLogin};
 use super::file::AuditFiles;
 use super::line::{self, Fields};
@@ -42,7 +43,7 @@ pub(super) struct Queue {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) limiter: Mutex<RateLimiter<DenialKey>>,
-    pub(super) changes: Mutex<RateLimiter<DenialKey>>,
+    pub(super) changes: Mutex<ChangeLimiter>,
     pub(super) strangers: Mutex<RateLimiter<FailedLogin>>,
     pub(super) stats: Arc<AuditStats>,
     waiting_bytes: AtomicUsize,
@@ -70,7 +71,7 @@ impl Queue {
         let allowance = || Allowance::of_refusals(total);
         let shared = Arc::new(Shared {
             limiter: Mutex::new(RateLimiter::new(Limits::DENIALS, allowance())),
-            changes: Mutex::new(RateLimiter::new(Limits::DENIALS, Allowance::of_changes(total))),
+            changes: Mutex::new(ChangeLimiter::new(Allowance::of_changes(total))),
             strangers: Mutex::new(RateLimiter::new(failed_logins::LIMITS, allowance())),
             stats,
             waiting_bytes: AtomicUsize::new(0),
@@ -210,8 +211,8 @@ impl Writer {
 
     fn tick(&mut self) {
         let shared = self.shared.clone();
-        self.note_suppressed("denialsSuppressed", &shared.limiter, alike_fields);
-        self.note_suppressed("changesSuppressed", &shared.changes, alike_fields);
+        self.note_suppressed("denialsSuppressed", &shared.limiter, DenialKey::fields);
+        self.note_counted_changes(false);
         self.note_suppressed("loginsSuppressed", &shared.strangers, FailedLogin::fields);
         // Logs lost lines even if no new line arrives.
         if self.shared.lost.load(Relaxed) > 0 && self.synced.elapsed() >= TICK {
@@ -242,18 +243,18 @@ impl Writer {
         }
     }
 
+    fn note_counted_changes(&mut self, is_last: bool) {
+        let mut limiter = self.shared.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = limiter.end_window(Instant::now(), is_last);
+        drop(limiter);
+        ended.into_iter().for_each(|fields| self.note("changesSuppressed", fields));
+    }
+
     fn end(&mut self) {
+        self.note_counted_changes(true);
         self.note("ended", Vec::new());
         let _ = self.files.sync();
     }
-}
-
-fn alike_fields(alike: &DenialKey) -> Fields {
-    vec![
-        ("principal", json!(alike.principal)),
-        ("clientAddress", json!(alike.address)),
-        ("api", json!(alike.api)),
-    ]
 }
 
 /// Approximate length of the line about suppressed refusals.

@@ -21,6 +21,7 @@ impl HttpState {
                 .map(|it| it.saturating_mul(1000)),
             disk_free_bytes: self.files.borrow().disk_free_bytes,
             is_audit_failing: telemetry.audit.is_failing.load(Relaxed),
+            last_counted_change: telemetry.audit.last_counted_change.borrow().clone(),
             brokers: image.cluster.broker_count(),
             fenced_brokers: image
                 .cluster
@@ -35,6 +36,7 @@ impl HttpState {
             fast_fencing: self.fencing(view.as_deref()),
             own_broker: telemetry.supervised_broker.get().copied(),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
+            unusable_file: telemetry.certificates.unusable_file.borrow().clone(),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }

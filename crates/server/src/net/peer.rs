@@ -160,7 +160,7 @@ impl From<ClientError> for Failed {
                 ),
             ),
             ClientError::Timeout { .. } => (RpcFailure::Timeout, false),
-            ClientError::Tls { .. } | ClientError::Login { .. } => {
+            ClientError::Tls { .. } | ClientError::Login { .. } | ClientError::Denied { .. } => {
                 (RpcFailure::Authentication, false)
             }
             ClientError::Unsupported { .. } | ClientError::NotInVersion { .. } => {

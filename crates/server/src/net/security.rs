@@ -125,6 +125,14 @@ impl Security {
             + usize::from(self.outgoing.tls.as_ref().is_some_and(ReloadingTlsConfig::is_refused))
     }
 
+    /// Why this process could not start with its files as they are now. It still uses what it has read before.
+    pub fn unusable_file(&self) -> Option<String> {
+        let mut acceptors =
+            self.gates.values().filter_map(|it| it.sasl.as_ref()?.acceptor.as_ref());
+        let store = || "a key or trust store cannot be loaded; its log names the file".to_owned();
+        acceptors.find_map(Acceptor::failure).or_else(|| (self.unusable_stores() > 0).then(store))
+    }
+
     /// When the first certificate in use expires, in seconds since 1970; `None` without TLS.
     pub fn first_certificate_ends(&self) -> Option<i64> {
         let listeners = self.gates.values().filter_map(|gate| gate.tls.as_ref()?.ends());

@@ -353,6 +353,8 @@ pub struct CertificateStats {
     /// When the first one expires, in seconds since 1970; 0 if there is none.
     first_ends_seconds: AtomicI64,
     unusable_stores: AtomicU64,
+    /// Why a store or a keytab cannot be loaded now.
+    pub unusable_file: tokio::sync::watch::Sender<Option<String>>,
 }
 
 impl CertificateStats {
@@ -384,19 +386,25 @@ pub struct AuditStats {
     pub lost: LabelledCounter,
     /// Denials that were counted, but not logged one by one.
     pub suppressed: Counter,
-    /// The last refusal of each kind that can keep a broker out: when, in milliseconds since 1970, and what.
-    refusals: Mutex<BTreeMap<&'static str, (i64, String)>>,
+    /// The last change that got no line of its own: when, in milliseconds since 1970, and by whom.
+    pub last_counted_change: tokio::sync::watch::Sender<Option<(i64, String)>>,
+    /// The newest refusals that can keep a broker out: when, in milliseconds since 1970, and what.
+    refusals: Mutex<Vec<(i64, String)>>,
 }
 
 impl AuditStats {
     /// Remembers a refusal for `quorate status`. It is no incident, because strangers can cause it.
-    pub fn note_refusal(&self, kind: &'static str, at_ms: i64, text: String) {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).insert(kind, (at_ms, text));
+    pub fn note_refusal(&self, at_ms: i64, text: String) {
+        const KEPT: usize = 4;
+        let mut all = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|(_, known)| *known != text);
+        all.insert(0, (at_ms, text));
+        all.truncate(KEPT);
     }
 
-    /// The last refusal of each kind.
+    /// The newest refusals that differ from each other.
     pub fn refusals(&self) -> Vec<(i64, String)> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 

@@ -1,0 +1,54 @@
+//! Only a broker can check its own settings, for example whether it can load a key store. Controllers accept any value. A broker that
+//! cannot apply one of its dynamic settings ignores all of them.
+
+use crate::failure::Failure;
+use quorate_base::NodeId;
+use quorate_client::{Connection, Options, host_port};
+use quorate_metadata::{Broker, ConfigResourceKind, Image};
+use quorate_protocol::AnyRequest;
+use quorate_protocol::messages::IncrementalAlterConfigsRequest;
+use quorate_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+
+/// Has brokers check the settings in this request that are theirs. Nothing changes.
+pub fn check(request: &AnyRequest, image: &Image, client: &Options) -> Result<(), Failure> {
+    let AnyRequest::IncrementalAlterConfigs(request) = request else { return Ok(()) };
+    for resource in request.resources.iter().filter(|it| is_for_brokers(it, image)) {
+        let mut connection = connect(resource, image, client).map_err(|why| {
+            Failure::failed(format!(
+                "only a broker can check settings of brokers, and none could be asked: {why}\nUse a login that brokers accept too, or \
+                 kafka-configs.sh --bootstrap-server. If the setting keeps the broker from running, add --without-broker\nNothing was changed"
+            ))
+        })?;
+        let resources = vec![resource.clone()];
+        let check =
+            IncrementalAlterConfigsRequest { resources, validate_only: true, ..Default::default() };
+        super::send(&mut connection, &check.into(), "Nothing was changed")?;
+    }
+    Ok(())
+}
+
+fn is_for_brokers(resource: &AlterConfigsResource, image: &Image) -> bool {
+    let is_controller =
+        |id| image.cluster.controller(id).is_some() && image.cluster.broker(id).is_none();
+    resource.resource_type == ConfigResourceKind::Broker.number()
+        && !resource.resource_name.parse().is_ok_and(is_controller)
+        && resource.configs.iter().any(|it| !it.name.starts_with("quorate."))
+}
+
+/// Connects to the broker that the resource names, or to any for the cluster's defaults. One of its listeners may accept this login.
+fn connect(
+    resource: &AlterConfigsResource,
+    image: &Image,
+    client: &Options,
+) -> Result<Connection, String> {
+    let named: Option<NodeId> = resource.resource_name.parse().ok();
+    let is_wanted = |it: &&Broker| !it.fenced && named.is_none_or(|id| id == it.id);
+    let mut why = "none is running".to_owned();
+    for listener in image.cluster.brokers().filter(is_wanted).flat_map(|it| &it.listeners) {
+        match crate::quorum::questions::connect(&host_port(&listener.host, listener.port), client) {
+            Ok(connection) => return Ok(connection),
+            Err(error) => why = error,
+        }
+    }
+    Err(why)
+}
