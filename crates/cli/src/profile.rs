@@ -54,7 +54,7 @@ pub fn login_for(args: &Parsed, addresses: &[String]) -> Result<Option<PathBuf>,
     Ok(None)
 }
 
-/// Fails if a file on the command line names only other addresses than the variable's cluster. The command would act on a cluster
+/// Fails if a file on the command line names only other addresses than the environment. The command would act on a cluster
 /// that was not meant, and send that file's login there.
 pub fn check_other_files(args: &Parsed, addresses: &[String]) -> Result<(), Failure> {
     if args.has("cluster") {
@@ -67,7 +67,7 @@ pub fn check_other_files(args: &Parsed, addresses: &[String]) -> Result<(), Fail
         named.retain(|it| !it.is_empty());
         if !named.is_empty() && !named.iter().any(|it| addresses.contains(it)) {
             return Err(Failure::usage(format!(
-                "{VARIABLE} names {}, but {} names {}. Say which cluster is meant, with --cluster or --bootstrap",
+                "the environment names {}, but {} names {}. Say which cluster is meant, with --cluster or --bootstrap",
                 addresses.join(","),
                 file.display(),
                 named.join(",")

@@ -86,7 +86,7 @@ impl World {
     }
 
     fn undo(&self, args: &[&str]) -> Answer {
-        quorate(&[&["undo", "--bootstrap", &self.address], args].concat())
+        quorate(&[&["undo", "--all", "--bootstrap", &self.address], args].concat())
     }
 
     fn set_config(&mut self, name: &str, value: &str) {
@@ -420,6 +420,40 @@ fn user_who_fills_the_audit_is_still_named() {
             .contains("probably one of these: 1 more changes of User:ANONYMOUS by DeleteTopics")
             .then_some(())
     });
+}
+
+#[test]
+fn entry_with_two_topics_needs_a_choice() {
+    let mut world = start();
+    let other =
+        NewTopic { name: "other".to_owned(), assignment: vec![vec![11]], ..NewTopic::default() };
+    world.admin.create_topic(other).expect("a topic");
+    let first = world.image().1;
+    let config = AlterableConfig {
+        name: "retention.ms".into(),
+        value: Some("-1".into()),
+        ..Default::default()
+    };
+    let resource = |name: &str| AlterConfigsResource {
+        resource_type: 2,
+        resource_name: name.into(),
+        configs: vec![config.clone()],
+        ..Default::default()
+    };
+    let resources = vec![resource("orders"), resource("other")];
+    world.send(IncrementalAlterConfigsRequest { resources, ..Default::default() }.into());
+    let offsets = format!("{first}-{}", world.image().1 - 1);
+    let history = quorate(&["history", "--topic", "other", "--last", "1", &world.address]);
+    assert!(history.out.contains("and 1 change(s) of other things"), "{history:?}");
+    let undo = ["undo", "-b", &world.address, &offsets, "--execute"];
+    let refused = quorate(&undo);
+    assert!(
+        refused.exit_code == 1 && refused.err.contains("topic orders, topic other"),
+        "{refused:?}"
+    );
+    let done = quorate(&[&undo[..], &["--topic", "other"]].concat());
+    assert!(done.exit_code == 0 && !done.out.contains("orders"), "{done:?}");
+    assert!(world.undo(&[&offsets]).out.contains("retention.ms of topic orders"));
 }
 
 #[test]

@@ -110,7 +110,7 @@ pub fn without_leader(reports: &BTreeMap<String, Result<NodeReport, String>>) ->
     }
     if health.problems.is_empty() {
         // The cluster may be healthy.
-        health.problems.push("The cluster could not be asked. Check the addresses, that a controller runs there, and this user's permissions".to_owned());
+        health.problems.push("The cluster could not be asked. Check the addresses, that a controller runs there, and this user's permissions. A controller that has had no leader since its start has no ACLs yet, and serves only super users".to_owned());
         return health;
     }
     health.problems.push(

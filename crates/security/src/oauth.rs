@@ -51,12 +51,20 @@ impl TokenUrl {
             }
             TokenUrl::Http(url) => {
                 let response =
-                    agent().get(url).call().map_err(|error| format!("{url}: {error}"))?;
+                    agent().get(url).call().map_err(|error| format!("{}: {error}", shown(url)))?;
                 let body = response.into_body().into_with_config().limit(ANSWER_MAX_BYTES);
-                body.read_to_vec().map_err(|error| format!("{url}: {error}"))
+                body.read_to_vec().map_err(|error| format!("{}: {error}", shown(url)))
             }
         }
     }
+}
+
+/// A URL for messages, without the parts that may hold a secret. Incidents are shown over HTTP without a login.
+fn shown(url: &str) -> String {
+    let url = url.split(['?', '#']).next().unwrap_or(url);
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let user_ends = rest.split('/').next().and_then(|it| it.rfind('@')).map_or(0, |at| at + 1);
+    format!("{scheme}://{}", &rest[user_ends..])
 }
 
 fn agent() -> ureq::Agent {
@@ -81,7 +89,7 @@ impl KeySource {
         let keys = Refreshed::start("the keys of OAUTHBEARER", UNKNOWN_KEY_PAUSE, fetch)?;
         // A failure is logged, and the next fetch follows soon.
         let _ = keys.wait(START_PATIENCE);
-        Ok(KeySource { url: url.to_owned(), keys })
+        Ok(KeySource { url: shown(url), keys })
     }
 
     /// The newest keys, without waiting for the endpoint. The error names the endpoint, and says why there are no
@@ -124,7 +132,7 @@ impl TokenSource {
         let fetch = move || fetch_token(&place, &settings);
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        Ok(Some(TokenSource { url, token }))
+        Ok(Some(TokenSource { url: shown(&url), token }))
     }
 
     /// Why the last attempt to get a token failed, if it did.
@@ -182,7 +190,7 @@ fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
             (text.trim().to_owned(), None)
         }
         TokenUrl::Http(url) => {
-            request_token(url, settings).map_err(|why| format!("{url}: {why}"))?
+            request_token(url, settings).map_err(|why| format!("{}: {why}", shown(url)))?
         }
     };
     if text.is_empty() {
@@ -221,4 +229,13 @@ fn request_token(
     let token = token.ok_or("there is no access_token in the response")?;
     let seconds = value.get("expires_in").and_then(serde_json::Value::as_u64);
     Ok((token.to_owned(), seconds.map(Duration::from_secs)))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn messages_have_no_secrets_of_a_url() {
+        assert_eq!(super::shown("https://me:pw@idp/a@b?key=secret"), "https://idp/a@b");
+        assert_eq!(super::shown("file:/token"), "file:/token");
+    }
 }

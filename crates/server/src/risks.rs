@@ -158,6 +158,7 @@ impl Risks {
             }
         };
         let mut is_current = catches_up(CATCH_UP).await;
+        let mut was_not_renewed = false;
         loop {
             let found = self.of_process(&state);
             let incidents = &state.telemetry.incidents;
@@ -166,6 +167,11 @@ impl Risks {
                 if found.iter().all(|(it, _)| *it != kind) {
                     incidents.end(kind);
                 }
+            }
+            // Refused logins have the same kind. If they last, they are reported again.
+            let is_not_renewed = found.iter().any(|(kind, _)| *kind == Incident::LoginRefused);
+            if std::mem::replace(&mut was_not_renewed, is_not_renewed) && !is_not_renewed {
+                incidents.end(Incident::LoginRefused);
             }
             found.iter().for_each(|(kind, message)| incidents.report(*kind, message));
             if is_current {

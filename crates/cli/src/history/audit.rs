@@ -1,5 +1,6 @@
 //! The audits of the controllers, read from their files while they may be written to.
 
+use super::entry::kind_of;
 use super::gather::Gathered;
 use super::time_argument::parse_utc;
 use quorate_base::{Epoch, Offset};
@@ -138,10 +139,15 @@ impl Audits {
     }
 
     /// For a change without a line of its own: the line with the fewest offsets among those that may have counted it.
-    pub fn counting(&self, offset: Offset, time_ms: i64) -> Option<&Line> {
+    /// `kinds` are those of what it changed.
+    pub fn counting(&self, offset: Offset, time_ms: i64, kinds: &[&str]) -> Option<&Line> {
         let around = self.counted.iter().filter(|(first, last, line)| {
             (*first..=*last).contains(&offset) && line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX
         });
+        let can_cause = |line: &Line| {
+            line.value()["api"].as_str().and_then(kind_of).is_some_and(|it| kinds.contains(&it))
+        };
+        let around = around.filter(|(_, _, line)| can_cause(line));
         around.min_by_key(|(first, last, _)| last.abs_diff(*first)).map(|(_, _, line)| line)
     }
 

@@ -25,6 +25,8 @@ pub struct Entry {
     pub asked: Option<Line>,
     /// What changed.
     pub changes: Vec<Change>,
+    /// The number of changes of other topics or kinds that a filter has removed. They have the same offsets.
+    pub hidden: usize,
 }
 
 /// Which entries are wanted.
@@ -68,7 +70,7 @@ impl Filter {
         if too_early || too_late || other_principal || other_api || was_accepted {
             return None;
         }
-        let is_only_request = entry.changes.is_empty();
+        let (is_only_request, count) = (entry.changes.is_empty(), requested(&entry.changes));
         if let Some(topic) = &self.topic {
             let spoken_of = is_only_request && asked.is_some_and(|it| mentions(it, topic));
             entry.changes.retain(|it| it.topic.as_ref() == Some(topic));
@@ -85,12 +87,17 @@ impl Filter {
                 return None;
             }
         }
+        entry.hidden += count - requested(&entry.changes);
         Some(entry)
     }
 }
 
+fn requested(changes: &[Change]) -> usize {
+    changes.iter().filter(|it| super::REQUESTED.contains(&it.kind)).count()
+}
+
 /// The kind of change that a request is for. It is needed when the metadata log no longer has the records.
-fn kind_of(api: &str) -> Option<&'static str> {
+pub fn kind_of(api: &str) -> Option<&'static str> {
     let kinds = [
         ("Acls", "acl"),
         ("Broker", "broker"),
@@ -173,6 +180,13 @@ impl Entry {
         }
         if let Some(more) = self.changes.len().checked_sub(CHANGES_TOLD).filter(|it| *it > 0) {
             let _ = writeln!(out, "    ... and {more} more; --json shows all");
+        }
+        if self.hidden > 0 {
+            let _ = writeln!(
+                out,
+                "    ... and {} change(s) of other things, which the filter hides",
+                self.hidden
+            );
         }
         out
     }
@@ -327,7 +341,7 @@ mod tests {
         let asked =
             (!asked.is_null()).then(|| Line::new(5000, &asked, asked.to_string().as_bytes()));
         let records = (!changes.is_empty()).then_some((10, 11, 3));
-        Entry { time_ms: 5000, records, asked, changes }
+        Entry { hidden: 0, time_ms: 5000, records, asked, changes }
     }
 
     fn asked() -> Value {

@@ -11,7 +11,7 @@ use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated, tim
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::quorum::leader::explain_delay;
-use crate::quorum::observe;
+use crate::quorum::{observe, questions};
 use crate::shadow::arguments::{Bootstrap, wall_ms};
 use audit::Audits;
 use clap::Command;
@@ -104,7 +104,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if request.addresses.is_empty() {
         parsed.refuse(&["command-config", "timeout-ms"], "when only directories are read")?;
     }
-    let client = client_options(parsed, &request.addresses, LiveOptions::client())?;
+    let mut defaults = LiveOptions::client();
+    if request.follow {
+        // Else a leader that freezes would hide the changes of its successor for long.
+        defaults.request_timeout = questions::TIMEOUT;
+    }
+    let client = client_options(parsed, &request.addresses, defaults)?;
     match request.run(client) {
         // Whoever reads the output has seen enough.
         Err(Stop::Output(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -306,6 +311,7 @@ impl<'a> History<'a> {
                 // The audit logs mostly reach further back than the metadata log.
                 for (records, line) in self.audits.take_before(event.first) {
                     self.keep(Entry {
+                        hidden: 0,
                         time_ms: line.time_ms,
                         records: Some(records),
                         asked: Some(line),
@@ -319,9 +325,13 @@ impl<'a> History<'a> {
         if changes.is_empty() {
             return;
         }
-        let is_requested = changes.iter().any(|it| REQUESTED.contains(&it.kind));
-        let counted = || self.audits.counting(event.first, event.time_ms).filter(|_| is_requested);
+        // The settings of a topic come and go with it.
+        let is_of_topic = changes.iter().any(|it| it.kind == "topic");
+        let kinds = REQUESTED.into_iter().filter(|kind| changes.iter().any(|it| it.kind == *kind));
+        let kinds: Vec<&str> = kinds.filter(|it| !is_of_topic || *it == "topic").collect();
+        let counted = || self.audits.counting(event.first, event.time_ms, &kinds);
         let entry = Entry {
+            hidden: 0,
             time_ms: event.time_ms,
             records: Some((event.first, event.last, event.epoch)),
             asked: self
@@ -439,7 +449,13 @@ impl<'a> History<'a> {
         }
         for line in self.audits.take_others() {
             let time_ms = line.time_ms;
-            self.keep(Entry { time_ms, records: None, asked: Some(line), changes: Vec::new() });
+            self.keep(Entry {
+                hidden: 0,
+                time_ms,
+                records: None,
+                asked: Some(line),
+                changes: Vec::new(),
+            });
         }
         Ok(())
     }
@@ -495,6 +511,7 @@ mod tests {
     #[test]
     fn records_stay_in_the_order_of_their_offsets() {
         let entry = |time_ms, offset: Option<i64>| Entry {
+            hidden: 0,
             time_ms,
             records: offset.map(|at| (at, at, 1)),
             asked: None,

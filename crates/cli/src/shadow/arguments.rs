@@ -70,7 +70,10 @@ impl Bootstrap {
             profile::check_other_files(args, &bootstrap.addresses)?;
             return Ok(Some(bootstrap));
         }
-        list.map(|list| Bootstrap::parse(&list, VARIABLE)).transpose()
+        let Some(list) = list else { return Ok(None) };
+        let bootstrap = Bootstrap::parse(&list, VARIABLE)?;
+        profile::check_other_files(args, &bootstrap.addresses)?;
+        Ok(Some(bootstrap))
     }
 
     /// The controllers: where a broker was named, those that it reports.

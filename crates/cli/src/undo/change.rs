@@ -118,7 +118,7 @@ impl<'a> Search<'a> {
                     Some(Change { before, after, time_ms, changed_since: BTreeMap::new() });
             }
             (LogEventKind::Metadata { before, after, .. }, Some(found)) if is_later => {
-                let set = |before, after| Plan::new(before, after, after).values;
+                let set = |before, after| Plan::new(before, after, after, None).values;
                 let values = self.values.get_or_insert_with(|| set(&found.before, &found.after));
                 let again = set(before, after).into_iter().filter(|it| values.contains(it));
                 found.changed_since.extend(again.map(|it| (it, event.first)));

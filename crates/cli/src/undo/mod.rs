@@ -4,7 +4,7 @@ mod brokers;
 mod change;
 mod plan;
 
-use crate::args::{Parsed, bootstrap, command_config, flag, repeated, timeout, words};
+use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated, timeout, words};
 use crate::failure::Failure;
 use crate::history::furthest;
 use crate::history::sources::check_same_cluster;
@@ -34,6 +34,8 @@ pub fn command() -> Command {
             words("OFFSET", "The offset of the change, or FIRST-LAST").required(true).num_args(1),
             bootstrap(),
             flag("execute", "Do it"),
+            option("topic", "NAME", "Only what was changed of this topic, as history selects it").conflicts_with("all"),
+            flag("all", "Everything, if the offsets change several topics, brokers or users"),
             flag("without-broker", "Do not have a broker check settings of brokers first"),
             flag("despite-later-changes", "Also if later changes have left a value as this change set it"),
             repeated(
@@ -66,7 +68,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let mut search = Search::new(offsets, directory.map(PathBuf::as_path));
     live.report(timeout(), &mut |event| search.take(&event))?;
     let Change { before, after, time_ms, changed_since } = search.finish(live.applied().offset)?;
-    let mut plan = Plan::new(&before, &after, live.image());
+    let mut plan = Plan::new(&before, &after, live.image(), parsed.value("topic"));
     if !parsed.has("despite-later-changes") {
         for (value, offset) in changed_since.iter().filter(|(it, _)| plan.values.contains(*it)) {
             plan.obstacles.push(format!(
@@ -84,6 +86,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         if plan.restored > 0 {
             outln!("The change at {word} is already undone");
             return Ok(());
+        }
+        if let Some(topic) = parsed.value("topic") {
+            return Err(Failure::failed(format!(
+                "the change at {word} has nothing of topic {topic} that can be undone"
+            )));
         }
         return Err(Failure::failed(format!(
             "the change at {word} cannot be undone: it has only what the cluster decides itself, such as leaders of partitions \
@@ -118,6 +125,21 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             "With unclean elections, or with fewer replicas in sync, a failure can lose acknowledged records"
         );
     }
+    // One entry may hold requests of several users, and a filter of history shows only a part of it.
+    if !parsed.has("all") && !parsed.has("topic") && plan.subjects.len() > 1 {
+        let subjects =
+            printable(&Vec::from_iter(plan.subjects.iter().take(5).map(String::as_str)).join(", "));
+        let text = format!(
+            "Nothing was changed. These offsets change {} different things, such as {subjects}. Choose one with --topic NAME, or \
+             confirm all with --all, and add --execute",
+            plan.subjects.len()
+        );
+        if parsed.has("execute") {
+            return Err(Failure::failed(text));
+        }
+        outln!("{text}");
+        return Ok(());
+    }
     if !parsed.has("execute") {
         outln!("Nothing was changed. To undo the change at {word}, add --execute");
         return Ok(());
@@ -130,7 +152,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         )?;
     }
     live.catch_up(timeout())?;
-    let left = Plan::new(&before, &after, live.image());
+    let left = Plan::new(&before, &after, live.image(), parsed.value("topic"));
     if !left.steps.is_empty() || !left.obstacles.is_empty() {
         let left = [left.steps, left.obstacles].concat().join("\n  ");
         return Err(Failure::failed(format!(

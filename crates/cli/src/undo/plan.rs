@@ -30,6 +30,9 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 /// `permission_type` of an ACL that denies.
 const DENY: i8 = 2;
+/// `resource_type` and `pattern_type` of an ACL on exactly one topic.
+const TOPIC: i8 = 2;
+const LITERAL: i8 = 3;
 const NOT_SET: &str = "(not set)";
 
 /// Settings or limits by name.
@@ -42,6 +45,8 @@ pub struct Plan {
     pub steps: Vec<String>,
     /// The name of each of these values.
     pub values: BTreeSet<String>,
+    /// The topics, brokers and users that these values belong to.
+    pub subjects: BTreeSet<String>,
     /// Why the change cannot be undone. With one of these, no request is to be sent.
     pub obstacles: Vec<String>,
     /// Number of values that are already as they were before the change.
@@ -81,17 +86,20 @@ fn since<T: PartialEq>(before: &T, after: &T, now: &T) -> Since {
 }
 
 impl Plan {
-    /// Compares the metadata before a change, after it, and now. A value that was changed again since is an obstacle.
-    pub fn new(before: &Image, after: &Image, now: &Image) -> Plan {
+    /// Compares the metadata before a change, after it, and now. A value that was changed again since is an obstacle. With
+    /// `topic`, only the changes of that topic count.
+    pub fn new(before: &Image, after: &Image, now: &Image, topic: Option<&str>) -> Plan {
         let mut plan = Plan::default();
-        let images = Images { before, after, now };
+        let images = Images { before, after, now, topic };
         let topics = plan.topics(&images);
         plan.partitions(&images);
         plan.configs(&images, &topics);
-        plan.client_quotas(&images);
         plan.acls(&images);
-        plan.scram(&images);
-        plan.others(&images);
+        if topic.is_none() {
+            plan.client_quotas(&images);
+            plan.scram(&images);
+            plan.others(&images);
+        }
         // Clients choose the names.
         plan.steps.iter_mut().chain(&mut plan.obstacles).for_each(|it| *it = printable(it));
         plan
@@ -163,6 +171,9 @@ impl Plan {
     fn topics(&mut self, images: &Images<'_>) -> BTreeSet<Str> {
         let mut names = BTreeSet::new();
         for it in images.before.diff(images.after).topics() {
+            if !images.includes(it.old.or(it.new).map(|it| it.name.as_str())) {
+                continue;
+            }
             match (it.old, it.new) {
                 (Some(old), None) => {
                     names.insert(old.name.clone());
@@ -201,6 +212,9 @@ impl Plan {
             let (id, index) = it.key;
             let name = images.after.topics.by_id(id).map(|topic| topic.name.clone());
             let name = name.unwrap_or_default();
+            if !images.includes(Some(&name)) {
+                continue;
+            }
             let what = format!("replicas of partition {name}-{index}");
             let Some(now) = images.now.topics.partition(id, index).map(assigned) else {
                 self.obstacles.push(format!("topic {name} was deleted since"));
@@ -218,6 +232,7 @@ impl Plan {
                 }
                 Since::Same => {
                     self.step(what, format!("{now:?}"), format!("{old:?}"));
+                    self.subjects.insert(format!("topic {name}"));
                     self.partitions.entry(name).or_default().push(ReassignablePartition {
                         partition_index: index,
                         replicas: Some(NodeId::numbers(&old)),
@@ -257,7 +272,11 @@ impl Plan {
     fn configs(&mut self, images: &Images<'_>, topics: &BTreeSet<Str>) {
         for it in images.before.diff(images.after).configs() {
             let resource = it.key;
-            if resource.kind == ConfigResourceKind::Topic {
+            let is_topic = resource.kind == ConfigResourceKind::Topic;
+            if !images.includes(is_topic.then_some(&resource.name)) {
+                continue;
+            }
+            if is_topic {
                 if topics.contains(&resource.name) {
                     continue;
                 }
@@ -275,7 +294,8 @@ impl Plan {
                 Some(value) => format!("{value:?}"),
             };
             let maps = (it.old, it.new, images.now.configs.get(resource));
-            let restored = self.entries(maps, |name| config_name(resource, name), shown);
+            let restored =
+                self.entries(maps, |name| format!("{name} of {}", resource_name(resource)), shown);
             self.changes_retention |= restored.iter().any(|(name, _)| {
                 name.contains("retention.")
                     || name.starts_with("remote.")
@@ -291,6 +311,7 @@ impl Plan {
                 ..Default::default()
             };
             if !restored.is_empty() {
+                self.subjects.insert(resource_name(resource));
                 self.configs.push(AlterConfigsResource {
                     resource_type: resource.kind.number(),
                     resource_name: (&resource.name).into(),
@@ -321,6 +342,7 @@ impl Plan {
                 ..Default::default()
             };
             if !restored.is_empty() {
+                self.subjects.insert(quota_key(it.key));
                 self.quotas.push(EntryData {
                     entity: it.key.parts().iter().map(part).collect(),
                     ops: restored.iter().map(op).collect(),
@@ -332,6 +354,11 @@ impl Plan {
 
     fn acls(&mut self, images: &Images<'_>) {
         for it in images.before.diff(images.after).acls() {
+            let Some(acl) = it.old.or(it.new) else { continue };
+            let is_on_topic = acl.resource_type == TOPIC && acl.pattern_type == LITERAL;
+            if !images.includes(is_on_topic.then_some(&acl.resource_name)) {
+                continue;
+            }
             match (it.old, it.new) {
                 // It was deleted and created again, so only its id has changed.
                 (Some(old), None) if images.after.acls.contains_equal(old) => self.restored += 1,
@@ -339,6 +366,7 @@ impl Plan {
                 (Some(old), None) if images.now.acls.contains_equal(old) => self.restored += 1,
                 (Some(old), None) => {
                     self.step(acl_name(old), "(deleted)", "(created again)");
+                    self.subjects.insert(format!("ACLs of {}", old.principal));
                     self.acls_to_create.push(AclCreation {
                         resource_type: old.resource_type,
                         resource_name: (&old.resource_name).into(),
@@ -353,6 +381,7 @@ impl Plan {
                 (None, Some(new)) if !images.now.acls.contains_equal(new) => self.restored += 1,
                 (None, Some(new)) => {
                     self.step(acl_name(new), "(created)", "(deleted)");
+                    self.subjects.insert(format!("ACLs of {}", new.principal));
                     self.acls_to_delete.push(DeleteAclsFilter {
                         resource_type_filter: new.resource_type,
                         resource_name_filter: Some((&new.resource_name).into()),
@@ -386,6 +415,7 @@ impl Plan {
                 self.obstacles.push(format!("{what} was overwritten since"));
             } else {
                 self.step(what, "(created)", "(deleted)");
+                self.subjects.insert(format!("user {user}"));
                 self.credentials.push(ScramCredentialDeletion {
                     name: user.into(),
                     mechanism: mechanism.number(),
@@ -433,9 +463,16 @@ struct Images<'a> {
     before: &'a Image,
     after: &'a Image,
     now: &'a Image,
+    /// The only topic that counts.
+    topic: Option<&'a str>,
 }
 
 impl Images<'_> {
+    /// Whether a change of this topic counts, or of something else.
+    fn includes(&self, topic: Option<&str>) -> bool {
+        self.topic.is_none() || self.topic == topic
+    }
+
     /// Whether the topic with this name is not the one whose configuration was changed.
     fn was_replaced(&self, name: &str) -> bool {
         let id = |image: &Image| -> Option<Uuid> { image.topics.by_name(name).map(|it| it.id) };
@@ -449,12 +486,12 @@ fn assigned(partition: &Partition) -> Vec<NodeId> {
     state.replicas.into_iter().filter(|id| !state.removing.contains(id)).collect()
 }
 
-fn config_name(resource: &ConfigResource, name: &str) -> String {
+fn resource_name(resource: &ConfigResource) -> String {
     let of = match resource.name.is_empty() {
         true => format!("all {}s", resource.kind.to_string().to_lowercase()),
         false => format!("{} {}", resource.kind.to_string().to_lowercase(), resource.name),
     };
-    format!("{name} of {}", of.replace('_', " "))
+    of.replace('_', " ")
 }
 
 fn acl_name(acl: &StandardAcl) -> String {
