@@ -453,6 +453,7 @@ fn entry_with_two_topics_needs_a_choice() {
     );
     let done = quorate(&[&undo[..], &["--topic", "other"]].concat());
     assert!(done.exit_code == 0 && !done.out.contains("orders"), "{done:?}");
+    assert_eq!(quorate(&undo).exit_code, 1, "the rest was not meant");
     assert!(world.undo(&[&offsets]).out.contains("retention.ms of topic orders"));
 }
 

@@ -125,14 +125,16 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             "With unclean elections, or with fewer replicas in sync, a failure can lose acknowledged records"
         );
     }
-    // One entry may hold requests of several users, and a filter of history shows only a part of it.
-    if !parsed.has("all") && !parsed.has("topic") && plan.subjects.len() > 1 {
+    // One entry may hold requests of several users, and a filter of history shows only a part of it. Parts that are
+    // undone already count too: what is left then is the part that was not meant.
+    let all = Plan::new(&before, &after, &after, None).subjects;
+    if !parsed.has("all") && !parsed.has("topic") && all.len() > 1 {
         let subjects =
-            printable(&Vec::from_iter(plan.subjects.iter().take(5).map(String::as_str)).join(", "));
+            printable(&Vec::from_iter(all.iter().take(5).map(String::as_str)).join(", "));
         let text = format!(
             "Nothing was changed. These offsets change {} different things, such as {subjects}. Choose one with --topic NAME, or \
              confirm all with --all, and add --execute",
-            plan.subjects.len()
+            all.len()
         );
         if parsed.has("execute") {
             return Err(Failure::failed(text));

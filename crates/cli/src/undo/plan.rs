@@ -366,7 +366,7 @@ impl Plan {
                 (Some(old), None) if images.now.acls.contains_equal(old) => self.restored += 1,
                 (Some(old), None) => {
                     self.step(acl_name(old), "(deleted)", "(created again)");
-                    self.subjects.insert(format!("ACLs of {}", old.principal));
+                    self.subjects.insert(acl_subject(old));
                     self.acls_to_create.push(AclCreation {
                         resource_type: old.resource_type,
                         resource_name: (&old.resource_name).into(),
@@ -381,7 +381,7 @@ impl Plan {
                 (None, Some(new)) if !images.now.acls.contains_equal(new) => self.restored += 1,
                 (None, Some(new)) => {
                     self.step(acl_name(new), "(created)", "(deleted)");
-                    self.subjects.insert(format!("ACLs of {}", new.principal));
+                    self.subjects.insert(acl_subject(new));
                     self.acls_to_delete.push(DeleteAclsFilter {
                         resource_type_filter: new.resource_type,
                         resource_name_filter: Some((&new.resource_name).into()),
@@ -492,6 +492,15 @@ fn resource_name(resource: &ConfigResource) -> String {
         false => format!("{} {}", resource.kind.to_string().to_lowercase(), resource.name),
     };
     of.replace('_', " ")
+}
+
+fn acl_subject(acl: &StandardAcl) -> String {
+    format!(
+        "ACLs of {} on {} {}",
+        acl.principal,
+        names::acl_resource(acl.resource_type),
+        acl.resource_name
+    )
 }
 
 fn acl_name(acl: &StandardAcl) -> String {
