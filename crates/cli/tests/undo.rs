@@ -1,5 +1,6 @@
 //! `quorate undo` on a running controller: what it restores, and what it refuses.
 
+use crate::support::running::{AUTHORIZER, alone};
 use crate::support::{Answer, DEADLINE, Node, Server, decides, quorate, wait_for};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
@@ -13,14 +14,18 @@ use quorate_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use quorate_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use quorate_protocol::messages::update_features_request::{
+    FeatureUpdateKey, UpdateFeaturesRequest,
+};
 use quorate_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     DeleteAclsRequest, IncrementalAlterConfigsRequest,
 };
+use quorate_storage::METADATA_DIR;
 use quorate_testkit::SimulatedBroker;
 
 struct World {
-    _node: Node,
+    node: Node,
     _server: Server,
     _broker: SimulatedBroker,
     address: String,
@@ -40,13 +45,16 @@ fn image(address: &str) -> (Image, i64) {
 
 /// A controller with the topic `orders`, whose retention is a second.
 fn start() -> World {
+    start_with(&[])
+}
+
+fn start_with(more: &[&str]) -> World {
     let node = Node::dynamic(1);
     let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-s"]);
     assert_eq!(format.exit_code, 0, "{format:?}");
-    let server = node.start_with(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
-        "super.users=User:ANONYMOUS".to_owned(),
-    ]);
+    let server = node.start_with(&Vec::from_iter(
+        [AUTHORIZER, "super.users=User:ANONYMOUS"].iter().chain(more).map(ToString::to_string),
+    ));
     let address = format!("127.0.0.1:{}", server.port());
     wait_for("the controller is active", || decides(&address).then_some(()));
     let mut prng = Prng::new(1);
@@ -64,7 +72,7 @@ fn start() -> World {
     };
     let (_, created) = image(&address);
     admin.create_topic(topic).expect("a topic");
-    World { _node: node, _server: server, _broker: broker, address, admin, created }
+    World { node, _server: server, _broker: broker, address, admin, created }
 }
 
 impl World {
@@ -78,18 +86,22 @@ impl World {
     }
 
     fn undo(&self, args: &[&str]) -> Answer {
-        quorate(&[&["undo", "--bootstrap", &self.address], args].concat())
+        quorate(&[&["undo", "--all", "--bootstrap", &self.address], args].concat())
     }
 
     fn set_config(&mut self, name: &str, value: &str) {
+        self.set_config_of((2, "orders"), name, value);
+    }
+
+    fn set_config_of(&mut self, (resource_type, resource): (i8, &str), name: &str, value: &str) {
         let configs = vec![AlterableConfig {
             name: name.into(),
             value: Some(value.into()),
             ..Default::default()
         }];
         let resource = AlterConfigsResource {
-            resource_type: 2,
-            resource_name: "orders".into(),
+            resource_type,
+            resource_name: resource.into(),
             configs,
             ..Default::default()
         };
@@ -196,6 +208,8 @@ fn metadata_is_as_before_the_change() {
         assert!(shown.out.contains(line), "{line}: {shown:?}");
     }
     assert_eq!(world.image().0.content_hash(), after.content_hash());
+    let history = quorate(&["history", "--last", "1", "--topic", "orders", &world.address]);
+    assert!(history.out.contains("accepted as a check that changes nothing"), "{history:?}");
 
     let done = world.undo(&[&offsets, "--execute"]);
     assert!(done.exit_code == 0 && done.out.ends_with("Undone\n"), "{done:?}");
@@ -227,7 +241,7 @@ fn change_that_cannot_be_undone_is_refused_as_a_whole() {
     let (_, end) = world.image();
     let both = format!("{first}-{}", end - 1);
     refused(&world, &both, "credential of user bob was overwritten or deleted");
-    refused(&world, &end.to_string(), "there is no change at offset");
+    refused(&world, &(end + 10_000).to_string(), "there is no change at offset");
     refused(&world, &world.created.to_string(), "topic orders was created");
     refused(&world, "0-3", "the voters changed there");
     world.set_config("retention.ms", "6");
@@ -240,6 +254,207 @@ fn change_that_cannot_be_undone_is_refused_as_a_whole() {
     world.admin.delete_topic("orders").expect("deleted");
     refused(&world, &end.to_string(), "topic orders was deleted, and its records with it");
     refused(&world, &first.to_string(), "topic orders was deleted since");
+}
+
+#[test]
+fn reassignment_is_undone() {
+    let mut world = start();
+    let id = Uuid::from_u128(1_012);
+    let mut other =
+        SimulatedBroker::register(&world.address, "cluster-A", 12, id, id).expect("a broker");
+    other.heartbeat().expect("unfenced");
+    let replicas = |world: &World| {
+        let (image, _) = world.image();
+        let topic = image.topics.by_name("orders").expect("the topic").id;
+        image.topics.partition(topic, 0).expect("the partition").replicas().to_vec()
+    };
+    let (before, (_, first)) = (replicas(&world), world.image());
+    world.admin.reassign(&[(("orders".to_owned(), 0), Some(vec![12]))].into()).expect("it moves");
+    assert_ne!(replicas(&world), before);
+    let done = world.undo(&[&first.to_string(), "--execute"]);
+    assert!(done.exit_code == 0 && done.out.contains("orders-0: [12] -> [11]"), "{done:?}");
+    assert_eq!(replicas(&world), before);
+}
+
+#[test]
+fn raised_metadata_version_is_not_undone() {
+    let it = alone(&[]);
+    let (before, first) = image(&it.address);
+    let raised = FeatureUpdateKey {
+        feature: "metadata.version".into(),
+        max_version_level: before.metadata_version().level() + 1,
+        ..Default::default()
+    };
+    let request = UpdateFeaturesRequest { feature_updates: vec![raised], ..Default::default() };
+    let mut admin = Admin::connect(&it.address).expect("a connection");
+    assert_eq!(admin.connection().call(request).expect("a response").error_code, 0);
+    let (after, end) = image(&it.address);
+    let told = quorate(&["undo", "-b", &it.address, &format!("{first}-{}", end - 1), "--execute"]);
+    assert!(
+        told.exit_code == 1 && told.err.contains("metadata.version went from level"),
+        "{told:?}"
+    );
+    assert_eq!(image(&it.address).0.metadata_version(), after.metadata_version());
+}
+
+#[test]
+fn value_that_was_set_again_needs_consent() {
+    let mut world = start();
+    let (_, first) = world.image();
+    world.set_config("retention.ms", "-1");
+    world.allow("User:alice");
+    let offsets = format!("{first}-{}", world.image().1 - 1);
+    world.set_config("retention.ms", "7");
+    world.set_config("retention.ms", "-1");
+    world.forbid("User:alice");
+    world.allow("User:alice");
+    let refused = world.undo(&[&offsets, "--execute"]);
+    assert!(
+        refused.exit_code == 1 && refused.err.matches("to the same value").count() == 2,
+        "{refused:?}"
+    );
+    let done = world.undo(&[&offsets, "--execute", "--despite-later-changes"]);
+    assert!(
+        done.exit_code == 0 && done.out.starts_with("Cluster cluster-A, the change of 20"),
+        "{done:?}"
+    );
+}
+
+#[test]
+fn directory_must_continue_in_the_running_log() {
+    let snapshots = ["metadata.log.max.snapshot.interval.ms=500"];
+    let (mut world, mut twin) = (start_with(&snapshots), start());
+    let (own, early) = (world.node.dir(), world.node.dir().with_extension("early"));
+    let (_, first) = world.image();
+    world.set_config("retention.ms", "5");
+    std::fs::create_dir_all(early.join(METADATA_DIR)).expect("a directory");
+    let segment = format!("{METADATA_DIR}/00000000000000000000.log");
+    std::fs::copy(own.join(&segment), early.join(&segment)).expect("a copy");
+    world.set_config("cleanup.policy", "compact");
+    let last = world.image().1 - 1;
+    let offsets = format!("{first}-{last}");
+    wait_for("a snapshot has replaced both", || {
+        world.undo(&[&last.to_string()]).err.contains("not known any more").then_some(())
+    });
+    // Its log stays longer than the other one for the rest of the test.
+    (0..last + 300).for_each(|it| twin.set_config("retention.ms", &(it + 10).to_string()));
+    let undo = |dir: &std::path::Path| {
+        world.undo(&[&offsets, "--execute", "--directory", &dir.display().to_string()])
+    };
+    for (dir, why) in
+        [(early, "ends at offset"), (twin.node.dir(), "is not that of the running quorum")]
+    {
+        let refused = undo(&dir);
+        assert!(refused.exit_code == 1 && refused.err.contains(why), "{refused:?}");
+    }
+    let done = undo(&own);
+    assert!(
+        done.exit_code == 0
+            && done.out.contains("cleanup.policy")
+            && done.out.contains("retention.ms"),
+        "{done:?}"
+    );
+}
+
+#[test]
+fn directory_of_another_cluster_is_refused() {
+    let (it, other) = (alone(&[]), Node::dynamic(1));
+    assert_eq!(
+        quorate(&["storage", "format", "-t", "cluster-B", "-c", &other.file(), "-s"]).exit_code,
+        0
+    );
+    for dir in [other.dir(), other.dir().join(METADATA_DIR)].map(|it| it.display().to_string()) {
+        for line in
+            [&["undo", "1", "--directory"][..], &["history"], &["explain", "partitions", "--audit"]]
+        {
+            let refused = quorate(&[line, &[&dir, "-b", &it.address]].concat());
+            assert!(
+                refused.exit_code == 1 && refused.err.contains("belongs to cluster cluster-B"),
+                "{refused:?}"
+            );
+        }
+    }
+    let refused =
+        quorate(&["quorum", "add-controller", "--config", &other.file(), "-b", &it.address]);
+    assert!(refused.err.contains("belongs to cluster cluster-B"), "{refused:?}");
+}
+
+#[test]
+fn setting_of_a_broker_needs_its_check() {
+    let mut world = start();
+    let (id, port) = (Uuid::from_u128(1_012), quorate_testkit::free_port());
+    let mut silent =
+        SimulatedBroker::register_listening(&world.address, "cluster-A", 12, id, id, port)
+            .expect("a broker");
+    silent.heartbeat().expect("unfenced");
+    let first = world.image().1;
+    world.set_config_of((4, "12"), "num.io.threads", "9");
+    let offsets = format!("{first}-{}", world.image().1 - 1);
+    let refused = world.undo(&[&offsets, "--execute"]);
+    assert!(
+        refused.exit_code == 1 && refused.err.contains("only a broker can check"),
+        "{refused:?}"
+    );
+    assert_eq!(world.undo(&[&offsets, "--execute", "--without-broker"]).exit_code, 0);
+}
+
+#[test]
+fn user_who_fills_the_audit_is_still_named() {
+    let mut world = start_with(&[
+        "quorate.audit.file.bytes=1048576",
+        "quorate.audit.total.bytes=2097152",
+        "quorate.audit.min.free.bytes=0",
+    ]);
+    for (count, bytes) in [20_000; 30].into_iter().chain([1_000; 30]).chain([1; 10]).enumerate() {
+        world.set_config_of((4, ""), &"x".repeat(bytes), &count.to_string());
+    }
+    world.admin.delete_topic("orders").expect("deleted");
+    assert!(
+        quorate(&["status", "-b", &world.address])
+            .out
+            .contains("User:ANONYMOUS has made so many changes")
+    );
+    wait_for("the deletion has its user", || {
+        let history = quorate(&["history", "--topic", "orders", "--last", "1", &world.address]).out;
+        history
+            .contains("probably one of these: 1 more changes of User:ANONYMOUS by DeleteTopics")
+            .then_some(())
+    });
+}
+
+#[test]
+fn entry_with_two_topics_needs_a_choice() {
+    let mut world = start();
+    let other =
+        NewTopic { name: "other".to_owned(), assignment: vec![vec![11]], ..NewTopic::default() };
+    world.admin.create_topic(other).expect("a topic");
+    let first = world.image().1;
+    let config = AlterableConfig {
+        name: "retention.ms".into(),
+        value: Some("-1".into()),
+        ..Default::default()
+    };
+    let resource = |name: &str| AlterConfigsResource {
+        resource_type: 2,
+        resource_name: name.into(),
+        configs: vec![config.clone()],
+        ..Default::default()
+    };
+    let resources = vec![resource("orders"), resource("other")];
+    world.send(IncrementalAlterConfigsRequest { resources, ..Default::default() }.into());
+    let offsets = format!("{first}-{}", world.image().1 - 1);
+    let history = quorate(&["history", "--topic", "other", "--last", "1", &world.address]);
+    assert!(history.out.contains("and 1 change(s) of other things"), "{history:?}");
+    let undo = ["undo", "-b", &world.address, &offsets, "--execute"];
+    let refused = quorate(&undo);
+    assert!(
+        refused.exit_code == 1 && refused.err.contains("topic orders, topic other"),
+        "{refused:?}"
+    );
+    let done = quorate(&[&undo[..], &["--topic", "other"]].concat());
+    assert!(done.exit_code == 0 && !done.out.contains("orders"), "{done:?}");
+    assert_eq!(quorate(&undo).exit_code, 1, "the rest was not meant");
+    assert!(world.undo(&[&offsets]).out.contains("retention.ms of topic orders"));
 }
 
 #[test]

@@ -56,7 +56,10 @@ impl Rule {
     pub fn allows(&self, value: &str) -> bool {
         match self {
             Rule::Between(low, high) => value.trim().parse::<f64>().is_ok_and(|value| {
-                let is_literal = [low, high].into_iter().flatten().any(|it| *it < 0);
+                let has_negative = [low, high].into_iter().flatten().any(|it| *it < 0);
+                // In Kafka's settings, -2 stands for another setting's value. A range from there is not meant to include "unlimited".
+                let is_unlimited = value == -1.0 && *low == Some(-2) && *high != Some(-1);
+                let is_literal = has_negative && !is_unlimited;
                 let value = if value < 0.0 && !is_literal { i64::MAX as f64 } else { value };
                 low.is_none_or(|it| value >= it as f64) && high.is_none_or(|it| value <= it as f64)
             }),
@@ -147,6 +150,23 @@ impl TopicPolicy {
     }
 }
 
+/// All rules in one line, or `none`.
+impl fmt::Display for TopicPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rules =
+            [("partitions", &self.partitions), ("replication.factor", &self.replication_factor)];
+        let rules = rules.into_iter().filter_map(|(name, rule)| Some((name, rule.as_ref()?)));
+        let rules = rules.chain(self.configs.iter().map(|(name, rule)| (name.as_str(), rule)));
+        let mut all: Vec<String> = rules.map(|(name, rule)| format!("{name} {rule}")).collect();
+        all.extend(self.name.iter().map(|(pattern, _)| format!("name {pattern}")));
+        if all.is_empty() {
+            return f.write_str("none");
+        }
+        all.extend(self.except.iter().map(|it| format!("except {it}")));
+        f.write_str(&all.join(", "))
+    }
+}
+
 fn check(rule: Option<&Rule>, what: &str, value: &str, setting: &str) -> Result<(), String> {
     match rule {
         Some(rule) if !rule.allows(value) => Err(format!(
@@ -167,15 +187,28 @@ pub(super) fn read_topic_policy(v: &mut Values<'_>, properties: &Properties) -> 
                 Err(_) => v.wrong(property, "expected a regular expression for the whole name"),
             },
             "except" => {
-                let all = value.split(';').map(str::trim).filter(|it| !it.is_empty());
-                policy.except = all.map(str::to_owned).collect();
+                let all = crate::node::read_principals(v, &property.key).into_iter();
+                policy.except = all.map(|(kind, name)| format!("{kind}:{name}")).collect();
+                policy.except.sort();
+                if value.replace(' ', "").contains(",User:") {
+                    v.wrong(property, "expected semicolons between principals, not commas");
+                }
             }
             _ => {
                 let config = subject.strip_prefix("config.");
-                let is_known = ["partitions", "replication.factor"].contains(&subject)
-                    || config
-                        .is_some_and(|it| crate::table::find_in(crate::table::TOPIC, it).is_some());
-                let Some(rule) = Rule::parse(value).filter(|_| is_known) else {
+                let setting = config.and_then(|it| crate::table::find_in(crate::table::TOPIC, it));
+                let is_known =
+                    ["partitions", "replication.factor"].contains(&subject) || setting.is_some();
+                // A mistyped range looks like a text, and would refuse every topic.
+                let is_possible = |text: &String| match setting {
+                    Some(setting) => setting.check(text).is_ok(),
+                    None => text.parse::<u32>().is_ok(),
+                };
+                let is_usable = |rule: &Rule| match rule {
+                    Rule::Between(..) => is_known,
+                    Rule::OneOf(all) => is_known && all.iter().all(is_possible),
+                };
+                let Some(rule) = Rule::parse(value).filter(is_usable) else {
                     let why = match is_known {
                         true => {
                             "expected a number, a range such as 1..100, 2.. or ..100, or values such as delete|compact"
@@ -220,6 +253,9 @@ mod tests {
             ("..100", "-2", false),
             ("-1", "-1", true),
             ("-2..100", "-2", true),
+            ("-2..100", "-1", false),
+            ("-2..", "-1", true),
+            ("-5..5", "-1", true),
             ("0..1", "0.5", true),
             ("0..1", "NaN", false),
             ("1..100", "x", false),
@@ -258,6 +294,16 @@ mod tests {
 
     #[test]
     fn wrong_rules_stop_the_start() {
+        for wrong in ["partitions=1-100", "config.retention.ms=7d", "config.cleanup.policy=delet"] {
+            assert!(read(&format!("{PREFIX}{wrong}")).unwrap_err().contains("a range"), "{wrong}");
+        }
+        assert!(
+            read(&format!("{PREFIX}partitions=3|6\n{PREFIX}config.cleanup.policy=compact,delete"))
+                .is_ok()
+        );
+        for wrong in ["admin", "User:a, User:b"] {
+            assert!(read(&format!("{PREFIX}except={wrong}")).unwrap_err().contains("semicolons"));
+        }
         for wrong in ["name=(", "partitions=many..", "config.retention=5", "colour=red"] {
             assert!(read(&format!("quorate.topic.policy.{wrong}")).is_err(), "{wrong}");
         }

@@ -2,8 +2,9 @@
 
 use crate::quorum::list;
 use crate::report::{NodeReport, ReportedIncident};
-use crate::{ObservedQuorum, failures_tolerated};
+use crate::{ObservedQuorum, Program, failures_tolerated};
 use quorate_base::{Incident, NodeId, utc_text};
+use quorate_config::FastFencing;
 use quorate_protocol::features::{Feature, level_name};
 use quorate_protocol::releases::oldest_release;
 use std::collections::BTreeMap;
@@ -12,6 +13,12 @@ use std::collections::BTreeMap;
 const CLOCKS_APART_MS: i64 = 1_000;
 /// Less free space than this needs attention. A snapshot of a large cluster takes half of it.
 const DISK_FREE_MIB_MIN: u64 = 512;
+/// How long a refused login or registration is shown.
+const REFUSAL_SHOWN_MS: i64 = 300_000;
+/// How long a change without a line in the audit log needs attention.
+const COUNTED_CHANGE_MATTERS_MS: i64 = 3_600_000;
+/// How long a wrong guess needs attention if fast fencing is on.
+const WRONG_GUESS_MATTERS_MS: i64 = 24 * 3_600_000;
 
 /// A controller's report, with the times around it on this machine's clock, in milliseconds since 1970.
 #[derive(Clone, Debug, Default)]
@@ -69,18 +76,16 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     health.problems.extend(others.into_iter().map(line));
     health.add_version(observed);
     health.check_clocks(&known);
+    health.compare_settings(&known);
+    health.add_refusals(&known);
     let expires = known.iter().filter_map(|(id, it)| Some((it.report.certificate_expires_ms?, id)));
     if let Some((ms, id)) = expires.min() {
         let text = format!("the first one expires at {}, on controller {id}", utc_text(ms));
         health.facts.push(("certificates", text));
     }
     let elections: Vec<_> =
-        incidents.iter().filter(|(_, it)| kind(it) == Some(Incident::Election)).collect();
-    for (id, it) in elections.iter().rev().take(ELECTIONS_SHOWN) {
-        health
-            .facts
-            .push(("election", format!("{} controller {id} {}", utc_text(it.at_ms), it.message)));
-    }
+        incidents.iter().filter(|(_, it)| kind(it) == Some(Incident::Election)).copied().collect();
+    health.add_elections(observed.leader_id, &elections);
     health.add_fast_fencing(observed, &known);
     health
 }
@@ -105,7 +110,7 @@ pub fn without_leader(reports: &BTreeMap<String, Result<NodeReport, String>>) ->
     }
     if health.problems.is_empty() {
         // The cluster may be healthy.
-        health.problems.push("The cluster could not be asked. Check the addresses, that a controller runs there, and this user's permissions".to_owned());
+        health.problems.push("The cluster could not be asked. Check the addresses, that a controller runs there, and this user's permissions. A controller that has had no leader since its start has no ACLs yet, and serves only super users".to_owned());
         return health;
     }
     health.problems.push(
@@ -153,6 +158,18 @@ impl Health {
             {
                 self.problems.push(format!("The disk of controller {id} has only {mib} MiB left. It stops when the disk is full"));
             }
+            if let Some((at_ms, user)) = &it.report.last_counted_change
+                && it.report.wall_ms.saturating_sub(*at_ms) < COUNTED_CHANGE_MATTERS_MS
+            {
+                self.problems.push(format!(
+                    "{user} has made so many changes that the audit log of controller {id} only counts them. Look at that client, or raise \
+                     quorate.audit.total.bytes"
+                ));
+            }
+            let why = it.report.unusable_file.iter();
+            self.problems.extend(
+                why.map(|why| format!("Controller {id} runs, but could not start again: {why}")),
+            );
             if it.report.is_audit_failing {
                 self.problems.push(format!("Controller {id} cannot write its audit log, so changes have no user. Its log says why"));
             }
@@ -214,6 +231,59 @@ impl Health {
         }
     }
 
+    /// The leader has won its last request for an election. Later requests of others have changed nothing, and must not hide it.
+    fn add_elections(&mut self, leader: NodeId, oldest_first: &[(NodeId, &ReportedIncident)]) {
+        let won = oldest_first.iter().rposition(|(id, _)| *id == leader);
+        let others = (0..oldest_first.len()).rev().filter(|at| Some(*at) != won);
+        for at in won.into_iter().chain(others).take(ELECTIONS_SHOWN) {
+            let (id, it) = oldest_first[at];
+            let result = match won {
+                Some(won) if at == won => ". It has led since",
+                Some(won) if at > won => ". That has changed nothing",
+                _ => "",
+            };
+            self.facts.push((
+                "election",
+                format!("{} controller {id} {}{result}", utc_text(it.at_ms), it.message),
+            ));
+        }
+    }
+
+    fn compare_settings(&mut self, known: &Known<'_>) {
+        let mut all: BTreeMap<&str, BTreeMap<&str, Vec<NodeId>>> = BTreeMap::new();
+        for (id, it) in known {
+            for (subject, value) in &it.report.shared_settings {
+                all.entry(subject).or_default().entry(value).or_default().push(*id);
+            }
+        }
+        for (subject, values) in all.into_iter().filter(|(_, values)| values.len() > 1) {
+            let lines = values.iter().map(|(value, ids)| format!("\n  {}: {value}", list(ids)));
+            self.problems.push(format!(
+                "The controllers differ in their {subject}, so a failover changes what is allowed. Make their files alike:{}",
+                lines.collect::<String>()
+            ));
+        }
+    }
+
+    /// A broker that is refused never gets into the metadata. But strangers are refused too, so this is no problem by itself.
+    fn add_refusals(&mut self, known: &Known<'_>) {
+        for (id, TimedReport { report, .. }) in known {
+            let recent = report
+                .refusals
+                .iter()
+                .filter(|(at_ms, _)| report.wall_ms.saturating_sub(*at_ms) < REFUSAL_SHOWN_MS);
+            self.facts.extend(recent.map(|(at_ms, what)| {
+                let at = utc_text(*at_ms);
+                (
+                    "refused",
+                    format!(
+                        "{at} by controller {id}: {what}. `quorate history --refused` shows all"
+                    ),
+                )
+            }));
+        }
+    }
+
     /// Only a leader guesses, so its setting counts. The others may have led before.
     fn add_fast_fencing(&mut self, observed: &ObservedQuorum, known: &Known<'_>) {
         let leader = observed.leader_id;
@@ -226,7 +296,22 @@ impl Health {
             .iter()
             .filter(|(id, _)| **id != leader)
             .for_each(|(_, it)| all.add(&it.report.fast_fencing));
-        self.facts.push(("fast fencing", all.text(&at.address)));
+        let is_on = FastFencing::from_name(&all.mode) == Some(FastFencing::On);
+        let is_recent =
+            |at_ms: i64| of_leader.report.wall_ms.saturating_sub(at_ms) < WRONG_GUESS_MATTERS_MS;
+        if let Some((broker, at_ms)) =
+            all.newest_wrong.last().filter(|(_, at_ms)| is_on && is_recent(*at_ms))
+        {
+            self.problems.push(format!(
+                "Fast fencing is on, but it took broker {broker} for dead at {}. Switch it back with the command below",
+                utc_text(*at_ms)
+            ));
+        }
+        let may_have_guessed =
+            |id: &NodeId| !known.contains_key(id) && observed.program(*id) != Program::Kafka;
+        let missing: Vec<NodeId> =
+            observed.voters.keys().copied().filter(may_have_guessed).collect();
+        self.facts.push(("fast fencing", all.text(&at.address, &missing)));
     }
 }
 
@@ -243,6 +328,17 @@ mod tests {
         let mut health = Health::default();
         health.check_clocks(&[(NodeId(1), &timed((0, 5, 10))), (NodeId(2), &timed(second))].into());
         health
+    }
+
+    #[test]
+    fn failed_requests_hide_no_election() {
+        let (request, mut health) = (ReportedIncident::default(), Health::default());
+        health.add_elections(NodeId(1), &[1, 3, 3, 3].map(|id| (NodeId(id), &request)));
+        assert!(
+            health.facts[0].1.contains("controller 1") && health.facts[0].1.ends_with("led since"),
+            "{health:?}"
+        );
+        assert!(health.facts[1].1.ends_with("changed nothing"), "{health:?}");
     }
 
     #[test]

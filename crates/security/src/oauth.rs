@@ -51,12 +51,20 @@ impl TokenUrl {
             }
             TokenUrl::Http(url) => {
                 let response =
-                    agent().get(url).call().map_err(|error| format!("{url}: {error}"))?;
+                    agent().get(url).call().map_err(|error| format!("{}: {error}", shown(url)))?;
                 let body = response.into_body().into_with_config().limit(ANSWER_MAX_BYTES);
-                body.read_to_vec().map_err(|error| format!("{url}: {error}"))
+                body.read_to_vec().map_err(|error| format!("{}: {error}", shown(url)))
             }
         }
     }
+}
+
+/// A URL for messages, without the parts that may hold a secret. Incidents are shown over HTTP without a login.
+fn shown(url: &str) -> String {
+    let url = url.split(['?', '#']).next().unwrap_or(url);
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let user_ends = rest.split('/').next().and_then(|it| it.rfind('@')).map_or(0, |at| at + 1);
+    format!("{scheme}://{}", &rest[user_ends..])
 }
 
 fn agent() -> ureq::Agent {
@@ -81,7 +89,7 @@ impl KeySource {
         let keys = Refreshed::start("the keys of OAUTHBEARER", UNKNOWN_KEY_PAUSE, fetch)?;
         // A failure is logged, and the next fetch follows soon.
         let _ = keys.wait(START_PATIENCE);
-        Ok(KeySource { url: url.to_owned(), keys })
+        Ok(KeySource { url: shown(url), keys })
     }
 
     /// The newest keys, without waiting for the endpoint. The error names the endpoint, and says why there are no
@@ -124,7 +132,7 @@ impl TokenSource {
         let fetch = move || fetch_token(&place, &settings);
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        Ok(Some(TokenSource { url, token }))
+        Ok(Some(TokenSource { url: shown(&url), token }))
     }
 
     /// Why the last attempt to get a token failed, if it did.
@@ -141,6 +149,22 @@ impl TokenSource {
     /// The token. Blocks until the endpoint has responded once. For command-line tools, which can wait.
     pub fn wait(&self) -> Result<Secret, String> {
         self.usable(self.token.wait(HTTP_TIMEOUT))
+    }
+
+    /// The value of a claim in the newest token, also if that has expired.
+    pub fn claim(&self, name: &str) -> Option<String> {
+        jwt::claimed(self.token.current().ok()?.text.reveal(), name)
+    }
+
+    /// When the newest token expires, in seconds since 1970, if it should have been replaced by `now_seconds`. Issuers and their
+    /// agents replace a token before the last tenth of its life.
+    pub fn overdue(&self, now_seconds: i64) -> Option<i64> {
+        let token = self.token.current().ok()?;
+        let time =
+            |claim| i64::try_from(jwt::claimed_time(token.text.reveal(), claim)?.as_secs()).ok();
+        let ends = time("exp")?;
+        let life = (ends - time("iat").unwrap_or(ends)).max(0);
+        (now_seconds >= ends - life / 10).then_some(ends)
     }
 
     /// Call this when another node has rejected the token. A new one is then fetched soon.
@@ -166,7 +190,7 @@ fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
             (text.trim().to_owned(), None)
         }
         TokenUrl::Http(url) => {
-            request_token(url, settings).map_err(|why| format!("{url}: {why}"))?
+            request_token(url, settings).map_err(|why| format!("{}: {why}", shown(url)))?
         }
     };
     if text.is_empty() {
@@ -205,4 +229,13 @@ fn request_token(
     let token = token.ok_or("there is no access_token in the response")?;
     let seconds = value.get("expires_in").and_then(serde_json::Value::as_u64);
     Ok((token.to_owned(), seconds.map(Duration::from_secs)))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn messages_have_no_secrets_of_a_url() {
+        assert_eq!(super::shown("https://me:pw@idp/a@b?key=secret"), "https://idp/a@b");
+        assert_eq!(super::shown("file:/token"), "file:/token");
+    }
 }

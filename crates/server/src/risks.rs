@@ -1,36 +1,76 @@
-//! Finds what works today, and will fail after a restart or in a few weeks. The server looks when it starts and then every
-//! minute, and `quorate migrate plan` looks before a node is replaced.
+//! Finds what works today, and will fail after a restart or in a few weeks. The server looks when it starts and then
+//! regularly, and `quorate migrate plan` looks before a node is replaced.
 
+use crate::driver::meter::CoreView;
 use crate::http::state::HttpState;
 use crate::node_config::{authorizer_config, own_login};
 use crate::telemetry::REPORT_AGAIN;
-use quorate_base::{Incident, utc_text};
+use quorate_base::{Incident, NodeId, utc_text};
 use quorate_config::ServerConfig;
 use quorate_config::connection::{ClientAuth, Protocol, TlsSettings};
 use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
 use quorate_metadata::Image;
-use quorate_security::outgoing::ClientSecurity;
+use quorate_security::kerberos::TicketSource;
+use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::stores::{KeyMaterial, load_keys};
 use quorate_security::{dn, tls};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A certificate that expires within this time is reported.
+/// A certificate or a principal that expires within this time is reported.
 const EXPIRES_SOON_MS: i64 = 14 * 24 * 3_600_000;
 /// How long the first look waits for the metadata to be current. Without a leader, it never is.
 const CATCH_UP: Duration = Duration::from_secs(10);
+/// The broker of a combined node has this long to register for the first time.
+const BROKER_REGISTERS_WITHIN: Duration = Duration::from_secs(90);
+/// The pause between two looks. Only a change is reported that often.
+const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// What is known from a node's file.
+/// What is known from a node's file, and from its login.
+#[derive(Default)]
 pub struct Risks {
-    /// The authorizer, and the user as which this node calls the others, if there are both.
-    login: Option<(AuthorizerConfig, Principal)>,
+    authorizer: Option<AuthorizerConfig>,
+    /// The user as which this node calls the others, unless a token names it.
+    user: Option<Principal>,
+    /// The claim of a token that names the user.
+    subject_claim: String,
+    /// The hosts of the controllers in the file.
+    hosts: Vec<String>,
+    login: Arc<ClientSecurity>,
+    /// Only the leader's settings count, so a difference shows only after a failover. `quorate status` compares these.
+    pub(crate) shared_settings: BTreeMap<String, String>,
 }
 
 impl Risks {
-    /// Reads the node's key store, if controllers log in with certificates.
-    pub fn of(config: &ServerConfig) -> Risks {
-        let authorizer = config.authorizer.as_ref().map(authorizer_config);
-        Risks { login: authorizer.and_then(|it| Some((it, own_user(config)?))) }
+    /// For a running node. Reads its key store, if controllers log in with certificates, and starts to fetch its tickets:
+    /// followers first connect to each other in an election, which must not depend on a KDC.
+    pub(crate) fn of(config: &ServerConfig, login: Arc<ClientSecurity>) -> Risks {
+        let voters = config.static_voters.iter().map(|it| &it.host);
+        let hosts: Vec<String> =
+            voters.chain(config.bootstrap_servers.iter().map(|(host, _)| host)).cloned().collect();
+        hosts.iter().for_each(|host| login.prepare_login(host));
+        let sasl = config.security.outgoing.sasl.as_ref();
+        Risks {
+            authorizer: config.authorizer.as_ref().map(authorizer_config),
+            user: config.authorizer.as_ref().and_then(|_| own_user(config)),
+            subject_claim: sasl.map(|it| it.oauth.subject_claim.clone()).unwrap_or_default(),
+            hosts,
+            login,
+            shared_settings: shared_settings(config),
+        }
+    }
+
+    /// For a command. Waits for the node's token or ticket, if this machine has what that needs.
+    pub fn of_file(config: &ServerConfig) -> Risks {
+        let without_tls = OutgoingSettings { tls: None, ..config.security.outgoing.clone() };
+        let risks =
+            Risks::of(config, Arc::new(ClientSecurity::load(&without_tls).unwrap_or_default()));
+        if let Some(host) = risks.hosts.first() {
+            // Without them, only the file is checked.
+            let _ = risks.login.begin_login(host);
+        }
+        risks
     }
 
     /// Each risk, with cause and remedy. `expires_seconds` is the end of the node's first certificate.
@@ -40,19 +80,74 @@ impl Risks {
         expires_seconds: Option<i64>,
         now_ms: i64,
     ) -> Vec<(Incident, String)> {
-        let denied =
-            self.login.as_ref().and_then(|(it, user)| controllers_are_denied(it, user, image));
         let expires = expires_seconds.and_then(|it| expiring(it.saturating_mul(1000), now_ms));
         let all = [
-            (Incident::ControllersDenied, denied),
+            (Incident::ControllersDenied, self.denied(image).map(|(_, why)| why)),
             (Incident::BrokerRejected, unsupported_level(image)),
             (Incident::CertificateExpires, expires),
+            (Incident::CertificateExpires, self.expiring_token(now_ms)),
+            (Incident::CertificateExpires, self.expiring_principal(now_ms)),
         ];
         all.into_iter().filter_map(|(kind, text)| Some((kind, text?))).collect()
     }
 
+    /// The user of the controllers and the explanation, if this node's authorizer denies that user.
+    pub(crate) fn denied(&self, image: &Image) -> Option<(Principal, String)> {
+        let authorizer = self.authorizer.as_ref()?;
+        let of_token = || {
+            let subject = self.login.token()?.claim(&self.subject_claim)?;
+            Some(Principal::user(quorate_config::trimmed(&subject)))
+        };
+        let user = self.user.clone().or_else(of_token)?;
+        controllers_are_denied(authorizer, &user, image).map(|why| (user, why))
+    }
+
+    fn expiring_token(&self, now_ms: i64) -> Option<String> {
+        let ends_ms = self.login.token()?.overdue(now_ms / 1000)?.saturating_mul(1000);
+        Some(format!(
+            "the token of this controller {}, and there is no newer one. After that time, new connections to other controllers fail. \
+             Check what provides sasl.oauthbearer.token.endpoint.url",
+            expires_at(ends_ms, now_ms)
+        ))
+    }
+
+    fn expiring_principal(&self, now_ms: i64) -> Option<String> {
+        let tickets = self.login.tickets()?;
+        let (principal, ends) = self.hosts.iter().find_map(|host| tickets.client_ends(host))?;
+        let ends_ms = ends.saturating_mul(1000);
+        (ends_ms < now_ms + EXPIRES_SOON_MS).then(|| {
+            format!(
+                "the Kerberos principal {principal}, or its key, {}. After that time, this controller gets no tickets. Ask the KDC's \
+                 administrator to extend it, or for a new keytab",
+                expires_at(ends_ms, now_ms)
+            )
+        })
+    }
+
+    /// Open connections need no ticket, so nothing else shows that the next election would fail.
+    pub(crate) fn not_renewed(&self, view: &CoreView) -> Option<String> {
+        let mut listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
+        let why = listeners.find_map(|it| self.login.renewal_failure(&it.host))?;
+        Some(format!(
+            "this controller cannot renew its ticket or token: {why}. Once it has expired, new connections to other controllers fail, \
+             and so does the next election. Repair that before you restart a controller"
+        ))
+    }
+
+    fn of_process(&self, state: &HttpState) -> Vec<(Incident, String)> {
+        let (telemetry, image) = (&state.telemetry, state.image());
+        let mut found =
+            self.find(&image, telemetry.certificates.first_ends_seconds(), state.now().wall_ms);
+        let Some(view) = state.view() else { return found };
+        found.extend(self.not_renewed(&view).map(|it| (Incident::LoginRefused, it)));
+        let broker = telemetry.supervised_broker.get().filter(|_| view.caught_up.is_some());
+        let missing = broker.and_then(|id| missing_broker(*id, &image, telemetry.uptime()));
+        found.extend(missing.map(|it| (Incident::BrokerRejected, it)));
+        found
+    }
+
     /// Reports the risks of this process, until it ends.
-    pub(crate) async fn keep_reporting(self, state: Arc<HttpState>, login: Arc<ClientSecurity>) {
+    pub(crate) async fn keep_reporting(self: Arc<Risks>, state: Arc<HttpState>) {
         let _ = state.views().wait_for(Option::is_some).await;
         let catches_up = |within| {
             let mut views = state.views();
@@ -63,9 +158,9 @@ impl Risks {
             }
         };
         let mut is_current = catches_up(CATCH_UP).await;
+        let mut was_not_renewed = false;
         loop {
-            let expires = state.telemetry.certificates.first_ends_seconds();
-            let found = self.find(&state.image(), expires, state.now().wall_ms);
+            let found = self.of_process(&state);
             let incidents = &state.telemetry.incidents;
             // Only this task reports these, so it knows when they are over.
             for kind in [Incident::ControllersDenied, Incident::CertificateExpires] {
@@ -73,12 +168,21 @@ impl Risks {
                     incidents.end(kind);
                 }
             }
-            found.iter().for_each(|(kind, message)| incidents.report(*kind, message));
-            if let Some(message) = not_renewed(&state, &login) {
-                incidents.report(Incident::LoginRefused, &message);
+            // Refused logins have the same kind. If they last, they are reported again.
+            let is_not_renewed = found.iter().any(|(kind, _)| *kind == Incident::LoginRefused);
+            if std::mem::replace(&mut was_not_renewed, is_not_renewed) && !is_not_renewed {
+                incidents.end(Incident::LoginRefused);
             }
+            found.iter().for_each(|(kind, message)| incidents.report(*kind, message));
             if is_current {
-                tokio::time::sleep(REPORT_AGAIN).await;
+                // The first token or ticket may arrive after the first look, so look again as soon as there is news.
+                let began = state.now().time;
+                while state.now().time.since(began) < REPORT_AGAIN {
+                    tokio::time::sleep(LOOK_AGAIN).await;
+                    if self.of_process(&state) != found {
+                        break;
+                    }
+                }
             } else {
                 is_current = catches_up(REPORT_AGAIN).await;
             }
@@ -94,6 +198,21 @@ pub fn first_certificate_expires(config: &ServerConfig) -> Option<i64> {
     all.filter_map(|it| tls::expires_seconds(&keys(it)?.chain, it)).min()
 }
 
+fn shared_settings(config: &ServerConfig) -> BTreeMap<String, String> {
+    let authorizer = config.authorizer.as_ref().map_or("none".to_owned(), |it| {
+        let users: BTreeSet<String> =
+            it.super_users.iter().map(|(kind, name)| format!("{kind}:{name}")).collect();
+        let (users, everyone) =
+            (Vec::from_iter(users).join(";"), it.allow_everyone_if_no_acl_found);
+        format!("super.users={users}, allow.everyone.if.no.acl.found={everyone}")
+    });
+    let all = [
+        ("authorizer", authorizer),
+        ("rules for topics", config.controller.topic_policy.to_string()),
+    ];
+    all.into_iter().map(|(subject, it)| (subject.to_owned(), it)).collect()
+}
+
 fn keys(tls: &TlsSettings) -> Option<KeyMaterial> {
     load_keys(tls.keys.as_ref()?, tls.key_password.as_ref()).ok()
 }
@@ -102,9 +221,7 @@ fn keys(tls: &TlsSettings) -> Option<KeyMaterial> {
 fn own_user(config: &ServerConfig) -> Option<Principal> {
     let outgoing = &config.security.outgoing;
     if let Some(kerberos) = outgoing.sasl.as_ref().and_then(|it| it.kerberos.as_ref()) {
-        let (name, realm) = kerberos.principal.as_ref()?.rsplit_once('@')?;
-        let parts: Vec<String> = name.split('/').map(str::to_owned).collect();
-        return kerberos.rules.name(&parts, realm, realm).ok().map(|it| Principal::user(&it));
+        return TicketSource::user(kerberos).map(|it| Principal::user(&it));
     }
     if outgoing.protocol != Protocol::Ssl {
         return own_login(outgoing).map(|it| it.user);
@@ -118,24 +235,27 @@ fn own_user(config: &ServerConfig) -> Option<Principal> {
     Some(Principal::user(&listener.mapping.name(&subject)?))
 }
 
-/// Open connections need no ticket, so nothing else shows that the next election would fail.
-fn not_renewed(state: &HttpState, login: &ClientSecurity) -> Option<String> {
-    let view = state.view()?;
-    let mut listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
-    let why = listeners.find_map(|it| login.renewal_failure(&it.host))?;
-    Some(format!(
-        "this controller cannot renew its ticket or token: {why}. Once it has expired, new connections to other controllers fail, \
-         and so does the next election. Repair that before you restart a controller"
-    ))
+/// A broker that never registers is missing from the metadata, so nothing else would show it.
+fn missing_broker(id: NodeId, image: &Image, uptime: Duration) -> Option<String> {
+    (uptime > BROKER_REGISTERS_WITHIN && image.cluster.broker(id).is_none()).then(|| {
+        format!(
+            "broker {id} of this combined node has not registered. Its own log says why. If it was not started, check whether a disk in \
+             log.dirs hangs"
+        )
+    })
+}
+
+fn expires_at(expires_ms: i64, now_ms: i64) -> String {
+    let verb = if expires_ms <= now_ms { "expired" } else { "expires" };
+    format!("{verb} at {}", utc_text(expires_ms))
 }
 
 fn expiring(expires_ms: i64, now_ms: i64) -> Option<String> {
-    let verb = if expires_ms <= now_ms { "expired" } else { "expires" };
     (expires_ms < now_ms + EXPIRES_SOON_MS).then(|| {
         format!(
-            "a certificate of this controller, or of its authority, {verb} at {}. After that time, new connections may fail. Replace \
+            "a certificate of this controller, or of its authority, {}. After that time, new connections may fail. Replace \
              it in the store: Quorate reads that again without a restart",
-            utc_text(expires_ms)
+            expires_at(expires_ms, now_ms)
         )
     })
 }
@@ -179,11 +299,16 @@ mod tests {
         image
             .apply(&RegisterBrokerRecord { broker_id: 7, features, ..Default::default() }.into())
             .unwrap();
-        let (risks, day) = (Risks { login: None }, 24 * 3_600);
+        let (risks, day) = (Risks::default(), 24 * 3_600);
         assert_eq!(risks.find(&image, Some(15 * day), 0), []);
         image.apply(&level(25).into()).unwrap();
         let found = risks.find(&image, Some(13 * day), 0);
         assert!(found[0].1.starts_with("broker 7 supports metadata.version 1 to 21"), "{found:?}");
         assert!(found[1].1.contains("expires at 1970-01-14"), "{found:?}");
+
+        let missing = |id, seconds| {
+            missing_broker(NodeId(id), &image, Duration::from_secs(seconds)).is_some()
+        };
+        assert_eq!([missing(7, 600), missing(8, 10), missing(8, 600)], [false, false, true]);
     }
 }

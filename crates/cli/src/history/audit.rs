@@ -1,5 +1,6 @@
 //! The audits of the controllers, read from their files while they may be written to.
 
+use super::entry::kind_of;
 use super::gather::Gathered;
 use super::time_argument::parse_utc;
 use quorate_base::{Epoch, Offset};
@@ -10,15 +11,34 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::rc::Rc;
 
 /// One line.
 #[derive(Clone, Debug)]
 pub struct Line {
     /// When it was written, in milliseconds since the Unix epoch.
     pub time_ms: i64,
-    /// All of it.
-    pub value: Value,
+    /// The last offset of its records, if it has any.
+    last: Option<Offset>,
+    /// As parsed JSON, the lines would need fourteen times as much memory.
+    text: Rc<[u8]>,
 }
+
+impl Line {
+    /// The line with this text, which is the JSON of `value`.
+    pub fn new(time_ms: i64, value: &Value, text: &[u8]) -> Line {
+        Line { time_ms, last: value["records"]["last"].as_i64(), text: text.into() }
+    }
+
+    /// All of it.
+    pub fn value(&self) -> Value {
+        serde_json::from_slice(&self.text).unwrap_or_default()
+    }
+}
+
+/// A record and its line get their times from the same clock. If they are further apart than this, the line is of another cluster, or
+/// of an earlier one with the same id: offsets and epochs are alike in all of them.
+const COMMIT_MS_MAX: u64 = 600_000;
 
 /// Files, and what was read of them.
 #[derive(Debug)]
@@ -29,6 +49,8 @@ pub struct Audits {
     read: BTreeMap<(u64, u64), u64>,
     /// Lines whose records are to be looked up, by epoch and first offset.
     by_records: BTreeMap<(Epoch, Offset), Line>,
+    /// Lines that stand for several changes, with their first and last offset.
+    counted: Vec<(Offset, Offset, Line)>,
     /// Lines that no line of the log answers to, as they were read.
     others: Vec<Line>,
     /// Lines that are none.
@@ -38,8 +60,8 @@ pub struct Audits {
 impl Audits {
     /// Of directories or single files.
     pub fn new(places: Vec<PathBuf>) -> Audits {
-        let (read, by_records, others) = Default::default();
-        Audits { places, gathered: None, read, by_records, others, unreadable: 0 }
+        let (read, by_records, counted, others) = Default::default();
+        Audits { places, gathered: None, read, by_records, counted, others, unreadable: 0 }
     }
 
     /// Of running controllers.
@@ -89,36 +111,50 @@ impl Audits {
         let read = serde_json::from_slice::<Value>(line).ok();
         let line = read.and_then(|value| {
             let time_ms = parse_utc(value["time"].as_str()?)?;
-            Some(Line { time_ms, value })
+            Some((Line::new(time_ms, &value, line), value))
         });
-        let Some(line) = line else {
+        let Some((line, value)) = line else {
             self.unreadable += 1;
             return;
         };
-        let records = &line.value["records"];
+        let (records, offsets) = (&value["records"], &value["offsets"]);
+        if let Some((first, last)) = offsets["first"].as_i64().zip(offsets["last"].as_i64()) {
+            self.counted.push((first, last, line.clone()));
+        }
         let epoch = records["epoch"].as_i64().and_then(|it| Epoch::try_from(it).ok());
         match epoch.zip(records["first"].as_i64()) {
             Some(key) => drop(self.by_records.insert(key, line)),
             // That an audit began or ended is not history.
-            None if line.value["event"] == "started" || line.value["event"] == "ended" => {}
+            None if value["event"] == "started" || value["event"] == "ended" => {}
             None => self.others.push(line),
         }
     }
 
-    /// The line of whoever had this part of the log written.
-    pub fn of(&self, first: Offset, last: Offset, epoch: Epoch) -> Option<&Line> {
+    /// The line of whoever had this part of the log written at that time.
+    pub fn of(&self, (first, last, epoch): (Offset, Offset, Epoch), time_ms: i64) -> Option<&Line> {
         let (key, line) = self.by_records.range(..=(epoch, first)).next_back()?;
-        let line_last = line.value["records"]["last"].as_i64()?;
-        (key.0 == epoch && last <= line_last).then_some(line)
+        let line_last = line.last?;
+        let is_then = line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX;
+        (key.0 == epoch && last <= line_last && is_then).then_some(line)
+    }
+
+    /// For a change without a line of its own: the line with the fewest offsets among those that may have counted it.
+    /// `kinds` are those of what it changed.
+    pub fn counting(&self, offset: Offset, time_ms: i64, kinds: &[&str]) -> Option<&Line> {
+        let around = self.counted.iter().filter(|(first, last, line)| {
+            (*first..=*last).contains(&offset) && line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX
+        });
+        let can_cause = |line: &Line| {
+            line.value()["api"].as_str().and_then(kind_of).is_some_and(|it| kinds.contains(&it))
+        };
+        let around = around.filter(|(_, _, line)| can_cause(line));
+        around.min_by_key(|(first, last, _)| last.abs_diff(*first)).map(|(_, _, line)| line)
     }
 
     /// Takes the lines whose records are before this offset, each with their first and last offset and their epoch.
     pub fn take_before(&mut self, offset: Offset) -> Vec<((Offset, Offset, Epoch), Line)> {
-        let last = |line: &Line| line.value["records"]["last"].as_i64();
-        let old =
-            self.by_records.extract_if(.., |_, line| last(line).is_some_and(|it| it < offset));
-        old.filter_map(|((epoch, first), line)| Some(((first, last(&line)?, epoch), line)))
-            .collect()
+        let old = self.by_records.extract_if(.., |_, line| line.last.is_some_and(|it| it < offset));
+        old.filter_map(|((epoch, first), line)| Some(((first, line.last?, epoch), line))).collect()
     }
 
     /// The lines without records that were read since the last call, by time.
@@ -149,7 +185,9 @@ mod tests {
         let mut audits = Audits::new(vec![dir.path().to_owned()]);
         audits.read_on().unwrap();
         let who = |epoch, first, last| {
-            audits.of(first, last, epoch).map(|it| it.value["principal"].clone())
+            audits
+                .of((first, last, epoch), 1_795_387_105_000)
+                .map(|it| it.value()["principal"].clone())
         };
         assert_eq!(who(1, 10, 12), Some("a".into()));
         // A large decision is appended in several batches.
@@ -158,6 +196,7 @@ mod tests {
         assert_eq!(who(1, 9, 9), None);
         assert_eq!(who(1, 31, 31), None);
         assert_eq!(who(3, 13, 13), None);
+        assert!(audits.of((10, 12, 1), 1_795_000_000_000).is_none(), "that was another cluster");
     }
 
     #[test]

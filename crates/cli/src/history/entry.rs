@@ -10,6 +10,9 @@ use std::fmt::Write;
 
 /// Changes told one by one in a text.
 const CHANGES_TOLD: usize = 20;
+/// How much is shown of a client id, and of other names that a client has chosen.
+const CLIENT_ID_CHARS_MAX: usize = 64;
+const NAME_CHARS_MAX: usize = 256;
 
 /// One entry.
 #[derive(Clone, Debug)]
@@ -22,6 +25,8 @@ pub struct Entry {
     pub asked: Option<Line>,
     /// What changed.
     pub changes: Vec<Change>,
+    /// The number of changes of other topics or kinds that a filter has removed. They have the same offsets.
+    pub hidden: usize,
 }
 
 /// Which entries are wanted.
@@ -48,7 +53,8 @@ impl Filter {
     pub fn apply(&self, mut entry: Entry) -> Option<Entry> {
         let too_early = self.since_ms.is_some_and(|since| entry.time_ms < since);
         let too_late = self.until_ms.is_some_and(|until| entry.time_ms > until);
-        let asked = entry.asked.as_ref().map(|it| &it.value);
+        let asked = entry.asked.as_ref().map(Line::value);
+        let asked = asked.as_ref();
         let text = |name: &str| asked.and_then(|it| it[name].as_str());
         let other_principal = self.principal.as_ref().is_some_and(|wanted| {
             let is =
@@ -64,7 +70,7 @@ impl Filter {
         if too_early || too_late || other_principal || other_api || was_accepted {
             return None;
         }
-        let is_only_request = entry.changes.is_empty();
+        let (is_only_request, count) = (entry.changes.is_empty(), requested(&entry.changes));
         if let Some(topic) = &self.topic {
             let spoken_of = is_only_request && asked.is_some_and(|it| mentions(it, topic));
             entry.changes.retain(|it| it.topic.as_ref() == Some(topic));
@@ -81,12 +87,17 @@ impl Filter {
                 return None;
             }
         }
+        entry.hidden += count - requested(&entry.changes);
         Some(entry)
     }
 }
 
+fn requested(changes: &[Change]) -> usize {
+    changes.iter().filter(|it| super::REQUESTED.contains(&it.kind)).count()
+}
+
 /// The kind of change that a request is for. It is needed when the metadata log no longer has the records.
-fn kind_of(api: &str) -> Option<&'static str> {
+pub fn kind_of(api: &str) -> Option<&'static str> {
     let kinds = [
         ("Acls", "acl"),
         ("Broker", "broker"),
@@ -136,7 +147,7 @@ impl Entry {
             shown.insert("lastOffset".to_owned(), json!(last));
             shown.insert("epoch".to_owned(), json!(epoch));
         }
-        let asked = self.asked.as_ref().map_or(Value::Null, |it| it.value.clone());
+        let asked = self.asked.as_ref().map_or(Value::Null, Line::value);
         shown.insert("request".to_owned(), asked);
         let changes = self.changes.iter().map(
             |it| json!({ "kind": it.kind, "key": it.key, "before": it.before, "after": it.after }),
@@ -154,10 +165,13 @@ impl Entry {
                 false => write!(out, "  offsets {first}-{last} epoch {epoch}"),
             };
         }
-        if let Some(asked) = &self.asked {
-            let _ = write!(out, "  {}", printable(&request_text(&asked.value)));
+        if let Some(asked) = self.asked.as_ref().map(Line::value) {
+            let is_counted = self.records.is_some() && asked.get("offsets").is_some();
+            let doubt = if is_counted { "probably one of these: " } else { "" };
+            let _ = write!(out, "  {doubt}{}", printable(&request_text(&asked)));
             if self.records.is_some() && self.changes.is_empty() {
-                let _ = write!(out, " {}", printable(&asked.value["parameters"].to_string()));
+                let what = asked.get("accepted").unwrap_or(&asked["parameters"]);
+                let _ = write!(out, " {}", printable(&what.to_string()));
             }
         }
         out.push('\n');
@@ -166,6 +180,13 @@ impl Entry {
         }
         if let Some(more) = self.changes.len().checked_sub(CHANGES_TOLD).filter(|it| *it > 0) {
             let _ = writeln!(out, "    ... and {more} more; --json shows all");
+        }
+        if self.hidden > 0 {
+            let _ = writeln!(
+                out,
+                "    ... and {} change(s) of other things, which the filter hides",
+                self.hidden
+            );
         }
         out
     }
@@ -178,12 +199,45 @@ pub fn asker_text(value: &Value) -> String {
     let who = text("principal").unwrap_or("somebody");
     // Anybody can put any name into an Envelope. It only counts if the sender may forward requests.
     if let Some(sender) = text("deniedPrincipal") {
-        return printable(&format!("{api} by {sender}, who claimed to forward it for {who}"));
+        return printable(&format!(
+            "{api} by {sender}, who claimed to forward it for {}",
+            quoted(who, NAME_CHARS_MAX)
+        ));
     }
     let from = text("clientAddress").unwrap_or("somewhere");
     let program = text("clientId").filter(|it| !it.is_empty());
-    let program = program.map(|it| format!(" ({it})")).unwrap_or_default();
+    let program =
+        program.map(|it| format!(" ({})", quoted(it, CLIENT_ID_CHARS_MAX))).unwrap_or_default();
     printable(&format!("{api} by {who} at {from}{program}"))
+}
+
+/// A name that a client has chosen. Unless it is one plain word, it is in quotes, so that it cannot pass for a part of the history.
+fn quoted(name: &str, chars_max: usize) -> String {
+    let shown: String = name.chars().take(chars_max).collect();
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-:/@=*".contains(it);
+    match (shown.len() == name.len(), shown.chars().all(is_plain)) {
+        (true, true) => shown,
+        (true, false) => format!("{shown:?}"),
+        (false, _) => format!("{shown:?}..."),
+    }
+}
+
+/// Whether a line stands for changes of which it does not name all topics.
+pub fn may_hide_topics(value: &Value) -> bool {
+    if let Some(event) = value["event"].as_str() {
+        return matches!(event, "changesSuppressed" | "linesLost");
+    }
+    let is_cut =
+        |name: &str| value[name].get("cut").is_some() || value["more"][name].as_u64() > Some(0);
+    // The results of ACLs have numbers instead of names.
+    let names_all = match value["api"].as_str().and_then(kind_of) {
+        Some("acl") => !is_cut("parameters"),
+        Some("topic" | "config" | "partition") => {
+            !is_cut("results") || value["accepted"]["more"] == 0
+        }
+        _ => true,
+    };
+    value["records"].is_object() && !names_all
 }
 
 fn request_text(value: &Value) -> String {
@@ -195,7 +249,13 @@ fn request_text(value: &Value) -> String {
             "changesSuppressed" => {
                 let who = text("principal").unwrap_or("several principals");
                 let api = text("api").unwrap_or("several APIs");
-                format!("{count} more changes of {who} by {api} were counted by node {node}")
+                let offsets = value
+                    .get("offsets")
+                    .map(|it| format!(", between offsets {} and {}", it["first"], it["last"]));
+                format!(
+                    "{count} more changes of {who} by {api} were counted by node {node}{}",
+                    offsets.unwrap_or_default()
+                )
             }
             "linesLost" => format!("{count} line(s) of the audit of node {node} were lost"),
             "denialsSuppressed" => {
@@ -204,7 +264,7 @@ fn request_text(value: &Value) -> String {
                 format!("{count} more denials of {who} in {api} were counted by node {node}")
             }
             "loginFailed" | "loginsSuppressed" => {
-                let who = text("claimedPrincipal").unwrap_or("somebody");
+                let who = quoted(text("claimedPrincipal").unwrap_or("somebody"), NAME_CHARS_MAX);
                 let how = text("mechanism").unwrap_or("several mechanisms");
                 let from = text("clientAddress").unwrap_or("several addresses");
                 let attempt = format!("login as {who} by {how} from {from}");
@@ -218,16 +278,24 @@ fn request_text(value: &Value) -> String {
     }
     let mut out = asker_text(value);
     let _ = write!(out, ": {}", text("outcome").unwrap_or("unknown"));
+    if value["parameters"]["validateOnly"] == true {
+        out += " as a check that changes nothing";
+    }
     if let Some(denied) = value["denied"].as_array() {
         for it in denied {
             let (what, on) = (it["operation"].as_str(), it["resource"].as_str());
-            let _ = write!(out, ", {} on {}", what.unwrap_or("?"), on.unwrap_or("?"));
+            let _ = write!(
+                out,
+                ", {} on {}",
+                what.unwrap_or("?"),
+                quoted(on.unwrap_or("unknown"), NAME_CHARS_MAX)
+            );
         }
     } else if let Some(results) = value["results"].as_array() {
         for it in results.iter().filter(|it| it["error"] != "NONE") {
             let _ = write!(out, ", {}", it["error"].as_str().unwrap_or("?"));
             if let Some(item) = it["item"].as_str() {
-                let _ = write!(out, " for {item}");
+                let _ = write!(out, " for {}", quoted(item, NAME_CHARS_MAX));
             }
         }
     }
@@ -270,9 +338,10 @@ mod tests {
             after: json!({ "leader": 2, "isr": [1, 2] }),
         };
         let changes: Vec<Change> = topics.iter().map(change).collect();
-        let asked = (!asked.is_null()).then_some(Line { time_ms: 5000, value: asked });
+        let asked =
+            (!asked.is_null()).then(|| Line::new(5000, &asked, asked.to_string().as_bytes()));
         let records = (!changes.is_empty()).then_some((10, 11, 3));
-        Entry { time_ms: 5000, records, asked, changes }
+        Entry { hidden: 0, time_ms: 5000, records, asked, changes }
     }
 
     fn asked() -> Value {
@@ -339,7 +408,7 @@ mod tests {
         });
         let shown = entry(line, &["a\u{7}"]).to_text();
         assert_eq!(shown.lines().count(), 2, "{shown}");
-        assert!(shown.contains("User:\\u{1b}[2K\\u{a}forged\\u{202e} by PLAIN"), "{shown}");
+        assert!(shown.contains(r#""User:\u{1b}[2K\nforged\u{202e}" by PLAIN"#), "{shown}");
         assert!(!shown.replace('\n', "").contains(char::is_control), "{shown}");
     }
 
@@ -355,5 +424,23 @@ mod tests {
         ] {
             assert_eq!(mentions(&json!([text]), "t"), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn chosen_names_cannot_pass_for_history() {
+        let forged = "x): denied, by User:alice (y";
+        let line = json!({ "api": "DeleteTopics", "principal": "User:bob", "clientAddress": "::1", "clientId": forged });
+        assert_eq!(asker_text(&line), format!("DeleteTopics by User:bob at ::1 (\"{forged}\")"));
+        assert_eq!(quoted("abc", 2), "\"ab\"...");
+    }
+
+    #[test]
+    fn incomplete_lines_are_known() {
+        let line = |api: &str, accepted: Value| json!({ "api": api, "records": {}, "accepted": accepted, "parameters": { "cut": "" }, "more": { "results": 5 } });
+        assert!(!may_hide_topics(&line("DeleteTopics", json!({ "more": 0 }))));
+        assert!(may_hide_topics(&line("DeleteTopics", json!({ "more": 1 }))));
+        assert!(may_hide_topics(&line("DeleteTopics", Value::Null)));
+        assert!(may_hide_topics(&line("CreateAcls", json!({ "more": 0 }))));
+        assert!(may_hide_topics(&json!({ "event": "changesSuppressed" })));
     }
 }

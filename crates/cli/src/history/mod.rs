@@ -4,17 +4,18 @@ pub mod audit;
 pub mod changes;
 pub mod entry;
 mod gather;
+pub mod sources;
 pub mod time_argument;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated, timeout, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::quorum::leader::explain_delay;
-use crate::quorum::observe;
+use crate::quorum::{observe, questions};
 use crate::shadow::arguments::{Bootstrap, wall_ms};
 use audit::Audits;
 use clap::Command;
-use entry::{Entry, Filter};
+use entry::{Entry, Filter, may_hide_topics};
 use gather::Gathered;
 use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controller_addresses};
 use quorate_config::address::parse_host_port;
@@ -88,6 +89,9 @@ const KINDS: [&str; 14] = [
 /// The kinds of changes that mostly a user requests.
 const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
 
+/// How many incomplete lines of the audit are named.
+const DOUBTS_NAMED: usize = 3;
+
 /// While following: how long a change that is in the log waits for its line in the audit, which comes
 /// when it is answered.
 const AUDIT_LAG: Duration = Duration::from_secs(2);
@@ -100,7 +104,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if request.addresses.is_empty() {
         parsed.refuse(&["command-config", "timeout-ms"], "when only directories are read")?;
     }
-    let client = client_options(parsed, LiveOptions::client())?;
+    let mut defaults = LiveOptions::client();
+    if request.follow {
+        // Else a leader that freezes would hide the changes of its successor for long.
+        defaults.request_timeout = questions::TIMEOUT;
+    }
+    let client = client_options(parsed, &request.addresses, defaults)?;
     match request.run(client) {
         // Whoever reads the output has seen enough.
         Err(Stop::Output(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -203,10 +212,12 @@ impl Request {
 
     fn run(&self, client: Options) -> Result<(), Stop> {
         let addresses = controller_addresses(&self.addresses, &client);
+        sources::check_same_cluster(&self.audits, &addresses, &client, self.timeout)?;
         let mut audits = if self.audits.is_empty() {
             let quorum = Quorum::new(addresses.clone(), client.clone(), self.timeout)
                 .on_delay(explain_delay);
-            let controllers = observe::addresses(&mut quorum.describe().map_err(Failure::from)?);
+            let controllers =
+                observe::distinct_addresses(&mut quorum.describe().map_err(Failure::from)?);
             Audits::gathered(Gathered::start(
                 controllers,
                 &client,
@@ -220,8 +231,18 @@ impl Request {
         let mut history = History::new(audits, self);
         let mut damage = None;
         if self.addresses.is_empty() {
-            damage = read_directory(furthest(&self.directories)?, &mut |it| history.take(&it))
-                .map_err(Failure::from)?;
+            let directory = furthest(&self.directories)?;
+            damage =
+                read_directory(directory, &mut |it| history.take(&it)).map_err(Failure::from)?;
+            let offsets = history.entries.iter().filter_map(|(it, _)| Some(it.records?.0));
+            if let Some(committed) = sources::committed_in(directory)
+                && let Some(first) = offsets.filter(|it| *it >= committed).min()
+            {
+                eprintln!(
+                    "{} does not know whether the changes from offset {first} on were committed. The running controllers do",
+                    directory.display()
+                );
+            }
         } else {
             let options = LiveOptions::anonymous(addresses, client);
             let mut live = LiveImage::new(options).with_events();
@@ -260,11 +281,20 @@ struct History<'a> {
     entries: VecDeque<(Entry, Instant)>,
     began: Option<i64>,
     has_printed: bool,
+    /// The newest lines that may be about the wanted topic without naming it, and how many there are.
+    doubtful: (VecDeque<Entry>, usize),
 }
 
 impl<'a> History<'a> {
     fn new(audits: Audits, request: &'a Request) -> History<'a> {
-        History { audits, request, entries: VecDeque::new(), began: None, has_printed: false }
+        History {
+            audits,
+            request,
+            entries: VecDeque::new(),
+            began: None,
+            has_printed: false,
+            doubtful: Default::default(),
+        }
     }
 
     /// Takes what is in the log, unless nothing changed.
@@ -281,6 +311,7 @@ impl<'a> History<'a> {
                 // The audit logs mostly reach further back than the metadata log.
                 for (records, line) in self.audits.take_before(event.first) {
                     self.keep(Entry {
+                        hidden: 0,
                         time_ms: line.time_ms,
                         records: Some(records),
                         asked: Some(line),
@@ -294,20 +325,51 @@ impl<'a> History<'a> {
         if changes.is_empty() {
             return;
         }
+        // The settings of a topic come and go with it.
+        let is_of_topic = changes.iter().any(|it| it.kind == "topic");
+        let kinds = REQUESTED.into_iter().filter(|kind| changes.iter().any(|it| it.kind == *kind));
+        let kinds: Vec<&str> = kinds.filter(|it| !is_of_topic || *it == "topic").collect();
+        let counted = || self.audits.counting(event.first, event.time_ms, &kinds);
         let entry = Entry {
+            hidden: 0,
             time_ms: event.time_ms,
             records: Some((event.first, event.last, event.epoch)),
-            asked: self.audits.of(event.first, event.last, event.epoch).cloned(),
+            asked: self
+                .audits
+                .of((event.first, event.last, event.epoch), event.time_ms)
+                .or_else(counted)
+                .cloned(),
             changes,
         };
         self.keep(entry);
     }
 
     fn keep(&mut self, entry: Entry) {
+        self.note_doubt(&entry);
         // Until it is known who asked, nothing can be said against it.
         let kept =
             if self.is_waiting(&entry) { Some(entry) } else { self.request.filter.apply(entry) };
         self.entries.extend(kept.map(|it| (it, Instant::now())));
+    }
+
+    /// Where the metadata log is gone, only the audit says what a request was about.
+    fn note_doubt(&mut self, entry: &Entry) {
+        let filter = &self.request.filter;
+        let is_old = entry.records.is_some() || self.began.is_some_and(|it| entry.time_ms < it);
+        let is_incomplete = || entry.asked.as_ref().is_some_and(|it| may_hide_topics(&it.value()));
+        if filter.topic.is_none() || !entry.changes.is_empty() || !is_old || !is_incomplete() {
+            return;
+        }
+        let at_that_time =
+            Filter { since_ms: filter.since_ms, until_ms: filter.until_ms, ..Filter::default() };
+        if filter.apply(entry.clone()).is_none()
+            && let Some(entry) = at_that_time.apply(entry.clone())
+        {
+            let (newest, count) = &mut self.doubtful;
+            *count += 1;
+            newest.push_front(entry);
+            newest.truncate(DOUBTS_NAMED);
+        }
     }
 
     /// Prints everything taken so far, the requests that changed nothing among it, by time.
@@ -323,6 +385,14 @@ impl<'a> History<'a> {
         }
         self.has_printed = true;
         self.read_audits()?;
+        if let (newest, count @ 1..) = &self.doubtful {
+            let times: Vec<String> = newest.iter().map(|it| line::time(it.time_ms)).collect();
+            eprintln!(
+                "{count} older line(s) of the audit do not name all that was changed, and may be about this topic too. Run the \
+                 command without --topic to see them, for example at {}",
+                times.join(", ")
+            );
+        }
         let filter = &self.request.filter;
         // While following, the newest may still wait for their lines.
         let recent_ms = wall_ms() - i64::try_from(AUDIT_LAG.as_millis()).unwrap_or(0);
@@ -373,13 +443,19 @@ impl<'a> History<'a> {
     fn read_audits(&mut self) -> Result<(), Stop> {
         self.audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
         for (entry, _) in &mut self.entries {
-            if let (None, Some((first, last, epoch))) = (&entry.asked, entry.records) {
-                entry.asked = self.audits.of(first, last, epoch).cloned();
+            if let (None, Some(records)) = (&entry.asked, entry.records) {
+                entry.asked = self.audits.of(records, entry.time_ms).cloned();
             }
         }
         for line in self.audits.take_others() {
             let time_ms = line.time_ms;
-            self.keep(Entry { time_ms, records: None, asked: Some(line), changes: Vec::new() });
+            self.keep(Entry {
+                hidden: 0,
+                time_ms,
+                records: None,
+                asked: Some(line),
+                changes: Vec::new(),
+            });
         }
         Ok(())
     }
@@ -435,6 +511,7 @@ mod tests {
     #[test]
     fn records_stay_in_the_order_of_their_offsets() {
         let entry = |time_ms, offset: Option<i64>| Entry {
+            hidden: 0,
             time_ms,
             records: offset.map(|at| (at, at, 1)),
             asked: None,

@@ -46,6 +46,7 @@ impl Bootstrap {
     pub fn unless(args: &Parsed, has_other: bool) -> Result<Option<Bootstrap>, Failure> {
         match (Bootstrap::given(args)?, has_other) {
             (None, false) => Bootstrap::of_session(args),
+            (None, true) if args.has("cluster") => Bootstrap::of_session(args),
             (given, _) => Ok(given),
         }
     }
@@ -64,16 +65,15 @@ impl Bootstrap {
                     "both QUORATE_CLUSTER and {VARIABLE} are set, and may name different clusters. Unset one"
                 )));
             }
-            let properties = read_properties(&file);
-            let properties = properties.map_err(|why| Failure::usage(why.to_string()))?;
             let source = format!("{}: bootstrap.servers", file.display());
-            let given = properties
-                .get("bootstrap.servers")
-                .or(properties.get("bootstrap.controllers"))
-                .map_or("", |it| it.value.as_str());
-            return Bootstrap::parse(given, &source).map(Some);
+            let bootstrap = Bootstrap::parse(&profile::address_list(&file)?, &source)?;
+            profile::check_other_files(args, &bootstrap.addresses)?;
+            return Ok(Some(bootstrap));
         }
-        list.map(|list| Bootstrap::parse(&list, VARIABLE)).transpose()
+        let Some(list) = list else { return Ok(None) };
+        let bootstrap = Bootstrap::parse(&list, VARIABLE)?;
+        profile::check_other_files(args, &bootstrap.addresses)?;
+        Ok(Some(bootstrap))
     }
 
     /// The controllers: where a broker was named, those that it reports.
@@ -160,7 +160,7 @@ pub fn cluster(
     stop: &AtomicBool,
 ) -> Result<LiveOptions, Failure> {
     let bootstrap = Bootstrap::from_args(args)?;
-    let client = client_options(args, quorate_shadow::client())?;
+    let client = client_options(args, &bootstrap.addresses, quorate_shadow::client())?;
     let addresses = bootstrap.controllers(&client);
     let patience = until.map_or(ANSWER_TIMEOUT, |it| it.saturating_duration_since(Instant::now()));
     let quorum = Quorum::new(addresses, client, patience);

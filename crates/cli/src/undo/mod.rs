@@ -1,21 +1,23 @@
 //! `quorate undo`: gives the metadata the values that it had before a change in `quorate history`.
 
+mod brokers;
+mod change;
 mod plan;
 
-use crate::args::{Parsed, bootstrap, command_config, flag, repeated, timeout, words};
+use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated, timeout, words};
 use crate::failure::Failure;
 use crate::history::furthest;
+use crate::history::sources::check_same_cluster;
+use crate::output::printable;
 use crate::quorum::leader::{quorum_of, refused};
+use change::{Change, Search};
 use clap::Command;
 use plan::Plan;
-use quorate_base::Offset;
-use quorate_client::{DescribedQuorum, LiveImage};
-use quorate_inspect::history::read_directory;
-use quorate_metadata::{Image, LogEvent, LogEventKind};
+use quorate_base::{Offset, utc_text};
+use quorate_client::{Connection, LiveImage};
 use quorate_protocol::{AnyRequest, AnyResponse};
-use quorate_storage::{FileDisk, MetaProperties};
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Describes the command line.
@@ -32,6 +34,10 @@ pub fn command() -> Command {
             words("OFFSET", "The offset of the change, or FIRST-LAST").required(true).num_args(1),
             bootstrap(),
             flag("execute", "Do it"),
+            option("topic", "NAME", "Only what was changed of this topic, as history selects it").conflicts_with("all"),
+            flag("all", "Everything, if the offsets change several topics, brokers or users"),
+            flag("without-broker", "Do not have a broker check settings of brokers first"),
+            flag("despite-later-changes", "Also if later changes have left a value as this change set it"),
             repeated(
                 "directory",
                 "DIR",
@@ -56,21 +62,22 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(parsed)?;
     let timeout = || Duration::from_millis(u64::from(quorum.left_ms().unsigned_abs()));
     let mut described = quorum.describe()?;
+    check_same_cluster(&directories, quorum.addresses(), quorum.options(), timeout())?;
+    let directory = (!directories.is_empty()).then(|| furthest(&directories)).transpose()?;
     let mut live = LiveImage::new(quorum.observer());
-    let mut change = Change::new(offsets);
-    live.report(timeout(), &mut |event| {
-        if directories.is_empty() {
-            change.take(&event);
+    let mut search = Search::new(offsets, directory.map(PathBuf::as_path));
+    live.report(timeout(), &mut |event| search.take(&event))?;
+    let Change { before, after, time_ms, changed_since } = search.finish(live.applied().offset)?;
+    let mut plan = Plan::new(&before, &after, live.image(), parsed.value("topic"));
+    if !parsed.has("despite-later-changes") {
+        for (value, offset) in changed_since.iter().filter(|(it, _)| plan.values.contains(*it)) {
+            plan.obstacles.push(format!(
+                "{} was changed again since, last at offset {offset}, to the same value. Somebody may have wanted that. If not, add \
+                 --despite-later-changes",
+                printable(value)
+            ));
         }
-    })?;
-    if !directories.is_empty() {
-        let directory = furthest(&directories)?;
-        check_cluster(directory, &described.cluster_id)?;
-        read_directory(directory, &mut |event| change.take(&event))?;
     }
-    let end = live.applied().offset;
-    let (before, after) = change.images(end, directories.is_empty())?;
-    let plan = Plan::new(&before, &after, live.image());
     if !plan.obstacles.is_empty() {
         let why = plan.obstacles.join("\n  ");
         return Err(Failure::failed(format!("the change at {word} cannot be undone:\n  {why}")));
@@ -80,22 +87,60 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             outln!("The change at {word} is already undone");
             return Ok(());
         }
+        if let Some(topic) = parsed.value("topic") {
+            return Err(Failure::failed(format!(
+                "the change at {word} has nothing of topic {topic} that can be undone"
+            )));
+        }
         return Err(Failure::failed(format!(
-            "the change at {word} cannot be undone: nobody requested it. The cluster follows its brokers and \
-             controllers itself"
+            "the change at {word} cannot be undone: it has only what the cluster decides itself, such as leaders of partitions \
+             and registrations. kafka-leader-election.sh elects the preferred leaders again"
         )));
     }
     // A rule or a missing permission must not stop it halfway.
     for request in plan.requests().into_iter().filter_map(as_check) {
-        send(&mut described, &request, "Nothing was changed")?;
+        send(described.leader.connection(), &request, "Nothing was changed")?;
+        if !parsed.has("without-broker") {
+            brokers::check(&request, live.image(), quorum.options())?;
+        }
     }
+    // Every cluster has a change at this offset.
+    outln!("Cluster {}, the change of {}:", printable(&described.cluster_id), utc_text(time_ms));
     for step in &plan.steps {
         outln!("{step}");
+    }
+    if plan.automatic > 0 {
+        outln!(
+            "{} other change(s) stay, because the cluster decides them itself: leaders and in-sync replicas of partitions, and registrations",
+            plan.automatic
+        );
     }
     if plan.changes_retention {
         outln!(
             "Records that brokers have deleted do not come back. With a shorter retention, or compaction, they delete more"
         );
+    }
+    if plan.changes_durability {
+        outln!(
+            "With unclean elections, or with fewer replicas in sync, a failure can lose acknowledged records"
+        );
+    }
+    // One entry may hold requests of several users, and a filter of history shows only a part of it. Parts that are
+    // undone already count too: what is left then is the part that was not meant.
+    let all = Plan::new(&before, &after, &after, None).subjects;
+    if !parsed.has("all") && !parsed.has("topic") && all.len() > 1 {
+        let subjects =
+            printable(&Vec::from_iter(all.iter().take(5).map(String::as_str)).join(", "));
+        let text = format!(
+            "Nothing was changed. These offsets change {} different things, such as {subjects}. Choose one with --topic NAME, or \
+             confirm all with --all, and add --execute",
+            all.len()
+        );
+        if parsed.has("execute") {
+            return Err(Failure::failed(text));
+        }
+        outln!("{text}");
+        return Ok(());
     }
     if !parsed.has("execute") {
         outln!("Nothing was changed. To undo the change at {word}, add --execute");
@@ -103,13 +148,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     for request in plan.requests() {
         send(
-            &mut described,
+            described.leader.connection(),
             &request,
             "Earlier steps are done. Run the command again without --execute to see what is left",
         )?;
     }
     live.catch_up(timeout())?;
-    let left = Plan::new(&before, &after, live.image());
+    let left = Plan::new(&before, &after, live.image(), parsed.value("topic"));
     if !left.steps.is_empty() || !left.obstacles.is_empty() {
         let left = [left.steps, left.obstacles].concat().join("\n  ");
         return Err(Failure::failed(format!(
@@ -130,9 +175,9 @@ fn as_check(mut request: AnyRequest) -> Option<AnyRequest> {
     Some(request)
 }
 
-/// Sends one request to the leader. An error of any part is a failure, whose message ends with `state`.
-fn send(described: &mut DescribedQuorum, request: &AnyRequest, state: &str) -> Result<(), Failure> {
-    let response = described.leader.connection().send(request)?;
+/// Sends one request. An error of any part is a failure, whose message ends with `state`.
+fn send(connection: &mut Connection, request: &AnyRequest, state: &str) -> Result<(), Failure> {
+    let response = connection.send(request)?;
     let refusals: Vec<String> = results(&response)
         .into_iter()
         .filter_map(|(code, message)| refused(code, message.as_deref()).err())
@@ -172,83 +217,10 @@ fn results(response: &AnyResponse) -> Vec<(i16, Option<String>)> {
     }
 }
 
-/// The metadata before and after the wanted offsets.
-struct Change {
-    offsets: RangeInclusive<Offset>,
-    before: Option<Box<Image>>,
-    after: Option<Box<Image>>,
-    /// The first offset that is known: the end of the snapshot.
-    begins: Offset,
-    voters: bool,
-}
-
-impl Change {
-    fn new(offsets: RangeInclusive<Offset>) -> Change {
-        Change { offsets, before: None, after: None, begins: 0, voters: false }
-    }
-
-    fn take(&mut self, event: &LogEvent) {
-        let is_wanted = event.last >= *self.offsets.start() && event.first <= *self.offsets.end();
-        match &event.kind {
-            LogEventKind::Snapshot(_) => {
-                let offsets = self.offsets.clone();
-                *self = Change { begins: event.first, ..Change::new(offsets) };
-            }
-            LogEventKind::Metadata { before, after, .. } if is_wanted => {
-                self.before.get_or_insert_with(|| before.clone());
-                self.after = Some(after.clone());
-            }
-            LogEventKind::Voters { .. } if is_wanted => self.voters = true,
-            _ => {}
-        }
-    }
-
-    fn images(self, end: Offset, is_live: bool) -> Result<(Box<Image>, Box<Image>), Failure> {
-        let first = *self.offsets.start();
-        if *self.offsets.end() >= end {
-            return Err(Failure::failed(format!(
-                "there is no change at offset {} yet: the committed log ends at {end}",
-                self.offsets.end()
-            )));
-        }
-        if first < self.begins {
-            let hint = match is_live {
-                true => {
-                    ". A controller's log directory reaches further back: name it with --directory"
-                }
-                false => "",
-            };
-            return Err(Failure::failed(format!(
-                "what was before offset {} is not known any more{hint}",
-                self.begins
-            )));
-        }
-        if self.voters {
-            return Err(Failure::failed(
-                "the voters changed there: quorate quorum add-controller and remove-controller change them again",
-            ));
-        }
-        self.before.zip(self.after).ok_or_else(|| {
-            Failure::failed(format!("no metadata changed at offset {first}: see quorate history"))
-        })
-    }
-}
-
 /// `4711`, or `4711-4720`.
 fn parse_offsets(text: &str) -> Option<RangeInclusive<Offset>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let number = |text: &str| text.parse::<Offset>().ok().filter(|it| *it >= 0);
     let (first, last) = (number(first)?, number(last)?);
     (first <= last).then_some(first..=last)
-}
-
-fn check_cluster(directory: &Path, cluster_id: &str) -> Result<(), Failure> {
-    let found = MetaProperties::load(&FileDisk, directory)?.map(|it| it.cluster_id);
-    match found {
-        Some(found) if found != cluster_id => Err(Failure::failed(format!(
-            "{} belongs to cluster {found}, and the running one is {cluster_id}",
-            directory.display()
-        ))),
-        _ => Ok(()),
-    }
 }

@@ -16,7 +16,7 @@ use quorate_protocol::ApiKey;
 use std::array;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// A number that only goes up.
@@ -88,6 +88,8 @@ pub struct Telemetry {
     pub incidents: Incidents,
     /// Broker processes that fast fencing cannot watch, because none of their listeners can be reached.
     pub unreachable_brokers: Counter,
+    /// The broker of a combined node.
+    pub supervised_broker: OnceLock<NodeId>,
     stopping: AtomicBool,
 }
 
@@ -107,6 +109,7 @@ impl Telemetry {
             elr_elections: Counter::default(),
             incidents: Incidents::new(clock),
             unreachable_brokers: Counter::default(),
+            supervised_broker: OnceLock::new(),
             stopping: AtomicBool::new(false),
         })
     }
@@ -353,6 +356,8 @@ pub struct CertificateStats {
     /// When the first one expires, in seconds since 1970; 0 if there is none.
     first_ends_seconds: AtomicI64,
     unusable_stores: AtomicU64,
+    /// Why a store or a keytab cannot be loaded now.
+    pub unusable_file: tokio::sync::watch::Sender<Option<String>>,
 }
 
 impl CertificateStats {
@@ -384,6 +389,26 @@ pub struct AuditStats {
     pub lost: LabelledCounter,
     /// Denials that were counted, but not logged one by one.
     pub suppressed: Counter,
+    /// The last change that got no line of its own: when, in milliseconds since 1970, and by whom.
+    pub last_counted_change: tokio::sync::watch::Sender<Option<(i64, String)>>,
+    /// The newest refusals that can keep a broker out: when, in milliseconds since 1970, and what.
+    refusals: Mutex<Vec<(i64, String)>>,
+}
+
+impl AuditStats {
+    /// Remembers a refusal for `quorate status`. It is no incident, because strangers can cause it.
+    pub fn note_refusal(&self, at_ms: i64, text: String) {
+        const KEPT: usize = 4;
+        let mut all = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|(_, known)| *known != text);
+        all.insert(0, (at_ms, text));
+        all.truncate(KEPT);
+    }
+
+    /// The newest refusals that differ from each other.
+    pub fn refusals(&self) -> Vec<(i64, String)> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
 }
 
 /// Requests to other controllers.
