@@ -158,6 +158,7 @@ fn moves(
         let size_mb = f64::from(cluster.loads[*step as usize].size_mb);
         let arrivals = to.iter().filter(|it| !from.contains(it)).count() + directories.len();
         moves.push(PartitionMove {
+            topic_id: None,
             partition: name,
             via: Vec::new(),
             leader: Some(id(old.leader_broker())),
@@ -385,6 +386,7 @@ mod tests {
     fn rebuild(input: PlanInput, partition: u32, brokers: &[i32]) -> Result<NewPlan, Refused> {
         let replica = |broker: &i32| WrongReplica {
             topic: "a".to_owned(),
+            topic_id: Some(quorate_base::Uuid::ZERO.to_string()),
             partition,
             broker: NodeId(*broker),
         };
@@ -405,6 +407,7 @@ mod tests {
         let plan = rebuild(input_in_sync(), 0, &[4]).unwrap();
         let [only] = plan.moves.as_slice() else { panic!("{:?}", plan.moves) };
         assert_eq!(only.via[0], [1, 4].map(NodeId), "the good copy leads first");
+        assert_eq!(only.topic_id, Some(quorate_base::Uuid::ZERO.to_string()));
         assert_eq!(only.via[1][0], NodeId(1));
         assert!(matches!(only.via[1][1], NodeId(2 | 3)), "{:?}", only.via);
         assert_eq!((only.via.len(), only.to.as_slice()), (2, &[4, 1].map(NodeId)[..]));
@@ -442,6 +445,10 @@ mod tests {
         };
         let why = refusal(rebuild(input.clone(), 2, &[4]));
         assert!(why.contains("a-2 stays as it is: it is being reassigned"), "{why}");
+        let mut other = input.clone();
+        other.state.topics.get_mut("a").unwrap().id = quorate_base::Uuid::ONE;
+        let why = refusal(rebuild(other, 0, &[4]));
+        assert!(why.contains("its topic was created again"), "{why}");
         let why = refusal(rebuild(input.clone(), 0, &[4, 1]));
         assert!(why.contains("no good copy is in sync"), "{why}");
         input.state.topics.get_mut("a").unwrap().partitions[0].isr = vec![NodeId(4)];

@@ -15,6 +15,8 @@ const USUAL_MB_PER_SECOND: f64 = 50.0;
 /// Replicas with wrong data, by partition.
 pub struct Rebuild {
     wrong: BTreeMap<TopicPartition, BTreeSet<NodeId>>,
+    /// The ids of the topics that were compared.
+    topic_ids: BTreeMap<String, String>,
     returns: bool,
     mb_per_second: f64,
 }
@@ -41,7 +43,9 @@ impl Rebuild {
             wrong.entry(name).or_default().insert(it.broker);
         }
         let limit = limits.throttle_bytes_per_second.map(|it| it as f64 / MB);
-        Rebuild { wrong, returns, mb_per_second: limit.unwrap_or(USUAL_MB_PER_SECOND) }
+        let topic_id = |it: &WrongReplica| Some((it.topic.clone(), it.topic_id.clone()?));
+        let topic_ids = replicas.iter().filter_map(topic_id).collect();
+        Rebuild { wrong, topic_ids, returns, mb_per_second: limit.unwrap_or(USUAL_MB_PER_SECOND) }
     }
 
     /// The replicas of partitions that do not have one on every broker already.
@@ -63,6 +67,7 @@ impl Rebuild {
             if spare >= wrong.len() {
                 found.extend(wrong.iter().map(|broker| WrongReplica {
                     topic: name.topic.clone(),
+                    topic_id: self.topic_ids.get(&name.topic).cloned(),
                     partition: name.partition,
                     broker: *broker,
                 }));
@@ -103,6 +108,10 @@ impl Rebuild {
         let (Some(info), Some(index)) = (partition(input, name), index) else {
             return Err("it does not exist any more".to_owned());
         };
+        let topic_id = input.state.topics.get(&name.topic).map(|it| it.id.to_string());
+        if self.topic_ids.get(&name.topic).is_some_and(|it| Some(it) != topic_id.as_ref()) {
+            return Err("its topic was created again since it was compared".to_owned());
+        }
         if info.is_moving() {
             return Err("it is being reassigned; repeat the request afterwards".to_owned());
         }
@@ -133,6 +142,7 @@ impl Rebuild {
         }
         let mut planned = PartitionMove {
             partition: copies.name.clone(),
+            topic_id: self.topic_ids.get(&copies.name.topic).cloned(),
             elects_leader: copies.leader.as_ref() == from.first(),
             leader: copies.leader,
             from,

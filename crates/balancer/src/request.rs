@@ -46,6 +46,9 @@ pub enum Request {
 pub struct WrongReplica {
     /// The topic.
     pub topic: String,
+    /// The topic's id. A topic that was created again has other data. Earlier versions did not store it.
+    #[serde(default)]
+    pub topic_id: Option<String>,
     /// The partition's number.
     pub partition: u32,
     /// The broker that has the replica.

@@ -1,6 +1,6 @@
 //! What a process sees of the Kafka cluster.
 
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -84,6 +84,8 @@ pub struct ObservedBroker {
 /// A partition.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ObservedPartition {
+    /// The id of its topic.
+    pub topic_id: Uuid,
     /// Its replicas in Kafka's order. During a reassignment: with those that are added and removed.
     pub replicas: Vec<NodeId>,
     /// Those that are in sync.

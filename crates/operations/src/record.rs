@@ -110,6 +110,9 @@ pub struct MovesPart {
 pub struct PartitionMove {
     /// The partition.
     pub partition: TopicPartition,
+    /// The id of its topic, if the move is only right for the data that this topic had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic_id: Option<String>,
     /// Its replicas when the plan was made.
     pub from: Vec<NodeId>,
     /// Its leader at that time.

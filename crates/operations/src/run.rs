@@ -270,7 +270,11 @@ fn adapt(
     let before = operation.changed.len();
     let mut has_changed = false;
     for (partition, goal) in goals {
-        let Some(state) = view.partition(partition) else {
+        let topic_id = goal.planned.and_then(|it| it.topic_id.as_ref());
+        let state = view.partition(partition);
+        let Some(state) =
+            state.filter(|it| topic_id.is_none_or(|id| *id == it.topic_id.to_string()))
+        else {
             change(operation, partition, None, "It was deleted.".to_owned());
             has_changed = true;
             continue;
@@ -324,14 +328,18 @@ fn adapt(
             continue;
         }
         has_changed = true;
-        // Replacing it would delete what may be the only good copy, and copy a wrong one.
-        if lost.iter().any(is_good) && !good_leads {
+        // Replacing it would delete a good copy. It may be the last one, or the only one with the oldest records.
+        if lost.iter().any(is_good) {
             let reason = format!(
-                "Brokers {lost:?} are dead, and no good copy leads. Start them, check the number of replicas, and repair it again."
+                "Brokers {lost:?} are dead, and keep their replicas. Start them, check the number of replicas, and repair it again."
             );
             change(operation, partition, None, reason);
             continue;
         }
+        // A broker that still has its wrong copy would keep it.
+        let repaired = goal.planned.filter(|it| !it.via.is_empty()).into_iter();
+        let wrong = repaired.flat_map(|it| &it.from).filter(|id| !goal.to.contains(id));
+        let banned: BTreeSet<NodeId> = banned.iter().chain(wrong).copied().collect();
         match view.replace(partition, &goal.to, &banned) {
             Some(to) => {
                 change(operation, partition, Some(to), format!("Brokers {lost:?} are dead."));

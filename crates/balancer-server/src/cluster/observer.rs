@@ -192,6 +192,7 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
         for (partition, it) in (0..).zip(&info.partitions) {
             let key = TopicPartition { topic: topic.clone(), partition };
             let observed_partition = ObservedPartition {
+                topic_id: info.id,
                 replicas: it.replicas.clone(),
                 in_sync: it.isr.clone(),
                 leader: it.leader,

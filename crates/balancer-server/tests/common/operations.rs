@@ -173,6 +173,7 @@ impl World {
 
     fn moves(&self) -> Vec<PartitionMove> {
         vec![PartitionMove {
+            topic_id: None,
             via: Vec::new(),
             partition: TopicPartition { topic: "orders".to_owned(), partition: 3 },
             from: vec![NodeId(1), NodeId(2)],

@@ -45,6 +45,7 @@ impl Repair {
                     repaired.push((target, checked));
                     replicas.extend(wrong.into_iter().map(|broker| WrongReplica {
                         topic: target.topic.clone(),
+                        topic_id: Some(target.topic_id.to_string()),
                         partition: target.partition.unsigned_abs(),
                         broker,
                     }));

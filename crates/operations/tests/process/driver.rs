@@ -278,6 +278,7 @@ impl Driver {
             }
         }
         let moves = self.plan.iter().map(|(partition, to)| PartitionMove {
+            topic_id: Some(self.cluster.partitions[partition].topic_id.to_string()),
             via: self.via.clone(),
             partition: partition.clone(),
             from: self.cluster.partitions[partition].replicas.clone(),

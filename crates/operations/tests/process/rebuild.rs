@@ -2,7 +2,7 @@
 
 use crate::driver::{Driver, call, partition};
 use quorate_balancer::{Request, WrongReplica};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use quorate_operations::*;
 use std::time::Duration;
 
@@ -14,7 +14,12 @@ fn cluster_to_repair() -> (Driver, Call) {
     driver.via = vec![[1, 3].map(NodeId).to_vec(), [1, 2].map(NodeId).to_vec()];
     driver.plan = vec![(partition(0), [3, 1].map(NodeId).to_vec())];
     driver.pass(MINUTE);
-    let wrong = WrongReplica { topic: "orders".to_owned(), partition: 0, broker: NodeId(3) };
+    let wrong = WrongReplica {
+        topic: "orders".to_owned(),
+        topic_id: None,
+        partition: 0,
+        broker: NodeId(3),
+    };
     (driver, call(Request::Rebuild { replicas: vec![wrong], returns: true }))
 }
 
@@ -155,4 +160,58 @@ fn repair_leaves_a_partition_that_has_moved() {
     (state.replicas, state.target) = ([3, 2].map(NodeId).to_vec(), None);
     driver.pass(10 * MINUTE);
     assert_eq!(driver.sent, []);
+}
+
+#[test]
+fn repair_leaves_a_topic_that_was_created_again() {
+    for moves in 0..2 {
+        let (mut driver, call) = cluster_to_repair();
+        driver.holds_moves = true;
+        driver.task(ClientRequest::Run(call));
+        driver.pass(MINUTE);
+        for _ in 0..moves {
+            driver.end_moves();
+            driver.pass(MINUTE);
+        }
+        driver.end_moves();
+        driver.sent.clear();
+        driver.cluster.partitions.get_mut(&partition(0)).unwrap().topic_id = Uuid::ONE;
+        driver.pass(10 * MINUTE);
+        assert_eq!(driver.sent, []);
+    }
+}
+
+/// Broker 1 leads, broker 2 follows, and the copy of broker 3 is wrong. Broker 0 gets the new one.
+fn moves_after_death_of(broker: NodeId, ended_moves: usize) -> Vec<Vec<NodeId>> {
+    let all = [1, 2, 3].map(NodeId);
+    let mut driver = Driver::new(&[&all]);
+    driver.cluster.brokers.insert(NodeId(4), driver.cluster.brokers[&NodeId(0)].clone());
+    driver.via = vec![all.to_vec(), [1, 2, 0].map(NodeId).to_vec()];
+    driver.plan = vec![(partition(0), all.to_vec())];
+    driver.pass(MINUTE);
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(cluster_to_repair().1));
+    driver.pass(MINUTE);
+    for _ in 0..ended_moves {
+        driver.end_moves();
+        driver.pass(MINUTE);
+    }
+    driver.cluster.brokers.get_mut(&broker).unwrap().is_alive = false;
+    driver.pass(30 * MINUTE);
+    let target = |it| if let KafkaRequest::Move(it) = it { Some(it.to) } else { None };
+    driver.sent.into_iter().filter_map(target).collect()
+}
+
+#[test]
+fn dead_good_follower_keeps_its_replica() {
+    for ended_moves in 0..2 {
+        let moves = moves_after_death_of(NodeId(2), ended_moves);
+        assert!(!moves.is_empty() && moves.iter().all(|it| it.contains(&NodeId(2))), "{moves:?}");
+    }
+}
+
+#[test]
+fn wrong_copy_does_not_replace_a_dead_spare() {
+    let moves = moves_after_death_of(NodeId(0), 0);
+    assert_eq!(moves.last(), Some(&[1, 2, 4].map(NodeId).to_vec()));
 }

@@ -296,6 +296,7 @@ fn plan(world: &World, parameters: &Parameters, prefers_high: bool) -> Result<Ne
             directories.extend(stays.map(|id| (*id, DISKS[1].to_owned())));
         }
         moves.push(PartitionMove {
+            topic_id: None,
             via: Vec::new(),
             partition: partition.clone(),
             from: it.replicas.clone(),
