@@ -161,6 +161,7 @@ mod tests {
             leader: None,
             replicas: Vec::new(),
             cleanup: Cleanup::Delete,
+            delete_retention_ms: None,
         }
     }
 

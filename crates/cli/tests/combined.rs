@@ -1,13 +1,13 @@
 //! Combined nodes, with a script as the broker.
 
-use crate::support::{Answer, decides, free_ports, quorate, wait_for};
+use crate::support::{Answer, Running, decides, free_ports, quorate, wait_for};
 use quorate_base::NodeId;
 use quorate_controller::is_replaced;
 use quorate_protocol::records::RegisterBrokerRecord;
 use quorate_storage::{Disk, FileDisk, read_properties};
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 const CLUSTER: &str = "MvDxzVmcRsaTz33bUuRU6A";
@@ -24,22 +24,6 @@ while [ -e broker.sh ] && { [ -z "$stops" ] || [ -e hold ]; }; do sleep 0.1; don
 struct Combined {
     home: TempDir,
     address: String,
-}
-
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Running {
-    fn exit_code(mut self) -> Option<i32> {
-        await_end(self.0.id());
-        self.0.wait().unwrap().code()
-    }
 }
 
 impl Combined {

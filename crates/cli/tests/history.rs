@@ -1,7 +1,7 @@
 //! The audit of three controllers and `quorate history` over it, across a failover: who changed what is
 //! found once, what was denied is found, what is secret is not.
 
-use crate::support::{Node, Server, decides, free_ports, quorate};
+use crate::support::{Node, Running, Server, decides, free_ports, quorate};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, Connection, NewTopic, Options};
@@ -20,7 +20,7 @@ use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode, Principal};
 use quorate_testkit::SimulatedBroker;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Long enough for a loaded machine; reached only by a failing test.
@@ -65,16 +65,6 @@ fn leader(controllers: &[Controller]) -> usize {
         }
         assert!(Instant::now() < deadline, "nobody leads");
         std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// A command that goes on until its end.
-struct Following(Child);
-
-impl Drop for Following {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -321,7 +311,7 @@ fn what_happens_is_told_as_it_happens() {
         .stdout(Stdio::piped())
         .spawn()
         .expect("the binary runs");
-    let mut following = Following(following);
+    let mut following = Running(following);
     let _broker = register(&address);
     let mut lines = BufReader::new(following.0.stdout.take().expect("a pipe")).lines();
     let mut next = || -> Value {

@@ -1,7 +1,7 @@
 //! `quorate verify` with brokers that fail, producers that do harm, and operators that make mistakes.
 
 use crate::scripted_brokers::{Brokers, Fault, State};
-use crate::support::DEADLINE;
+use crate::support::Running;
 use bytes::Bytes;
 use quorate_base::Uuid;
 use quorate_client::records::Compression;
@@ -11,7 +11,9 @@ use quorate_protocol::batch::{
 };
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The time of offset 0. Each offset is a millisecond later.
 const TIME: i64 = 1_700_000_000_000;
@@ -51,14 +53,9 @@ fn command(brokers: &Brokers) -> Command {
 fn expect(brokers: &Brokers, args: &[&str], exit_code: i32, text: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
     let out = || file.as_file().try_clone().unwrap();
-    let mut child = command(brokers).args(args).stdout(out()).stderr(out()).spawn().unwrap();
-    let started = Instant::now();
-    while child.try_wait().unwrap().is_none() && started.elapsed() < DEADLINE {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    child.kill().unwrap();
-    let (status, said) = (child.wait().unwrap(), fs::read_to_string(&file).unwrap());
-    assert!(status.code() == Some(exit_code) && said.contains(text), "{status}: {said}");
+    let child = command(brokers).args(args).stdout(out()).stderr(out()).spawn().unwrap();
+    let (code, said) = (Running(child).exit_code(), fs::read_to_string(&file).unwrap());
+    assert!(code == Some(exit_code) && said.contains(text), "{code:?}: {said}");
 }
 
 #[test]
@@ -298,4 +295,97 @@ fn tiered_segments_are_neither_read_nor_missed() {
     expect(&brokers, &[], 0, "identical");
     flip(&mut brokers.state(), 2, 3);
     expect(&brokers, &[], 1, "broker 2 is damaged");
+}
+
+#[test]
+fn lost_tombstone_is_told_from_an_expired_one() {
+    let tombstone = |offset| batch(offset, TopicRecord { value: None, ..keyed(1) });
+    let mut log = log(6);
+    log[3] = tombstone(3);
+    for policy in [Some("compact"), None] {
+        let brokers = Brokers::start(3, &log);
+        brokers.state().policy = policy;
+        // It has expired on broker 0, after the value. Broker 1 has lost it, and still has the value.
+        brokers.state().logs[0].remove(3);
+        brokers.state().logs[0].remove(1);
+        expect(&brokers, &[], 0, "identical");
+        brokers.state().logs[1].remove(3);
+        expect(
+            &brokers,
+            &[],
+            1,
+            "offset 3: records are missing on broker 1\n  broker 1: no tombstone",
+        );
+    }
+    // No value is left, but the tombstone is too young.
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    let young = [TopicRecord { value: None, timestamp_ms: now_ms, ..keyed(9) }];
+    log[4] =
+        with_position(&encode_topic_batch(&young, &encode_topic_records(&young), 0, None), 4, 1);
+    let brokers = Brokers::start(2, &log);
+    brokers.state().policy = Some("compact");
+    brokers.state().logs[1].remove(4);
+    expect(&brokers, &[], 1, "consumers miss that these keys were deleted");
+}
+
+#[test]
+fn records_with_one_copy_are_checked_for_damage() {
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().starts = vec![0, 4, 4];
+    flip(&mut brokers.state(), 0, 2);
+    expect(&brokers, &[], 1, "offset 2: the data of broker 0 is damaged");
+    // The followers refuse the damaged batch.
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().marks = vec![10, 6, 6];
+    flip(&mut brokers.state(), 0, 6);
+    expect(&brokers, &["--repair"], 1, "the copies on brokers 0, 1 and 2 are all wrong somewhere");
+}
+
+#[test]
+fn high_watermark_that_stands_still_is_no_success() {
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().uncommitted = 5;
+    expect(&brokers, &[], 4, "broker 0 has records up to offset 14, but the high watermark stays");
+}
+
+#[test]
+fn lost_end_below_the_high_watermark_is_named() {
+    for policy in ["delete", "compact"] {
+        let brokers = Brokers::start(3, &log(10));
+        brokers.state().policy = Some(policy);
+        brokers.state().logs[1].truncate(7);
+        expect(&brokers, &[], 1, "offsets 7 to 9: records are missing on broker 1");
+    }
+}
+
+#[test]
+fn damage_behind_a_gap_takes_few_reads() {
+    // With a wrong checksum, the header says where the batch is. With a wrong format, nothing does.
+    for (byte, place) in [(65, "offset 500: the data of broker 1"), (16, "broker 1 is damaged")] {
+        let log: Vec<_> = (0..502).map(|at| batch(at, keyed(at / 501))).collect();
+        let brokers = Brokers::start(3, &log);
+        brokers.state().policy = Some("compact");
+        let mut damaged = log[500].to_vec();
+        damaged[byte] ^= 1;
+        brokers.state().logs[1] = vec![damaged.into(), log[501].clone()];
+        let reads = Arc::new(AtomicUsize::new(0));
+        let count = reads.clone();
+        brokers.on_fetch(move |_, id, _| {
+            count.fetch_add(usize::from(id == 1), Ordering::Relaxed);
+            None
+        });
+        expect(&brokers, &[], 1, place);
+        assert!(reads.load(Ordering::Relaxed) < 80, "{reads:?} reads");
+    }
+}
+
+#[test]
+fn hundred_differences_hide_no_last_copy() {
+    let brokers = Brokers::start(3, &log(220));
+    brokers.state().policy = Some("compact");
+    (0..105).for_each(|at| flip(&mut brokers.state(), 2, 2 * at));
+    flip(&mut brokers.state(), 2, 215);
+    brokers.state().logs[0].remove(215);
+    brokers.state().logs[1].remove(215);
+    expect(&brokers, &["--repair"], 1, "no replica has a readable copy of offset 215");
 }

@@ -20,23 +20,30 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const PARTITIONS: i32 = 2;
-/// Topics with their settings. Deletions stay for a day: a broker that is down for longer misses them, and its old records are a real
+/// Topics with their settings. Deletions stay for five minutes, so they expire in a long run. A broker that is down for longer misses them, and its old records are a real
 /// difference. Segments have the smallest size that all versions allow, or get closed by time.
 const TOPICS: [(&str, &[&str]); 5] = [
     ("idempotent", &["segment.bytes=1048576", "retention.bytes=8000000"]),
     ("plain", &["segment.bytes=1048576", "retention.bytes=8000000"]),
-    ("transactional", &["segment.ms=10000"]),
+    ("transactional", &["segment.ms=10000", "retention.bytes=8000000"]),
     ("compacted", &COMPACTED),
     ("transactional-compacted", &COMPACTED),
 ];
-const COMPACTED: [&str; 3] =
-    ["cleanup.policy=compact", "segment.ms=3000", "min.cleanable.dirty.ratio=0.01"];
+const COMPACTED: [&str; 4] = [
+    "cleanup.policy=compact",
+    "segment.ms=3000",
+    "min.cleanable.dirty.ratio=0.01",
+    "delete.retention.ms=300000",
+];
+/// A long run writes and compares this many times more slowly, so that it can share a machine.
+const LONG_RUN_PACE: u32 = 10;
 
 #[test]
 fn healthy_replicas_never_differ() -> TestResult<()> {
     let minutes: Option<u64> =
         std::env::var("QUORATE_VERIFY_MINUTES").ok().and_then(|it| it.parse().ok());
     let duration = minutes.map_or(Duration::from_secs(15), |it| Duration::from_secs(it * 60));
+    let pace = if minutes.is_some() { LONG_RUN_PACE } else { 1 };
     let mut cluster = Cluster::builder("verify-load")
         .brokers(3, KafkaVersion::V3_9_1)
         .broker_version(2, KafkaVersion::V4_3_1)
@@ -53,12 +60,14 @@ fn healthy_replicas_never_differ() -> TestResult<()> {
         cluster.tool(Tool::Topics, &args)?.ok()?;
     }
     let writers: Vec<Writer> =
-        TOPICS.iter().map(|(topic, _)| Writer::start(&cluster, topic)).collect();
+        TOPICS.iter().map(|(topic, _)| Writer::start(&cluster, topic, pace)).collect();
 
     let start = Instant::now();
     let mut prng = Prng::new(u64::from(std::process::id()));
     let (mut finished, mut unfinished, mut bytes, mut rounds) = (0u32, 0u32, 0u64, 0u32);
     while rounds < 3 || start.elapsed() < duration {
+        let due = Duration::from_secs(2) * (pace - 1) * rounds;
+        std::thread::sleep(due.saturating_sub(start.elapsed()));
         rounds += 1;
         move_leaders(&cluster, &mut prng)?;
         // In a short run, one broker restarts once.
@@ -83,6 +92,7 @@ fn healthy_replicas_never_differ() -> TestResult<()> {
             finished += 1;
         } else {
             unfinished += 1;
+            println!("round {rounds} is not finished: {}", json["unfinished"][0]);
         }
         if restarts {
             cluster.await_brokers()?;
@@ -148,7 +158,7 @@ struct Writer {
 }
 
 impl Writer {
-    fn start(cluster: &Cluster, topic: &'static str) -> Writer {
+    fn start(cluster: &Cluster, topic: &'static str, pace: u32) -> Writer {
         let (ends, batches) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let (stop, count, addresses) = (ends.clone(), batches.clone(), cluster.bootstrap());
         let thread = std::thread::spawn(move || {
@@ -157,7 +167,7 @@ impl Writer {
             while !stop.load(Ordering::Relaxed) {
                 // After an error, a new producer goes on with other compression.
                 let compression = COMPRESSIONS[prng.below(5) as usize];
-                match write(&addresses, topic, compression, &mut prng, &stop, &count) {
+                match write(&addresses, topic, (compression, pace), &mut prng, &stop, &count) {
                     Ok(()) => since_success = Instant::now(),
                     Err(why) if since_success.elapsed() > 3 * DEADLINE => {
                         return Err(Failure(format!("nothing can be written to {topic}: {why}")));
@@ -183,7 +193,7 @@ impl Writer {
 fn write(
     addresses: &str,
     topic: &str,
-    compression: Compression,
+    (compression, pace): (Compression, u32),
     prng: &mut Prng,
     stop: &AtomicBool,
     count: &AtomicU64,
@@ -217,18 +227,23 @@ fn write(
         if is_transactional && number % 5 == 4 {
             if prng.below(3) == 0 { producer.abort()? } else { producer.commit()? }
         }
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20) * pace);
     }
     if is_transactional { producer.commit() } else { Ok(()) }
 }
 
-/// One of 500 keys; every tenth record deletes its key.
+/// Mostly one of 500 keys, and every tenth record deletes its key. Other keys are used for ten seconds, so their last values and
+/// deletions stay.
 fn record(prng: &mut Prng) -> TopicRecord {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |it| it.as_millis() as i64);
     let value: Vec<u8> = (0..prng.below(1000)).map(|_| prng.next_u64() as u8).collect();
+    let (key, deletes) = match prng.below(20) {
+        0 => (format!("key {} of {}", prng.below(3), now / 10_000), prng.below(2) == 0),
+        _ => (format!("key {}", prng.below(500)), prng.below(10) == 0),
+    };
     TopicRecord {
-        key: Some(format!("key {}", prng.below(500)).into()),
-        value: (prng.below(10) > 0).then(|| value.into()),
+        key: Some(key.into()),
+        value: (!deletes).then(|| value.into()),
         timestamp_ms: now,
         ..Default::default()
     }

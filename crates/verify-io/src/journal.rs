@@ -168,6 +168,7 @@ mod tests {
             leader: None,
             replicas: Vec::new(),
             cleanup: Cleanup::Delete,
+            delete_retention_ms: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Reads the replicas of a running cluster and compares them with [`quorate_verify`]. `quorate verify` and the balancer use it.
 #![forbid(unsafe_code)]
 
+mod endings;
 mod journal;
 mod pace;
 mod partition;

@@ -8,12 +8,12 @@ use crate::sample::Sample;
 use crate::target::Target;
 use crate::unpack::unpack;
 use quorate_base::{NodeId, Offset};
-use quorate_verify::{Cleanup, Comparer, Difference, Kind, Outcome};
+use quorate_verify::{Cleanup, Comparer, Difference, Endings, Kind, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// Before the second look. An election or a truncation is over then.
-const SECOND_LOOK_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const SECOND_LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How often a partition is compared if it moves meanwhile.
 const ATTEMPTS: usize = 3;
 
@@ -102,6 +102,7 @@ impl Checker {
         let outcome = run.read_again((offset, offset));
         outcome.differences.is_empty()
             && outcome.removed.is_empty()
+            && outcome.endings.first().is_none()
             && run.unfinished.is_empty()
             && run.stuck.is_empty()
     }
@@ -139,10 +140,12 @@ impl Run<'_> {
             ));
             (checked.more, checked.more_odd) = Default::default();
         }
+        checked.differences.sort_by_key(|it| it.first);
         Some(checked)
     }
 
-    /// Compares the records that some replicas have deleted already, among those that have them.
+    /// Compares the records that some replicas have deleted already, among those that have them. If that is one, it can
+    /// still be damaged.
     fn compare_oldest(&mut self, common: &Common, since: Offset, checked: &mut Checked) {
         // One replica may end before another one begins.
         let bounds = common.extents.values().flat_map(|it| [it.from, it.end.min(common.from)]);
@@ -152,7 +155,7 @@ impl Run<'_> {
                 common.extents.get(id).is_some_and(|it| it.from <= from && it.end >= end)
             };
             let (having, others): (BTreeSet<NodeId>, _) = self.active.iter().partition(has);
-            if having.len() >= 2 {
+            if !having.is_empty() {
                 self.active = having;
                 self.compare_range((from, end), false, checked);
                 self.active.extend(others);
@@ -167,7 +170,9 @@ impl Run<'_> {
             let mut outcome = self.pass(range, whole, to_the_end);
             if !to_the_end {
                 let removed = std::mem::take(&mut outcome.removed);
-                checked.unexplained = checked.unexplained.or(removed.first().map(|it| it.first));
+                let endings = std::mem::take(&mut outcome.endings);
+                let first = removed.first().map(|it| it.first).or(endings.first());
+                checked.unexplained = checked.unexplained.or(first);
                 outcome.more_removed = Default::default();
             }
             self.note_gaps(&outcome);
@@ -179,10 +184,11 @@ impl Run<'_> {
             self.look_again(&found, checked);
             checked.more += more_removed;
             checked.more_odd.extend(odd);
+            self.find_lost(outcome.endings, checked);
         }
     }
 
-    fn note_gaps(&mut self, outcome: &Outcome) {
+    pub(crate) fn note_gaps(&mut self, outcome: &Outcome) {
         if let Some((offset, why)) = &outcome.stopped {
             self.unfinished.push(format!("compared up to offset {offset} only: {why}"));
         }
@@ -219,10 +225,12 @@ impl Run<'_> {
             return comparer.finish();
         }
         if comparer.needs_later_records() && !self.read_later(&mut comparer, whole) {
-            return finish(comparer, Offset::MIN);
+            let mut outcome = comparer.finish();
+            outcome.removed.clear();
+            (outcome.more_removed, outcome.endings) = (Default::default(), Endings::default());
+            return outcome;
         }
-        // Newer ones may have been replaced since.
-        let mut outcome = finish(comparer, range.1);
+        let mut outcome = comparer.finish();
         if !self.stuck.is_empty() {
             // The next pass has them, without the replica that cannot be read there.
             outcome.differences.retain(|it| it.first < range.1);
@@ -266,7 +274,7 @@ impl Run<'_> {
     }
 
     /// Compares the records from the first to the last of these offsets.
-    fn read_again(&mut self, (first, last): (Offset, Offset)) -> Outcome {
+    pub(crate) fn read_again(&mut self, (first, last): (Offset, Offset)) -> Outcome {
         let range = (first, last + 1);
         let active = self.active.iter().copied();
         let mut comparer = Comparer::new(active, range, self.target.cleanup, unpack);
@@ -275,17 +283,4 @@ impl Run<'_> {
         self.note_gaps(&outcome);
         outcome
     }
-}
-
-/// The outcome, with only those records below `end` among the removed ones.
-fn finish(comparer: Comparer, end: Offset) -> Outcome {
-    let mut outcome = comparer.finish();
-    if outcome.removed.last().is_some_and(|it| it.last >= end) {
-        outcome.more_removed = Default::default();
-    }
-    outcome.removed.retain_mut(|it| {
-        it.last = it.last.min(end.saturating_sub(1));
-        it.first < end
-    });
-    outcome
 }

@@ -94,6 +94,11 @@ impl Replicas {
                 ClientError::Unexpected(format!("broker {broker} returned nothing for {target}: if the user has a quota, choose a rate below it"))
             })?;
             ClientError::check(what, found.error_code, None)?;
+            if let Some(other) = NodeId::known(found.preferred_read_replica) {
+                return Err(ClientError::Unexpected(format!(
+                    "broker {broker} returns no records of {target}, because its replica selector sends consumers to broker {other}"
+                )));
+            }
             let records = found.records.unwrap_or_default();
             Ok(Fetched {
                 records,

@@ -88,6 +88,8 @@ fn held_text(held: &Held) -> String {
         }
         Held::Nothing => "no records there, only later ones".to_owned(),
         Held::Compacted => "no records there, and no later ones with these keys".to_owned(),
+        Held::NoTombstone => "no tombstone there, although it cannot have expired".to_owned(),
+        Held::NoMarker => "no transaction marker there, although it cannot have expired".to_owned(),
         Held::Damaged(why) => format!("damaged: {why}"),
     }
 }
@@ -95,7 +97,12 @@ fn held_text(held: &Held) -> String {
 /// What readers of the topic notice.
 fn effect(it: &Difference, leader: Option<NodeId>) -> String {
     let odd = it.odd();
+    let has = |held: Held| it.copies.values().any(|it| *it == held);
     let seen = match it.kind() {
+        Kind::Missing if has(Held::NoTombstone) => "miss that these keys were deleted",
+        Kind::Missing if has(Held::NoMarker) => {
+            "of committed records may wait for ever, skip committed ones or get aborted ones"
+        }
         Kind::Damaged => "fail at this offset",
         Kind::Missing => "miss these records without an error",
         Kind::Undeleted => "get deleted records",
@@ -123,7 +130,9 @@ pub fn json(target: &Target, checked: &Checked) -> (Vec<Value>, Vec<Value>) {
             Held::Records { version, epoch } => {
                 object!({ "broker": id, "state": "records", "version": version, "leaderEpoch": epoch })
             }
-            Held::Nothing | Held::Compacted => object!({ "broker": id, "state": "missing" }),
+            Held::Nothing | Held::Compacted | Held::NoTombstone | Held::NoMarker => {
+                object!({ "broker": id, "state": "missing" })
+            }
             Held::Damaged(why) => object!({ "broker": id, "state": "damaged", "reason": why }),
         };
         object!({
@@ -162,6 +171,7 @@ mod tests {
             leader: Some(leader),
             replicas: vec![NodeId(1), NodeId(2), NodeId(3)],
             cleanup: Cleanup::Delete,
+            delete_retention_ms: None,
         };
         let copies = (1..).map(NodeId).zip(copies).collect();
         let differences = vec![Difference { first: 7, last: 9, copies }];

@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 /// How long a replica may fail until the others are compared without it. Brokers that restart take longer, and then the
 /// command says so.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a broker may return nothing below its high watermark until the records count as missing.
+const EMPTY_PATIENCE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// A broker that did not respond is asked again after this time.
 const DOWN_TIME: Duration = Duration::from_secs(300);
@@ -27,6 +29,10 @@ pub(crate) struct Run<'a> {
     failing: BTreeMap<NodeId, Instant>,
     pub(crate) unfinished: Vec<String>,
     pub(crate) stuck: BTreeMap<NodeId, String>,
+    /// Since when a replica returns nothing at an offset below its high watermark.
+    empty: BTreeMap<NodeId, (Offset, Instant)>,
+    /// The first offset of each replica on its own disks, when it was last asked.
+    pub(crate) starts: BTreeMap<NodeId, Offset>,
     /// The partition was moved or deleted since it was listed.
     pub(crate) is_outdated: bool,
 }
@@ -40,6 +46,8 @@ pub(crate) struct Extent {
     pub(crate) from: Offset,
     /// Its high watermark.
     pub(crate) end: Offset,
+    /// The offset after its last record. Consumers get none from the high watermark on.
+    log_end: Offset,
 }
 
 /// The offsets that all replicas have.
@@ -66,6 +74,8 @@ impl<'a> Run<'a> {
             failing: BTreeMap::new(),
             unfinished: Vec::new(),
             stuck: BTreeMap::new(),
+            empty: BTreeMap::new(),
+            starts: BTreeMap::new(),
             is_outdated: false,
         };
         for (broker, (_, why)) in down {
@@ -87,9 +97,10 @@ impl<'a> Run<'a> {
         let enough = FETCH_BYTES.unsigned_abs() as usize;
         loop {
             let wanted = comparer.wanted(enough);
-            if wanted.is_empty() || self.active.len() < 2 {
+            if wanted.is_empty() || self.active.is_empty() {
                 return;
             }
+            let offsets: BTreeMap<NodeId, Offset> = wanted.iter().copied().collect();
             let mut bytes = 0;
             let mut is_stalled = false;
             // After a failure, one batch at a time, to find the one that the broker cannot read.
@@ -100,11 +111,14 @@ impl<'a> Run<'a> {
             for (broker, fetched) in responses {
                 let result = fetched.map(|it| {
                     bytes += it.records.len();
-                    comparer.add(broker, it.records)
+                    let hole = Some((offsets[&broker], it.high_watermark));
+                    let hole = hole.filter(|(from, end)| it.records.is_empty() && from < end);
+                    (comparer.add(broker, it.records), hole)
                 });
                 match result {
-                    Ok(true) => drop(self.failing.remove(&broker)),
-                    Ok(false) => {
+                    Ok((true, _)) => drop(self.failing.remove(&broker)),
+                    Ok((false, Some(hole))) => is_stalled |= self.is_empty(broker, hole, comparer),
+                    Ok((false, None)) => {
                         is_stalled = true;
                         let why = "it returns no records, although it had some there";
                         self.failed(broker, why, Some(comparer));
@@ -129,12 +143,38 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// A replica returns nothing from an offset up to its high watermark. True if it is to be asked again after a pause.
+    fn is_empty(
+        &mut self,
+        broker: NodeId,
+        (from, end): (Offset, Offset),
+        comparer: &mut Comparer,
+    ) -> bool {
+        let known = self.empty.get(&broker).copied().filter(|(at, _)| *at == from);
+        let (_, since) = known.unwrap_or((from, Instant::now()));
+        self.empty.insert(broker, (from, since));
+        if since.elapsed() < EMPTY_PATIENCE {
+            return true;
+        }
+        match self.log_start(broker) {
+            // The segment has moved to remote storage.
+            Some(start) if start > from => comparer.skip_to(start),
+            Some(_) => comparer.nothing_before(broker, end),
+            None => {
+                self.failed(broker, "it returns neither records nor offsets", Some(comparer));
+                return true;
+            }
+        }
+        // A second look waits as long.
+        self.empty.remove(&broker);
+        false
+    }
+
     /// Handles an error of a replica. True if it is to be asked again after a pause.
     fn handle(&mut self, broker: NodeId, error: &ClientError, comparer: &mut Comparer) -> bool {
         match error.error_code() {
             Some(ErrorCode::OffsetOutOfRange) => {
-                let starts = self.checker.replicas.log_starts(self.target, &[broker]);
-                let start = starts.into_values().find_map(Result::ok).unwrap_or_default();
+                let start = self.log_start(broker).unwrap_or_default();
                 if start > comparer.position() {
                     comparer.skip_to(start);
                     return false;
@@ -152,7 +192,7 @@ impl<'a> Run<'a> {
                 self.failing.insert(broker, Instant::now());
                 return false;
             }
-            None if is_closed(error) && self.is_responding(broker) => {
+            None if is_closed(error) && self.log_start(broker).is_some() => {
                 self.failing.insert(broker, Instant::now());
                 comparer.unreadable(
                     broker,
@@ -165,10 +205,10 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// Whether the broker responds to a request that reads no records.
-    fn is_responding(&mut self, broker: NodeId) -> bool {
+    /// The first offset of a replica, if its broker responds. That reads no records.
+    fn log_start(&mut self, broker: NodeId) -> Option<Offset> {
         let starts = self.checker.replicas.log_starts(self.target, &[broker]);
-        starts.into_values().all(|it| it.is_ok())
+        starts.into_values().find_map(Result::ok)
     }
 
     /// A replica failed with this error. Without the permission, there is no reason to wait.
@@ -237,9 +277,25 @@ impl<'a> Run<'a> {
             let is_behind =
                 |(id, it): &(&NodeId, &Extent)| it.end < goal && !self.stuck.contains_key(id);
             let behind: Vec<_> = extents.iter().filter(is_behind).collect();
-            if !behind.is_empty() && started.elapsed() < PATIENCE {
+            // Followers refuse a damaged batch, and then no high watermark may ever pass it.
+            let is_frozen = extents.values().all(|it| it.end <= goal) && self.unfinished.is_empty();
+            let waits = |(id, it): &(&NodeId, &Extent)| {
+                is_frozen
+                    && it.end == goal
+                    && it.log_end > goal
+                    && before.get(id).is_some_and(|it| it.log_end > goal)
+            };
+            let waiting = extents.iter().find(waits);
+            if (!behind.is_empty() || waiting.is_some()) && started.elapsed() < PATIENCE {
                 std::thread::sleep(RETRY_PAUSE);
                 continue;
+            }
+            if let Some((broker, Extent { log_end, .. })) = waiting {
+                self.unfinished.push(format!(
+                    "broker {broker} has records up to offset {}, but the high watermark stays at {goal}, so nobody can read \
+                     them. They may be damaged: the log of a follower's broker says why it does not get them",
+                    log_end - 1
+                ));
             }
             for (broker, Extent { end, .. }) in behind {
                 let has = format!(
@@ -252,6 +308,7 @@ impl<'a> Run<'a> {
                 }
             }
             let end = extents.values().map(|it| it.end).min()?.max(from);
+            self.starts.extend(extents.iter().map(|(id, it)| (*id, it.from)));
             return Some(Common { from, end, extents });
         }
     }
@@ -267,24 +324,33 @@ impl<'a> Run<'a> {
         // If the first batch is damaged, the end is left, where the broker reads nothing.
         let is_refused = |it: &ClientError| is_closed(it) || it.error_code().is_some();
         let failed = fetched.iter().filter(|(_, it)| it.as_ref().is_err_and(is_refused));
-        let ends = replicas.log_ends(target, &failed.map(|(id, _)| *id).collect::<Vec<_>>());
-        fetched.extend(replicas.fetch(target, &known(&ends), 1));
+        let failed: BTreeSet<NodeId> = failed.map(|(id, _)| *id).collect();
+        let responding: Vec<NodeId> = known(&starts).into_iter().map(|(id, _)| id).collect();
+        let mut ends = replicas.log_ends(target, &responding);
+        let mut again = known(&ends);
+        again.retain(|(id, _)| failed.contains(id));
+        fetched.extend(replicas.fetch(target, &again, 1));
         self.checker.pace.read(fetched.values().flatten().map(|it| it.records.len()).sum(), 0.0);
-        let extent =
-            |from, it: Fetched| Extent { log_start: it.log_start, from, end: it.high_watermark };
+        let extent = |from, it: Fetched, log_end: Result<Offset, ClientError>| {
+            Ok(Extent { log_start: it.log_start, from, end: it.high_watermark, log_end: log_end? })
+        };
         let both = |(id, start)| match start {
-            Ok(from) => Some((id, fetched.remove(&id)?.map(|it| extent(from, it)))),
+            Ok(from) => {
+                let log_end = ends.remove(&id)?;
+                Some((id, fetched.remove(&id)?.and_then(|it| extent(from, it, log_end))))
+            }
             Err(error) => Some((id, Err(error))),
         };
         starts.into_iter().filter_map(both).collect()
     }
 
-    /// Asks all replicas, until each responds or is left out. `None` if fewer than two remain.
+    /// Asks all replicas, until each responds or is left out. `None` if fewer than two remain. One is enough if the others are
+    /// stuck, because damage in it may be the reason.
     fn all<T>(
         &mut self,
         ask: impl Fn(&mut Self, &[NodeId]) -> Responses<T>,
     ) -> Option<BTreeMap<NodeId, T>> {
-        while self.active.len() >= 2 {
+        while self.active.len() >= if self.stuck.is_empty() { 2 } else { 1 } {
             let brokers: Vec<NodeId> = self.active.iter().copied().collect();
             let mut found = BTreeMap::new();
             for (broker, response) in ask(self, &brokers) {

@@ -2,6 +2,7 @@
 
 use crate::contents::{Contents, Entry, ReadRecords, entries};
 use crate::difference::{Difference, Findings, Held};
+use crate::endings::{Endings, Search};
 use crate::log::Log;
 use crate::removed::Removed;
 use bytes::Bytes;
@@ -32,12 +33,15 @@ pub struct Outcome {
     pub removed: Vec<Difference>,
     /// As `more` and `more_odd`, for `removed`.
     pub more_removed: (u64, BTreeSet<NodeId>),
+    /// Tombstones and markers that a replica lacks. [`Endings::lost`] tells which have not expired.
+    pub endings: Endings,
     /// Missing records that were not checked, because too many keys were missing at a time.
     pub unfollowed: u64,
     /// Where the comparison had to stop because no replica is readable, and why.
     pub stopped: Option<(Offset, String)>,
     /// The first undamaged batch whose records were needed and could not be read, and why.
     pub unread: Option<(Offset, String)>,
+    pub(crate) search: Search,
 }
 
 /// Compares a range of offsets. Call [`Comparer::wanted`], read what it says, pass it to [`Comparer::add`], and so on until
@@ -48,6 +52,9 @@ pub struct Comparer {
     /// Offsets below are compared or left out, also if a batch reaches back there.
     from: Offset,
     end: Offset,
+    /// The end before it was extended. Records that are missing above it may have been replaced since.
+    first_end: Offset,
+    search: Search,
     cleanup: Cleanup,
     read: ReadRecords,
     findings: Findings,
@@ -65,8 +72,31 @@ impl Comparer {
         read: ReadRecords,
     ) -> Comparer {
         let logs = replicas.into_iter().map(|it| (it, Log::from(from))).collect();
-        let (findings, removed, stopped, unread) = Default::default();
-        Comparer { logs, from, end, cleanup, read, findings, removed, stopped, unread }
+        let (findings, removed, stopped, unread, search) = Default::default();
+        let first_end = end;
+        Comparer {
+            logs,
+            from,
+            end,
+            first_end,
+            search,
+            cleanup,
+            read,
+            findings,
+            removed,
+            stopped,
+            unread,
+        }
+    }
+
+    /// Reads one replica for a search.
+    pub(crate) fn searching(
+        replica: NodeId,
+        range: (Offset, Offset),
+        search: Search,
+        read: ReadRecords,
+    ) -> Comparer {
+        Comparer { search, ..Comparer::new([replica], range, Cleanup::Compact, read) }
     }
 
     /// The replicas to read now, each with the first offset. Replicas of which `enough_bytes` wait for the others are left
@@ -111,6 +141,14 @@ impl Comparer {
         self.compare();
     }
 
+    /// The replica has no records from the offset that is wanted up to, but without, this one.
+    pub fn nothing_before(&mut self, replica: NodeId, offset: Offset) {
+        if let Some(log) = self.logs.get_mut(&replica) {
+            log.next = log.next.max(offset.min(self.end));
+        }
+        self.compare();
+    }
+
     /// Goes on without a replica.
     pub fn leave_out(&mut self, replica: NodeId) {
         self.logs.remove(&replica);
@@ -145,9 +183,10 @@ impl Comparer {
     pub fn finish(self) -> Outcome {
         let replicas: BTreeSet<NodeId> = self.logs.keys().copied().collect();
         let unfollowed = self.removed.unfollowed;
-        let mut removed = Findings::default();
-        self.removed.differences(&replicas).for_each(|it| removed.add(it));
+        let (removed, endings) = self.removed.finish(replicas, self.first_end);
         Outcome {
+            endings,
+            search: self.search,
             differences: self.findings.all,
             more: self.findings.more,
             more_odd: self.findings.more_odd,
@@ -182,7 +221,8 @@ impl Comparer {
             }
             // One batch at a time: those of two leaders may never end at the same offset.
             let fronts = self.logs.values().filter_map(|log| log.parts.front());
-            let high = fronts.filter(|it| it.first <= low).map(|it| it.last).fold(low, Offset::max);
+            let batches = fronts.filter(|it| it.first <= low && it.batch.is_ok());
+            let high = batches.map(|it| it.last).fold(low, Offset::max);
             self.compare_range(low, high.min(covered - 1));
         }
     }
@@ -196,7 +236,12 @@ impl Comparer {
             return false;
         }
         let (low, high) = (first.first, first.last);
-        if !self.removed.is_empty() {
+        for replica in self.logs.keys() {
+            self.removed.produced(*replica, batch.header.producer_id);
+        }
+        if let Err(why) = self.search.add(batch, self.from, self.read) {
+            self.not_read(low, why);
+        } else if !self.removed.is_empty() {
             match entries(batch, self.read) {
                 Ok(entries) => {
                     for (offset, entry) in entries {
@@ -254,13 +299,21 @@ impl Comparer {
         let (damaged, others): (Vec<_>, Vec<_>) =
             self.logs.iter().partition(|(replica, _)| copies.contains_key(replica));
         let next = others.iter().map(|(_, log)| log.parts.front().map_or(log.next, |it| it.first));
-        let Some(next) = next.min() else {
-            let why = format!("no replica is readable there: {:?}", copies.values().next());
-            return self.stop(first, why);
-        };
         // Behind the damage may be the only copy of what the others lack.
         let ends = damaged.iter().filter_map(|(_, log)| log.after_damage);
-        let next = ends.fold(next, Offset::min).max(self.from);
+        // A wrong checksum needs no other replica to show it. Anything else may be an old format.
+        let alone = ends.clone().next().filter(|_| self.logs.len() == 1).map(|_| self.end);
+        let Some(next) = next.min().or(alone) else {
+            let reasons = copies.iter().filter_map(|(replica, held)| match held {
+                Held::Damaged(why) => Some(format!("broker {replica}: {why}")),
+                _ => None,
+            });
+            let reasons: Vec<String> = reasons.collect();
+            return self
+                .stop(first, format!("no replica is readable there ({})", reasons.join("; ")));
+        };
+        // A header that ends before the damage is wrong, or was read for an earlier offset.
+        let next = ends.filter(|it| *it > first).fold(next, Offset::min).max(self.from);
         if self.cleanup == Cleanup::Delete {
             copies.extend(others.iter().map(|(replica, _)| (**replica, Held::Nothing)));
         }
@@ -285,6 +338,9 @@ impl Comparer {
                     versions.push(entry);
                 }
                 self.removed.replaced(*replica, offset, entry);
+                if let Some(producer) = entry.transaction {
+                    self.removed.produced(*replica, producer);
+                }
                 Held::Records { version, epoch: entry.epoch }
             } else if let Some((_, why)) = of_replica.damaged.as_ref().filter(|it| it.0 <= offset) {
                 Held::Damaged(why.clone())

@@ -13,6 +13,17 @@ pub type ReadRecords = fn(&Batch) -> Result<Records, String>;
 /// Set in batches whose records all have the time at which the broker got them.
 const LOG_APPEND_TIME_BIT: i16 = 1 << 3;
 
+/// Set in batches whose first time is the one from which a cleaner may remove their tombstones or marker.
+const DELETE_HORIZON_BIT: i16 = 1 << 6;
+
+/// What a record tells about when a cleaner may remove it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Age {
+    pub(crate) written_ms: i64,
+    /// The delete horizon of its batch. The end of time if the cleaner has set none.
+    pub(crate) horizon_ms: i64,
+}
+
 /// What is compared of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
@@ -25,6 +36,7 @@ pub(crate) struct Entry {
     /// The producer whose transaction it belongs to.
     pub(crate) transaction: Option<i64>,
     pub(crate) marker: Option<Marker>,
+    pub(crate) age: Age,
 }
 
 /// The end of a transaction.
@@ -84,7 +96,10 @@ fn entry(batch: &Batch, record: &Record) -> Entry {
         Some([_, _, 0, 0, ..]) => Marker::Abort,
         _ => Marker::Other,
     });
+    let has_horizon = header.attributes & DELETE_HORIZON_BIT != 0;
+    let horizon_ms = if has_horizon { header.base_timestamp } else { i64::MAX };
     Entry {
+        age: Age { written_ms: time, horizon_ms },
         digest: digest(&(content, time, producer, transactional, is_control)),
         epoch: header.partition_leader_epoch,
         key: record.key.as_ref().filter(|_| !is_control).map(digest),

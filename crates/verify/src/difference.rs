@@ -17,6 +17,10 @@ pub enum Held {
     Nothing,
     /// The same in a compacted topic: the record was lost, or it was deleted, and others missed that.
     Compacted,
+    /// No tombstone, although it cannot have expired.
+    NoTombstone,
+    /// No end of a transaction, although it cannot have expired.
+    NoMarker,
     /// Bytes that are not what was written, with the reason.
     Damaged(String),
 }
@@ -58,7 +62,7 @@ impl Difference {
             Kind::Damaged
         } else if has(|it| *it == Held::Compacted) && self.odd().iter().any(has_records) {
             Kind::Undeleted
-        } else if has(|it| matches!(it, Held::Nothing | Held::Compacted)) {
+        } else if has(|it| !matches!(it, Held::Records { .. })) {
             Kind::Missing
         } else if has(|it| matches!(it, Held::Records { version: 1.., .. })) {
             Kind::Content
@@ -80,7 +84,7 @@ impl Difference {
                 Held::Compacted => {
                     groups.entry((usize::MAX, 0)).or_default().insert(*replica);
                 }
-                Held::Nothing | Held::Damaged(_) => {
+                Held::Nothing | Held::NoTombstone | Held::NoMarker | Held::Damaged(_) => {
                     odd.insert(*replica);
                 }
             }
@@ -99,16 +103,25 @@ impl Difference {
         let first = rest.next();
         rest.all(|it| Some(it) == first)
     }
+
+    /// Whether the same replicas are wrong in the same way.
+    fn is_like(&self, other: &Difference) -> bool {
+        self.kind() == other.kind()
+            && self.copies.keys().eq(other.copies.keys())
+            && self.odd() == other.odd()
+            && self.is_decided() == other.is_decided()
+    }
 }
 
 /// The differences found so far. Neighbours of the same sort become one.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Findings {
-    pub(crate) all: Vec<Difference>,
+pub struct Findings {
+    /// In the order of their offsets: the first hundred, and then the first of each other sort.
+    pub all: Vec<Difference>,
     /// Differences that were counted and not kept.
-    pub(crate) more: u64,
+    pub more: u64,
     /// The replicas that are wrong there. If nobody knows which are, all.
-    pub(crate) more_odd: BTreeSet<NodeId>,
+    pub more_odd: BTreeSet<NodeId>,
 }
 
 impl Findings {
@@ -117,19 +130,26 @@ impl Findings {
 
     /// Adds a difference behind all others.
     pub(crate) fn add(&mut self, next: Difference) {
-        let is_full = self.all.len() >= Self::KEPT_MAX;
-        match self.all.last_mut() {
-            Some(last) if last.last + 1 >= next.first && last.copies == next.copies => {
-                last.last = next.last;
-            }
-            _ if is_full => {
-                self.more += 1;
-                let is_known = next.is_decided() && next.kind() != Kind::Undeleted;
-                let odd = if is_known { next.odd() } else { next.copies.into_keys().collect() };
-                self.more_odd.extend(odd);
-            }
-            _ => self.all.push(next),
+        if let Some(last) = self.all.last_mut()
+            && last.last + 1 >= next.first
+            && last.copies == next.copies
+        {
+            last.last = next.last;
+        } else if self.has_room_for(&next) {
+            self.all.push(next);
+        } else {
+            self.more += 1;
+            let is_known = next.is_decided() && next.kind() != Kind::Undeleted;
+            let odd = if is_known { next.odd() } else { next.copies.into_keys().collect() };
+            self.more_odd.extend(odd);
         }
+    }
+
+    /// A repair must know every sort of difference, however many others come before it.
+    fn has_room_for(&self, next: &Difference) -> bool {
+        let kept = self.all.len();
+        kept < Self::KEPT_MAX
+            || (kept < 2 * Self::KEPT_MAX && !self.all.iter().rev().any(|it| it.is_like(next)))
     }
 }
 

@@ -11,9 +11,11 @@
 mod comparer;
 mod contents;
 mod difference;
+mod endings;
 mod log;
 mod removed;
 
 pub use comparer::{Cleanup, Comparer, Outcome};
 pub use contents::ReadRecords;
-pub use difference::{Difference, Held, Kind};
+pub use difference::{Difference, Findings, Held, Kind};
+pub use endings::{Endings, Expiry};

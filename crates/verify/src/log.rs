@@ -5,11 +5,14 @@ use quorate_base::Offset;
 use quorate_protocol::batch::{Batch, BatchErrorKind, topic_batches};
 use std::collections::VecDeque;
 
+/// So many reads in a row may find damage until the next ones are further and further apart.
+const DENSE_READS: u32 = 16;
+
 /// A batch, or why there is none.
 #[derive(Clone, Debug)]
 pub(crate) struct Part {
     pub(crate) first: Offset,
-    /// The same as `first` if the part is damaged: its header may be wrong.
+    /// If the part is damaged, its header may be wrong. Then the replica is read again after this offset.
     pub(crate) last: Offset,
     pub(crate) batch: Result<Batch, String>,
 }
@@ -35,11 +38,13 @@ pub(crate) struct Log {
     pub(crate) bytes: usize,
     /// The offset after the damaged part, if its header is readable. It may be wrong.
     pub(crate) after_damage: Option<Offset>,
+    /// Reads in a row that found no good batch.
+    failures: u32,
 }
 
 impl Log {
     pub(crate) fn from(next: Offset) -> Log {
-        Log { parts: VecDeque::new(), next, bytes: 0, after_damage: None }
+        Log { parts: VecDeque::new(), next, bytes: 0, after_damage: None, failures: 0 }
     }
 
     /// True if its last part is damaged. Where the next one starts, only the other replicas can tell.
@@ -63,6 +68,10 @@ impl Log {
                 }
             };
             if let Err(error) = batch.check_crc() {
+                // Compaction may have left a gap before it.
+                if batch.base_offset() < end {
+                    self.next = self.next.max(batch.base_offset());
+                }
                 self.damaged(error.kind.to_string());
                 self.after_damage = Some(batch.header.end_offset());
                 return;
@@ -83,6 +92,7 @@ impl Log {
                 return;
             }
             self.next = batch.header.end_offset();
+            self.failures = 0;
             self.bytes += batch.bytes.len();
             let (first, last) = (batch.base_offset(), batch.last_offset());
             self.parts.push_back(Part { first, last, batch: Ok(batch) });
@@ -92,7 +102,11 @@ impl Log {
     /// The replica has no readable batch at the next offset.
     pub(crate) fn damaged(&mut self, why: String) {
         self.after_damage = None;
-        self.parts.push_back(Part { first: self.next, last: self.next, batch: Err(why) });
+        // A broker returns the same damage for every offset of a gap before it, and other replicas may have millions of batches there.
+        self.failures = self.failures.saturating_add(1);
+        let unread = (1 << self.failures.saturating_sub(DENSE_READS).min(40)) - 1;
+        let last = self.next.saturating_add(unread);
+        self.parts.push_back(Part { first: self.next, last, batch: Err(why) });
     }
 
     /// Removes the first part if it starts at or before `offset`.

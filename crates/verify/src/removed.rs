@@ -1,8 +1,9 @@
 //! Records of compacted topics that a replica lacks. That is normal if a later record replaces them. So each is remembered
 //! until one is found.
 
-use crate::contents::{Entry, Marker};
-use crate::difference::{Difference, Held};
+use crate::contents::{Age, Entry, Marker};
+use crate::difference::{Difference, Findings, Held};
+use crate::endings::{Ending, Endings, Ends};
 use quorate_base::{Epoch, NodeId, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +16,13 @@ type Key = (NodeId, u64);
 /// Records that replicas lack, as long as nothing replaces them.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Removed {
-    /// The last missing record of each key. Those of open transactions are kept apart, with their producer.
-    missing: BTreeMap<(Key, Option<i64>), (Offset, Epoch)>,
+    /// The last missing record of each key. Those of open transactions are kept apart, with their producer. Tombstones have
+    /// an age.
+    missing: BTreeMap<(Key, Option<i64>), (Offset, Epoch, Option<Age>)>,
+    /// Missing ends of transactions. Nothing replaces them.
+    markers: BTreeMap<(Offset, NodeId), Ending>,
+    /// Producers of which a replica has no records since the last marker that it lacks. It needs none of their next markers.
+    silent: BTreeSet<(NodeId, i64)>,
     /// The keys of each producer's open transaction. If it commits, it replaces their records below this offset.
     open: BTreeMap<i64, BTreeMap<Key, Offset>>,
     /// The number of keys in `open`.
@@ -31,17 +37,20 @@ impl Removed {
     }
 
     fn is_full(&self) -> bool {
-        self.missing.len() + self.open_keys >= KEYS_MAX
+        self.missing.len() + self.open_keys + self.markers.len() >= KEYS_MAX
     }
 
-    /// Forgets all records.
+    /// Forgets all records with keys.
     pub(crate) fn clear(&mut self) {
-        *self = Removed { unfollowed: self.unfollowed, ..Removed::default() };
+        self.missing.clear();
+        self.open.clear();
+        self.open_keys = 0;
     }
 
     /// Forgets the records of a replica.
     pub(crate) fn leave_out(&mut self, replica: NodeId) {
         self.missing.retain(|((id, _), _), _| *id != replica);
+        self.markers.retain(|(_, id), _| *id != replica);
         if self.missing.is_empty() {
             self.clear();
         }
@@ -49,17 +58,36 @@ impl Removed {
 
     /// The replica lacks this record, and another one has it.
     pub(crate) fn add(&mut self, replica: NodeId, offset: Offset, entry: &Entry) {
-        // The cleaner removes control records, tombstones and records without a key for good.
-        let Some(key) = entry.key.filter(|_| !entry.is_tombstone) else { return };
+        if let Some(producer) = entry.transaction.filter(|_| entry.marker.is_some()) {
+            return self.add_marker(replica, offset, producer, entry);
+        }
+        // The cleaner removes records without a key.
+        let Some(key) = entry.key else { return };
         let key = (replica, key);
         if self.is_full() && !self.missing.contains_key(&(key, entry.transaction)) {
             self.unfollowed += 1;
             return;
         }
-        self.missing.insert((key, entry.transaction), (offset, entry.epoch));
+        let age = entry.is_tombstone.then_some(entry.age);
+        self.missing.insert((key, entry.transaction), (offset, entry.epoch, age));
         if let Some(producer) = entry.transaction {
             self.await_marker(producer, key, Offset::MIN);
         }
+    }
+
+    fn add_marker(&mut self, replica: NodeId, offset: Offset, producer: i64, entry: &Entry) {
+        if self.is_full() {
+            self.unfollowed += u64::from(!self.silent.contains(&(replica, producer)));
+        } else if self.silent.insert((replica, producer)) {
+            let ends = Ends::Transaction(producer);
+            let ending = Ending { ends, epoch: entry.epoch, age: entry.age };
+            self.markers.insert((offset, replica), ending);
+        }
+    }
+
+    /// The replica has a batch of this producer.
+    pub(crate) fn produced(&mut self, replica: NodeId, producer: i64) {
+        self.silent.remove(&(replica, producer));
     }
 
     /// The replica has this record, so it may lack all earlier ones with the same key, unless the record is aborted.
@@ -87,7 +115,7 @@ impl Removed {
     /// The transactions of a key's missing records below an offset.
     fn before(&self, key: Key, offset: Offset) -> impl Iterator<Item = Option<i64>> {
         let all = self.missing.range((key, None)..=(key, Some(i64::MAX)));
-        all.filter(move |(_, (at, _))| *at < offset).map(|((_, transaction), _)| *transaction)
+        all.filter(move |(_, (at, ..))| *at < offset).map(|((_, transaction), _)| *transaction)
     }
 
     fn forget(&mut self, key: Key, below: Offset) {
@@ -124,22 +152,27 @@ impl Removed {
         }
     }
 
-    /// What remains: nothing replaces these records.
-    pub(crate) fn differences(
-        self,
-        replicas: &BTreeSet<NodeId>,
-    ) -> impl Iterator<Item = Difference> {
+    /// What remains below `end`: records that nothing replaces, and tombstones and markers, which may have expired.
+    pub(crate) fn finish(self, replicas: BTreeSet<NodeId>, end: Offset) -> (Findings, Endings) {
+        let mut absent = self.markers;
         let mut lacking: BTreeMap<(Offset, Epoch), BTreeSet<NodeId>> = BTreeMap::new();
-        for (((replica, _), _), at) in self.missing {
-            lacking.entry(at).or_default().insert(replica);
+        for (((replica, key), _), (offset, epoch, age)) in self.missing {
+            if let Some(age) = age {
+                absent.insert((offset, replica), Ending { ends: Ends::Key(key), epoch, age });
+            } else if offset < end {
+                lacking.entry((offset, epoch)).or_default().insert(replica);
+            }
         }
-        lacking.into_iter().map(move |((offset, epoch), lacking)| {
+        absent.retain(|(offset, _), _| *offset < end);
+        let mut findings = Findings::default();
+        for ((offset, epoch), lacking) in lacking {
             let held = |replica: &NodeId| match lacking.contains(replica) {
                 true => Held::Compacted,
                 false => Held::Records { version: 0, epoch },
             };
             let copies = replicas.iter().map(|it| (*it, held(it))).collect();
-            Difference { first: offset, last: offset, copies }
-        })
+            findings.add(Difference { first: offset, last: offset, copies });
+        }
+        (findings, Endings { replicas, absent })
     }
 }

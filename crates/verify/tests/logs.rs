@@ -1,19 +1,13 @@
 //! Compares logs with planted differences, and logs that differ as those of healthy replicas do.
+use crate::brokers::{Log, blamed, read, run};
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use quorate_base::NodeId;
 use quorate_protocol::batch::{
-    Batch, BatchProducer, Records, TopicRecord, encode_topic_batch, encode_topic_records,
-    with_position,
+    Batch, BatchProducer, TopicRecord, encode_topic_batch, encode_topic_records, with_position,
 };
-use quorate_verify::{Cleanup, Comparer, Difference, Held, Kind, Outcome};
-use std::collections::{BTreeMap, BTreeSet};
-
-type Log = Vec<Bytes>;
-
-fn read(batch: &Batch) -> Result<Records, String> {
-    Ok(batch.records())
-}
+use quorate_verify::{Cleanup, Comparer, Difference, Held, Kind};
+use std::collections::BTreeMap;
 
 fn record(key: &str, value: Option<&str>) -> TopicRecord {
     TopicRecord {
@@ -34,42 +28,6 @@ fn log(records: &[(i64, &str, &str)]) -> Log {
         batch(*offset, 1, &[record(key, Some(*value).filter(|it| *it != "-"))])
     };
     records.iter().map(one).collect()
-}
-
-/// What a broker returns from this offset on: whole batches, and the beginning of the next one.
-fn fetch(log: &Log, offset: i64, bytes_max: usize) -> Bytes {
-    // Brokers look at the header alone, also in damaged batches.
-    let last = |it: &Bytes| {
-        let base = i64::from_be_bytes(it[..8].try_into().unwrap());
-        base + i64::from(i32::from_be_bytes(it[23..27].try_into().unwrap()))
-    };
-    let mut out = BytesMut::new();
-    for batch in log.iter().skip_while(|it| last(it) < offset) {
-        let is_first = out.is_empty();
-        let room = if is_first { batch.len() } else { bytes_max.saturating_sub(out.len()) };
-        out.extend_from_slice(&batch[..batch.len().min(room)]);
-        if room < batch.len() || out.len() >= bytes_max {
-            break;
-        }
-    }
-    out.freeze()
-}
-
-fn run(logs: &[Log], range: (i64, i64), cleanup: Cleanup, bytes_max: usize) -> Outcome {
-    let replicas: BTreeMap<NodeId, &Log> = (1..).map(NodeId).zip(logs).collect();
-    let mut comparer = Comparer::new(replicas.keys().copied(), range, cleanup, read);
-    let mut rounds = 0;
-    loop {
-        let wanted = comparer.wanted(bytes_max);
-        if wanted.is_empty() {
-            return comparer.finish();
-        }
-        for (replica, offset) in wanted {
-            assert!(comparer.add(replica, fetch(replicas[&replica], offset, bytes_max)));
-        }
-        rounds += 1;
-        assert!(rounds < 10_000, "it never ends");
-    }
 }
 
 fn short(found: &[Difference]) -> Vec<(i64, i64, Kind, Vec<i32>)> {
@@ -291,12 +249,6 @@ fn flip(batch: &Bytes, at: usize, bit: u8) -> Bytes {
     let mut bytes = BytesMut::from(&batch[..]);
     bytes[at] ^= 1 << bit;
     bytes.freeze()
-}
-
-fn blamed(outcome: &Outcome) -> Vec<i32> {
-    let all = outcome.differences.iter().chain(&outcome.removed);
-    let odd: BTreeSet<NodeId> = all.flat_map(Difference::odd).collect();
-    odd.into_iter().map(|it| it.0).collect()
 }
 
 #[test]

@@ -84,6 +84,13 @@ impl Repair {
                     offsets(it)
                 );
             });
+            if checked.more > 0 {
+                outln!(
+                    "  {target}: {} differences are not listed. Records that only {} has there are gone afterwards too",
+                    checked.more,
+                    brokers(checked.more_odd.iter().copied())
+                );
+            }
         }
         if !self.executes {
             outln!("nothing was changed. To do this, add --execute");
@@ -190,6 +197,7 @@ mod tests {
             leader: None,
             replicas: (1..=copies[0].len() as i32).map(NodeId).collect(),
             cleanup: Cleanup::Delete,
+            delete_retention_ms: None,
         };
         let difference = |(at, held): (i64, &&[Held])| {
             let copies = (1..).map(NodeId).zip(held.iter().cloned()).collect();

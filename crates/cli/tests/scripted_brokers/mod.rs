@@ -50,6 +50,8 @@ pub struct State {
     /// Remote storage has the records before `starts`, from offset 0 on.
     pub is_tiered: bool,
     pub marks: Vec<i64>,
+    /// Records that the first broker has above its high watermark.
+    pub uncommitted: i64,
     ports: Vec<u16>,
     script: Option<Script>,
 }
@@ -131,8 +133,13 @@ impl State {
                 self.metadata(it.topics.as_ref().is_none_or(|it| !it.is_empty()))
             }
             AnyRequest::DescribeConfigs(_) => {
-                let value = self.policy.map(Into::into);
-                let configs = vec![DescribeConfigsResourceResult { value, ..Default::default() }];
+                let entry = |(name, value): (&str, &str)| DescribeConfigsResourceResult {
+                    name: name.into(),
+                    value: Some(value.into()),
+                    ..Default::default()
+                };
+                let all = |it| [("delete.retention.ms", "86400000"), ("cleanup.policy", it)];
+                let configs = self.policy.into_iter().flat_map(all).map(entry).collect();
                 let result = DescribeConfigsResult {
                     resource_name: "orders".into(),
                     configs,
@@ -182,6 +189,7 @@ impl State {
 
     fn offset(&self, id: usize, time: i64) -> AnyResponse {
         let offset = match time {
+            -1 if id == 0 => self.marks[id] + self.uncommitted,
             -1 => self.marks[id],
             -2 if self.is_tiered => 0,
             ..-1 => self.starts[id],

@@ -29,7 +29,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 }
 
 /// Asks again and again until there is an answer.
-pub fn wait_for<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + DEADLINE;
     loop {
         if let Some(found) = ask() {
@@ -37,6 +37,23 @@ pub fn wait_for<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
         }
         assert!(Instant::now() < deadline, "waited in vain until {what}");
         std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// A process that ends with the test, also if that fails.
+pub struct Running(pub Child);
+
+impl Running {
+    /// Waits for its end.
+    pub fn exit_code(mut self) -> Option<i32> {
+        wait_for("a process ends", || self.0.try_wait().unwrap()).code()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
