@@ -157,7 +157,6 @@ impl Worker {
         let before = checker.pace.bytes;
         let target = &mut target.clone();
         let checked = checker.check(target);
-        checker.pace.done += 1;
         if !checked.differences.is_empty() {
             let text = report::text(target, &checked);
             tracing::error!(

@@ -389,3 +389,13 @@ fn hundred_differences_hide_no_last_copy() {
     brokers.state().logs[1].remove(215);
     expect(&brokers, &["--repair"], 1, "no replica has a readable copy of offset 215");
 }
+
+#[test]
+fn slow_comparison_says_how_long_it_will_take() {
+    let log = log(80);
+    let brokers = Brokers::start(2, &log);
+    // All of it takes twelve seconds at this rate, and the first line comes after ten.
+    let megabytes = 2.0 * log.concat().len() as f64 / 1e6;
+    let rate = (megabytes / 12.0).to_string();
+    expect(&brokers, &["--rate", &rate], 0, " s left");
+}

@@ -20,7 +20,9 @@ pub struct Pace {
     /// Partitions to compare.
     total: usize,
     /// Partitions that are compared.
-    pub done: usize,
+    done: usize,
+    /// The time since the start at which the comparison of this partition began.
+    partition_began: Duration,
 }
 
 impl Pace {
@@ -38,6 +40,7 @@ impl Pace {
             bytes: 0,
             total,
             done: 0,
+            partition_began: Duration::ZERO,
         }
     }
 
@@ -49,6 +52,12 @@ impl Pace {
             (self.report)(&self.line(self.started.elapsed(), share));
         }
         std::thread::sleep(wait);
+    }
+
+    /// One more partition is compared.
+    pub(crate) fn finish_partition(&mut self) {
+        self.done += 1;
+        self.partition_began = self.started.elapsed();
     }
 
     /// Returns how long to wait.
@@ -65,17 +74,28 @@ impl Pace {
         self.started.elapsed()
     }
 
+    /// The seconds that are left, if anything tells. The size of the next partitions is unknown, so they count as average ones.
+    fn seconds_left(&self, elapsed: Duration, share: f64) -> Option<f64> {
+        let so_far = elapsed.saturating_sub(self.partition_began).as_secs_f64();
+        let own = match share {
+            _ if share > 0.0 => so_far / share.min(1.0) - so_far,
+            _ if self.done > 0 => self.partition_began.as_secs_f64() / self.done as f64,
+            _ => return None,
+        };
+        let average = (elapsed.as_secs_f64() + own) / (self.done + 1) as f64;
+        Some(own + average * self.total.saturating_sub(self.done + 1) as f64)
+    }
+
     fn line(&self, elapsed: Duration, share: f64) -> String {
-        let done = (self.done as f64 + share.clamp(0.0, 1.0)) / self.total.max(1) as f64;
         let (seconds, mb) = (elapsed.as_secs_f64(), self.bytes as f64 / MB);
-        let left = seconds / done.max(0.000_001) * (1.0 - done);
-        let left = match left {
-            ..90.0 => format!("{left:.0} s"),
-            ..5400.0 => format!("{:.0} min", left / 60.0),
-            _ => format!("{:.0} h", left / 3600.0),
+        let left = match self.seconds_left(elapsed, share) {
+            None => String::new(),
+            Some(left @ ..90.0) => format!(", about {left:.0} s left"),
+            Some(left @ ..5400.0) => format!(", about {:.0} min left", left / 60.0),
+            Some(left) => format!(", about {:.0} h left", left / 3600.0),
         };
         format!(
-            "{} of {} partitions compared, {mb:.0} MB read, {:.0} MB/s, about {left} left",
+            "{} of {} partitions compared, {mb:.0} MB read, {:.0} MB/s{left}",
             self.done,
             self.total,
             mb / seconds.max(0.001)
@@ -95,11 +115,20 @@ mod tests {
 
     #[test]
     fn progress_says_what_is_left() {
-        let pace = Pace { bytes: 500_000_000, done: 2, ..Pace::new(1.0, 10, |_| {}) };
+        let partition_began = Duration::from_secs(8);
+        let pace =
+            Pace { bytes: 500_000_000, done: 2, partition_began, ..Pace::new(1.0, 10, |_| {}) };
         assert_eq!(
             pace.line(Duration::from_secs(10), 0.5),
             "2 of 10 partitions compared, 500 MB read, 50 MB/s, about 30 s left"
         );
+    }
+
+    #[test]
+    fn empty_partitions_do_not_shorten_a_large_one() {
+        let pace = Pace { done: 50, ..Pace::new(1.0, 51, |_| {}) };
+        assert!(pace.line(Duration::from_secs(60), 0.1).ends_with("about 9 min left"));
+        assert!(Pace::new(1.0, 5, |_| {}).line(Duration::from_secs(10), 0.0).ends_with("MB/s"));
     }
 
     #[test]

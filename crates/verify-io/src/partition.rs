@@ -74,6 +74,13 @@ impl Checker {
     /// Compares all replicas of a partition. It may have been listed hours ago, so `target` is brought up to date before
     /// anything is reported.
     pub fn check(&mut self, target: &mut Target) -> Checked {
+        let checked = self.follow(target);
+        self.pace.finish_partition();
+        checked
+    }
+
+    /// Compares a partition again while its replicas change.
+    fn follow(&mut self, target: &mut Target) -> Checked {
         let given_up =
             |why: &str| Checked { unfinished: vec![why.to_owned()], ..Default::default() };
         for _ in 0..ATTEMPTS {

@@ -220,7 +220,6 @@ fn check(checker: &mut Checker, targets: Vec<Target>, prints: bool) -> Vec<(Targ
         } else if let Some(journal) = &mut checker.journal {
             journal.note_done(&target);
         }
-        checker.pace.done += 1;
     }
     found
 }
