@@ -358,6 +358,14 @@ impl Comparer {
             for entry in &versions {
                 self.removed.excused(contents.keys().copied(), offset, entry);
             }
+            let is_lacking = copies.values().any(|it| *it == Held::Nothing);
+            for (replica, _) in copies.iter().filter(|(_, it)| matches!(it, Held::Damaged(_))) {
+                // Its cleaner may have seen these records before they were damaged.
+                versions.iter().for_each(|entry| self.removed.replaced(*replica, offset, entry));
+                if is_lacking {
+                    self.removed.damaged(*replica, offset);
+                }
+            }
             copies.retain(|replica, held| {
                 let is_there = *held != Held::Nothing;
                 if let Some(entry) = versions.first().filter(|_| !is_there) {

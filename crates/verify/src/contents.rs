@@ -89,7 +89,8 @@ fn entry(batch: &Batch, record: &Record) -> Entry {
     let has_append_time = header.attributes & LOG_APPEND_TIME_BIT != 0;
     let time = if has_append_time { header.max_timestamp } else { record.timestamp };
     let producer = (header.producer_id, header.producer_epoch);
-    let content = (&record.key, &record.value, &record.headers);
+    let headers: Vec<_> = record.headers.iter().map(|(name, value)| (text(name), value)).collect();
+    let content = (&record.key, &record.value, headers);
     let transactional = header.is_transactional();
     let marker = is_control.then_some(match record.key.as_deref() {
         // A version and the type.
@@ -107,6 +108,13 @@ fn entry(batch: &Batch, record: &Record) -> Entry {
         transaction: transactional.then_some(header.producer_id),
         marker,
     }
+}
+
+/// What compaction keeps of a header's name. It replaces bytes that are no UTF-8, and decoders differ in how many marks they write.
+fn text(name: &[u8]) -> Vec<char> {
+    let mut chars: Vec<char> = String::from_utf8_lossy(name).chars().collect();
+    chars.dedup_by(|a, b| a == b && *a == char::REPLACEMENT_CHARACTER);
+    chars
 }
 
 fn digest(value: &impl Hash) -> u64 {

@@ -32,6 +32,8 @@ pub struct Endings {
     pub(crate) replicas: BTreeSet<NodeId>,
     /// By their offset and the replica that lacks them.
     pub(crate) absent: BTreeMap<(Offset, NodeId), Ending>,
+    /// Replicas that are damaged at these offsets.
+    pub(crate) damaged: BTreeSet<(Offset, NodeId)>,
 }
 
 /// What tells whether a tombstone or a marker can have expired.
@@ -103,6 +105,7 @@ impl Endings {
             let copy = |replica: &NodeId| {
                 let place = (offset, *replica);
                 let held = match ending.ends {
+                    _ if self.damaged.contains(&place) => return None,
                     _ if !self.absent.contains_key(&place) => {
                         Held::Records { version: 0, epoch: ending.epoch }
                     }

@@ -23,6 +23,8 @@ pub(crate) struct Removed {
     markers: BTreeMap<(Offset, NodeId), Ending>,
     /// Producers of which a replica has no records since the last marker that it lacks. It needs none of their next markers.
     silent: BTreeSet<(NodeId, i64)>,
+    /// Replicas that are damaged where another one lacks a record. Nobody knows whether they have it.
+    damaged: BTreeSet<(Offset, NodeId)>,
     /// The keys of each producer's open transaction. If it commits, it replaces their records below this offset.
     open: BTreeMap<i64, BTreeMap<Key, Offset>>,
     /// The number of keys in `open`.
@@ -37,7 +39,7 @@ impl Removed {
     }
 
     fn is_full(&self) -> bool {
-        self.missing.len() + self.open_keys + self.markers.len() >= KEYS_MAX
+        self.missing.len() + self.open_keys + self.markers.len() + self.damaged.len() >= KEYS_MAX
     }
 
     /// Forgets all records with keys.
@@ -82,6 +84,13 @@ impl Removed {
             let ends = Ends::Transaction(producer);
             let ending = Ending { ends, epoch: entry.epoch, age: entry.age };
             self.markers.insert((offset, replica), ending);
+        }
+    }
+
+    /// The replica is damaged at an offset at which another one lacks a record.
+    pub(crate) fn damaged(&mut self, replica: NodeId, offset: Offset) {
+        if !self.is_full() {
+            self.damaged.insert((offset, replica));
         }
     }
 
@@ -170,9 +179,10 @@ impl Removed {
                 true => Held::Compacted,
                 false => Held::Records { version: 0, epoch },
             };
-            let copies = replicas.iter().map(|it| (*it, held(it))).collect();
+            let readable = replicas.iter().filter(|it| !self.damaged.contains(&(offset, **it)));
+            let copies = readable.map(|it| (*it, held(it))).collect();
             findings.add(Difference { first: offset, last: offset, copies });
         }
-        (findings, Endings { replicas, absent })
+        (findings, Endings { replicas, absent, damaged: self.damaged })
     }
 }

@@ -343,3 +343,24 @@ proptest! {
         prop_assert_eq!(lost as usize, lacks_last.values().filter(|it| **it).count());
     }
 }
+
+#[test]
+fn header_names_that_a_cleaner_rewrites_are_the_same() {
+    let with = |name: &'static [u8]| {
+        let headers = vec![(Bytes::from_static(name), None)];
+        vec![batch(0, 1, &[TopicRecord { headers, ..record("a", Some("1")) }])]
+    };
+    let differ = |a, b| run(&[with(a), with(b)], (0, 1), Cleanup::Compact, 999).differences.len();
+    assert_eq!(differ(b"caf\xe9", "caf\u{fffd}".as_bytes()), 0);
+    assert_eq!(differ(b"\xed\xa0\x80!", "\u{fffd}!".as_bytes()), 0);
+    assert_eq!(differ(b"caf", b"caff"), 1);
+}
+
+#[test]
+fn damaged_copy_has_no_vote_on_a_missing_record() {
+    let mut logs = [log(&ABC), log(&ABC), log(&ABC)];
+    logs[0].remove(1);
+    logs[1][1] = flip(&logs[1][1], 65, 0);
+    let found = run(&logs, (0, 4), Cleanup::Compact, 999).removed;
+    assert_eq!(short(&found), [(1, 1, Kind::Missing, vec![])]);
+}

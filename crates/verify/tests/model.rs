@@ -135,6 +135,9 @@ proptest! {
         (batch, byte, bit) in (any::<Index>(), any::<Index>(), 0u8..8),
         bytes_max in 1usize..1000,
     ) {
+        let [one, own, three] = &partition.replicas;
+        let is_alone = |it: &Record| !one.iter().chain(three).any(|other| other.records.contains(it));
+        let has_only_tombstone = batch.get(own).records.iter().any(|it| it.is_tombstone && is_alone(it));
         let mut logs: [Log; 3] = partition.replicas.map(|it| it.iter().map(Stored::encode).collect());
         let batch = batch.get_mut(&mut logs[1]);
         let mut bytes = batch.to_vec();
@@ -143,5 +146,7 @@ proptest! {
         *batch = bytes.into();
         let outcome = run(&logs, (0, partition.end), Cleanup::Compact, bytes_max);
         prop_assert_eq!(blamed(&outcome), [2], "{:?}", outcome);
+        // Only a tombstone that has expired on both others can hide why it lacks a record.
+        prop_assert!(outcome.removed.is_empty() || has_only_tombstone, "{:?}", outcome);
     }
 }

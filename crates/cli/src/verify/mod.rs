@@ -27,7 +27,7 @@ pub fn command() -> Command {
         .about("Check that all replicas of a partition hold the same data")
         .long_about(
             "Reads every replica directly from its broker and compares them, while the cluster runs. Without --topic, all topics \
-             that the user may see. Nothing is changed without --repair and --execute. Kafka 3.9 and newer; the user needs the permissions DESCRIBE and READ.",
+             that the user may see. No replica is changed without --repair and --execute. Kafka 3.9 and newer; the user needs the permissions DESCRIBE and READ.",
         )
         .args([
             bootstrap().help("Brokers to contact; one that responds is enough [default: $QUORATE_BOOTSTRAP]"),

@@ -93,7 +93,7 @@ impl Repair {
             }
         }
         if !self.executes {
-            outln!("nothing was changed. To do this, add --execute");
+            outln!("no replica was changed. To do this, add --execute");
             return Ok(false);
         }
         let task = operations.start(call)?;
