@@ -254,11 +254,11 @@ impl Driver {
                 self.job = Some(Job { number: self.last_job, due: None });
                 self.workers.take_over(self.last_job);
             }
-            Action::Observe(entries) => {
+            Action::Observe(entries, listed) => {
                 let why = "the brokers did not respond in time".to_owned();
                 let late = Event::Observed(Err(Failure { why }));
                 let job = self.begin_job(4, late);
-                self.workers.observe(job, entries);
+                self.workers.observe(job, entries, listed);
             }
             Action::Plan(number, parameters, restrictions) => {
                 self.workers.plan(number, parameters, restrictions);

@@ -7,6 +7,7 @@ use crate::load_thread::SharedLoad;
 use crate::planner::{PlanInput, make_plan};
 use crate::topic::{OwnerWriter, TopicReader, TopicWriter};
 use quorate_balancer::Request;
+use quorate_base::NodeId;
 use quorate_client::Options;
 use quorate_operations::{
     ConfigKey, Event, Failure, KafkaRequest, KafkaResponse, Owner, Parameters, Record, Refused,
@@ -42,8 +43,8 @@ enum OwnerJob {
 }
 
 enum ObserverJob {
-    /// Observe the cluster with these configuration entries, for the executor's job with this number.
-    Observe(u64, BTreeSet<ConfigKey>),
+    /// Observe the cluster with these configuration entries and log directories, for the executor's job with this number.
+    Observe(u64, BTreeSet<ConfigKey>, BTreeSet<NodeId>),
     Plan(RequestNumber, Box<Parameters>, Restrictions),
     /// The owner's record was read.
     Recorded(Arc<Owner>),
@@ -71,8 +72,8 @@ impl Workers {
             let reachable = reachable.clone();
             let mut observer = Observer::new(&bootstrap, client.clone());
             worker(move |job| match job {
-                ObserverJob::Observe(number, entries) => {
-                    let result = observer.observe(&entries).map(|(observed, _)| observed);
+                ObserverJob::Observe(number, entries, listed) => {
+                    let result = observer.observe(&entries, &listed).map(|(observed, _)| observed);
                     // The addresses must be set first, because requests may follow at once.
                     *reachable.lock().unwrap_or_else(PoisonError::into_inner) =
                         observer.reachable();
@@ -169,8 +170,8 @@ impl Workers {
     }
 
     /// See [`quorate_operations::Action::Observe`].
-    pub fn observe(&self, number: u64, entries: BTreeSet<ConfigKey>) {
-        tell(&self.observer, ObserverJob::Observe(number, entries));
+    pub fn observe(&self, number: u64, entries: BTreeSet<ConfigKey>, listed: BTreeSet<NodeId>) {
+        tell(&self.observer, ObserverJob::Observe(number, entries, listed));
     }
 
     /// See [`quorate_operations::Action::Plan`].

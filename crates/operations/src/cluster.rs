@@ -2,7 +2,7 @@
 
 use quorate_base::{NodeId, Uuid};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Names a partition.
@@ -70,6 +70,8 @@ pub struct ObservedCluster {
     /// The requested entries, as far as brokers and topics have dynamic values of their own for them. Inherited and static values
     /// are not listed.
     pub configs: BTreeMap<ConfigKey, String>,
+    /// Brokers that have listed their log directories for this observation. What is known of the others may be old.
+    pub listed: BTreeSet<NodeId>,
 }
 
 /// A registered broker.

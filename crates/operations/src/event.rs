@@ -5,7 +5,7 @@ use crate::record::{KafkaRequest, PartitionMove, Record};
 use crate::request::{ClientRequest, Parameters};
 use crate::restrictions::Restrictions;
 use crate::task::{ClientResponse, Refused, Report};
-use quorate_base::Offset;
+use quorate_base::{NodeId, Offset};
 use std::collections::BTreeSet;
 
 /// Names a client's request. The driver counts them; a number is never used twice in the life of a process.
@@ -132,9 +132,9 @@ pub enum Action {
     /// [`Event::TakenOver`]. If Kafka cannot create `__transaction_state`, the failure names the setting
     /// `transaction.state.log.replication.factor` and the number of brokers.
     TakeOver,
-    /// Request the state of the cluster for the executor, with these configuration entries. All requests must be sent after this
-    /// action. Returns [`Event::Observed`].
-    Observe(BTreeSet<ConfigKey>),
+    /// Request the state of the cluster for the executor, with these configuration entries, and the log directories of these
+    /// brokers. All requests must be sent after this action. Returns [`Event::Observed`].
+    Observe(BTreeSet<ConfigKey>, BTreeSet<NodeId>),
     /// Make a plan for these parameters. Returns [`Event::Planned`]. If the client disconnects, the driver may give up without an
     /// event.
     Plan(RequestNumber, Parameters, Restrictions),

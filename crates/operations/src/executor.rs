@@ -10,6 +10,7 @@ use crate::event::{Action, Failure, KafkaResponse, Level, Waiter, WriteResult};
 use crate::last_look::{Checked, last_look};
 use crate::mutant::mutated;
 use crate::own_topics::repair_own_topics;
+use crate::rebuild::brokers_to_list;
 use crate::record::{KafkaRequest, Owner, Record, RequestedMove};
 use crate::settings::Settings;
 use crate::throttles::throttles_to_observe;
@@ -228,7 +229,7 @@ impl Executor {
             }
             self.stage = Stage::ObserveForStop;
             self.unrecorded_stop = UnrecordedStop::AfterRound(cx.now.time + cx.settings.poll);
-            cx.actions.extend([Action::StartTimer, Action::Observe(BTreeSet::new())]);
+            cx.actions.extend([Action::StartTimer, Action::Observe([].into(), [].into())]);
             return;
         }
         let is_due = self.is_ending || cx.now.time >= self.wake.max(self.not_before);
@@ -296,11 +297,8 @@ impl Executor {
     fn observe(&mut self, stage: Stage, cx: &mut Context<'_>) {
         self.may_complete_removal = cx.now.time >= self.removal_after;
         self.stage = stage;
-        cx.actions.push(Action::Observe(throttles_to_observe(
-            cx.contents,
-            cx.settings,
-            &self.owner,
-        )));
+        let entries = throttles_to_observe(cx.contents, cx.settings, &self.owner);
+        cx.actions.push(Action::Observe(entries, brokers_to_list(cx.contents)));
     }
 
     /// A standby decides whether to take over.
@@ -538,7 +536,7 @@ impl Executor {
                 } else {
                     self.stage = Stage::LookAgain(before);
                     let entries = self.owner.next.iter().filter_map(KafkaRequest::config_entry);
-                    cx.actions.push(Action::Observe(entries.cloned().collect()));
+                    cx.actions.push(Action::Observe(entries.cloned().collect(), [].into()));
                 }
             }
             (Stage::Write(before, _), WriteResult::Failed(failure)) => {

@@ -43,6 +43,7 @@ mod last_look;
 mod mutant;
 mod own_topics;
 mod process;
+mod rebuild;
 mod record;
 mod request;
 mod restrictions;

@@ -5,6 +5,7 @@ use crate::cluster::TopicPartition;
 use crate::decide::{Decision, change, go_on};
 use crate::mutant::mutated;
 use crate::own_topics::is_own_topic;
+use crate::rebuild::{is_outdated_repair, next_replicas};
 use crate::record::{ConfigEntries, KafkaRequest, Operation, OperationPhase, RequestedMove};
 use crate::task::{Phase, TaskId};
 use crate::throttles::throttles_to_set;
@@ -96,33 +97,8 @@ fn is_placed(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bo
 }
 
 /// Whether the partition has the replicas that it must have now, and does not move.
-fn has_replicas(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
+pub(crate) fn has_replicas(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
     view.partition(partition).is_some_and(|it| it.target.is_none() && it.replicas == *goal.to)
-}
-
-/// The replicas that a partition gets next on its way. `None`: it is not ready for them.
-///
-/// A good copy must lead, because new ones are made from the leader's, and those that stay must have the data. A broker that is
-/// dead when its copy is taken away and given back would keep the wrong one.
-fn next_replicas<'a>(
-    view: &View<'_>,
-    partition: &TopicPartition,
-    goal: &'a Goal<'_>,
-) -> Option<&'a [NodeId]> {
-    let (next, state) = (goal.next()?, view.partition(partition)?);
-    let mut stay = goal.to.iter().filter(|it| next.contains(it));
-    let is_ready = has_replicas(view, partition, goal)
-        && state.leader.as_ref() == goal.to.first()
-        && stay.all(|id| state.in_sync.contains(id));
-    let new = || next.iter().filter(|it| !goal.to.contains(it));
-    match is_ready {
-        true if new().all(|it| view.is_alive(*it)) => Some(next),
-        // It does not come back. If there are enough copies, they stay where they are; else another broker replaces it.
-        true if new().any(|it| view.is_lost(*it)) => {
-            Some(if next.len() > goal.to.len() { next } else { &goal.to })
-        }
-        _ => None,
-    }
 }
 
 /// Cancels what moves, then removes the throttles, then ends.
@@ -358,14 +334,6 @@ fn adapt(
         }
     }
     has_changed || operation.changed.len() != before
-}
-
-/// Whether a repair that has not begun finds other replicas than those that were compared.
-fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
-    goal.planned.filter(|it| !it.via.is_empty() && goal.reached == 0).is_some_and(|it| {
-        replicas.iter().any(|id| !it.from.contains(id) && !goal.to.contains(id))
-            || goal.to.iter().any(|id| it.from.contains(id) && !replicas.contains(id))
-    })
 }
 
 /// Ends an operation that cannot succeed. What it moves is cancelled first.

@@ -13,7 +13,6 @@ use thiserror::Error;
 
 const TOPIC: i8 = 2;
 const POLICY: &str = "cleanup.policy";
-const DELETE_RETENTION: &str = "delete.retention.ms";
 /// Topics in a request for configurations.
 const TOPICS_AT_A_TIME: usize = 500;
 
@@ -51,8 +50,6 @@ pub struct Target {
     pub replicas: Vec<NodeId>,
     /// Whether the topic is compacted.
     pub cleanup: Cleanup,
-    /// How long compaction keeps tombstones and transaction markers, if the user may see that.
-    pub delete_retention_ms: Option<i64>,
 }
 
 impl Target {
@@ -126,7 +123,6 @@ pub fn find(
                 leader: NodeId::known(it.leader_id),
                 replicas: NodeId::list(&it.replica_nodes),
                 cleanup: Cleanup::Unknown,
-                delete_retention_ms: None,
             });
         }
     }
@@ -148,25 +144,22 @@ pub fn find(
 fn read_cleanup(brokers: &Brokers, targets: &mut [Target]) -> Result<Option<String>, ClientError> {
     let mut names: Vec<String> = targets.iter().map(|it| it.topic.clone()).collect();
     names.dedup();
-    let mut policies: BTreeMap<String, (Cleanup, Option<i64>)> = BTreeMap::new();
+    let mut policies: BTreeMap<String, Cleanup> = BTreeMap::new();
     for names in names.chunks(TOPICS_AT_A_TIME) {
         let resource = |name: &String| DescribeConfigsResource {
             resource_type: TOPIC,
             resource_name: name.as_str().into(),
-            configuration_keys: Some(vec![POLICY.into(), DELETE_RETENTION.into()]),
+            configuration_keys: Some(vec![POLICY.into()]),
             ..Default::default()
         };
         let resources = names.iter().map(resource).collect();
         let request = DescribeConfigsRequest { resources, ..Default::default() };
         let results = brokers.call_any(request)?.results;
         for it in results {
-            let value =
-                |name| it.configs.iter().find(|it| it.name.as_str() == name)?.value.as_ref();
-            let Some(policy) = value(POLICY) else { continue };
-            let retention_ms = value(DELETE_RETENTION).and_then(|it| it.as_str().parse().ok());
+            let Some(policy) = it.configs.into_iter().find_map(|it| it.value) else { continue };
             let is_compacted = policy.as_str().contains("compact");
             let cleanup = if is_compacted { Cleanup::Compact } else { Cleanup::Delete };
-            policies.insert(it.resource_name.to_string(), (cleanup, retention_ms));
+            policies.insert(it.resource_name.to_string(), cleanup);
         }
     }
     let unknown: Vec<&str> =
@@ -179,8 +172,7 @@ fn read_cleanup(brokers: &Brokers, targets: &mut [Target]) -> Result<Option<Stri
         )
     });
     for target in targets {
-        (target.cleanup, target.delete_retention_ms) =
-            policies.get(&target.topic).copied().unwrap_or((Cleanup::Unknown, None));
+        target.cleanup = policies.get(&target.topic).copied().unwrap_or(Cleanup::Unknown);
     }
     Ok(note)
 }

@@ -67,7 +67,7 @@ impl Observer {
 
     /// Reads the current state of the cluster, with the size of each replica.
     pub fn observe_sizes(&mut self) -> Result<(ObservedCluster, ClusterState), ClientError> {
-        self.read(&BTreeSet::new(), true)
+        self.read(&BTreeSet::new(), |_| true)
     }
 
     /// `min.insync.replicas` of each of these topics. Topics are missing if no broker responds.
@@ -75,30 +75,34 @@ impl Observer {
         min_in_sync(&mut self.links, topics.iter().copied())
     }
 
-    /// Reads the current state of the cluster, with these configuration entries.
+    /// Reads the current state of the cluster, with these configuration entries and the log directories of these brokers.
     pub fn observe(
         &mut self,
         entries: &BTreeSet<ConfigKey>,
+        listed: &BTreeSet<NodeId>,
     ) -> Result<(ObservedCluster, ClusterState), ClientError> {
-        self.read(entries, false)
+        self.read(entries, |id| listed.contains(id))
     }
 
     fn read(
         &mut self,
         entries: &BTreeSet<ConfigKey>,
-        needs_sizes: bool,
+        needs_disks: impl Fn(&NodeId) -> bool,
     ) -> Result<(ObservedCluster, ClusterState), ClientError> {
         let mut state = self.reader.read(&mut self.links)?;
-        // Without sizes, log directories matter only for brokers that have several, or whose directories are unknown.
+        // Otherwise log directories matter only for brokers that have several, or whose directories are unknown.
         let several = |disks: &Vec<_>| disks.len() != 1;
-        let matters = |it: &BrokerInfo| needs_sizes || it.disks.as_ref().is_none_or(several);
-        let brokers = state.brokers.iter().filter(|(_, it)| it.is_alive && matters(it));
+        let matters =
+            |id, it: &BrokerInfo| needs_disks(id) || it.disks.as_ref().is_none_or(several);
+        let brokers = state.brokers.iter().filter(|(id, it)| it.is_alive && matters(*id, it));
         let brokers: Vec<NodeId> = brokers.map(|(id, _)| *id).collect();
+        let mut listed = BTreeSet::new();
         if !brokers.is_empty() {
-            self.reader.read_disks(&mut self.links, brokers);
+            listed = self.reader.read_disks(&mut self.links, brokers);
             self.reader.add_disks(&mut state);
         }
         let mut observed = observed_cluster(&state);
+        observed.listed = listed;
         observed.configs = self.configs(entries, &state)?;
         Ok((observed, state))
     }

@@ -9,7 +9,7 @@ use quorate_protocol::messages::{
     ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
 use quorate_protocol::{ErrorCode, KStr};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A log directory.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -149,16 +149,24 @@ impl StateReader {
         }
     }
 
-    /// Reads the log directories of these brokers. For brokers that do not respond, keeps the previous result.
-    pub fn read_disks(&mut self, links: &mut BrokerLinks, brokers: Vec<NodeId>) {
+    /// Reads the log directories of these brokers. For brokers that do not respond, keeps the previous result. Returns those
+    /// that responded.
+    pub fn read_disks(
+        &mut self,
+        links: &mut BrokerLinks,
+        brokers: Vec<NodeId>,
+    ) -> BTreeSet<NodeId> {
+        let mut listed = BTreeSet::new();
         let request = || DescribeLogDirsRequest { topics: None, ..Default::default() };
         let requests: Vec<_> = brokers.into_iter().map(|id| (id, request())).collect();
         for (broker, response) in links.call_each(requests, i16::MAX, OBSERVE_TIMEOUT) {
             let Ok(response) = response else { continue };
             if response.error_code == ErrorCode::None.code() {
                 self.disks.insert(broker, disks(response.results));
+                listed.insert(broker);
             }
         }
+        listed
     }
 }
 

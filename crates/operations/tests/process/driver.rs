@@ -21,6 +21,8 @@ pub struct Driver {
     pub sent: Vec<KafkaRequest>,
     /// Moves end only when a test says so.
     pub holds_moves: bool,
+    /// Brokers that do not list their log directories.
+    pub paused: BTreeSet<NodeId>,
     /// Clients that have disconnected without an event.
     pub disconnected: BTreeSet<RequestNumber>,
     /// The topic cannot be read.
@@ -91,7 +93,7 @@ impl Driver {
                     .zip(replicas)
                     .map(|(id, it)| (partition(id), placed(it)))
                     .collect(),
-                configs: BTreeMap::new(),
+                ..Default::default()
             },
             plan: Vec::new(),
             via: Vec::new(),
@@ -99,6 +101,7 @@ impl Driver {
             lines: Vec::new(),
             sent: Vec::new(),
             holds_moves: false,
+            paused: BTreeSet::new(),
             disconnected: BTreeSet::new(),
             is_unreadable: false,
             is_unwritable: false,
@@ -221,8 +224,9 @@ impl Driver {
                 Event::Written(Waiter::Executor, WriteResult::Written)
             }
             Action::TakeOver => Event::TakenOver(Ok(())),
-            Action::Observe(entries) => {
+            Action::Observe(entries, listed) => {
                 let mut cluster = self.cluster.clone();
+                cluster.listed = &listed - &self.paused;
                 cluster.configs.retain(|key, _| entries.contains(key));
                 self.observed_entries = entries.len();
                 Event::Observed(Ok(cluster))

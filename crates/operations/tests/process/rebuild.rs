@@ -215,3 +215,21 @@ fn wrong_copy_does_not_replace_a_dead_spare() {
     let moves = moves_after_death_of(NodeId(0), 0);
     assert_eq!(moves.last(), Some(&[1, 2, 4].map(NodeId).to_vec()));
 }
+
+/// A broker that reads the removal and the return at once keeps its directory.
+#[test]
+fn copy_returns_only_after_its_broker_has_deleted_it() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.paused.insert(NodeId(3));
+    driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([1, 2])));
+    let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+    state.directories.insert(NodeId(3), "/data".to_owned());
+    driver.paused.clear();
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([1, 2])));
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().directories.clear();
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([3, 1])));
+}

@@ -73,7 +73,7 @@ pub fn run(world: &mut World, slot: usize, time: Time, event: Event) {
                     result: Ok(world.content()),
                     is_connected: true,
                 }),
-                Action::Observe(entries) => {
+                Action::Observe(entries, _) => {
                     it.is_overtaken = false;
                     let mut cluster = world.cluster.observe();
                     cluster.configs.retain(|key, _| entries.contains(key));

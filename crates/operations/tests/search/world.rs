@@ -347,6 +347,7 @@ impl Cluster {
             }
         };
         ObservedCluster {
+            listed: self.alive.iter().copied().collect(),
             brokers: BROKERS
                 .iter()
                 .filter(|id| !self.gone.contains(id))
