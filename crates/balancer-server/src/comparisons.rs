@@ -211,7 +211,6 @@ mod tests {
             leader: None,
             replicas: Vec::new(),
             cleanup: quorate_verify::Cleanup::Delete,
-            delete_retention_ms: None,
         };
         let targets: Vec<Target> = (0..1000).map(target).collect();
         let interval = Duration::from_secs(3600);

@@ -161,7 +161,6 @@ mod tests {
             leader: None,
             replicas: Vec::new(),
             cleanup: Cleanup::Delete,
-            delete_retention_ms: None,
         }
     }
 

@@ -325,7 +325,15 @@ fn lost_tombstone_is_told_from_an_expired_one() {
     let brokers = Brokers::start(2, &log);
     brokers.state().policy = Some("compact");
     brokers.state().logs[1].remove(4);
-    expect(&brokers, &[], 1, "consumers miss that these keys were deleted");
+    let with = |retention, ahead, code, text| {
+        let names = ["delete.retention.ms", "message.timestamp.after.max.ms"];
+        brokers.state().configs[1] = names.into_iter().zip([retention, ahead]).collect();
+        expect(&brokers, &[], code, text);
+    };
+    with("86400000", "3600000", 1, "consumers miss that these keys were deleted");
+    // A producer whose clock is ahead may have written it long ago.
+    with("600000", "3600000", 0, "identical");
+    with("86400000", "9223372036854775807", 0, "identical");
 }
 
 #[test]

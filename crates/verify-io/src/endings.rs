@@ -7,6 +7,8 @@ use quorate_base::NodeId;
 use quorate_verify::{Endings, Expiry, Held};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+const SETTINGS: [&str; 2] = ["delete.retention.ms", "message.timestamp.after.max.ms"];
+
 impl Run<'_> {
     /// Adds those that are lost at two looks to the differences.
     pub(crate) fn find_lost(&mut self, endings: Endings, checked: &mut Checked) {
@@ -28,16 +30,21 @@ impl Run<'_> {
     }
 
     fn lost(&mut self, endings: Endings, checked: &Checked) -> Endings {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
-        let expiry = Expiry { now_ms, retention_ms: self.target.delete_retention_ms };
         // A damaged replica cannot be searched, and is known to be wrong.
         let is_damaged = |id: &NodeId| {
             checked.differences.iter().any(|it| matches!(it.copies.get(id), Some(Held::Damaged(_))))
         };
         let mut starts = self.starts.clone();
-        starts.retain(|id, _| self.active.contains(id) && !is_damaged(id));
-        endings.lost(expiry, &starts, unpack, |broker, mut comparer| {
+        starts.retain(|id, _| endings.concern(*id) && self.active.contains(id) && !is_damaged(id));
+        let expiry = |(broker, log_start)| {
+            let [retention_ms, ahead_max_ms] =
+                self.checker.replicas.numbers(self.target, broker, SETTINGS);
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+            (broker, Expiry { log_start, now_ms, retention_ms, ahead_max_ms })
+        };
+        let expiries = starts.into_iter().map(expiry).collect();
+        endings.lost(&expiries, unpack, |broker, mut comparer| {
             let from = comparer.position();
             self.read_all(&mut comparer, (from, from), false);
             let outcome = comparer.finish();

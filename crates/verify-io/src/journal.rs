@@ -168,7 +168,6 @@ mod tests {
             leader: None,
             replicas: Vec::new(),
             cleanup: Cleanup::Delete,
-            delete_retention_ms: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reads replicas from their brokers as a consumer does. A request with a broker's id would count as that broker's progress
 //! and could move the high watermark.
 
-use crate::target::{FindError, Target, find};
+use crate::target::{FindError, Target, config_value, configs_request, find};
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
 use quorate_client::{ClientError, Connection, Options};
@@ -152,6 +152,19 @@ impl Replicas {
             ClientError::check(what, found.error_code, None)?;
             Ok(found.offset)
         })
+    }
+
+    /// Settings of a topic as this broker applies them now, as far as it tells. Each broker has its own defaults.
+    pub(crate) fn numbers<const N: usize>(
+        &mut self,
+        target: &Target,
+        broker: NodeId,
+        names: [&str; N],
+    ) -> [Option<i64>; N] {
+        let request = configs_request(std::slice::from_ref(&target.topic), &names);
+        let response = self.call_each(vec![(broker, request)]).into_values().find_map(Result::ok);
+        let topic = response.as_ref().and_then(|it| it.results.first());
+        names.map(|name| config_value(topic?, name)?.parse().ok())
     }
 
     /// Sends all requests before it waits for the first response.

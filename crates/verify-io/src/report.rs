@@ -171,7 +171,6 @@ mod tests {
             leader: Some(leader),
             replicas: vec![NodeId(1), NodeId(2), NodeId(3)],
             cleanup: Cleanup::Delete,
-            delete_retention_ms: None,
         };
         let copies = (1..).map(NodeId).zip(copies).collect();
         let differences = vec![Difference { first: 7, last: 9, copies }];

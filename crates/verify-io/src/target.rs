@@ -3,6 +3,7 @@
 use quorate_base::{NodeId, Uuid};
 use quorate_client::{Brokers, ClientError, Options, host_port};
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use quorate_protocol::messages::metadata_request::MetadataRequestTopic;
 use quorate_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 use quorate_protocol::{ErrorCode, KStr};
@@ -140,24 +141,36 @@ pub fn find(
     Ok(Cluster { id, targets, addresses, note })
 }
 
+/// Asks for these settings of these topics.
+pub(crate) fn configs_request(topics: &[String], names: &[&str]) -> DescribeConfigsRequest {
+    let resource = |topic: &String| DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: topic.as_str().into(),
+        configuration_keys: Some(names.iter().map(|it| KStr::from(*it)).collect()),
+        ..Default::default()
+    };
+    DescribeConfigsRequest {
+        resources: topics.iter().map(resource).collect(),
+        ..Default::default()
+    }
+}
+
+/// A setting of a topic, if the user may see it.
+pub(crate) fn config_value<'a>(topic: &'a DescribeConfigsResult, name: &str) -> Option<&'a str> {
+    let entry = topic.configs.iter().find(|it| it.name.as_str() == name)?;
+    entry.value.as_ref().map(KStr::as_str)
+}
+
 /// Looks up which topics are compacted. Returns a note about those whose policy the user may not see.
 fn read_cleanup(brokers: &Brokers, targets: &mut [Target]) -> Result<Option<String>, ClientError> {
     let mut names: Vec<String> = targets.iter().map(|it| it.topic.clone()).collect();
     names.dedup();
     let mut policies: BTreeMap<String, Cleanup> = BTreeMap::new();
     for names in names.chunks(TOPICS_AT_A_TIME) {
-        let resource = |name: &String| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name: name.as_str().into(),
-            configuration_keys: Some(vec![POLICY.into()]),
-            ..Default::default()
-        };
-        let resources = names.iter().map(resource).collect();
-        let request = DescribeConfigsRequest { resources, ..Default::default() };
-        let results = brokers.call_any(request)?.results;
+        let results = brokers.call_any(configs_request(names, &[POLICY]))?.results;
         for it in results {
-            let Some(policy) = it.configs.into_iter().find_map(|it| it.value) else { continue };
-            let is_compacted = policy.as_str().contains("compact");
+            let Some(policy) = config_value(&it, POLICY) else { continue };
+            let is_compacted = policy.contains("compact");
             let cleanup = if is_compacted { Cleanup::Compact } else { Cleanup::Delete };
             policies.insert(it.resource_name.to_string(), cleanup);
         }

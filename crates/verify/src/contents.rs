@@ -20,6 +20,8 @@ const DELETE_HORIZON_BIT: i16 = 1 << 6;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Age {
     pub(crate) written_ms: i64,
+    /// A producer has set that time, and no broker.
+    pub(crate) is_claimed: bool,
     /// The delete horizon of its batch. The end of time if the cleaner has set none.
     pub(crate) horizon_ms: i64,
 }
@@ -100,7 +102,7 @@ fn entry(batch: &Batch, record: &Record) -> Entry {
     let has_horizon = header.attributes & DELETE_HORIZON_BIT != 0;
     let horizon_ms = if has_horizon { header.base_timestamp } else { i64::MAX };
     Entry {
-        age: Age { written_ms: time, horizon_ms },
+        age: Age { written_ms: time, is_claimed: !has_append_time && !is_control, horizon_ms },
         digest: digest(&(content, time, producer, transactional, is_control)),
         epoch: header.partition_leader_epoch,
         key: record.key.as_ref().filter(|_| !is_control).map(digest),

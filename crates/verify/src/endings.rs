@@ -36,21 +36,30 @@ pub struct Endings {
     pub(crate) damaged: BTreeSet<(Offset, NodeId)>,
 }
 
-/// What tells whether a tombstone or a marker can have expired.
+/// What tells whether a tombstone or a marker can have expired on a replica.
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry {
+    /// The replica's first offset.
+    pub log_start: Offset,
     /// The time in milliseconds since 1970.
     pub now_ms: i64,
     /// The topic's `delete.retention.ms`, if it is known.
     pub retention_ms: Option<i64>,
+    /// How far ahead a producer's time may be (`message.timestamp.after.max.ms`), if it is known.
+    pub ahead_max_ms: Option<i64>,
 }
 
 impl Expiry {
-    /// Producers set the times, and clocks differ. So only half of the retention counts, and no time in the future. The horizon
+    /// Clocks differ, so only half of the retention counts, and no time in the future. The horizon
     /// shows a retention that was shorter in the past.
     fn is_too_early_for(self, age: Age) -> bool {
         self.retention_ms.is_some_and(|retention_ms| {
-            let until_ms = age.written_ms.saturating_add(retention_ms / 2).min(age.horizon_ms);
+            let ahead_ms = if age.is_claimed { self.ahead_max_ms.unwrap_or(i64::MAX) } else { 0 };
+            let until_ms = age
+                .written_ms
+                .saturating_sub(ahead_ms)
+                .saturating_add(retention_ms / 2)
+                .min(age.horizon_ms);
             (age.written_ms..until_ms).contains(&self.now_ms)
         })
     }
@@ -62,17 +71,22 @@ impl Endings {
         self.absent.keys().next().map(|(offset, _)| *offset)
     }
 
-    /// Keeps those that cannot have expired. To find out, it searches the replicas in `starts` from these offsets on; `run` reads
+    /// Whether a replica lacks any.
+    pub fn concern(&self, replica: NodeId) -> bool {
+        self.absent.keys().any(|(_, it)| *it == replica)
+    }
+
+    /// Keeps those that cannot have expired. To find out, it searches the replicas in `expiries`; `run` reads
     /// what a comparer wants, and finishes it. Other replicas are left out.
     pub fn lost(
         mut self,
-        expiry: Expiry,
-        starts: &BTreeMap<NodeId, Offset>,
+        expiries: &BTreeMap<NodeId, Expiry>,
         read: ReadRecords,
         mut run: impl FnMut(NodeId, Comparer) -> Outcome,
     ) -> Endings {
         let mut lost = BTreeSet::new();
-        for (&replica, &start) in starts {
+        for (&replica, expiry) in expiries {
+            let start = expiry.log_start;
             let mut search = Search::default();
             let mut end = start;
             for (&(offset, _), ending) in self.absent.iter().filter(|(it, _)| it.1 == replica) {

@@ -63,10 +63,11 @@ impl Partition {
         let from = starts.into_iter().max().unwrap();
         let mut outcome = run(&logs, (from, self.end), cleanup, bytes_max);
         let retention_ms = (cleanup == Cleanup::Compact).then_some(self.retention_ms);
-        let expiry = Expiry { now_ms: self.now_ms(), retention_ms };
-        let starts = (1..).map(NodeId).zip(starts).collect();
+        let (now_ms, ahead_max_ms) = (self.now_ms(), Some(0));
+        let expiry = |log_start| Expiry { log_start, now_ms, retention_ms, ahead_max_ms };
+        let expiries = (1..).map(NodeId).zip(starts.map(expiry)).collect();
         let lost =
-            outcome.endings.clone().lost(expiry, &starts, read, |_, it| feed(it, &logs, bytes_max));
+            outcome.endings.clone().lost(&expiries, read, |_, it| feed(it, &logs, bytes_max));
         outcome.differences.extend(outcome.endings.differences(&lost).all);
         assert!(outcome.unread.is_none() && outcome.stopped.is_none(), "{outcome:?}");
         outcome

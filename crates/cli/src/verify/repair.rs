@@ -197,7 +197,6 @@ mod tests {
             leader: None,
             replicas: (1..=copies[0].len() as i32).map(NodeId).collect(),
             cleanup: Cleanup::Delete,
-            delete_retention_ms: None,
         };
         let difference = |(at, held): (i64, &&[Held])| {
             let copies = (1..).map(NodeId).zip(held.iter().cloned()).collect();

@@ -45,6 +45,8 @@ pub struct State {
     pub replicas: Vec<i32>,
     /// `None`: the user may not see it.
     pub policy: Option<&'static str>,
+    /// Other settings of the topic, for each broker.
+    pub configs: Vec<Vec<(&'static str, &'static str)>>,
     pub logs: Vec<Vec<Bytes>>,
     pub starts: Vec<i64>,
     /// Remote storage has the records before `starts`, from offset 0 on.
@@ -68,6 +70,7 @@ impl Brokers {
             policy: Some("delete"),
             logs: vec![log.to_vec(); count],
             starts: vec![0; count],
+            configs: vec![Vec::new(); count],
             marks: vec![log.last().map_or(0, |it| last_offset(it) + 1); count],
             ..Default::default()
         })));
@@ -138,7 +141,7 @@ impl State {
                     value: Some(value.into()),
                     ..Default::default()
                 };
-                let all = |it| [("delete.retention.ms", "86400000"), ("cleanup.policy", it)];
+                let all = |it| [("cleanup.policy", it)].into_iter().chain(self.configs[id].clone());
                 let configs = self.policy.into_iter().flat_map(all).map(entry).collect();
                 let result = DescribeConfigsResult {
                     resource_name: "orders".into(),
