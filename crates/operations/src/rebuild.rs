@@ -2,10 +2,14 @@
 
 use crate::cluster::TopicPartition;
 use crate::contents::Contents;
+use crate::record::Operation;
 use crate::run::has_replicas;
-use crate::view::{Goal, View, goals};
+use crate::view::{Goal, View, goals, planned_goals};
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
+
+/// Partitions that the reason of a failure names. It is part of one record.
+const SENTENCES_MAX: usize = 100;
 
 /// The replicas that a partition gets next on its way. `None`: it is not ready for them.
 ///
@@ -55,4 +59,38 @@ pub(crate) fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
         replicas.iter().any(|id| !it.from.contains(id) && !goal.to.contains(id))
             || goal.to.iter().any(|id| it.from.contains(id) && !replicas.contains(id))
     })
+}
+
+/// Says which repairs of an operation were given up, and why. `None`: there are none.
+pub(crate) fn given_up(view: &View<'_>, operation: &Operation) -> Option<String> {
+    let planned = planned_goals(view.contents, operation.proposal);
+    let sentences = operation.changed.iter().filter(|it| it.to.is_none()).filter_map(|changed| {
+        let (partition, reason) = (&changed.partition, &changed.reason);
+        let goal = planned.get(partition).filter(|it| it.next().is_some())?;
+        view.partition(partition)?;
+        let missing = missing_replicas(view, partition, goal);
+        Some(format!("The repair of {partition} was given up. {reason}{missing}"))
+    });
+    let sentences: Vec<String> = sentences.collect();
+    let mut text = sentences.get(..SENTENCES_MAX).unwrap_or(&sentences).join(" ");
+    if let more @ 1.. = sentences.len().saturating_sub(SENTENCES_MAX) {
+        text += &format!(" So were those of {more} more partitions.");
+    }
+    (!text.is_empty()).then_some(text)
+}
+
+/// A sentence that begins with a space if the partition has fewer replicas than planned. Otherwise nothing.
+pub(crate) fn missing_replicas(
+    view: &View<'_>,
+    partition: &TopicPartition,
+    goal: &Goal<'_>,
+) -> String {
+    let now = view.partition(partition).map_or(0, |it| it.replicas.len());
+    let (topic, all) = (&partition.topic, goal.planned.map_or(0, |it| it.to.len()));
+    if now == 0 || now >= all {
+        return String::new();
+    }
+    format!(
+        " {partition} has {now} of {all} replicas: `quorate balance run --replication {topic}={all}` adds the rest."
+    )
 }

@@ -5,7 +5,7 @@ use crate::cluster::TopicPartition;
 use crate::decide::{Decision, change, go_on};
 use crate::mutant::mutated;
 use crate::own_topics::is_own_topic;
-use crate::rebuild::{is_outdated_repair, next_replicas};
+use crate::rebuild::{given_up, is_outdated_repair, missing_replicas, next_replicas};
 use crate::record::{ConfigEntries, KafkaRequest, Operation, OperationPhase, RequestedMove};
 use crate::task::{Phase, TaskId};
 use crate::throttles::throttles_to_set;
@@ -80,13 +80,7 @@ fn stopped_text(view: &View<'_>, operation: &Operation, goals: &Goals<'_>) -> St
         rest - cancelled
     );
     for (partition, goal) in goals {
-        let now = view.partition(partition).map_or(0, |it| it.replicas.len());
-        if let Some(planned) = goal.planned.filter(|it| now > 0 && now < it.to.len()) {
-            let (topic, all) = (&partition.topic, planned.to.len());
-            text += &format!(
-                " {partition} has {now} of {all} replicas: `quorate balance run --replication {topic}={all}` adds the rest."
-            );
-        }
+        text += &missing_replicas(view, partition, goal);
     }
     text
 }
@@ -229,7 +223,10 @@ fn run(
     let exists = removed.iter().any(|id| view.cluster.brokers.contains_key(id));
     let waits = exists && !view.may_complete_removal;
     if !waits || mutated!(view.settings, CompletesRemovalAtOnce) {
-        finish(view, OperationPhase::Completed, operation, decision);
+        match given_up(view, operation) {
+            Some(reason) => fail(operation, reason),
+            None => finish(view, OperationPhase::Completed, operation, decision),
+        }
     }
 }
 

@@ -233,3 +233,20 @@ fn copy_returns_only_after_its_broker_has_deleted_it() {
     driver.pass(MINUTE);
     assert_eq!(driver.sent.last(), Some(&to([3, 1])));
 }
+
+#[test]
+fn repair_that_leaves_a_copy_missing_fails() {
+    let all = [1, 2, 3].map(NodeId);
+    let mut driver = Driver::new(&[&all]);
+    driver.cluster.brokers.remove(&NodeId(0));
+    driver.via = vec![all.to_vec(), all[..2].to_vec()];
+    driver.plan = vec![(partition(0), all.to_vec())];
+    driver.pass(MINUTE);
+    driver.paused.insert(NodeId(3));
+    let task = driver.task(ClientRequest::Run(cluster_to_repair().1));
+    driver.pass(MINUTE);
+    driver.cluster.brokers.get_mut(&NodeId(3)).unwrap().is_alive = false;
+    driver.pass(30 * MINUTE);
+    let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
+    assert!(reason.contains("was given up") && reason.contains("has 2 of 3 replicas"), "{reason}");
+}
