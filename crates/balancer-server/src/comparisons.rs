@@ -124,13 +124,17 @@ impl Worker {
             journal: None,
             since_ms: None,
             down: BTreeMap::new(),
+            lags: BTreeMap::new(),
         };
         for target in &cluster.targets {
-            let difference = findings.difference(target);
+            let difference = findings.difference_to_read(target, now_ms);
             if difference.is_some_and(|offset| checker.is_identical_at(target, offset)) {
                 // That difference is gone, even if the comparison does not come to its end.
                 findings.note(target, &Checked::default());
                 self.compare(&mut checker, target, findings);
+                if findings.difference(target) == difference {
+                    findings.postpone(target, wall_ms());
+                }
                 findings.save();
             }
         }

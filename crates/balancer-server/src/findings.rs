@@ -13,6 +13,8 @@ const TOPIC: &str = "__quorate_comparisons";
 const VERSION: u64 = 1;
 /// The key of the time up to which all turns were taken. Other keys are a topic's id and a partition, as `ID/3`.
 const TURNS: &str = "turns";
+/// How long a difference is not read again if only the comparison of the whole partition shows it.
+const POSTPONED_MS: i64 = 3_600_000;
 
 /// A partition with its topic's id, because a topic that is created again has other data.
 type PartitionId = (Uuid, i32);
@@ -32,6 +34,8 @@ pub struct Findings {
     topic: SharedTopic,
     turns_until_ms: i64,
     partitions: BTreeMap<PartitionId, Finding>,
+    /// Until when the differences of these partitions are not read again.
+    postponed: BTreeMap<PartitionId, i64>,
     /// Records that the topic does not have yet.
     unsaved: BTreeMap<String, Option<Value>>,
 }
@@ -57,6 +61,7 @@ impl Findings {
             // The clock may have been wrong.
             turns_until_ms: turns.map_or(now_ms, |it| it.min(now_ms)),
             partitions: stored().filter_map(|(key, it)| decode(key, it)).collect(),
+            postponed: BTreeMap::new(),
             unsaved: BTreeMap::new(),
         }
     }
@@ -79,6 +84,18 @@ impl Findings {
     /// The offset of a partition's first difference.
     pub fn difference(&self, target: &Target) -> Option<Offset> {
         self.partitions.get(&id(target))?.difference
+    }
+
+    /// The same, unless it is postponed.
+    pub fn difference_to_read(&mut self, target: &Target, now_ms: i64) -> Option<Offset> {
+        let difference = self.difference(target)?;
+        self.postponed.retain(|_, until_ms| *until_ms > now_ms);
+        (!self.postponed.contains_key(&id(target))).then_some(difference)
+    }
+
+    /// A partition's first difference does not show at its offset alone. Each look at it would read the whole partition.
+    pub fn postpone(&mut self, target: &Target, now_ms: i64) {
+        self.postponed.insert(id(target), now_ms + POSTPONED_MS);
     }
 
     /// Forgets partitions that do not exist any more.
@@ -180,6 +197,10 @@ mod tests {
         let unfinished = Checked { unfinished: vec!["down".to_owned()], ..Default::default() };
         findings.note(&target(1), &unfinished);
         assert_eq!((findings.different(), findings.unfinished()), (1, 1));
+        findings.postpone(&target(1), 0);
+        let to_read =
+            [1, POSTPONED_MS].map(|now_ms| findings.difference_to_read(&target(1), now_ms));
+        assert_eq!(to_read, [None, Some(7)]);
     }
 
     #[test]

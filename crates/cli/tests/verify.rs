@@ -407,3 +407,83 @@ fn slow_comparison_says_how_long_it_will_take() {
     let rate = (megabytes / 12.0).to_string();
     expect(&brokers, &["--rate", &rate], 0, " s left");
 }
+
+#[test]
+fn one_address_for_two_brokers_is_no_success() {
+    let brokers = Brokers::start(2, &log(10));
+    let port = brokers.state().ports[0];
+    brokers.state().ports[1] = port;
+    expect(&brokers, &[], 4, "both advertise");
+}
+
+#[test]
+fn resumed_comparison_keeps_its_first_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("journal");
+    let args = ["--resume", path.to_str().unwrap(), "--since", "1h"];
+    let brokers = Brokers::start(2, &log(10));
+    flip(&mut brokers.state(), 1, 3);
+    brokers.on_fetch(|_, _, _| Some(DENIED));
+    expect(&brokers, &args, 4, "READ");
+    brokers.on_fetch(|_, _, _| None);
+    let options = fs::read_to_string(&path).unwrap().lines().next().unwrap().to_owned();
+    fs::write(&path, format!("{options}\nstarted {TIME}.\n")).unwrap();
+    expect(&brokers, &args, 1, "offset 3");
+}
+
+/// With the usual wait for each partition, both would pass the test's deadline.
+#[test]
+fn slow_broker_is_not_awaited_in_every_partition() {
+    let start = || {
+        let brokers = Brokers::start(2, &log(10));
+        brokers.state().partitions = 10;
+        brokers
+    };
+    let (lagging, hanging) = (start(), start());
+    lagging.state().marks[1] = 5;
+    hanging.on_fetch(|_, id, at| (id == 1 && at == 4).then_some(Fault::Hangs));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "request.timeout.ms=6000").unwrap();
+    let args = ["--command-config", file.path().to_str().unwrap()];
+    std::thread::scope(|scope| {
+        scope.spawn(|| expect(&lagging, &[], 4, "it lags in many partitions"));
+        expect(&hanging, &args, 4, "orders-9: not finished");
+    });
+}
+
+/// A broker finds an offset in the segment that begins with it. Who reads on from an earlier one gets the rest of the old segment.
+#[test]
+fn bytes_behind_a_segment_are_found() {
+    let stale = batch(3, keyed(99));
+    for (rest, text) in
+        [(stale, "broker 1 has other records"), (vec![0; 99].into(), "broker 1 is damaged")]
+    {
+        let brokers = Brokers::start(3, &log(10));
+        let last = brokers.state().logs[1][2].clone();
+        brokers.state().logs[1][2] = [last, rest].concat().into();
+        expect(&brokers, &[], 1, text);
+    }
+}
+
+#[test]
+fn lost_first_segment_is_told_from_retention() {
+    let case = |policy, [bytes, ms]: [&'static str; 2], starts: [i64; 3], code| {
+        let brokers = Brokers::start(3, &log(10));
+        brokers.state().policy = Some(policy);
+        brokers.state().configs = vec![vec![("retention.bytes", bytes), ("retention.ms", ms)]; 3];
+        for (id, start) in starts.into_iter().enumerate() {
+            brokers.state().starts[id] = start;
+            brokers.state().logs[id].drain(..start as usize);
+        }
+        let text =
+            if code == 0 { "identical" } else { "offsets 0 to 3: records are missing on broker 1" };
+        expect(&brokers, &[], code, text);
+    };
+    case("compact", ["-1", "1000"], [0, 4, 0], 1);
+    case("delete", ["-1", "-1"], [0, 4, 0], 1);
+    case("delete", ["-1", "9000000000000"], [0, 4, 0], 1);
+    case("delete", ["-1", "1000"], [0, 4, 0], 0);
+    case("compact,delete", ["1000", "-1"], [0, 4, 0], 0);
+    // A client has deleted them, and a follower does not know it yet.
+    case("delete", ["-1", "-1"], [4, 4, 0], 0);
+}

@@ -1,11 +1,11 @@
 //! Finds out whether the tombstones and transaction markers that a replica lacks are lost or have expired.
 
+use crate::now_ms;
 use crate::partition::{Checked, SECOND_LOOK_PAUSE};
 use crate::run::Run;
 use crate::unpack::unpack;
 use quorate_base::NodeId;
 use quorate_verify::{Endings, Expiry, Held};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 const SETTINGS: [&str; 2] = ["delete.retention.ms", "message.timestamp.after.max.ms"];
 
@@ -37,11 +37,9 @@ impl Run<'_> {
         let mut starts = self.starts.clone();
         starts.retain(|id, _| endings.concern(*id) && self.active.contains(id) && !is_damaged(id));
         let expiry = |(broker, log_start)| {
-            let [retention_ms, ahead_max_ms] =
-                self.checker.replicas.numbers(self.target, broker, SETTINGS);
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
-            (broker, Expiry { log_start, now_ms, retention_ms, ahead_max_ms })
+            let settings = self.checker.replicas.settings(self.target, broker, SETTINGS);
+            let [retention_ms, ahead_max_ms] = settings.map(|it| it?.parse().ok());
+            (broker, Expiry { log_start, now_ms: now_ms(), retention_ms, ahead_max_ms })
         };
         let expiries = starts.into_iter().map(expiry).collect();
         endings.lost(&expiries, unpack, |broker, mut comparer| {

@@ -2,7 +2,8 @@
 //!
 //! The first line names the options. Each other line has a topic's id, a partition, and the offset up to which its replicas are
 //! identical, or `done`, and a checksum of that and the replicas. The last line of a partition counts, unless it is damaged or the
-//! replicas are others now. Differences are not in it: they are compared again.
+//! replicas are others now. Differences are not in it: they are compared again. One line has the time at which the first run began,
+//! and one says that a run has come to the last partition.
 
 use crate::target::Target;
 use quorate_base::{Offset, Uuid};
@@ -15,6 +16,8 @@ use std::time::{Duration, Instant};
 use thiserror::Error;
 
 const DONE: &str = "done";
+const STARTED: &str = "started ";
+const ENDED: &str = "ended";
 /// How much of a comparison an interruption may cost.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -44,11 +47,13 @@ pub struct Journal {
     file: File,
     progress: BTreeMap<(Uuid, i32), (Progress, u64)>,
     written: Instant,
+    started_ms: i64,
+    has_ended: bool,
 }
 
 impl Journal {
     /// Continues with a file, or creates it. `options` is one line about what is compared.
-    pub fn open(path: &Path, options: &str) -> Result<Journal, JournalError> {
+    pub fn open(path: &Path, options: &str, now_ms: i64) -> Result<Journal, JournalError> {
         let fault = |error| JournalError::Io(path.to_owned(), error);
         let file = OpenOptions::new().read(true).append(true).create(true).open(path);
         let mut file = file.map_err(fault)?;
@@ -71,9 +76,7 @@ impl Journal {
                 progress.extend(lines.lines().filter_map(read))
             }
             // A file without a whole line was interrupted when it began.
-            None if options.starts_with(&text) => {
-                file.set_len(0).and_then(|()| writeln!(file, "{options}")).map_err(fault)?;
-            }
+            None if options.starts_with(&text) => {}
             _ => {
                 let first = text.lines().next().unwrap_or_default().escape_debug().to_string();
                 return Err(JournalError::OtherOptions(path.to_owned(), first, options.to_owned()));
@@ -82,7 +85,23 @@ impl Journal {
         if !text.is_empty() && !text.ends_with('\n') && text.contains('\n') {
             writeln!(file).map_err(fault)?;
         }
-        Ok(Journal { path: path.to_owned(), file, progress, written: Instant::now() })
+        let started =
+            text.lines().find_map(|it| it.strip_prefix(STARTED)?.strip_suffix('.')?.parse().ok());
+        if started.is_none() {
+            // Nobody knows how old its lines are.
+            progress.clear();
+            file.set_len(0)
+                .and_then(|()| writeln!(file, "{options}\n{STARTED}{now_ms}."))
+                .map_err(fault)?;
+        }
+        let (started_ms, written) = (started.unwrap_or(now_ms), Instant::now());
+        let has_ended = started.is_some() && text.lines().any(|it| it == ENDED);
+        Ok(Journal { path: path.to_owned(), file, progress, written, started_ms, has_ended })
+    }
+
+    /// When the first run began, in milliseconds since 1970.
+    pub fn started_ms(&self) -> i64 {
+        self.started_ms
     }
 
     /// Whether the replicas of a partition were found to be identical.
@@ -127,8 +146,13 @@ impl Journal {
             writeln!(self.file, "{} {} {progress} {checksum}", target.topic_id, target.partition);
     }
 
-    /// Everything is compared: the next comparison begins anew.
-    pub fn finish(self) -> Result<(), JournalError> {
+    /// A run has come to the last partition. If it could not compare everything, one more run may try the rest. After that the
+    /// next one begins anew: a partition that can never be compared must not keep all others from being read again.
+    pub fn finish(mut self, is_complete: bool) -> Result<(), JournalError> {
+        if !is_complete && !self.has_ended {
+            return writeln!(self.file, "{ENDED}")
+                .map_err(|error| JournalError::Io(self.path, error));
+        }
         std::fs::remove_file(&self.path).map_err(|error| JournalError::Io(self.path, error))
     }
 }
@@ -175,23 +199,28 @@ mod tests {
     fn comparison_continues_after_an_interruption() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
-        let mut journal = Journal::open(&path, "all").unwrap();
+        let mut journal = Journal::open(&path, "all", 5).unwrap();
         journal.note_done(&target(1));
         journal.write(&target(2), Progress::UpTo(500));
         journal.write(&target(2), Progress::UpTo(700));
         // The machine stopped in the middle of a line.
         write!(journal.file, "{} 3 do", Uuid::ZERO).unwrap();
-        assert!(Journal::open(&path, "all").is_err(), "it is in use");
+        assert!(Journal::open(&path, "all", 5).is_err(), "it is in use");
         drop(journal);
         for _ in 0..2 {
-            let journal = Journal::open(&path, "all").unwrap();
+            let journal = Journal::open(&path, "all", 5).unwrap();
             assert!(journal.is_done(&target(1)) && !journal.is_done(&target(3)));
             assert_eq!([1, 2, 3].map(|it| journal.position(&target(it))), [None, Some(700), None]);
         }
-        let error = Journal::open(&path, "since yesterday").unwrap_err();
+        let error = Journal::open(&path, "since yesterday", 5).unwrap_err();
         assert!(error.to_string().contains("\"all\" and not to \"since yesterday\""), "{error}");
 
-        Journal::open(&path, "all").unwrap().finish().unwrap();
-        assert!(!Journal::open(&path, "all").unwrap().is_done(&target(1)));
+        let journal = Journal::open(&path, "all", 99).unwrap();
+        assert_eq!(journal.started_ms(), 5);
+        journal.finish(false).unwrap();
+        let journal = Journal::open(&path, "all", 5).unwrap();
+        assert!(journal.is_done(&target(1)), "one more run tries the rest");
+        journal.finish(false).unwrap();
+        assert!(!Journal::open(&path, "all", 5).unwrap().is_done(&target(1)));
     }
 }

@@ -9,6 +9,7 @@ mod replicas;
 pub mod report;
 mod run;
 mod sample;
+mod starts;
 mod target;
 mod unpack;
 
@@ -18,3 +19,9 @@ pub use partition::{Checked, Checker};
 pub use replicas::Replicas;
 pub use sample::Sample;
 pub use target::{Cluster, FindError, Target, find};
+
+/// Milliseconds since 1970.
+fn now_ms() -> i64 {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
+}

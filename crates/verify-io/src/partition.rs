@@ -68,6 +68,8 @@ pub struct Checker {
     pub since_ms: Option<i64>,
     /// Brokers that do not respond, since when, and why. The next partitions do not wait for them again.
     pub down: BTreeMap<NodeId, (Instant, String)>,
+    /// In how many partitions it has waited in vain for a broker's records, and since when.
+    pub lags: BTreeMap<NodeId, (Instant, u32)>,
 }
 
 impl Checker {
@@ -90,9 +92,12 @@ impl Checker {
             if !run.is_outdated && checked.differences.is_empty() && checked.stuck.is_empty() {
                 return checked;
             }
+            let addresses = self.replicas.addresses_of(target);
             let Ok(now) = self.replicas.look_up(target) else { return checked };
             let Some(now) = now else { return given_up("it was deleted meanwhile") };
-            if std::mem::replace(target, now).has_same_copies(target) {
+            if std::mem::replace(target, now).has_same_copies(target)
+                && addresses == self.replicas.addresses_of(target)
+            {
                 return checked;
             }
         }
@@ -188,7 +193,17 @@ impl Run<'_> {
             checked.more_odd.extend(outcome.more_odd);
             let found: Vec<Difference> =
                 outcome.differences.into_iter().chain(outcome.removed).collect();
-            self.look_again(&found, checked);
+            let gone = self.look_again(&found, checked);
+            if !gone.is_empty() {
+                // Bytes behind the end of a segment are only returned with the records before them. So it reads as it did at first.
+                let again = self.pass(range, whole, to_the_end);
+                self.note_gaps(&again);
+                let removed = again.removed.into_iter().filter(|_| to_the_end);
+                let again = again.differences.into_iter().chain(removed);
+                checked
+                    .differences
+                    .extend(again.filter(|it| gone.iter().any(|gone| overlap(it, gone))));
+            }
             checked.more += more_removed;
             checked.more_odd.extend(odd);
             self.find_lost(outcome.endings, checked);
@@ -260,12 +275,16 @@ impl Run<'_> {
         true
     }
 
-    /// Reads the differing records once more. What is the same now, or was removed meanwhile, is no difference.
-    fn look_again(&mut self, found: &[Difference], checked: &mut Checked) {
-        if found.is_empty() {
-            return;
+    /// Reads the differing records once more. Returns the differences that are not there now.
+    fn look_again<'a>(
+        &mut self,
+        found: &'a [Difference],
+        checked: &mut Checked,
+    ) -> Vec<&'a Difference> {
+        if !found.is_empty() {
+            std::thread::sleep(SECOND_LOOK_PAUSE);
         }
-        std::thread::sleep(SECOND_LOOK_PAUSE);
+        let mut gone = Vec::new();
         for first in found {
             let second = self.read_again((first.first, first.last));
             let mut again = second.differences;
@@ -273,11 +292,20 @@ impl Run<'_> {
             if matches!(first.kind(), Kind::Missing | Kind::Undeleted) {
                 again.extend(second.removed);
             }
-            again.retain(|it| it.first <= first.last && it.last >= first.first);
+            again.retain(|it| overlap(it, first));
+            gone.extend(again.is_empty().then_some(first));
+            // Damage next to a missing record was found before it.
+            let is_damage = |it: &Difference| it.kind() == Kind::Damaged;
+            let is_known = |new: &Difference| {
+                let covers = |it: &Difference| it.first <= new.first && new.last <= it.last;
+                is_damage(new) && checked.differences.iter().any(|it| is_damage(it) && covers(it))
+            };
+            again.retain(|it| !is_known(it));
             checked.differences.extend(again);
             checked.more += second.more;
             checked.more_odd.extend(second.more_odd);
         }
+        gone
     }
 
     /// Compares the records from the first to the last of these offsets.
@@ -290,4 +318,8 @@ impl Run<'_> {
         self.note_gaps(&outcome);
         outcome
     }
+}
+
+fn overlap(one: &Difference, other: &Difference) -> bool {
+    one.first <= other.last && one.last >= other.first
 }

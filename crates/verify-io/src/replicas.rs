@@ -52,12 +52,22 @@ impl Replicas {
         let known = self.addresses.values().cloned().collect();
         match find(known, &self.client, Some(&target.topic), Some(target.partition)) {
             Ok(mut cluster) => {
-                self.addresses.extend(cluster.addresses);
+                let now = cluster.addresses;
+                self.connections.retain(|id, _| now.get(id) == self.addresses.get(id));
+                // The address of a broker that is down may be another one's now.
+                self.addresses.retain(|_, address| !now.values().any(|it| it == address));
+                self.addresses.extend(now);
                 Ok(cluster.targets.pop())
             }
             Err(FindError::NoTopic(_) | FindError::NoPartition(..)) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Where the replicas of a partition are read.
+    pub(crate) fn addresses_of(&self, target: &Target) -> BTreeMap<NodeId, String> {
+        let address = |id: &NodeId| Some((*id, self.addresses.get(id)?.clone()));
+        target.replicas.iter().filter_map(address).collect()
     }
 
     /// Reads from several replicas at the same time.
@@ -155,16 +165,16 @@ impl Replicas {
     }
 
     /// Settings of a topic as this broker applies them now, as far as it tells. Each broker has its own defaults.
-    pub(crate) fn numbers<const N: usize>(
+    pub(crate) fn settings<const N: usize>(
         &mut self,
         target: &Target,
         broker: NodeId,
         names: [&str; N],
-    ) -> [Option<i64>; N] {
+    ) -> [Option<String>; N] {
         let request = configs_request(std::slice::from_ref(&target.topic), &names);
         let response = self.call_each(vec![(broker, request)]).into_values().find_map(Result::ok);
         let topic = response.as_ref().and_then(|it| it.results.first());
-        names.map(|name| config_value(topic?, name)?.parse().ok())
+        names.map(|name| config_value(topic?, name).map(str::to_owned))
     }
 
     /// Sends all requests before it waits for the first response.
@@ -193,6 +203,13 @@ impl Replicas {
                 let address = address.ok_or_else(|| {
                     ClientError::Unexpected(format!("broker {broker} is not running"))
                 })?;
+                let is_twin = |(id, it): &(&NodeId, &String)| **id != broker && *it == address;
+                if let Some((twin, _)) = self.addresses.iter().find(is_twin) {
+                    return Err(ClientError::Unexpected(format!(
+                        "brokers {broker} and {twin} both advertise {address}, so nobody knows whose replica is read there. Give \
+                         each its own address in advertised.listeners"
+                    )));
+                }
                 Connection::connect(address, self.client.clone())?
             }
         };

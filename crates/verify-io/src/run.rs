@@ -18,6 +18,9 @@ const EMPTY_PATIENCE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// A broker that did not respond is asked again after this time.
 const DOWN_TIME: Duration = Duration::from_secs(300);
+/// A broker that has lagged in so many partitions within that time gets only a short wait in the next ones.
+const LAGS_MAX: u32 = 2;
+const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The comparison of one partition.
 pub(crate) struct Run<'a> {
@@ -33,6 +36,8 @@ pub(crate) struct Run<'a> {
     empty: BTreeMap<NodeId, (Offset, Instant)>,
     /// The first offset of each replica on its own disks, when it was last asked.
     pub(crate) starts: BTreeMap<NodeId, Offset>,
+    /// Replicas that have lost their oldest records, with the offset from which these count as missing. `None` until it is known.
+    late: Option<BTreeMap<NodeId, Offset>>,
     /// The partition was moved or deleted since it was listed.
     pub(crate) is_outdated: bool,
 }
@@ -42,7 +47,7 @@ pub(crate) struct Run<'a> {
 pub(crate) struct Extent {
     /// The first one, also of segments in remote storage.
     pub(crate) log_start: Offset,
-    /// The first one on its own disks.
+    /// The first one that it must have on its own disks.
     pub(crate) from: Offset,
     /// Its high watermark.
     pub(crate) end: Offset,
@@ -66,6 +71,7 @@ impl<'a> Run<'a> {
             // They may have other addresses now. If nobody says so, the old ones are tried.
             let _ = checker.replicas.look_up(target);
         }
+        checker.lags.retain(|_, (since, _)| since.elapsed() < DOWN_TIME);
         let down = checker.down.clone();
         let mut run = Run {
             active: target.replicas.iter().copied().collect(),
@@ -76,6 +82,7 @@ impl<'a> Run<'a> {
             stuck: BTreeMap::new(),
             empty: BTreeMap::new(),
             starts: BTreeMap::new(),
+            late: None,
             is_outdated: false,
         };
         for (broker, (_, why)) in down {
@@ -124,7 +131,7 @@ impl<'a> Run<'a> {
                         self.failed(broker, why, Some(comparer));
                     }
                     Err(error) => {
-                        is_stalled |= self.handle(broker, &error, comparer);
+                        is_stalled |= self.handle((broker, offsets[&broker]), &error, comparer);
                     }
                 }
             }
@@ -170,16 +177,24 @@ impl<'a> Run<'a> {
         false
     }
 
-    /// Handles an error of a replica. True if it is to be asked again after a pause.
-    fn handle(&mut self, broker: NodeId, error: &ClientError, comparer: &mut Comparer) -> bool {
+    /// Handles an error of a replica at an offset. True if it is to be asked again after a pause.
+    fn handle(
+        &mut self,
+        (broker, offset): (NodeId, Offset),
+        error: &ClientError,
+        comparer: &mut Comparer,
+    ) -> bool {
         match error.error_code() {
             Some(ErrorCode::OffsetOutOfRange) => {
                 let start = self.log_start(broker).unwrap_or_default();
-                if start > comparer.position() {
-                    comparer.skip_to(start);
+                if start > offset {
+                    match self.late.as_ref().is_some_and(|it| it.contains_key(&broker)) {
+                        true => comparer.nothing_before(broker, start),
+                        false => comparer.skip_to(start),
+                    }
                     return false;
                 }
-                let why = format!("its log ends before offset {}", comparer.position());
+                let why = format!("its log ends before offset {offset}");
                 self.failed(broker, &why, Some(comparer));
             }
             // The broker fails at these bytes and not at others.
@@ -219,7 +234,11 @@ impl<'a> Run<'a> {
             return self.unfinished.push(format!("it was moved or deleted meanwhile: {error}"));
         }
         if error.error_code() != Some(ErrorCode::TopicAuthorizationFailed) {
-            return self.failed(broker, &error.to_string(), comparer);
+            self.failed(broker, &error.to_string(), comparer);
+            if error.error_code().is_none() && !self.active.contains(&broker) {
+                self.checker.down.insert(broker, (Instant::now(), error.to_string()));
+            }
+            return;
         }
         let topic = &self.target.topic;
         // Without DESCRIBE, the topic would not have been found.
@@ -269,7 +288,12 @@ impl<'a> Run<'a> {
     pub(crate) fn common(&mut self) -> Option<Common> {
         let mut first = None;
         loop {
-            let extents = self.all(Self::extents)?;
+            let mut extents = self.all(Self::extents)?;
+            let late = self.late.take().unwrap_or_else(|| self.late_starts(&extents));
+            for (id, it) in &mut extents {
+                it.from = late.get(id).copied().unwrap_or(it.from);
+            }
+            self.late = Some(late);
             let from = extents.values().map(|it| it.from).max()?;
             // The time until all brokers responded says nothing about a follower's progress.
             let (started, before) = first.get_or_insert_with(|| (Instant::now(), extents.clone()));
@@ -286,10 +310,15 @@ impl<'a> Run<'a> {
                     && before.get(id).is_some_and(|it| it.log_end > goal)
             };
             let waiting = extents.iter().find(waits);
-            if (!behind.is_empty() || waiting.is_some()) && started.elapsed() < PATIENCE {
+            let late: Vec<NodeId> = behind.iter().chain(&waiting).map(|(id, _)| **id).collect();
+            let lags = &mut self.checker.lags;
+            let is_patient = late.iter().any(|id| lags.get(id).is_none_or(|it| it.1 < LAGS_MAX));
+            let patience = if is_patient { PATIENCE } else { SHORT_PATIENCE };
+            if !late.is_empty() && started.elapsed() < patience {
                 std::thread::sleep(RETRY_PAUSE);
                 continue;
             }
+            late.into_iter().for_each(|id| lags.entry(id).or_insert((Instant::now(), 0)).1 += 1);
             if let Some((broker, Extent { log_end, .. })) = waiting {
                 self.unfinished.push(format!(
                     "broker {broker} has records up to offset {}, but the high watermark stays at {goal}, so nobody can read \
@@ -301,7 +330,11 @@ impl<'a> Run<'a> {
                 let has = format!(
                     "broker {broker} has only the records before offset {end}, others those before {goal}"
                 );
-                if before.get(broker).is_some_and(|it| it.end == *end) {
+                if !is_patient {
+                    self.unfinished.push(format!(
+                        "{has}, and it lags in many partitions: compare this one alone, or later"
+                    ));
+                } else if before.get(broker).is_some_and(|it| it.end == *end) {
                     self.stuck.insert(*broker, format!("{has}, and it gets no more"));
                 } else {
                     self.unfinished.push(format!("{has}: it is still catching up"));
@@ -360,9 +393,6 @@ impl<'a> Run<'a> {
                         self.refused(broker, &error, None);
                         if self.is_outdated {
                             return None;
-                        }
-                        if error.error_code().is_none() && !self.active.contains(&broker) {
-                            self.checker.down.insert(broker, (Instant::now(), error.to_string()));
                         }
                     }
                 }

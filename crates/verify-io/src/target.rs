@@ -13,7 +13,7 @@ use std::fmt;
 use thiserror::Error;
 
 const TOPIC: i8 = 2;
-const POLICY: &str = "cleanup.policy";
+pub(crate) const POLICY: &str = "cleanup.policy";
 /// Topics in a request for configurations.
 const TOPICS_AT_A_TIME: usize = 500;
 

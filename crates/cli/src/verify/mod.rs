@@ -88,7 +88,7 @@ fn journal(parsed: &Parsed, path: &str, cluster: &Cluster) -> Result<Journal, Fa
     let given = ["topic", "partition", "sample", "since"]
         .map(|name| format!("{name} {}", parsed.value(name).unwrap_or("-")));
     let options = format!("quorate verify, cluster {}, {}", cluster.id, given.join(", "));
-    Journal::open(Path::new(path), &options).map_err(|error| match error {
+    Journal::open(Path::new(path), &options, wall_ms()).map_err(|error| match error {
         JournalError::OtherOptions(..) => Failure::usage(format!("--resume: {error}")),
         JournalError::Io(..) => unfinished(format!("--resume: {error}")),
     })
@@ -127,9 +127,15 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let journal = parsed.value("resume").map(|path| journal(parsed, path, &cluster)).transpose()?;
     let mut open = cluster.targets.clone();
     open.retain(|target| !journal.as_ref().is_some_and(|it| it.is_done(target)));
-    if let earlier @ 1.. = cluster.targets.len() - open.len() {
+    let started_ms = journal.as_ref().map_or_else(wall_ms, Journal::started_ms);
+    // `12h` means the same time in all runs.
+    let since_ms =
+        parsed.value("since").and_then(|it| time_argument::parse(it, started_ms)).or(since_ms);
+    let earlier = cluster.targets.len() - open.len();
+    if earlier > 0 {
+        let hours = wall_ms().saturating_sub(started_ms) as f64 / 3_600_000.0;
         tell(&format!(
-            "note: {earlier} partition(s) were identical in an earlier run, and are not read again"
+            "note: {earlier} partition(s) were identical in an earlier run, up to {hours:.1} hours ago, and are not read again"
         ));
     }
     // Any number will do that differs between runs.
@@ -141,15 +147,21 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         journal,
         since_ms,
         down: BTreeMap::new(),
+        lags: BTreeMap::new(),
     };
     let as_json = parsed.has("json");
     let mut found = check(&mut checker, open, !as_json);
-    if let Some(journal) = checker.journal.take_if(|_| is_finished(&found)) {
-        journal.finish().map_err(|error| unfinished(format!("--resume: {error}")))?;
+    if let Some(journal) = checker.journal.take() {
+        journal
+            .finish(is_finished(&found))
+            .map_err(|error| unfinished(format!("--resume: {error}")))?;
     }
     let single = cluster.targets.iter().filter(|it| it.replicas.len() < 2).count();
     if as_json {
-        outln!("{}", all_json(&checker.pace, &cluster.targets, single, &found));
+        let mut json = all_json(&checker.pace, &cluster.targets, single, &found);
+        json["partitionsFromEarlierRuns"] = earlier.into();
+        json["startedMs"] = started_ms.into();
+        outln!("{json}");
     } else {
         outln!("{}", summary(&checker, cluster.targets.len(), single, &found));
     }
@@ -172,6 +184,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             cluster.targets.retain(changed);
             checker.replicas = Replicas::new(client, cluster.addresses);
             checker.down.clear();
+            checker.lags.clear();
             checker.pace = Pace::new(rate, cluster.targets.len(), tell);
             outln!("comparing the repaired partitions again");
             found = check(&mut checker, cluster.targets.clone(), true);

@@ -42,7 +42,7 @@ impl Repair {
             });
             match same.and_then(|it| wrong_copies(it, checked)) {
                 Ok(wrong) => {
-                    repaired.push((target, checked));
+                    repaired.push((target, checked, wrong.clone()));
                     replicas.extend(wrong.into_iter().map(|broker| WrongReplica {
                         topic: target.topic.clone(),
                         topic_id: Some(target.topic_id.to_string()),
@@ -75,7 +75,7 @@ impl Repair {
         for note in plan.report.iter().flat_map(|it| &it.summary.notes) {
             outln!("  {note}");
         }
-        for (target, checked) in repaired {
+        for (target, checked, wrong) in repaired {
             checked.differences.iter().filter(|it| it.kind() == Kind::Content).for_each(|it| {
                 outln!(
                     "  {target}: only {} has its records at {}. They are gone afterwards: if somebody may need them, copy the \
@@ -84,6 +84,14 @@ impl Repair {
                     offsets(it)
                 );
             });
+            let good = checked.log_starts.iter().filter(|(id, _)| !wrong.contains(id));
+            let kept = good.map(|(_, start)| *start).min().unwrap_or_default();
+            if let Some((broker, _)) = checked.log_starts.iter().find(|(_, start)| **start < kept) {
+                outln!(
+                    "  {target}: the good copies lack the records before offset {kept}, which broker {broker} still has. They are \
+                     gone afterwards"
+                );
+            }
             if checked.more > 0 {
                 outln!(
                     "  {target}: {} differences are not listed. Records that only {} has there are gone afterwards too",

@@ -1,4 +1,4 @@
-//! Brokers in memory with the one partition of a topic `orders`. A test changes their logs, and lets their fetches fail.
+//! Brokers in memory with a topic `orders`. A test changes their logs, and lets their fetches fail.
 
 use bytes::{Buf, Bytes};
 use quorate_base::Uuid;
@@ -54,7 +54,9 @@ pub struct State {
     pub marks: Vec<i64>,
     /// Records that the first broker has above its high watermark.
     pub uncommitted: i64,
-    ports: Vec<u16>,
+    pub ports: Vec<u16>,
+    /// All have the same logs.
+    pub partitions: i32,
     script: Option<Script>,
 }
 
@@ -68,6 +70,7 @@ impl Brokers {
             topic_id: Uuid::from_u128(77),
             replicas: (0..count as i32).collect(),
             policy: Some("delete"),
+            partitions: 1,
             logs: vec![log.to_vec(); count],
             starts: vec![0; count],
             configs: vec![Vec::new(); count],
@@ -177,11 +180,14 @@ impl State {
         let topic = |leader: &i32| MetadataResponseTopic {
             name: Some("orders".into()),
             topic_id: self.topic_id,
-            partitions: vec![MetadataResponsePartition {
-                leader_id: *leader,
-                replica_nodes: self.replicas.clone(),
-                ..Default::default()
-            }],
+            partitions: (0..self.partitions)
+                .map(|partition_index| MetadataResponsePartition {
+                    partition_index,
+                    leader_id: *leader,
+                    replica_nodes: self.replicas.clone(),
+                    ..Default::default()
+                })
+                .collect(),
             ..Default::default()
         };
         let topics = self.replicas.first().filter(|_| wants_topic).map(topic).into_iter().collect();
