@@ -35,6 +35,11 @@ fn every_test_named_for_the_first_day_exists() {
 }
 
 #[test]
+fn every_test_named_for_verify_exists() {
+    check("verify.md", 20);
+}
+
+#[test]
 fn every_fault_has_one_row_with_its_tests() {
     let text = check("faults.md", 40);
     let mut found = BTreeSet::new();

@@ -1,10 +1,13 @@
 //! `quorate verify` with Kafka's brokers: healthy replicas are identical, and planted damage is found where it is.
 
-use crate::damage::{COMPRESSIONS, brokers, change, crc32c, flip, segments, verify};
+use crate::damage::{
+    COMPRESSIONS, batches, brokers, change, crc32c, create, flip, segments, verify, version_or,
+};
 use bytes::Bytes;
+use quorate_client::Admin;
 use quorate_client::records::{Compression, Producer, TopicRecord};
 use quorate_interop::{
-    Cluster, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, TestResult, Tool, ensure, wait_for,
+    Cluster, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, TestResult, ensure, wait_for,
 };
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -14,10 +17,13 @@ const BATCHES: usize = 20;
 const BATCH_RECORDS: usize = 10;
 /// The broker whose files the test changes.
 const VICTIM: i32 = 2;
+const ALL: [i32; 3] = [1, 2, 3];
+/// Tombstones and markers may expire at once, so their age tells nothing.
+const EXPIRING: [&str; 2] = ["cleanup.policy=compact", "delete.retention.ms=1"];
 
 #[test]
 fn damage_is_found_on_brokers_of_4_4_0() -> TestResult<()> {
-    damage_is_found(KafkaVersion::V4_4_0)
+    damage_is_found(version_or(KafkaVersion::V4_4_0)?)
 }
 
 #[test]
@@ -35,14 +41,23 @@ fn damage_is_found(version: KafkaVersion) -> TestResult<()> {
     cluster.broker(3).set_property("log.cleaner.enable", "false")?;
     cluster.start_all()?;
     for topic in ["changed", "missing", "flipped"] {
-        create(&cluster, topic, &[])?;
+        create(&cluster, topic, &ALL, &[])?;
         produce(&cluster, topic, &[Compression::None])?;
     }
-    create(&cluster, "mixed", &[])?;
+    create(&cluster, "mixed", &ALL, &[])?;
     produce(&cluster, "mixed", &COMPRESSIONS)?;
-    let compacted = ["cleanup.policy=compact", "segment.ms=1000", "min.cleanable.dirty.ratio=0.01"];
-    create(&cluster, "compacted", &compacted)?;
+    let compacted = [EXPIRING, ["segment.ms=1000", "min.cleanable.dirty.ratio=0.01"]].concat();
+    create(&cluster, "compacted", &ALL, &compacted)?;
     transactions(&cluster, "compacted")?;
+    deletion(&cluster, "compacted")?;
+    create(&cluster, "tombstone", &ALL, &EXPIRING)?;
+    deletion(&cluster, "tombstone")?;
+    create(&cluster, "marker", &ALL, &EXPIRING)?;
+    transactions(&cluster, "marker")?;
+    for (topic, replicas) in [("ended", &ALL[..]), ("alone", &[VICTIM])] {
+        create(&cluster, topic, replicas, &[])?;
+        produce(&cluster, topic, &[Compression::None])?;
+    }
     produce(&cluster, "compacted", &COMPRESSIONS)?;
     await_compaction(&cluster)?;
 
@@ -61,6 +76,11 @@ fn damage_is_found(version: KafkaVersion) -> TestResult<()> {
     })?;
     change(&cluster, VICTIM, "missing", |_| Bytes::new())?;
     change(&cluster, VICTIM, "flipped", |batch| flip(batch).freeze())?;
+    change(&cluster, VICTIM, "alone", |batch| flip(batch).freeze())?;
+    change(&cluster, VICTIM, "tombstone", |_| Bytes::new())?;
+    keep_batches(&cluster, "marker", |base| base != 1)?;
+    lose_end(&cluster)?;
+    cluster.allowed_errors.push("index file corresponding to log file");
     let down = verify(&cluster, &["--topic", "mixed"])?;
     ensure!(down.code == 4, "{}", down.fault("did not say that a broker is down"));
     down.says("broker 2")?;
@@ -72,6 +92,8 @@ fn damage_is_found(version: KafkaVersion) -> TestResult<()> {
         ("changed", format!("offset {last}"), "broker 2 has other records than the majority"),
         ("missing", format!("offsets {first} to {last}"), "records are missing on broker 2"),
         ("flipped", format!("offsets {first} to {last}"), "the data of broker 2 is damaged"),
+        ("tombstone", "offset 1".to_owned(), "records are missing on broker 2"),
+        ("marker", "offset 1".to_owned(), "records are missing on broker 2"),
     ] {
         let found = verify(&cluster, &["--topic", topic, "--partition", "0"])?;
         ensure!(found.code == 1, "{}", found.fault("did not find the difference"));
@@ -84,11 +106,49 @@ fn damage_is_found(version: KafkaVersion) -> TestResult<()> {
         serde_json::from_str(&found.out).map_err(|e| found.fault(&e.to_string()))?;
     let differences = json["differences"].as_array().map(Vec::as_slice).unwrap_or_default();
     let topics: Vec<_> = differences.iter().filter_map(|it| it["topic"].as_str()).collect();
-    ensure!(topics == ["changed", "flipped", "missing"], "{}", found.fault("found others"));
+    ensure!(
+        topics == ["changed", "ended", "flipped", "marker", "missing", "tombstone"],
+        "{}",
+        found.fault("found others")
+    );
     let is_named = differences.iter().all(|it| it["oddBrokers"] == serde_json::json!([VICTIM]));
     ensure!(is_named, "{}", found.fault("did not name broker 2 alone"));
+    let ended = (&differences[1]["firstOffset"], &differences[1]["lastOffset"]);
+    ensure!(ended == (&190.into(), &199.into()), "{}", found.fault("did not name the lost end"));
     first_header(&mut cluster)?;
+    damaged_leader(&mut cluster)?;
     cluster.finish()
+}
+
+/// Keeps the batches with these first offsets in the only segment of the stopped broker.
+fn keep_batches(cluster: &Cluster, topic: &str, stays: fn(i64) -> bool) -> TestResult<()> {
+    let file = &segments(cluster.brokers[&VICTIM].dir(), topic)?[0];
+    let kept = batches(file)?.into_iter().filter(|it| stays(it.base_offset()));
+    let bytes: Vec<u8> = kept.flat_map(|it| it.bytes).collect();
+    fs::write(file, bytes).map_err(|e| Failure(format!("{}: {e}", file.display())))
+}
+
+/// The last batch is gone. An empty segment follows, so the broker keeps its high watermark.
+fn lose_end(cluster: &Cluster) -> TestResult<()> {
+    keep_batches(cluster, "ended", |base| base < 190)?;
+    let next = cluster.brokers[&VICTIM].dir().join(format!("ended-0/{:020}.log", 200));
+    fs::write(&next, "").map_err(|e| Failure(format!("{}: {e}", next.display())))
+}
+
+/// A new follower refuses the leader's damaged batch, and gets no further.
+fn damaged_leader(cluster: &mut Cluster) -> TestResult<()> {
+    cluster.allowed_errors.push("alone-0");
+    let grown = [(("alone".to_owned(), 0), Some(vec![VICTIM, 1]))];
+    Admin::connect(&cluster.brokers[&1].address())?.reassign(&grown.into())?;
+    cluster.await_topic(1, "alone", "has a follower", DEADLINE, |it| {
+        it.partitions.iter().all(|it| it.replicas.len() == 2)
+    })?;
+    wait_for("the follower is known to be stuck", DEADLINE, || {
+        verify(cluster, &["--topic", "alone", "--repair"])?
+            .says("offsets 100 to 109: the data of broker 2 is damaged")?
+            .says("alone-0 is not repaired")
+            .map(drop)
+    })
 }
 
 /// The broker fails to read the very first batch, because its length is wrong.
@@ -111,13 +171,6 @@ fn since(cluster: &Cluster) -> TestResult<()> {
         ensure!(found.code == code, "{}", found.fault(&format!("did not end with {code}")));
     }
     Ok(())
-}
-
-fn create(cluster: &Cluster, topic: &str, configs: &[&str]) -> TestResult<()> {
-    let mut args = vec!["--create", "--topic", topic, "--replica-assignment", "1:2:3"];
-    configs.iter().for_each(|config| args.extend(["--config", config]));
-    cluster.tool(Tool::Topics, &args)?.ok()?;
-    cluster.await_topic(1, topic, "has full ISRs", DEADLINE, |topic| topic.isr_is(3)).map(drop)
 }
 
 fn records(prefix: &str) -> Vec<TopicRecord> {
@@ -146,16 +199,33 @@ fn produce(cluster: &Cluster, topic: &str, compressions: &[Compression]) -> Test
     Ok(())
 }
 
+/// Writes a value, its tombstone, and another key.
+fn deletion(cluster: &Cluster, topic: &str) -> TestResult<()> {
+    let mut producer = Producer::new(brokers(cluster)?, Compression::Lz4);
+    for (key, value) in [("deleted", Some("value")), ("deleted", None), ("kept", Some("value"))] {
+        let (key, value) = (Some(key.into()), value.map(Into::into));
+        let record = [TopicRecord { key, value, ..records("")[0].clone() }];
+        wait_for("a record is written", DEADLINE, || {
+            Ok(producer.send(&(topic.to_owned(), 0), &record)?)
+        })?;
+    }
+    Ok(())
+}
+
 fn transactions(cluster: &Cluster, topic: &str) -> TestResult<()> {
     let partition = (topic.to_owned(), 0);
     let mut producer = wait_for("the transactional.id has a coordinator", DEADLINE, || {
         let timeout = Duration::from_secs(60);
-        Ok(Producer::transactional(brokers(cluster)?, Compression::Zstd, "till", timeout)?)
+        Ok(Producer::transactional(brokers(cluster)?, Compression::Zstd, topic, timeout)?)
     })?;
     let only = |key: &str| {
         [TopicRecord { key: Some(key.to_owned().into()), ..records("only")[0].clone() }]
     };
-    producer.send(&partition, &only("aborted"))?;
+    wait_for(
+        "a transaction begins",
+        DEADLINE,
+        || Ok(producer.send(&partition, &only("aborted"))?),
+    )?;
     producer.abort()?;
     // The transaction before may still be being completed.
     wait_for("the next transaction begins", DEADLINE, || {
@@ -170,7 +240,7 @@ fn size(cluster: &Cluster, broker: i32, topic: &str) -> TestResult<u64> {
     Ok(segments.iter().filter_map(|it| fs::metadata(it).ok()).map(|it| it.len()).sum())
 }
 
-/// Writes until brokers 1 and 2 have cleaned what broker 3 keeps.
+/// Writes until brokers 1 and 2 have cleaned what broker 3 keeps, and the first marker has expired there.
 fn await_compaction(cluster: &Cluster) -> TestResult<()> {
     wait_for("brokers 1 and 2 compact the topic", DEADLINE, || {
         // A new record closes the segment before, and only closed ones are cleaned.
@@ -179,6 +249,10 @@ fn await_compaction(cluster: &Cluster) -> TestResult<()> {
         let of = |broker| size(cluster, broker, "compacted");
         let sizes = (of(1)?, of(2)?, of(3)?);
         ensure!(sizes.0 * 2 < sizes.2 && sizes.1 * 2 < sizes.2, "their sizes are {sizes:?}");
+        for broker in [1, 2] {
+            let first = batches(&segments(cluster.brokers[&broker].dir(), "compacted")?[0])?;
+            ensure!(first.iter().all(|it| it.base_offset() > 1), "broker {broker} has the marker");
+        }
         Ok(())
     })
 }

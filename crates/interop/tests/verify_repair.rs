@@ -1,7 +1,7 @@
 //! `quorate verify --repair`: bad copies are replaced by good ones, and every acknowledged record is still there.
 
 use crate::balancer::Balancer;
-use crate::damage::{change, flip, numbers, segments, verify, write, write_at};
+use crate::damage::{change, create, flip, numbers, segments, verify, version_or, write, write_at};
 use quorate_client::Admin;
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, Net, STOP_DEADLINE, TestResult, Tool, TopicView,
@@ -20,32 +20,36 @@ const VICTIM: i32 = 2;
 /// The hosts of the brokers, for the test that cuts the network.
 const HOSTS: [&str; 3] = ["broker-1", "broker-2", "broker-3"];
 
-/// A flipped byte on the leader, a lost segment, and files without their ends: in the middle of the log, and at its end, cut while
+/// A flipped byte on the leader, lost segments, zeros behind a segment, and files without their ends: in the middle of the log, and at its end, cut while
 /// the broker is stopped or while it runs.
 #[test]
 fn planted_damage_is_repaired() -> TestResult<()> {
-    let mut cluster = Cluster::builder("verify-repair").brokers(3, KafkaVersion::V4_4_0).start()?;
+    let mut cluster =
+        Cluster::builder("verify-repair").brokers(3, version_or(KafkaVersion::V4_4_0)?).start()?;
     let topics = [
-        ("flipped", "2:1", None),
-        ("guarded", "1:2:3", Some("min.insync.replicas=3")),
-        ("segment", "1:2:3", None),
-        ("tail", "1:2:3", None),
-        ("live", "1:2:3", None),
-        ("stuck", "1:2:3", None),
+        ("flipped", &[2, 1][..], None),
+        ("guarded", &[1, 2, 3], Some("min.insync.replicas=3")),
+        ("first", &[1, 2, 3], Some("cleanup.policy=compact")),
+        ("padded", &[1, 2, 3], None),
+        ("segment", &[1, 2, 3], None),
+        ("tail", &[1, 2, 3], None),
+        ("live", &[1, 2, 3], None),
+        ("stuck", &[1, 2, 3], None),
     ];
     for (topic, replicas, config) in topics {
-        let mut args = vec!["--create", "--topic", topic, "--replica-assignment", replicas];
-        args.extend(["--config", SEGMENT]);
-        config.iter().for_each(|config| args.extend(["--config", config]));
-        cluster.tool(Tool::Topics, &args)?.ok()?;
-        let bytes = if replicas == "2:1" { 10 } else { RECORD_BYTES };
+        let configs: Vec<&str> = config.into_iter().chain([SEGMENT]).collect();
+        create(&cluster, topic, replicas, &configs)?;
+        let bytes = if topic == "flipped" { 10 } else { RECORD_BYTES };
         write(&cluster, topic, 0..RECORDS, bytes)?;
     }
     cluster.broker(VICTIM).stop(STOP_DEADLINE)?;
     change(&cluster, VICTIM, "flipped", |batch| flip(batch).freeze())?;
     for topic in ["guarded", "segment"] {
-        lose_segment(&cluster, topic)?;
+        lose_segment(&second_segment(&cluster, topic)?)?;
     }
+    lose_segment(&segments(cluster.brokers[&VICTIM].dir(), "first")?[0])?;
+    let padded = second_segment(&cluster, "padded")?;
+    set_size(&padded, size(&padded)? + 1000)?;
     let second = second_segment(&cluster, "tail")?;
     cut(&second, size(&second)? / 11)?;
     // Kafka trusts the index, which has more than the file. So the replica never gets the missing records.
@@ -56,7 +60,9 @@ fn planted_damage_is_repaired() -> TestResult<()> {
         cluster.await_topic(1, topic, "has full ISRs", DEADLINE, |it| it.isr_is(count)).map(drop)
     };
     in_sync("flipped", 2)?;
-    ["guarded", "segment", "tail", "live"].iter().try_for_each(|topic| in_sync(topic, 3))?;
+    ["guarded", "first", "padded", "segment", "tail", "live"]
+        .iter()
+        .try_for_each(|topic| in_sync(topic, 3))?;
     cut(&last_segment(&cluster, "live")?, RECORD_BYTES as u64 / 2)?;
     // Broker 2 is the first replica of "flipped" and leads it again.
     let request =
@@ -78,7 +84,7 @@ fn planted_damage_is_repaired() -> TestResult<()> {
     shown
         .says("broker 2 leads and its copy is wrong, so broker 1 is elected first")?
         .says("broker 3 gets a new copy")?
-        .says("nothing was changed")?;
+        .says("no replica was changed")?;
 
     let mut repaired = wait_for("the topic is deleted", DEADLINE, || {
         let repaired = verify(&cluster, &["--repair", "--execute", "--move-back"])?;
@@ -88,6 +94,8 @@ fn planted_damage_is_repaired() -> TestResult<()> {
     ensure!(repaired.code == 0, "{}\n{}", repaired.fault("did not repair"), balancer.log());
     for place in [
         "topic flipped partition 0, offset 20: the data of broker 2 is damaged",
+        "topic first partition 0, offsets 0 to 10: records are missing on broker 2",
+        "topic padded partition 0, offset 22: the data of broker 2 is damaged",
         "topic segment partition 0, offsets 11 to 21: records are missing on broker 2",
         "topic tail partition 0, offset 21: records are missing on broker 2",
         "topic live partition 0, offset 39: the data of broker 2 is damaged",
@@ -97,7 +105,8 @@ fn planted_damage_is_repaired() -> TestResult<()> {
         repaired = repaired.says(place)?;
     }
     let all: Vec<u64> = (0..RECORDS).collect();
-    let others = ["segment", "tail", "live", "stuck"].map(|topic| (topic, &[1, 2, 3][..]));
+    let others = ["first", "padded", "segment", "tail", "live", "stuck"]
+        .map(|topic| (topic, &[1, 2, 3][..]));
     for (topic, replicas) in [("flipped", &[2, 1][..])].into_iter().chain(others) {
         let seen = cluster.topic(1, topic)?;
         ensure!(seen.partitions[0].replicas == *replicas, "{topic}: {seen:?}");
@@ -120,7 +129,7 @@ fn follower_with_records_of_an_old_leader_is_repaired() -> TestResult<()> {
     let controller = net.add_host("controller")?;
     let brokers: TestResult<Vec<_>> = HOSTS.iter().map(|name| net.add_host(name)).collect();
     let cluster = Cluster::builder("verify-split")
-        .brokers(3, KafkaVersion::V4_4_0)
+        .brokers(3, version_or(KafkaVersion::V4_4_0)?)
         .places(controller, brokers?)
         .broker_property("replica.lag.time.max.ms", "2000")
         .broker_property("replica.high.watermark.checkpoint.interval.ms", "200");
@@ -134,9 +143,7 @@ fn follower_with_records_of_an_old_leader_is_repaired() -> TestResult<()> {
 }
 
 fn split(net: &Net, cluster: &mut Cluster) -> TestResult<()> {
-    let args = ["--create", "--topic", "split", "--replica-assignment", "1:2:3", "--config"];
-    let args = [&args[..], &["unclean.leader.election.enable=true"]].concat();
-    cluster.tool(Tool::Topics, &args)?.ok()?;
+    create(cluster, "split", &[1, 2, 3], &["unclean.leader.election.enable=true"])?;
     write(cluster, "split", 0..10, 10)?;
     let is_led_by = |it: &TopicView, brokers: &[i32]| {
         it.partitions.iter().all(|it| it.leader.is_some_and(|it| brokers.contains(&it)))
@@ -187,13 +194,12 @@ fn repair_split(cluster: &Cluster) -> TestResult<()> {
     balancer.stop()
 }
 
-/// Deletes the second segment of a stopped broker.
-fn lose_segment(cluster: &Cluster, topic: &str) -> TestResult<()> {
-    let second = second_segment(cluster, topic)?;
+/// Deletes a segment of a stopped broker.
+fn lose_segment(file: &Path) -> TestResult<()> {
     for extension in ["log", "index", "timeindex", "snapshot"] {
-        match fs::remove_file(second.with_extension(extension)) {
+        match fs::remove_file(file.with_extension(extension)) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Failure(format!("{}: {e}", second.display())));
+                return Err(Failure(format!("{}: {e}", file.display())));
             }
             _ => {}
         }
@@ -203,7 +209,10 @@ fn lose_segment(cluster: &Cluster, topic: &str) -> TestResult<()> {
 
 /// Cuts so many bytes off the end of a file.
 fn cut(file: &Path, bytes: u64) -> TestResult<()> {
-    let length = size(file)? - bytes;
+    set_size(file, size(file)? - bytes)
+}
+
+fn set_size(file: &Path, length: u64) -> TestResult<()> {
     let opened = fs::OpenOptions::new().write(true).open(file);
     let cut = opened.and_then(|it| it.set_len(length));
     cut.map_err(|e| Failure(format!("{}: {e}", file.display())))

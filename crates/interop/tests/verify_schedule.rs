@@ -2,9 +2,9 @@
 //! repair.
 
 use crate::balancer::Balancer;
-use crate::damage::{change, flip, verify, write};
+use crate::damage::{change, create, flip, numbers, verify, version_or, write};
 use quorate_interop::{
-    Cluster, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, TestResult, Tool, ensure, free_port,
+    Cluster, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, TestResult, ensure, free_port,
     http_get, wait_for,
 };
 
@@ -15,10 +15,10 @@ const YEAR: u64 = 365 * 24 * 3600 * SECONDS;
 
 #[test]
 fn balancer_remembers_damage_until_it_is_repaired() -> TestResult<()> {
-    let mut cluster =
-        Cluster::builder("verify-schedule").brokers(3, KafkaVersion::V4_4_0).start()?;
-    let args = ["--create", "--topic", "orders", "--replica-assignment", "1:2:3"];
-    cluster.tool(Tool::Topics, &args)?.ok()?;
+    let mut cluster = Cluster::builder("verify-schedule")
+        .brokers(3, version_or(KafkaVersion::V4_3_1)?)
+        .start()?;
+    create(&cluster, "orders", &[1, 2], &[])?;
     write(&cluster, "orders", 0..20, 10)?;
     cluster.broker(2).stop(STOP_DEADLINE)?;
     change(&cluster, 2, "orders", |batch| flip(batch).freeze())?;
@@ -36,6 +36,11 @@ fn balancer_remembers_damage_until_it_is_repaired() -> TestResult<()> {
     ensure!(value(&metrics, COMPARED)? == 0, "it was compared again");
     let repaired = verify(&cluster, &["--topic", "orders", "--repair", "--execute"])?;
     ensure!(repaired.code == 0, "{}\n{}", repaired.fault("did not repair"), second.log());
+    // The new copy stays on the spare broker.
+    let seen = cluster.topic(1, "orders")?;
+    ensure!(seen.partitions[0].replicas == [1, 3], "{seen:?}");
+    let found = numbers(&cluster, "orders", 3)?;
+    ensure!(found.iter().copied().eq(0..20), "broker 3 has {found:?}");
     await_value(&second, &metrics, DIFFERENT, 0)?;
     second.stop()?;
     cluster.finish()

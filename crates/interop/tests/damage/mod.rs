@@ -3,9 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use quorate_base::NodeId;
 use quorate_client::records::{Compression, FetchOptions, OffsetAt, Producer, TopicRecord};
-use quorate_client::{Brokers, Options};
+use quorate_client::{Admin, Brokers, NewTopic, Options};
 use quorate_interop::{
-    Cluster, DEADLINE, Failure, TestResult, ToolOutput, quorate_binary, wait_for,
+    Cluster, DEADLINE, Failure, KafkaVersion, TestResult, ToolOutput, quorate_binary, wait_for,
 };
 use quorate_protocol::batch::{Batch, topic_batches};
 use std::fs;
@@ -22,6 +22,32 @@ pub const COMPRESSIONS: [Compression; 5] = [
     Compression::Lz4,
     Compression::Zstd,
 ];
+
+/// The version in `QUORATE_VERIFY_KAFKA`, or else this one. CI has no time for each test with each version.
+pub fn version_or(usual: KafkaVersion) -> TestResult<KafkaVersion> {
+    let Ok(wanted) = std::env::var("QUORATE_VERIFY_KAFKA") else { return Ok(usual) };
+    let all = [KafkaVersion::V3_9_1, KafkaVersion::V4_3_1, KafkaVersion::V4_4_0];
+    let found = all.into_iter().find(|it| it.to_string() == wanted);
+    found.ok_or_else(|| Failure(format!("QUORATE_VERIFY_KAFKA: {wanted} is none of {all:?}")))
+}
+
+/// Creates a topic with one partition, and waits until all replicas are in sync. The settings have the form `name=value`.
+pub fn create(
+    cluster: &Cluster,
+    topic: &str,
+    replicas: &[i32],
+    configs: &[&str],
+) -> TestResult<()> {
+    let configs = configs.iter().filter_map(|it| it.split_once('='));
+    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
+        name: topic.to_owned(),
+        assignment: vec![replicas.to_vec()],
+        configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        ..Default::default()
+    })?;
+    let is_full = |it: &quorate_interop::TopicView| it.isr_is(replicas.len());
+    cluster.await_topic(1, topic, "has full ISRs", DEADLINE, is_full).map(drop)
+}
 
 /// Runs `quorate verify ARGS`.
 pub fn verify(cluster: &Cluster, args: &[&str]) -> TestResult<ToolOutput> {
@@ -63,6 +89,13 @@ pub fn segments(dir: &Path, topic: &str) -> TestResult<Vec<PathBuf>> {
     Ok(files)
 }
 
+/// The batches of a segment.
+pub fn batches(file: &Path) -> TestResult<Vec<Batch>> {
+    let bytes = fs::read(file).map_err(|e| Failure(format!("{}: {e}", file.display())))?;
+    let batches: Result<Vec<Batch>, _> = topic_batches(bytes.into()).collect();
+    batches.map_err(|e| Failure(format!("{}: {e}", file.display())))
+}
+
 /// Changes the batch in the middle of the stopped broker's log, which has one segment.
 pub fn change(
     cluster: &Cluster,
@@ -72,16 +105,13 @@ pub fn change(
 ) -> TestResult<()> {
     let files = segments(cluster.brokers[&broker].dir(), topic)?;
     let [file] = files.as_slice() else { return Err(Failure(format!("segments: {files:?}"))) };
-    let fault = |e: std::io::Error| Failure(format!("{}: {e}", file.display()));
-    let bytes = Bytes::from(fs::read(file).map_err(fault)?);
-    let batches: Result<Vec<Batch>, _> = topic_batches(bytes).collect();
-    let batches = batches.map_err(|e| Failure(format!("{}: {e}", file.display())))?;
+    let batches = batches(file)?;
     let middle = batches.len() / 2;
     let mut changed = BytesMut::new();
     for (at, batch) in batches.into_iter().enumerate() {
         changed.extend_from_slice(&if at == middle { edit(&batch) } else { batch.bytes });
     }
-    fs::write(file, changed).map_err(fault)
+    fs::write(file, changed).map_err(|e| Failure(format!("{}: {e}", file.display())))
 }
 
 /// Changes a byte in the last record of a batch. Its checksum is wrong then.
