@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 
 /// Partitions that the reason of a failure names. It is part of one record.
 const SENTENCES_MAX: usize = 100;
+/// How long a repair may wait for a balancer. It allows for clocks that differ.
+const WAIT_MAX_MS: i64 = 3_600_000;
 
 /// The replicas that a partition gets next on its way. `None`: it is not ready for them.
 ///
@@ -58,6 +60,14 @@ pub(crate) fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
     goal.planned.filter(|it| !it.via.is_empty() && goal.reached == 0).is_some_and(|it| {
         replicas.iter().any(|id| !it.from.contains(id) && !goal.to.contains(id))
             || goal.to.iter().any(|id| it.from.contains(id) && !replicas.contains(id))
+    })
+}
+
+/// Whether an operation began so long after its plan that a comparison from that time tells nothing.
+pub(crate) fn has_begun_late(view: &View<'_>, operation: &Operation) -> bool {
+    let proposal = view.contents.proposals.get(&operation.proposal);
+    proposal.is_some_and(|(_, it)| {
+        operation.started_ms.saturating_sub(it.call.received_ms) > WAIT_MAX_MS
     })
 }
 

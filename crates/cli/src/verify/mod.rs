@@ -18,8 +18,11 @@ use serde_json::{Value, json as object};
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
+use std::time::Duration;
 
 const DEFAULT_RATE: f64 = 50.0;
+/// After a longer comparison, the first results are too old for a repair.
+const FRESH: Duration = Duration::from_secs(600);
 
 /// Describes the command line.
 pub fn command() -> Command {
@@ -172,6 +175,14 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             executes: parsed.has("execute"),
             bytes_per_second: megabytes.map(|it| (it * 1e6) as u64),
         };
+        if repair.executes
+            && cluster.targets.len() > found.len().max(1)
+            && checker.pace.elapsed() > FRESH
+        {
+            outln!("comparing these partitions again, because the good copies must be good now");
+            checker.pace = Pace::new(rate, found.len(), tell);
+            found = check(&mut checker, found.into_iter().map(|(it, _)| it).collect(), true);
+        }
         let now = list(&addresses, &client, parsed.value("topic"), partition)?.targets;
         if repair.run(addresses.clone(), client.clone(), &found, &now)? {
             // Their replicas and leaders are others now.

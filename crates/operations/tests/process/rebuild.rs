@@ -250,3 +250,14 @@ fn repair_that_leaves_a_copy_missing_fails() {
     let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
     assert!(reason.contains("was given up") && reason.contains("has 2 of 3 replicas"), "{reason}");
 }
+
+#[test]
+fn repair_that_has_waited_too_long_changes_nothing() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.pass(61 * MINUTE);
+    let task = driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
+    assert!(reason.contains("within an hour"), "{reason}");
+    assert_eq!(driver.sent, []);
+}
