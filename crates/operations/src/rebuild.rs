@@ -1,6 +1,6 @@
 //! When a partition whose wrong copies are replaced takes its next step.
 
-use crate::cluster::TopicPartition;
+use crate::cluster::{ObservedPartition, TopicPartition};
 use crate::contents::Contents;
 use crate::record::Operation;
 use crate::run::has_replicas;
@@ -55,8 +55,33 @@ pub(crate) fn brokers_to_list(contents: &Contents) -> BTreeSet<NodeId> {
     brokers
 }
 
+/// Why the repair of a partition must be given up. `None`: it may go on, or the goal is no repair.
+pub(crate) fn danger(
+    view: &View<'_>,
+    operation: &Operation,
+    goal: &Goal<'_>,
+    state: &ObservedPartition,
+) -> Option<&'static str> {
+    let planned = goal.planned.filter(|it| !it.via.is_empty())?;
+    let is_wrong = |id: NodeId| planned.from.contains(&id) && !goal.to.contains(&id);
+    let copies = goal.to.iter().any(|id| !planned.from.contains(id));
+    if state.target.is_none() && is_outdated_repair(goal, &state.replicas) {
+        Some("It has moved since it was compared. Compare it again.")
+    } else if goal.reached == 0 && has_begun_late(view, operation) {
+        Some(
+            "No balancer began it within an hour, so other copies may be the good ones now. Compare it again.",
+        )
+    } else if copies && state.leader.is_some_and(is_wrong) {
+        Some(
+            "A wrong copy leads now, and the new one would be made from it. Repair it again when the good ones are in sync.",
+        )
+    } else {
+        None
+    }
+}
+
 /// Whether a repair that has not begun finds other replicas than those that were compared.
-pub(crate) fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
+fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
     goal.planned.filter(|it| !it.via.is_empty() && goal.reached == 0).is_some_and(|it| {
         replicas.iter().any(|id| !it.from.contains(id) && !goal.to.contains(id))
             || goal.to.iter().any(|id| it.from.contains(id) && !replicas.contains(id))
@@ -64,7 +89,7 @@ pub(crate) fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
 }
 
 /// Whether an operation began so long after its plan that a comparison from that time tells nothing.
-pub(crate) fn has_begun_late(view: &View<'_>, operation: &Operation) -> bool {
+fn has_begun_late(view: &View<'_>, operation: &Operation) -> bool {
     let proposal = view.contents.proposals.get(&operation.proposal);
     proposal.is_some_and(|(_, it)| {
         operation.started_ms.saturating_sub(it.call.received_ms) > WAIT_MAX_MS

@@ -5,9 +5,7 @@ use crate::cluster::TopicPartition;
 use crate::decide::{Decision, change, go_on};
 use crate::mutant::mutated;
 use crate::own_topics::is_own_topic;
-use crate::rebuild::{
-    given_up, has_begun_late, is_outdated_repair, missing_replicas, next_replicas,
-};
+use crate::rebuild::{danger, given_up, missing_replicas, next_replicas};
 use crate::record::{ConfigEntries, KafkaRequest, Operation, OperationPhase, RequestedMove};
 use crate::task::{Phase, TaskId};
 use crate::throttles::throttles_to_set;
@@ -257,14 +255,7 @@ fn adapt(
         if is_placed(view, partition, goal) {
             continue;
         }
-        if state.target.is_none() && is_outdated_repair(goal, &state.replicas) {
-            let reason = "It has moved since it was compared. Compare it again.".to_owned();
-            change(operation, partition, None, reason);
-            has_changed = true;
-            continue;
-        }
-        if goal.next().is_some() && goal.reached == 0 && has_begun_late(view, operation) {
-            let reason = "No balancer began it within an hour, so other copies may be the good ones now. Compare it again.";
+        if let Some(reason) = danger(view, operation, goal, state) {
             change(operation, partition, None, reason.to_owned());
             has_changed = true;
             continue;

@@ -261,3 +261,19 @@ fn repair_that_has_waited_too_long_changes_nothing() {
     assert!(reason.contains("within an hour"), "{reason}");
     assert_eq!(driver.sent, []);
 }
+
+#[test]
+fn new_copy_is_cancelled_if_a_wrong_one_leads() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.holds_moves = true;
+    let task = driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([1, 2])));
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().leader = Some(NodeId(3));
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&KafkaRequest::CancelMove(partition(0))));
+    let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
+    assert!(reason.contains("A wrong copy leads"), "{reason}");
+}
