@@ -104,7 +104,7 @@ impl Worker {
         }
     }
 
-    /// Compares the partitions whose turn has come, and those that were repaired.
+    /// Compares the partitions whose turn has come, those that were repaired, and those that could not be compared.
     fn look(&self, findings: &mut Option<Findings>) -> Result<(), FindError> {
         let now_ms = wall_ms();
         let findings = match findings {
@@ -135,6 +135,10 @@ impl Worker {
                 if findings.difference(target) == difference {
                     findings.postpone(target, wall_ms());
                 }
+                findings.save();
+            } else if findings.is_to_retry(target, now_ms) && self.is_owner.load(Ordering::Relaxed)
+            {
+                self.compare(&mut checker, target, findings);
                 findings.save();
             }
         }
@@ -168,8 +172,15 @@ impl Worker {
                 target.topic,
                 target.partition
             );
+        } else if !checked.is_finished() {
+            let text = report::text(target, &checked);
+            tracing::warn!(
+                "Replicas were not compared to the end, and will be again. {}",
+                text.trim_end()
+            );
         }
         findings.note(target, &checked);
+        findings.postpone_retry(target, wall_ms());
         self.results.change(|it| {
             it.partitions += 1;
             it.bytes += checker.pace.bytes - before;

@@ -15,6 +15,9 @@ const VERSION: u64 = 1;
 const TURNS: &str = "turns";
 /// How long a difference is not read again if only the comparison of the whole partition shows it.
 const POSTPONED_MS: i64 = 3_600_000;
+/// Between two attempts at a partition that could not be compared. There are several before the alert fires.
+const RETRY_MS: i64 = 6 * 3_600_000;
+const UNFINISHED: Finding = Finding { difference: None, is_unfinished: true };
 
 /// A partition with its topic's id, because a topic that is created again has other data.
 type PartitionId = (Uuid, i32);
@@ -34,7 +37,7 @@ pub struct Findings {
     topic: SharedTopic,
     turns_until_ms: i64,
     partitions: BTreeMap<PartitionId, Finding>,
-    /// Until when the differences of these partitions are not read again.
+    /// Until when these partitions are not read before their turns.
     postponed: BTreeMap<PartitionId, i64>,
     /// Records that the topic does not have yet.
     unsaved: BTreeMap<String, Option<Value>>,
@@ -87,15 +90,29 @@ impl Findings {
     }
 
     /// The same, unless it is postponed.
-    pub fn difference_to_read(&mut self, target: &Target, now_ms: i64) -> Option<Offset> {
-        let difference = self.difference(target)?;
-        self.postponed.retain(|_, until_ms| *until_ms > now_ms);
-        (!self.postponed.contains_key(&id(target))).then_some(difference)
+    pub fn difference_to_read(&self, target: &Target, now_ms: i64) -> Option<Offset> {
+        self.difference(target).filter(|_| self.is_due(target, now_ms))
+    }
+
+    /// Whether a partition that could not be compared to the end is to be tried again before its turn.
+    pub fn is_to_retry(&self, target: &Target, now_ms: i64) -> bool {
+        self.partitions.get(&id(target)) == Some(&UNFINISHED) && self.is_due(target, now_ms)
+    }
+
+    fn is_due(&self, target: &Target, now_ms: i64) -> bool {
+        self.postponed.get(&id(target)).is_none_or(|until_ms| *until_ms <= now_ms)
     }
 
     /// A partition's first difference does not show at its offset alone. Each look at it would read the whole partition.
     pub fn postpone(&mut self, target: &Target, now_ms: i64) {
         self.postponed.insert(id(target), now_ms + POSTPONED_MS);
+    }
+
+    /// Call this after a comparison. If it did not come to its end, the next attempt waits.
+    pub fn postpone_retry(&mut self, target: &Target, now_ms: i64) {
+        if self.partitions.get(&id(target)) == Some(&UNFINISHED) {
+            self.postponed.insert(id(target), now_ms + RETRY_MS);
+        }
     }
 
     /// Forgets partitions that do not exist any more.
@@ -131,6 +148,7 @@ impl Findings {
             false => self.partitions.insert(id, finding),
         };
         if before.unwrap_or_default() != finding {
+            self.postponed.remove(&id);
             let (topic_id, partition) = id;
             let value = (!is_identical).then(|| encode(finding));
             self.unsaved.insert(format!("{topic_id}/{partition}"), value);
@@ -201,6 +219,12 @@ mod tests {
         let to_read =
             [1, POSTPONED_MS].map(|now_ms| findings.difference_to_read(&target(1), now_ms));
         assert_eq!(to_read, [None, Some(7)]);
+        findings.note(&target(2), &unfinished);
+        findings.postpone_retry(&target(2), 0);
+        assert_eq!(
+            [1, RETRY_MS].map(|now_ms| findings.is_to_retry(&target(2), now_ms)),
+            [false, true]
+        );
     }
 
     #[test]

@@ -63,6 +63,7 @@ fn no_failure_hangs_or_passes_for_identical() {
     let faults = [
         (Fault::Closes, 1),
         (Fault::Error(ErrorCode::CorruptMessage), 1),
+        (Fault::Error(ErrorCode::InvalidRecord), 1),
         (Fault::Error(ErrorCode::KafkaStorageError), 4),
         (Fault::Error(ErrorCode::NotLeaderOrFollower), 4),
         (Fault::Error(ErrorCode::OffsetOutOfRange), 4),
@@ -476,14 +477,29 @@ fn lost_first_segment_is_told_from_retention() {
             brokers.state().logs[id].drain(..start as usize);
         }
         let text =
-            if code == 0 { "identical" } else { "offsets 0 to 3: records are missing on broker 1" };
+            if code == 0 { "identical" } else { "offsets 0 to 3: records are missing on broker" };
         expect(&brokers, &[], code, text);
     };
     case("compact", ["-1", "1000"], [0, 4, 0], 1);
+    case("compact", ["-1", "1000"], [0, 4, 4], 1);
     case("delete", ["-1", "-1"], [0, 4, 0], 1);
     case("delete", ["-1", "9000000000000"], [0, 4, 0], 1);
     case("delete", ["-1", "1000"], [0, 4, 0], 0);
     case("compact,delete", ["1000", "-1"], [0, 4, 0], 0);
     // A client has deleted them, and a follower does not know it yet.
     case("delete", ["-1", "-1"], [4, 4, 0], 0);
+}
+
+#[test]
+fn deleted_journal_does_not_hide_the_result() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("journal");
+    let brokers = Brokers::start(2, &log(10));
+    flip(&mut brokers.state(), 1, 3);
+    let deleted = path.clone();
+    brokers.on_fetch(move |_, _, _| {
+        let _ = fs::remove_file(&deleted);
+        None
+    });
+    expect(&brokers, &["--json", "--resume", path.to_str().unwrap()], 1, "\"kind\":\"damaged\"");
 }

@@ -8,7 +8,7 @@ use crate::sample::Sample;
 use crate::target::Target;
 use crate::unpack::unpack;
 use quorate_base::{NodeId, Offset};
-use quorate_verify::{Cleanup, Comparer, Difference, Endings, Kind, Outcome};
+use quorate_verify::{Cleanup, Comparer, Difference, Endings, Held, Kind, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -151,6 +151,14 @@ impl Run<'_> {
                 checked.more
             ));
             (checked.more, checked.more_odd) = Default::default();
+        }
+        // Compaction does not move a log's start. So before it, no majority has to tell who is wrong.
+        for it in &mut checked.differences {
+            for (id, held) in it.copies.iter_mut().filter(|(_, held)| **held == Held::Compacted) {
+                if checked.log_starts.get(id).is_some_and(|start| it.last < *start) {
+                    *held = Held::Nothing;
+                }
+            }
         }
         checked.differences.sort_by_key(|it| it.first);
         Some(checked)

@@ -119,6 +119,9 @@ fn effect(it: &Difference, leader: Option<NodeId>) -> String {
         Some(leader) if odd.contains(&leader) => format!(
             "consumers {seen} now, because broker {leader} leads the partition: let another replica lead first"
         ),
+        _ if odd.len() > 1 => {
+            format!("consumers {seen} as soon as one of {} leads the partition", brokers(odd))
+        }
         _ => format!("consumers {seen} as soon as {} leads the partition", brokers(odd)),
     }
 }

@@ -198,7 +198,11 @@ impl<'a> Run<'a> {
                 self.failed(broker, &why, Some(comparer));
             }
             // The broker fails at these bytes and not at others.
-            Some(ErrorCode::CorruptMessage | ErrorCode::UnknownServerError) => {
+            Some(
+                ErrorCode::CorruptMessage
+                | ErrorCode::InvalidRecord
+                | ErrorCode::UnknownServerError,
+            ) => {
                 comparer.unreadable(broker, format!("the broker cannot read them: {error}"));
                 return false;
             }
@@ -326,7 +330,7 @@ impl<'a> Run<'a> {
                     log_end - 1
                 ));
             }
-            for (broker, Extent { end, .. }) in behind {
+            for (broker, Extent { end, log_end, .. }) in behind {
                 let has = format!(
                     "broker {broker} has only the records before offset {end}, others those before {goal}"
                 );
@@ -335,7 +339,14 @@ impl<'a> Run<'a> {
                         "{has}, and it lags in many partitions: compare this one alone, or later"
                     ));
                 } else if before.get(broker).is_some_and(|it| it.end == *end) {
-                    self.stuck.insert(*broker, format!("{has}, and it gets no more"));
+                    let mut why = format!("{has}, and it gets no more");
+                    if log_end > end {
+                        why += &format!(
+                            ". Nobody can read its records up to offset {}, and a repair deletes them",
+                            log_end - 1
+                        );
+                    }
+                    self.stuck.insert(*broker, why);
                 } else {
                     self.unfinished.push(format!("{has}: it is still catching up"));
                 }

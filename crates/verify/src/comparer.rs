@@ -3,7 +3,7 @@
 use crate::contents::{Contents, Entry, ReadRecords, entries};
 use crate::difference::{Difference, Findings, Held};
 use crate::endings::{Endings, Search};
-use crate::log::Log;
+use crate::log::{Log, OLD_FORMAT, Stored};
 use crate::removed::Removed;
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
@@ -127,7 +127,12 @@ impl Comparer {
     pub fn add(&mut self, replica: NodeId, bytes: Bytes) -> bool {
         let Some(log) = self.logs.get_mut(&replica) else { return false };
         let before = log.next;
-        log.add(bytes, self.end);
+        // Only compaction changes a batch. Otherwise a segment has kept records behind its end, which readers get at times.
+        if log.contradicts(&bytes) && self.cleanup == Cleanup::Delete {
+            log.damaged("it has two different batches there, in two segments".to_owned());
+        } else {
+            log.add(bytes, self.end);
+        }
         let has_moved = log.next > before || log.is_stuck();
         self.compare();
         has_moved
@@ -221,7 +226,7 @@ impl Comparer {
             }
             // One batch at a time: those of two leaders may never end at the same offset.
             let fronts = self.logs.values().filter_map(|log| log.parts.front());
-            let batches = fronts.filter(|it| it.first <= low && it.batch.is_ok());
+            let batches = fronts.filter(|it| it.first <= low && !it.is_damaged());
             let high = batches.map(|it| it.last).fold(low, Offset::max);
             self.compare_range(low, high.min(covered - 1));
         }
@@ -231,11 +236,17 @@ impl Comparer {
     fn take_copies(&mut self) -> bool {
         let mut fronts = self.logs.values().map(|log| log.parts.front());
         let Some(Some(first)) = fronts.next() else { return false };
-        let Ok(batch) = &first.batch else { return false };
-        if !fronts.all(|it| it.is_some_and(|it| it.is_copy_of(first))) {
+        if first.is_damaged() || !fronts.all(|it| it.is_some_and(|it| it.is_copy_of(first))) {
             return false;
         }
         let (low, high) = (first.first, first.last);
+        let Stored::Batch(batch) = &first.stored else {
+            if !self.removed.is_empty() || self.search.needs_records() {
+                self.not_read(low, OLD_FORMAT.to_owned());
+            }
+            self.advance(high + 1);
+            return true;
+        };
         for replica in self.logs.keys() {
             self.removed.produced(*replica, batch.header.producer_id);
         }
@@ -301,8 +312,8 @@ impl Comparer {
         let next = others.iter().map(|(_, log)| log.parts.front().map_or(log.next, |it| it.first));
         // Behind the damage may be the only copy of what the others lack.
         let ends = damaged.iter().filter_map(|(_, log)| log.after_damage);
-        // A wrong checksum needs no other replica to show it. Anything else may be an old format.
-        let alone = ends.clone().next().filter(|_| self.logs.len() == 1).map(|_| self.end);
+        // A wrong checksum needs no other replica to show it. Anything else may be a format of the future.
+        let alone = (ends.clone().count() == self.logs.len()).then_some(self.end);
         let Some(next) = next.min().or(alone) else {
             let reasons = copies.iter().filter_map(|(replica, held)| match held {
                 Held::Damaged(why) => Some(format!("broker {replica}: {why}")),

@@ -1,6 +1,6 @@
 //! The records of batches that are not the same bytes on all replicas.
 
-use crate::log::Part;
+use crate::log::{OLD_FORMAT, Part, Stored};
 use quorate_base::{Epoch, Offset};
 use quorate_protocol::batch::{Batch, Record, Records};
 use std::collections::BTreeMap;
@@ -66,12 +66,13 @@ impl Contents {
         offsets: &RangeInclusive<Offset>,
         read: ReadRecords,
     ) -> Result<(), String> {
-        match &part.batch {
-            Ok(batch) => {
+        match &part.stored {
+            Stored::Batch(batch) => {
                 let all = entries(batch, read)?.into_iter();
                 self.entries.extend(all.filter(|(offset, _)| offsets.contains(offset)));
             }
-            Err(why) => self.damaged = Some((part.first, why.clone())),
+            Stored::Old(_) => return Err(OLD_FORMAT.to_owned()),
+            Stored::Damage(why) => self.damaged = Some((part.first, why.clone())),
         }
         Ok(())
     }

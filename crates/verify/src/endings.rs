@@ -143,6 +143,11 @@ pub(crate) struct Search {
 }
 
 impl Search {
+    /// Whether it looks for keys. Otherwise the headers of batches are enough.
+    pub(crate) fn needs_records(&self) -> bool {
+        matches!(self.is_lost.keys().next(), Some((Ends::Key(_), _)))
+    }
+
     /// Takes the replica's next batch. Offsets below `from` are deleted.
     pub(crate) fn add(
         &mut self,
@@ -159,7 +164,7 @@ impl Search {
                 !batch.is_control(),
             );
         }
-        if matches!(self.is_lost.keys().next(), Some((Ends::Key(_), _))) {
+        if self.needs_records() {
             for (offset, entry) in entries(batch, read)? {
                 if let Some(key) = entry.key.filter(|_| !entry.is_tombstone && offset >= from) {
                     self.set(Ends::Key(key), offset, true);

@@ -13,6 +13,7 @@ mod contents;
 mod difference;
 mod endings;
 mod log;
+mod old_format;
 mod removed;
 
 pub use comparer::{Cleanup, Comparer, Outcome};

@@ -1,12 +1,27 @@
 //! What was read of one replica and not compared yet.
 
-use bytes::Bytes;
+use crate::old_format;
+use bytes::{Buf, Bytes};
 use quorate_base::Offset;
-use quorate_protocol::batch::{Batch, BatchErrorKind, topic_batches};
+use quorate_protocol::batch::{Batch, BatchErrorKind, BatchHeader, topic_batches};
 use std::collections::VecDeque;
 
 /// So many reads in a row may find damage until the next ones are further and further apart.
 const DENSE_READS: u32 = 16;
+
+/// Why the records of an old message are not compared.
+pub(crate) const OLD_FORMAT: &str =
+    "they have a format from before Kafka 0.11, and the replicas have other bytes there";
+
+/// What a replica has at some offsets.
+#[derive(Clone, Debug)]
+pub(crate) enum Stored {
+    Batch(Batch),
+    /// A message in an old format.
+    Old(Bytes),
+    /// Why nothing is readable.
+    Damage(String),
+}
 
 /// A batch, or why there is none.
 #[derive(Clone, Debug)]
@@ -14,17 +29,33 @@ pub(crate) struct Part {
     pub(crate) first: Offset,
     /// If the part is damaged, its header may be wrong. Then the replica is read again after this offset.
     pub(crate) last: Offset,
-    pub(crate) batch: Result<Batch, String>,
+    pub(crate) stored: Stored,
 }
 
 impl Part {
     /// True if both are the same bytes, written by the same leader. The checksum covers all but offset and epoch.
     pub(crate) fn is_copy_of(&self, other: &Part) -> bool {
-        let identity = |part: &Part| {
-            let header = part.batch.as_ref().ok()?.header;
-            Some((header.base_offset, header.length, header.partition_leader_epoch, header.crc))
-        };
-        identity(self).is_some_and(|own| identity(other) == Some(own))
+        let identity =
+            |it: &BatchHeader| (it.base_offset, it.length, it.partition_leader_epoch, it.crc);
+        match (&self.stored, &other.stored) {
+            (Stored::Batch(own), Stored::Batch(other)) => {
+                identity(&own.header) == identity(&other.header)
+            }
+            (Stored::Old(own), Stored::Old(other)) => own == other,
+            _ => false,
+        }
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        matches!(self.stored, Stored::Damage(_))
+    }
+
+    fn size(&self) -> usize {
+        match &self.stored {
+            Stored::Batch(batch) => batch.bytes.len(),
+            Stored::Old(bytes) => bytes.len(),
+            Stored::Damage(_) => 0,
+        }
     }
 }
 
@@ -38,35 +69,45 @@ pub(crate) struct Log {
     pub(crate) bytes: usize,
     /// The offset after the damaged part, if its header is readable. It may be wrong.
     pub(crate) after_damage: Option<Offset>,
+    /// The header of the batch that was cut at the end of the last response, and the offset that was next then.
+    cut: Option<(Offset, BatchHeader)>,
     /// Reads in a row that found no good batch.
     failures: u32,
 }
 
 impl Log {
     pub(crate) fn from(next: Offset) -> Log {
-        Log { parts: VecDeque::new(), next, bytes: 0, after_damage: None, failures: 0 }
+        Log { parts: VecDeque::new(), next, bytes: 0, after_damage: None, cut: None, failures: 0 }
     }
 
     /// True if its last part is damaged. Where the next one starts, only the other replicas can tell.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.parts.back().is_some_and(|it| it.batch.is_err())
+        self.parts.back().is_some_and(Part::is_damaged)
+    }
+
+    /// Whether a response begins with another batch than the one that was cut at the end of the last response.
+    pub(crate) fn contradicts(&mut self, bytes: &[u8]) -> bool {
+        let cut = self.cut.take().filter(|(next, _)| *next == self.next);
+        cut.zip(BatchHeader::parse(bytes).ok()).is_some_and(|((_, cut), first)| cut != first)
     }
 
     /// Adds the batches of a response up to `end`. The last one may be cut.
-    pub(crate) fn add(&mut self, bytes: Bytes, end: Offset) {
-        let mut batches = topic_batches(bytes).peekable();
-        while let Some(batch) = batches.next().filter(|_| self.next < end) {
-            let batch = match batch {
-                Ok(batch) => batch,
-                Err(error) => {
-                    // Brokers never cut the first batch, so its length is wrong.
-                    let is_cut = matches!(error.kind, BatchErrorKind::Truncated { .. });
-                    if !is_cut || error.position == 0 {
-                        self.damaged(error.kind.to_string());
-                    }
-                    return;
-                }
+    pub(crate) fn add(&mut self, mut rest: Bytes, end: Offset) {
+        let size = rest.len();
+        while !rest.is_empty() && self.next < end {
+            if let Some((last, bytes)) = old_format::message(&rest) {
+                rest.advance(bytes.len());
+                // Only its records would tell where a compressed message begins.
+                self.push(Part { first: self.next, last, stored: Stored::Old(bytes) });
+                continue;
+            }
+            let mut batches = topic_batches(rest.clone());
+            let batch = match batches.next() {
+                Some(Ok(batch)) => batch,
+                Some(Err(error)) => return self.unparsed(&rest, &error.kind, rest.len() == size),
+                None => return,
             };
+            rest.advance(batch.bytes.len());
             if let Err(error) = batch.check_crc() {
                 // Compaction may have left a gap before it.
                 if batch.base_offset() < end {
@@ -76,26 +117,46 @@ impl Log {
                 self.after_damage = Some(batch.header.end_offset());
                 return;
             }
-            // Consumers skip it too.
-            if batch.last_offset() < self.next {
-                continue;
-            }
+            let (first, last) = (batch.base_offset(), batch.last_offset());
             // The checksum does not cover the offset. One that is too high looks like a hole, until the next batch.
-            let following = batches.peek().and_then(|it| it.as_ref().ok());
-            if batch.base_offset() > self.next
-                && following.is_some_and(|it| it.base_offset() <= batch.last_offset())
+            if first > self.next
+                && batches.flatten().next().is_some_and(|it| it.base_offset() <= last)
             {
                 return self.damaged("the offsets of its batches are not in order".to_owned());
             }
-            if batch.base_offset() >= end {
+            if first >= end {
                 self.next = end;
                 return;
             }
-            self.next = batch.header.end_offset();
+            self.push(Part { first, last, stored: Stored::Batch(batch) });
+        }
+    }
+
+    /// The rest of a response is no batch. Brokers cut the last one, but never the first.
+    fn unparsed(&mut self, rest: &[u8], error: &BatchErrorKind, is_first: bool) {
+        let is_cut = matches!(error, BatchErrorKind::Truncated { .. })
+            || (old_format::is_claimed(rest)
+                && old_format::extent(rest).is_some_and(|(_, size)| size > rest.len()));
+        if is_cut && !is_first {
+            let header = BatchHeader::parse(rest).ok().filter(|it| it.base_offset == self.next);
+            self.cut = header.map(|it| (self.next, it));
+        } else if old_format::is_claimed(rest) {
+            self.damaged(
+                "the bytes there are no batch, and no older message with the right checksum"
+                    .to_owned(),
+            );
+        } else {
+            self.damaged(error.to_string());
+        }
+    }
+
+    fn push(&mut self, part: Part) {
+        // Consumers skip it too.
+        if part.last >= self.next {
+            self.next = part.last + 1;
             self.failures = 0;
-            self.bytes += batch.bytes.len();
-            let (first, last) = (batch.base_offset(), batch.last_offset());
-            self.parts.push_back(Part { first, last, batch: Ok(batch) });
+            self.bytes += part.size();
+            self.parts.push_back(part);
         }
     }
 
@@ -106,13 +167,13 @@ impl Log {
         self.failures = self.failures.saturating_add(1);
         let unread = (1 << self.failures.saturating_sub(DENSE_READS).min(40)) - 1;
         let last = self.next.saturating_add(unread);
-        self.parts.push_back(Part { first: self.next, last, batch: Err(why) });
+        self.parts.push_back(Part { first: self.next, last, stored: Stored::Damage(why) });
     }
 
     /// Removes the first part if it starts at or before `offset`.
     fn take_up_to(&mut self, offset: Offset) -> Option<Part> {
         let part = self.parts.pop_front_if(|it| it.first <= offset)?;
-        self.bytes -= part.batch.as_ref().map_or(0, |batch| batch.bytes.len());
+        self.bytes -= part.size();
         Some(part)
     }
 

@@ -1,5 +1,5 @@
 //! Compares logs with planted differences, and logs that differ as those of healthy replicas do.
-use crate::brokers::{Log, blamed, read, run};
+use crate::brokers::{Log, blamed, feed, read, run};
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use quorate_base::NodeId;
@@ -151,7 +151,7 @@ fn records_of_aborted_transactions_may_be_removed() {
 #[test]
 fn a_format_that_no_replica_can_read_ends_the_comparison() {
     let mut old = BytesMut::from(&log(&ABC)[2][..]);
-    old[16] = 1;
+    old[16] = 3;
     let mut log = log(&ABC);
     log[2] = old.freeze();
     let outcome = run(&[log.clone(), log], (0, 4), Cleanup::Delete, 1000);
@@ -363,4 +363,45 @@ fn damaged_copy_has_no_vote_on_a_missing_record() {
     logs[1][1] = flip(&logs[1][1], 65, 0);
     let found = run(&logs, (0, 4), Cleanup::Compact, 999).removed;
     assert_eq!(short(&found), [(1, 1, Kind::Missing, vec![])]);
+}
+
+#[test]
+fn wrong_checksum_on_all_replicas_is_damage() {
+    let mut logs = [log(&ABC), log(&ABC)];
+    logs.iter_mut().for_each(|log| log[1] = flip(&log[1], 65, 0));
+    logs[1].remove(2);
+    let found = run(&logs, (0, 4), Cleanup::Delete, 999).differences;
+    assert_eq!(short(&found), [(1, 1, Kind::Damaged, vec![1, 2]), (2, 2, Kind::Missing, vec![2])]);
+}
+
+#[test]
+fn stale_batch_is_found_although_it_is_cut() {
+    let good = log(&ABC);
+    let stale = batch(1, 0, &[record("b", Some("stale"))]);
+    let mut comparer = Comparer::new([NodeId(1), NodeId(2)], (0, 4), Cleanup::Delete, read);
+    comparer.add(NodeId(2), [&good[0], &stale[..65]].concat().into());
+    let found = feed(comparer, &[good.clone(), good], 999).differences;
+    assert_eq!(short(&found), [(1, 1, Kind::Damaged, vec![2])]);
+}
+
+#[test]
+fn messages_in_old_formats_are_compared_as_bytes() {
+    // Format 0 with the key "a" and the value "1", and its checksum.
+    let message = b"\x56\xcf\x20\x5f\0\0\0\0\0\x01a\0\0\0\x011";
+    let old = Bytes::from([&0i64.to_be_bytes()[..], &16i32.to_be_bytes(), message].concat());
+    let compare = |firsts: [&Bytes; 2], cleanup| {
+        let mut comparer = Comparer::new([NodeId(1), NodeId(2)], (0, 4), cleanup, read);
+        let mut logs = [log(&ABC), log(&ABC)];
+        logs[1][2] = flip(&logs[1][2], 65, 0);
+        for (replica, (first, log)) in (1..).map(NodeId).zip(firsts.into_iter().zip(&logs)) {
+            comparer.add(replica, [&first[..], &log[1..].concat()].concat().into());
+        }
+        let outcome = feed(comparer, &logs, 999);
+        let damaged: Vec<i64> = outcome.differences.iter().map(|it| it.first).collect();
+        (damaged, outcome.unread.is_some())
+    };
+    assert_eq!(compare([&old, &old], Cleanup::Delete), (vec![2], false));
+    assert_eq!(compare([&old, &flip(&old, 27, 0)], Cleanup::Delete).0, [0, 2]);
+    // The cleaner of Kafka 4 converts them.
+    assert_eq!(compare([&old, &log(&ABC)[0]], Cleanup::Compact), (vec![2], true));
 }

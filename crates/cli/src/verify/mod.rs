@@ -154,15 +154,16 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     };
     let as_json = parsed.has("json");
     let mut found = check(&mut checker, open, !as_json);
-    if let Some(journal) = checker.journal.take() {
-        journal
-            .finish(is_finished(&found))
-            .map_err(|error| unfinished(format!("--resume: {error}")))?;
+    if let Some(Err(error)) = checker.journal.take().map(|it| it.finish(is_finished(&found))) {
+        tell(&format!(
+            "warning: --resume: {error}. If the file is still there, delete it before the next comparison"
+        ));
     }
     let single = cluster.targets.iter().filter(|it| it.replicas.len() < 2).count();
     if as_json {
         let mut json = all_json(&checker.pace, &cluster.targets, single, &found);
         json["partitionsFromEarlierRuns"] = earlier.into();
+        json["chosenRecordsOnly"] = (share < 1.0 || since_ms.is_some()).into();
         json["startedMs"] = started_ms.into();
         outln!("{json}");
     } else {
@@ -183,7 +184,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             checker.pace = Pace::new(rate, found.len(), tell);
             found = check(&mut checker, found.into_iter().map(|(it, _)| it).collect(), true);
         }
-        let now = list(&addresses, &client, parsed.value("topic"), partition)?.targets;
+        // A difference decides the exit code, whatever fails now.
+        let exit_code = if is_identical(&found) { 4 } else { 1 };
+        let list = |addresses: &[String], client: &Options| {
+            list(addresses, client, parsed.value("topic"), partition)
+                .map_err(|it| Failure { exit_code, ..it })
+        };
+        let now = list(&addresses, &client)?.targets;
         if repair.run(addresses.clone(), client.clone(), &found, &now)? {
             // Their replicas and leaders are others now.
             let changed = |it: &Target| {
@@ -191,7 +198,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                     |other: &Target| (&it.topic, it.partition) == (&other.topic, other.partition);
                 found.iter().any(|(target, _)| same(target))
             };
-            cluster = list(&addresses, &client, parsed.value("topic"), partition)?;
+            cluster = list(&addresses, &client)?;
             cluster.targets.retain(changed);
             checker.replicas = Replicas::new(client, cluster.addresses);
             checker.down.clear();
