@@ -1,6 +1,6 @@
 //! What a process sees of the Kafka cluster.
 
-use quorate_base::{NodeId, Uuid};
+use quorate_base::{Epoch, NodeId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -94,6 +94,8 @@ pub struct ObservedPartition {
     pub in_sync: Vec<NodeId>,
     /// Its leader, if it has one.
     pub leader: Option<NodeId>,
+    /// It rises with each new leader, and when replicas are removed.
+    pub leader_epoch: Epoch,
     /// During a reassignment: the replicas that remain after it, in Kafka's order (`replicas` without those that are removed).
     pub target: Option<Vec<NodeId>>,
     /// The log directories of replicas, as far as they are known.

@@ -11,7 +11,7 @@ use crate::record::{
 use crate::run;
 use crate::task::{Phase, TaskId};
 use crate::view::{Goal, View};
-use quorate_base::NodeId;
+use quorate_base::{Epoch, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -138,9 +138,15 @@ pub(crate) fn change(
     reason: String,
 ) {
     let before = operation.changed.iter().find(|it| it.partition == *partition);
-    let reached = before.map_or(0, |it| it.reached);
+    let (reached, copy_epoch) = before.map_or((0, None), |it| (it.reached, it.copy_epoch));
     operation.changed.retain(|it| it.partition != *partition);
-    operation.changed.push(ChangedTarget { partition: partition.clone(), to, reached, reason });
+    operation.changed.push(ChangedTarget {
+        partition: partition.clone(),
+        to,
+        reached,
+        reason,
+        copy_epoch,
+    });
 }
 
 /// The partition has the replicas of its goal. These are the next ones.
@@ -149,10 +155,14 @@ pub(crate) fn go_on(
     partition: &TopicPartition,
     goal: &Goal<'_>,
     next: &[NodeId],
+    leader_epoch: Epoch,
 ) {
     change(operation, partition, Some(next.to_vec()), "It continues as planned.".to_owned());
     if let Some(changed) = operation.changed.last_mut() {
         changed.reached = goal.reached + 1;
+        let is_spare =
+            |id| !goal.to.contains(id) && goal.planned.is_some_and(|it| !it.from.contains(id));
+        changed.copy_epoch = next.iter().any(is_spare).then_some(leader_epoch);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::cluster::{ObservedPartition, TopicPartition};
 use crate::contents::Contents;
+use crate::decide::change;
 use crate::record::Operation;
 use crate::run::has_replicas;
 use crate::view::{Goal, View, goals, planned_goals};
@@ -78,6 +79,22 @@ pub(crate) fn danger(
     } else {
         None
     }
+}
+
+/// Call this when a partition has the replicas of its step. If a spare broker has just got its copy, only the end of the move may
+/// have raised the leader epoch. Otherwise a wrong copy may have led while nobody looked. Returns whether it changed the operation.
+pub(crate) fn check_new_copy(
+    operation: &mut Operation,
+    partition: &TopicPartition,
+    state: &ObservedPartition,
+) -> bool {
+    let changed = operation.changed.iter_mut().find(|it| it.partition == *partition);
+    let Some(epoch) = changed.and_then(|it| it.copy_epoch.take()) else { return false };
+    if state.leader_epoch > epoch.saturating_add(1) {
+        let reason = "Its leader changed while the new copy was made, so that may come from a wrong one. Compare it again.";
+        change(operation, partition, None, reason.to_owned());
+    }
+    true
 }
 
 /// Whether a repair that has not begun finds other replicas than those that were compared.

@@ -6,7 +6,7 @@
 use crate::cluster::{ConfigKey, TopicPartition};
 use crate::request::{Call, MoveLimits};
 use crate::task::{Phase, Report, TaskId};
-use quorate_base::{NodeId, Offset};
+use quorate_base::{Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -248,6 +248,9 @@ pub struct ChangedTarget {
     pub reached: usize,
     /// Why.
     pub reason: String,
+    /// The partition's leader epoch when a spare broker began to get a copy, until that is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_epoch: Option<Epoch>,
 }
 
 fn is_zero(number: &usize) -> bool {

@@ -5,7 +5,7 @@ use crate::cluster::TopicPartition;
 use crate::decide::{Decision, change, go_on};
 use crate::mutant::mutated;
 use crate::own_topics::is_own_topic;
-use crate::rebuild::{danger, given_up, missing_replicas, next_replicas};
+use crate::rebuild::{check_new_copy, danger, given_up, missing_replicas, next_replicas};
 use crate::record::{ConfigEntries, KafkaRequest, Operation, OperationPhase, RequestedMove};
 use crate::task::{Phase, TaskId};
 use crate::throttles::throttles_to_set;
@@ -252,6 +252,13 @@ fn adapt(
             has_changed = true;
             continue;
         };
+        if goal.reached > 0
+            && has_replicas(view, partition, goal)
+            && check_new_copy(operation, partition, state)
+        {
+            has_changed = true;
+            continue;
+        }
         if is_placed(view, partition, goal) {
             continue;
         }
@@ -261,7 +268,7 @@ fn adapt(
             continue;
         }
         if let Some(next) = next_replicas(view, partition, goal) {
-            go_on(operation, partition, goal, next);
+            go_on(operation, partition, goal, next, state.leader_epoch);
             has_changed = true;
             continue;
         }

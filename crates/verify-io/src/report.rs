@@ -116,6 +116,9 @@ fn effect(it: &Difference, leader: Option<NodeId>) -> String {
         _ if odd.is_empty() => {
             "what consumers get depends on which of these brokers leads the partition".to_owned()
         }
+        _ if odd.len() == it.copies.len() => {
+            format!("consumers {seen} if they read from {}", brokers(odd))
+        }
         Some(leader) if odd.contains(&leader) => format!(
             "consumers {seen} now, because broker {leader} leads the partition: let another replica lead first"
         ),

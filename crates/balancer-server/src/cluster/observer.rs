@@ -200,6 +200,7 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
                 replicas: it.replicas.clone(),
                 in_sync: it.isr.clone(),
                 leader: it.leader,
+                leader_epoch: it.leader_epoch,
                 target: it.is_moving().then(|| it.target()),
                 ..Default::default()
             };

@@ -48,6 +48,7 @@ pub struct PartitionInfo {
     /// The brokers with a replica, including those that are being added or removed.
     pub replicas: Vec<NodeId>,
     pub leader: Option<NodeId>,
+    pub leader_epoch: i32,
     /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     /// Brokers that a reassignment adds.
@@ -228,6 +229,7 @@ fn topics(metadata: &MetadataResponse) -> BTreeMap<String, TopicInfo> {
         let partitions = complete.map(|(_, it)| PartitionInfo {
             replicas: NodeId::list(&it.replica_nodes),
             leader: Some(NodeId(it.leader_id)).filter(|it_| it.replica_nodes.contains(&it_.0)),
+            leader_epoch: it.leader_epoch,
             isr: NodeId::list(&it.isr_nodes),
             ..Default::default()
         });

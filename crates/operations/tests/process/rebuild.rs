@@ -277,3 +277,21 @@ fn new_copy_is_cancelled_if_a_wrong_one_leads() {
     let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
     assert!(reason.contains("A wrong copy leads"), "{reason}");
 }
+
+#[test]
+fn unseen_election_during_the_copy_fails_the_repair() {
+    // The end of the move takes one epoch.
+    for (epochs, completes) in [(1, true), (2, false)] {
+        let (mut driver, call) = cluster_to_repair();
+        driver.holds_moves = true;
+        let task = driver.task(ClientRequest::Run(call));
+        for step in 0..3 {
+            driver.pass(MINUTE);
+            driver.end_moves();
+            let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+            state.leader_epoch += if step == 1 { epochs } else { 5 };
+        }
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status == TaskStatus::Completed, completes);
+    }
+}

@@ -338,6 +338,7 @@ impl Cluster {
             let first_alive = || it.replicas.iter().copied().find(|id| self.alive.contains(id));
             ObservedPartition {
                 topic_id: quorate_base::Uuid::ZERO,
+                leader_epoch: 0,
                 directories: it.replicas.iter().filter(|_| has_disks).map(disk).collect(),
                 next_directories: it.copying.iter().map(|id| (*id, DISKS[1].to_owned())).collect(),
                 in_sync: it.replicas.iter().copied().filter(|id| self.alive.contains(id)).collect(),
