@@ -134,9 +134,12 @@ impl Log {
 
     /// The rest of a response is no batch. Brokers cut the last one, but never the first.
     fn unparsed(&mut self, rest: &[u8], error: &BatchErrorKind, is_first: bool) {
-        let is_cut = matches!(error, BatchErrorKind::Truncated { .. })
-            || (old_format::is_claimed(rest)
-                && old_format::extent(rest).is_some_and(|(_, size)| size > rest.len()));
+        let is_short =
+            matches!(error, BatchErrorKind::Truncated { .. }) || old_format::is_claimed(rest);
+        // A few zeros are too short for a header too, but do not claim that more follows.
+        let is_cut = is_short
+            && old_format::extent(rest)
+                .map_or(rest.len() < old_format::LENGTH_END, |(_, size)| size > rest.len());
         if is_cut && !is_first {
             let header = BatchHeader::parse(rest).ok().filter(|it| it.base_offset == self.next);
             self.cut = header.map(|it| (self.next, it));

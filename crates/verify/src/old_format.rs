@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes};
 use quorate_base::Offset;
 
 /// The offset and the length come first, then the checksum of everything else.
-const LENGTH_END: usize = 12;
+pub(crate) const LENGTH_END: usize = 12;
 const FORMAT_AT: usize = 16;
 
 /// Whether these bytes begin as such a message does. They may be a damaged batch.

@@ -405,3 +405,13 @@ fn messages_in_old_formats_are_compared_as_bytes() {
     // The cleaner of Kafka 4 converts them.
     assert_eq!(compare([&old, &log(&ABC)[0]], Cleanup::Compact), (vec![2], true));
 }
+
+#[test]
+fn few_zeros_are_no_cut_batch() {
+    let good = log(&ABC);
+    for zeros in 12..70 {
+        let mut comparer = Comparer::new([NodeId(1), NodeId(2)], (0, 4), Cleanup::Delete, read);
+        comparer.add(NodeId(2), [&good[0][..], &vec![0; zeros]].concat().into());
+        assert_eq!(blamed(&feed(comparer, &[good.clone(), good.clone()], 999)), [2], "{zeros}");
+    }
+}
