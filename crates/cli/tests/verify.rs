@@ -432,7 +432,7 @@ fn resumed_comparison_keeps_its_first_time() {
     expect(&brokers, &args, 1, "offset 3");
 }
 
-/// With the usual wait for each partition, both would pass the test's deadline.
+/// With the usual wait for each partition, each would pass the test's deadline.
 #[test]
 fn slow_broker_is_not_awaited_in_every_partition() {
     let start = || {
@@ -441,6 +441,11 @@ fn slow_broker_is_not_awaited_in_every_partition() {
         brokers
     };
     let (lagging, hanging) = (start(), start());
+    let (slow, mut fetches) = (start(), 0);
+    slow.on_fetch(move |_, id, at| {
+        fetches += usize::from(id == 1 && at > 0);
+        (id == 1 && at > 0 && fetches % 2 == 1).then_some(Fault::Hangs)
+    });
     lagging.state().marks[1] = 5;
     hanging.on_fetch(|_, id, at| (id == 1 && at == 4).then_some(Fault::Hangs));
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -448,6 +453,7 @@ fn slow_broker_is_not_awaited_in_every_partition() {
     let args = ["--command-config", file.path().to_str().unwrap()];
     std::thread::scope(|scope| {
         scope.spawn(|| expect(&lagging, &[], 4, "it lags in many partitions"));
+        scope.spawn(|| expect(&slow, &args, 4, "orders-9: not finished"));
         expect(&hanging, &args, 4, "orders-9: not finished");
     });
 }

@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long a broker may return nothing below its high watermark until the records count as missing.
 const EMPTY_PATIENCE: Duration = Duration::from_secs(2);
+/// After so many in one partition, the others are compared without the broker.
+const TIMEOUTS_MAX: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// A broker that did not respond is asked again after this time.
 const DOWN_TIME: Duration = Duration::from_secs(300);
@@ -30,6 +32,8 @@ pub(crate) struct Run<'a> {
     pub(crate) active: BTreeSet<NodeId>,
     /// Since when a replica fails.
     failing: BTreeMap<NodeId, Instant>,
+    /// How often a broker did not respond in time.
+    timeouts: BTreeMap<NodeId, u32>,
     pub(crate) unfinished: Vec<String>,
     pub(crate) stuck: BTreeMap<NodeId, String>,
     /// Since when a replica returns nothing at an offset below its high watermark.
@@ -78,6 +82,7 @@ impl<'a> Run<'a> {
             checker,
             target,
             failing: BTreeMap::new(),
+            timeouts: BTreeMap::new(),
             unfinished: Vec::new(),
             stuck: BTreeMap::new(),
             empty: BTreeMap::new(),
@@ -238,7 +243,17 @@ impl<'a> Run<'a> {
             return self.unfinished.push(format!("it was moved or deleted meanwhile: {error}"));
         }
         if error.error_code() != Some(ErrorCode::TopicAuthorizationFailed) {
-            self.failed(broker, &error.to_string(), comparer);
+            // Small reads may succeed between them, and then the broker never fails for long.
+            let timeouts = self.timeouts.entry(broker).or_default();
+            *timeouts += u32::from(matches!(error, ClientError::Timeout { .. }));
+            if *timeouts < TIMEOUTS_MAX {
+                self.failed(broker, &error.to_string(), comparer);
+            } else {
+                self.leave_out(broker, &error.to_string());
+                if let Some(comparer) = comparer {
+                    comparer.leave_out(broker);
+                }
+            }
             if error.error_code().is_none() && !self.active.contains(&broker) {
                 self.checker.down.insert(broker, (Instant::now(), error.to_string()));
             }
