@@ -1,7 +1,7 @@
 //! `quorate verify` with brokers that fail, producers that do harm, and operators that make mistakes.
 
 use crate::scripted_brokers::{Brokers, Fault, State};
-use crate::support::DEADLINE;
+use crate::support::Running;
 use bytes::Bytes;
 use quorate_base::Uuid;
 use quorate_client::records::Compression;
@@ -11,7 +11,9 @@ use quorate_protocol::batch::{
 };
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The time of offset 0. Each offset is a millisecond later.
 const TIME: i64 = 1_700_000_000_000;
@@ -51,14 +53,9 @@ fn command(brokers: &Brokers) -> Command {
 fn expect(brokers: &Brokers, args: &[&str], exit_code: i32, text: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
     let out = || file.as_file().try_clone().unwrap();
-    let mut child = command(brokers).args(args).stdout(out()).stderr(out()).spawn().unwrap();
-    let started = Instant::now();
-    while child.try_wait().unwrap().is_none() && started.elapsed() < DEADLINE {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    child.kill().unwrap();
-    let (status, said) = (child.wait().unwrap(), fs::read_to_string(&file).unwrap());
-    assert!(status.code() == Some(exit_code) && said.contains(text), "{status}: {said}");
+    let child = command(brokers).args(args).stdout(out()).stderr(out()).spawn().unwrap();
+    let (code, said) = (Running(child).exit_code(), fs::read_to_string(&file).unwrap());
+    assert!(code == Some(exit_code) && said.contains(text), "{code:?}: {said}");
 }
 
 #[test]
@@ -66,6 +63,7 @@ fn no_failure_hangs_or_passes_for_identical() {
     let faults = [
         (Fault::Closes, 1),
         (Fault::Error(ErrorCode::CorruptMessage), 1),
+        (Fault::Error(ErrorCode::InvalidRecord), 1),
         (Fault::Error(ErrorCode::KafkaStorageError), 4),
         (Fault::Error(ErrorCode::NotLeaderOrFollower), 4),
         (Fault::Error(ErrorCode::OffsetOutOfRange), 4),
@@ -298,4 +296,216 @@ fn tiered_segments_are_neither_read_nor_missed() {
     expect(&brokers, &[], 0, "identical");
     flip(&mut brokers.state(), 2, 3);
     expect(&brokers, &[], 1, "broker 2 is damaged");
+}
+
+#[test]
+fn lost_tombstone_is_told_from_an_expired_one() {
+    let tombstone = |offset| batch(offset, TopicRecord { value: None, ..keyed(1) });
+    let mut log = log(6);
+    log[3] = tombstone(3);
+    for policy in [Some("compact"), None] {
+        let brokers = Brokers::start(3, &log);
+        brokers.state().policy = policy;
+        // It has expired on broker 0, after the value. Broker 1 has lost it, and still has the value.
+        brokers.state().logs[0].remove(3);
+        brokers.state().logs[0].remove(1);
+        expect(&brokers, &[], 0, "identical");
+        brokers.state().logs[1].remove(3);
+        expect(
+            &brokers,
+            &[],
+            1,
+            "offset 3: records are missing on broker 1\n  broker 1: no tombstone",
+        );
+    }
+    // No value is left, but the tombstone is too young.
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    let young = [TopicRecord { value: None, timestamp_ms: now_ms, ..keyed(9) }];
+    log[4] =
+        with_position(&encode_topic_batch(&young, &encode_topic_records(&young), 0, None), 4, 1);
+    let brokers = Brokers::start(2, &log);
+    brokers.state().policy = Some("compact");
+    brokers.state().logs[1].remove(4);
+    let with = |retention, ahead, code, text| {
+        let names = ["delete.retention.ms", "message.timestamp.after.max.ms"];
+        brokers.state().configs[1] = names.into_iter().zip([retention, ahead]).collect();
+        expect(&brokers, &[], code, text);
+    };
+    with("86400000", "3600000", 1, "consumers miss that these keys were deleted");
+    // A producer whose clock is ahead may have written it long ago.
+    with("600000", "3600000", 0, "identical");
+    with("86400000", "9223372036854775807", 0, "identical");
+}
+
+#[test]
+fn records_with_one_copy_are_checked_for_damage() {
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().starts = vec![0, 4, 4];
+    flip(&mut brokers.state(), 0, 2);
+    expect(&brokers, &[], 1, "offset 2: the data of broker 0 is damaged");
+    // The followers refuse the damaged batch.
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().marks = vec![10, 6, 6];
+    flip(&mut brokers.state(), 0, 6);
+    expect(&brokers, &["--repair"], 1, "the copies on brokers 0, 1 and 2 are all wrong somewhere");
+}
+
+#[test]
+fn high_watermark_that_stands_still_is_no_success() {
+    let brokers = Brokers::start(3, &log(10));
+    brokers.state().uncommitted = 5;
+    expect(&brokers, &[], 4, "broker 0 has records up to offset 14, but the high watermark stays");
+}
+
+#[test]
+fn lost_end_below_the_high_watermark_is_named() {
+    for policy in ["delete", "compact"] {
+        let brokers = Brokers::start(3, &log(10));
+        brokers.state().policy = Some(policy);
+        brokers.state().logs[1].truncate(7);
+        expect(&brokers, &[], 1, "offsets 7 to 9: records are missing on broker 1");
+    }
+}
+
+#[test]
+fn damage_behind_a_gap_takes_few_reads() {
+    // With a wrong checksum, the header says where the batch is. With a wrong format, nothing does.
+    for (byte, place) in [(65, "offset 500: the data of broker 1"), (16, "broker 1 is damaged")] {
+        let log: Vec<_> = (0..502).map(|at| batch(at, keyed(at / 501))).collect();
+        let brokers = Brokers::start(3, &log);
+        brokers.state().policy = Some("compact");
+        let mut damaged = log[500].to_vec();
+        damaged[byte] ^= 1;
+        brokers.state().logs[1] = vec![damaged.into(), log[501].clone()];
+        let reads = Arc::new(AtomicUsize::new(0));
+        let count = reads.clone();
+        brokers.on_fetch(move |_, id, _| {
+            count.fetch_add(usize::from(id == 1), Ordering::Relaxed);
+            None
+        });
+        expect(&brokers, &[], 1, place);
+        assert!(reads.load(Ordering::Relaxed) < 80, "{reads:?} reads");
+    }
+}
+
+#[test]
+fn hundred_differences_hide_no_last_copy() {
+    let brokers = Brokers::start(3, &log(220));
+    brokers.state().policy = Some("compact");
+    (0..105).for_each(|at| flip(&mut brokers.state(), 2, 2 * at));
+    flip(&mut brokers.state(), 2, 215);
+    brokers.state().logs[0].remove(215);
+    brokers.state().logs[1].remove(215);
+    expect(&brokers, &["--repair"], 1, "no replica has a readable copy of offset 215");
+}
+
+#[test]
+fn slow_comparison_says_how_long_it_will_take() {
+    let log = log(80);
+    let brokers = Brokers::start(2, &log);
+    // All of it takes twelve seconds at this rate, and the first line comes after ten.
+    let megabytes = 2.0 * log.concat().len() as f64 / 1e6;
+    let rate = (megabytes / 12.0).to_string();
+    expect(&brokers, &["--rate", &rate], 0, " s left");
+}
+
+#[test]
+fn one_address_for_two_brokers_is_no_success() {
+    let brokers = Brokers::start(2, &log(10));
+    let port = brokers.state().ports[0];
+    brokers.state().ports[1] = port;
+    expect(&brokers, &[], 4, "both advertise");
+}
+
+#[test]
+fn resumed_comparison_keeps_its_first_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("journal");
+    let args = ["--resume", path.to_str().unwrap(), "--since", "1h"];
+    let brokers = Brokers::start(2, &log(10));
+    flip(&mut brokers.state(), 1, 3);
+    brokers.on_fetch(|_, _, _| Some(DENIED));
+    expect(&brokers, &args, 4, "READ");
+    brokers.on_fetch(|_, _, _| None);
+    let options = fs::read_to_string(&path).unwrap().lines().next().unwrap().to_owned();
+    fs::write(&path, format!("{options}\nstarted {TIME}.\n")).unwrap();
+    expect(&brokers, &args, 1, "offset 3");
+}
+
+/// With the usual wait for each partition, each would pass the test's deadline.
+#[test]
+fn slow_broker_is_not_awaited_in_every_partition() {
+    let start = || {
+        let brokers = Brokers::start(2, &log(10));
+        brokers.state().partitions = 10;
+        brokers
+    };
+    let (lagging, hanging) = (start(), start());
+    let (slow, mut fetches) = (start(), 0);
+    slow.on_fetch(move |_, id, at| {
+        fetches += usize::from(id == 1 && at > 0);
+        (id == 1 && at > 0 && fetches % 2 == 1).then_some(Fault::Hangs)
+    });
+    lagging.state().marks[1] = 5;
+    hanging.on_fetch(|_, id, at| (id == 1 && at == 4).then_some(Fault::Hangs));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "request.timeout.ms=6000").unwrap();
+    let args = ["--command-config", file.path().to_str().unwrap()];
+    std::thread::scope(|scope| {
+        scope.spawn(|| expect(&lagging, &[], 4, "it lags in many partitions"));
+        scope.spawn(|| expect(&slow, &args, 4, "orders-9: not finished"));
+        expect(&hanging, &args, 4, "orders-9: not finished");
+    });
+}
+
+/// A broker finds an offset in the segment that begins with it. Who reads on from an earlier one gets the rest of the old segment.
+#[test]
+fn bytes_behind_a_segment_are_found() {
+    let stale = batch(3, keyed(99));
+    for (rest, text) in
+        [(stale, "broker 1 has other records"), (vec![0; 99].into(), "broker 1 is damaged")]
+    {
+        let brokers = Brokers::start(3, &log(10));
+        let last = brokers.state().logs[1][2].clone();
+        brokers.state().logs[1][2] = [last, rest].concat().into();
+        expect(&brokers, &[], 1, text);
+    }
+}
+
+#[test]
+fn lost_first_segment_is_told_from_retention() {
+    let case = |policy, [bytes, ms]: [&'static str; 2], starts: [i64; 3], code| {
+        let brokers = Brokers::start(3, &log(10));
+        brokers.state().policy = Some(policy);
+        brokers.state().configs = vec![vec![("retention.bytes", bytes), ("retention.ms", ms)]; 3];
+        for (id, start) in starts.into_iter().enumerate() {
+            brokers.state().starts[id] = start;
+            brokers.state().logs[id].drain(..start as usize);
+        }
+        let text =
+            if code == 0 { "identical" } else { "offsets 0 to 3: records are missing on broker" };
+        expect(&brokers, &[], code, text);
+    };
+    case("compact", ["-1", "1000"], [0, 4, 0], 1);
+    case("compact", ["-1", "1000"], [0, 4, 4], 1);
+    case("delete", ["-1", "-1"], [0, 4, 0], 1);
+    case("delete", ["-1", "9000000000000"], [0, 4, 0], 1);
+    case("delete", ["-1", "1000"], [0, 4, 0], 0);
+    case("compact,delete", ["1000", "-1"], [0, 4, 0], 0);
+    // A client has deleted them, and a follower does not know it yet.
+    case("delete", ["-1", "-1"], [4, 4, 0], 0);
+}
+
+#[test]
+fn deleted_journal_does_not_hide_the_result() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("journal");
+    let brokers = Brokers::start(2, &log(10));
+    flip(&mut brokers.state(), 1, 3);
+    let deleted = path.clone();
+    brokers.on_fetch(move |_, _, _| {
+        let _ = fs::remove_file(&deleted);
+        None
+    });
+    expect(&brokers, &["--json", "--resume", path.to_str().unwrap()], 1, "\"kind\":\"damaged\"");
 }

@@ -1,8 +1,8 @@
 //! What a process sees of the Kafka cluster.
 
-use quorate_base::NodeId;
+use quorate_base::{Epoch, NodeId, Uuid};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Names a partition.
@@ -70,6 +70,8 @@ pub struct ObservedCluster {
     /// The requested entries, as far as brokers and topics have dynamic values of their own for them. Inherited and static values
     /// are not listed.
     pub configs: BTreeMap<ConfigKey, String>,
+    /// Brokers that have listed their log directories for this observation. What is known of the others may be old.
+    pub listed: BTreeSet<NodeId>,
 }
 
 /// A registered broker.
@@ -84,12 +86,16 @@ pub struct ObservedBroker {
 /// A partition.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ObservedPartition {
+    /// The id of its topic.
+    pub topic_id: Uuid,
     /// Its replicas in Kafka's order. During a reassignment: with those that are added and removed.
     pub replicas: Vec<NodeId>,
     /// Those that are in sync.
     pub in_sync: Vec<NodeId>,
     /// Its leader, if it has one.
     pub leader: Option<NodeId>,
+    /// It rises with each new leader, and when replicas are removed.
+    pub leader_epoch: Epoch,
     /// During a reassignment: the replicas that remain after it, in Kafka's order (`replicas` without those that are removed).
     pub target: Option<Vec<NodeId>>,
     /// The log directories of replicas, as far as they are known.

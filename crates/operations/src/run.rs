@@ -5,6 +5,7 @@ use crate::cluster::TopicPartition;
 use crate::decide::{Decision, change, go_on};
 use crate::mutant::mutated;
 use crate::own_topics::is_own_topic;
+use crate::rebuild::{check_new_copy, danger, given_up, missing_replicas, next_replicas};
 use crate::record::{ConfigEntries, KafkaRequest, Operation, OperationPhase, RequestedMove};
 use crate::task::{Phase, TaskId};
 use crate::throttles::throttles_to_set;
@@ -79,13 +80,7 @@ fn stopped_text(view: &View<'_>, operation: &Operation, goals: &Goals<'_>) -> St
         rest - cancelled
     );
     for (partition, goal) in goals {
-        let now = view.partition(partition).map_or(0, |it| it.replicas.len());
-        if let Some(planned) = goal.planned.filter(|it| now > 0 && now < it.to.len()) {
-            let (topic, all) = (&partition.topic, planned.to.len());
-            text += &format!(
-                " {partition} has {now} of {all} replicas: `quorate balance run --replication {topic}={all}` adds the rest."
-            );
-        }
+        text += &missing_replicas(view, partition, goal);
     }
     text
 }
@@ -96,33 +91,8 @@ fn is_placed(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bo
 }
 
 /// Whether the partition has the replicas that it must have now, and does not move.
-fn has_replicas(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
+pub(crate) fn has_replicas(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
     view.partition(partition).is_some_and(|it| it.target.is_none() && it.replicas == *goal.to)
-}
-
-/// The replicas that a partition gets next on its way. `None`: it is not ready for them.
-///
-/// A good copy must lead, because new ones are made from the leader's, and those that stay must have the data. A broker that is
-/// dead when its copy is taken away and given back would keep the wrong one.
-fn next_replicas<'a>(
-    view: &View<'_>,
-    partition: &TopicPartition,
-    goal: &'a Goal<'_>,
-) -> Option<&'a [NodeId]> {
-    let (next, state) = (goal.next()?, view.partition(partition)?);
-    let mut stay = goal.to.iter().filter(|it| next.contains(it));
-    let is_ready = has_replicas(view, partition, goal)
-        && state.leader.as_ref() == goal.to.first()
-        && stay.all(|id| state.in_sync.contains(id));
-    let new = || next.iter().filter(|it| !goal.to.contains(it));
-    match is_ready {
-        true if new().all(|it| view.is_alive(*it)) => Some(next),
-        // It does not come back. If there are enough copies, they stay where they are; else another broker replaces it.
-        true if new().any(|it| view.is_lost(*it)) => {
-            Some(if next.len() > goal.to.len() { next } else { &goal.to })
-        }
-        _ => None,
-    }
 }
 
 /// Cancels what moves, then removes the throttles, then ends.
@@ -253,7 +223,10 @@ fn run(
     let exists = removed.iter().any(|id| view.cluster.brokers.contains_key(id));
     let waits = exists && !view.may_complete_removal;
     if !waits || mutated!(view.settings, CompletesRemovalAtOnce) {
-        finish(view, OperationPhase::Completed, operation, decision);
+        match given_up(view, operation) {
+            Some(reason) => fail(operation, reason),
+            None => finish(view, OperationPhase::Completed, operation, decision),
+        }
     }
 }
 
@@ -270,22 +243,32 @@ fn adapt(
     let before = operation.changed.len();
     let mut has_changed = false;
     for (partition, goal) in goals {
-        let Some(state) = view.partition(partition) else {
+        let topic_id = goal.planned.and_then(|it| it.topic_id.as_ref());
+        let state = view.partition(partition);
+        let Some(state) =
+            state.filter(|it| topic_id.is_none_or(|id| *id == it.topic_id.to_string()))
+        else {
             change(operation, partition, None, "It was deleted.".to_owned());
             has_changed = true;
             continue;
         };
+        if goal.reached > 0
+            && has_replicas(view, partition, goal)
+            && check_new_copy(operation, partition, state)
+        {
+            has_changed = true;
+            continue;
+        }
         if is_placed(view, partition, goal) {
             continue;
         }
-        if state.target.is_none() && is_outdated_repair(goal, &state.replicas) {
-            let reason = "It has moved since it was compared. Compare it again.".to_owned();
-            change(operation, partition, None, reason);
+        if let Some(reason) = danger(view, operation, goal, state) {
+            change(operation, partition, None, reason.to_owned());
             has_changed = true;
             continue;
         }
         if let Some(next) = next_replicas(view, partition, goal) {
-            go_on(operation, partition, goal, next);
+            go_on(operation, partition, goal, next, state.leader_epoch);
             has_changed = true;
             continue;
         }
@@ -324,14 +307,18 @@ fn adapt(
             continue;
         }
         has_changed = true;
-        // Replacing it would delete what may be the only good copy, and copy a wrong one.
-        if lost.iter().any(is_good) && !good_leads {
+        // Replacing it would delete a good copy. It may be the last one, or the only one with the oldest records.
+        if lost.iter().any(is_good) {
             let reason = format!(
-                "Brokers {lost:?} are dead, and no good copy leads. Start them, check the number of replicas, and repair it again."
+                "Brokers {lost:?} are dead, and keep their replicas. Start them, check the number of replicas, and repair it again."
             );
             change(operation, partition, None, reason);
             continue;
         }
+        // A broker that still has its wrong copy would keep it.
+        let repaired = goal.planned.filter(|it| !it.via.is_empty()).into_iter();
+        let wrong = repaired.flat_map(|it| &it.from).filter(|id| !goal.to.contains(id));
+        let banned: BTreeSet<NodeId> = banned.iter().chain(wrong).copied().collect();
         match view.replace(partition, &goal.to, &banned) {
             Some(to) => {
                 change(operation, partition, Some(to), format!("Brokers {lost:?} are dead."));
@@ -350,14 +337,6 @@ fn adapt(
         }
     }
     has_changed || operation.changed.len() != before
-}
-
-/// Whether a repair that has not begun finds other replicas than those that were compared.
-fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
-    goal.planned.filter(|it| !it.via.is_empty() && goal.reached == 0).is_some_and(|it| {
-        replicas.iter().any(|id| !it.from.contains(id) && !goal.to.contains(id))
-            || goal.to.iter().any(|id| it.from.contains(id) && !replicas.contains(id))
-    })
 }
 
 /// Ends an operation that cannot succeed. What it moves is cancelled first.

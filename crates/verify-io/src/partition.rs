@@ -8,12 +8,12 @@ use crate::sample::Sample;
 use crate::target::Target;
 use crate::unpack::unpack;
 use quorate_base::{NodeId, Offset};
-use quorate_verify::{Cleanup, Comparer, Difference, Kind, Outcome};
+use quorate_verify::{Cleanup, Comparer, Difference, Endings, Held, Kind, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// Before the second look. An election or a truncation is over then.
-const SECOND_LOOK_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const SECOND_LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How often a partition is compared if it moves meanwhile.
 const ATTEMPTS: usize = 3;
 
@@ -68,12 +68,21 @@ pub struct Checker {
     pub since_ms: Option<i64>,
     /// Brokers that do not respond, since when, and why. The next partitions do not wait for them again.
     pub down: BTreeMap<NodeId, (Instant, String)>,
+    /// In how many partitions it has waited in vain for a broker's records, and since when.
+    pub lags: BTreeMap<NodeId, (Instant, u32)>,
 }
 
 impl Checker {
     /// Compares all replicas of a partition. It may have been listed hours ago, so `target` is brought up to date before
     /// anything is reported.
     pub fn check(&mut self, target: &mut Target) -> Checked {
+        let checked = self.follow(target);
+        self.pace.finish_partition();
+        checked
+    }
+
+    /// Compares a partition again while its replicas change.
+    fn follow(&mut self, target: &mut Target) -> Checked {
         let given_up =
             |why: &str| Checked { unfinished: vec![why.to_owned()], ..Default::default() };
         for _ in 0..ATTEMPTS {
@@ -83,9 +92,12 @@ impl Checker {
             if !run.is_outdated && checked.differences.is_empty() && checked.stuck.is_empty() {
                 return checked;
             }
+            let addresses = self.replicas.addresses_of(target);
             let Ok(now) = self.replicas.look_up(target) else { return checked };
             let Some(now) = now else { return given_up("it was deleted meanwhile") };
-            if std::mem::replace(target, now).has_same_copies(target) {
+            if std::mem::replace(target, now).has_same_copies(target)
+                && addresses == self.replicas.addresses_of(target)
+            {
                 return checked;
             }
         }
@@ -102,6 +114,7 @@ impl Checker {
         let outcome = run.read_again((offset, offset));
         outcome.differences.is_empty()
             && outcome.removed.is_empty()
+            && outcome.endings.first().is_none()
             && run.unfinished.is_empty()
             && run.stuck.is_empty()
     }
@@ -139,10 +152,20 @@ impl Run<'_> {
             ));
             (checked.more, checked.more_odd) = Default::default();
         }
+        // Compaction does not move a log's start. So before it, no majority has to tell who is wrong.
+        for it in &mut checked.differences {
+            for (id, held) in it.copies.iter_mut().filter(|(_, held)| **held == Held::Compacted) {
+                if checked.log_starts.get(id).is_some_and(|start| it.last < *start) {
+                    *held = Held::Nothing;
+                }
+            }
+        }
+        checked.differences.sort_by_key(|it| it.first);
         Some(checked)
     }
 
-    /// Compares the records that some replicas have deleted already, among those that have them.
+    /// Compares the records that some replicas have deleted already, among those that have them. If that is one, it can
+    /// still be damaged.
     fn compare_oldest(&mut self, common: &Common, since: Offset, checked: &mut Checked) {
         // One replica may end before another one begins.
         let bounds = common.extents.values().flat_map(|it| [it.from, it.end.min(common.from)]);
@@ -152,7 +175,7 @@ impl Run<'_> {
                 common.extents.get(id).is_some_and(|it| it.from <= from && it.end >= end)
             };
             let (having, others): (BTreeSet<NodeId>, _) = self.active.iter().partition(has);
-            if having.len() >= 2 {
+            if !having.is_empty() {
                 self.active = having;
                 self.compare_range((from, end), false, checked);
                 self.active.extend(others);
@@ -167,7 +190,9 @@ impl Run<'_> {
             let mut outcome = self.pass(range, whole, to_the_end);
             if !to_the_end {
                 let removed = std::mem::take(&mut outcome.removed);
-                checked.unexplained = checked.unexplained.or(removed.first().map(|it| it.first));
+                let endings = std::mem::take(&mut outcome.endings);
+                let first = removed.first().map(|it| it.first).or(endings.first());
+                checked.unexplained = checked.unexplained.or(first);
                 outcome.more_removed = Default::default();
             }
             self.note_gaps(&outcome);
@@ -176,13 +201,24 @@ impl Run<'_> {
             checked.more_odd.extend(outcome.more_odd);
             let found: Vec<Difference> =
                 outcome.differences.into_iter().chain(outcome.removed).collect();
-            self.look_again(&found, checked);
+            let gone = self.look_again(&found, checked);
+            if !gone.is_empty() {
+                // Bytes behind the end of a segment are only returned with the records before them. So it reads as it did at first.
+                let again = self.pass(range, whole, to_the_end);
+                self.note_gaps(&again);
+                let removed = again.removed.into_iter().filter(|_| to_the_end);
+                let again = again.differences.into_iter().chain(removed);
+                checked
+                    .differences
+                    .extend(again.filter(|it| gone.iter().any(|gone| overlap(it, gone))));
+            }
             checked.more += more_removed;
             checked.more_odd.extend(odd);
+            self.find_lost(outcome.endings, checked);
         }
     }
 
-    fn note_gaps(&mut self, outcome: &Outcome) {
+    pub(crate) fn note_gaps(&mut self, outcome: &Outcome) {
         if let Some((offset, why)) = &outcome.stopped {
             self.unfinished.push(format!("compared up to offset {offset} only: {why}"));
         }
@@ -219,10 +255,12 @@ impl Run<'_> {
             return comparer.finish();
         }
         if comparer.needs_later_records() && !self.read_later(&mut comparer, whole) {
-            return finish(comparer, Offset::MIN);
+            let mut outcome = comparer.finish();
+            outcome.removed.clear();
+            (outcome.more_removed, outcome.endings) = (Default::default(), Endings::default());
+            return outcome;
         }
-        // Newer ones may have been replaced since.
-        let mut outcome = finish(comparer, range.1);
+        let mut outcome = comparer.finish();
         if !self.stuck.is_empty() {
             // The next pass has them, without the replica that cannot be read there.
             outcome.differences.retain(|it| it.first < range.1);
@@ -245,12 +283,16 @@ impl Run<'_> {
         true
     }
 
-    /// Reads the differing records once more. What is the same now, or was removed meanwhile, is no difference.
-    fn look_again(&mut self, found: &[Difference], checked: &mut Checked) {
-        if found.is_empty() {
-            return;
+    /// Reads the differing records once more. Returns the differences that are not there now.
+    fn look_again<'a>(
+        &mut self,
+        found: &'a [Difference],
+        checked: &mut Checked,
+    ) -> Vec<&'a Difference> {
+        if !found.is_empty() {
+            std::thread::sleep(SECOND_LOOK_PAUSE);
         }
-        std::thread::sleep(SECOND_LOOK_PAUSE);
+        let mut gone = Vec::new();
         for first in found {
             let second = self.read_again((first.first, first.last));
             let mut again = second.differences;
@@ -258,15 +300,24 @@ impl Run<'_> {
             if matches!(first.kind(), Kind::Missing | Kind::Undeleted) {
                 again.extend(second.removed);
             }
-            again.retain(|it| it.first <= first.last && it.last >= first.first);
+            again.retain(|it| overlap(it, first));
+            gone.extend(again.is_empty().then_some(first));
+            // Damage next to a missing record was found before it.
+            let is_damage = |it: &Difference| it.kind() == Kind::Damaged;
+            let is_known = |new: &Difference| {
+                let covers = |it: &Difference| it.first <= new.first && new.last <= it.last;
+                is_damage(new) && checked.differences.iter().any(|it| is_damage(it) && covers(it))
+            };
+            again.retain(|it| !is_known(it));
             checked.differences.extend(again);
             checked.more += second.more;
             checked.more_odd.extend(second.more_odd);
         }
+        gone
     }
 
     /// Compares the records from the first to the last of these offsets.
-    fn read_again(&mut self, (first, last): (Offset, Offset)) -> Outcome {
+    pub(crate) fn read_again(&mut self, (first, last): (Offset, Offset)) -> Outcome {
         let range = (first, last + 1);
         let active = self.active.iter().copied();
         let mut comparer = Comparer::new(active, range, self.target.cleanup, unpack);
@@ -277,15 +328,6 @@ impl Run<'_> {
     }
 }
 
-/// The outcome, with only those records below `end` among the removed ones.
-fn finish(comparer: Comparer, end: Offset) -> Outcome {
-    let mut outcome = comparer.finish();
-    if outcome.removed.last().is_some_and(|it| it.last >= end) {
-        outcome.more_removed = Default::default();
-    }
-    outcome.removed.retain_mut(|it| {
-        it.last = it.last.min(end.saturating_sub(1));
-        it.first < end
-    });
-    outcome
+fn overlap(one: &Difference, other: &Difference) -> bool {
+    one.first <= other.last && one.last >= other.first
 }

@@ -1,7 +1,7 @@
 //! Reads replicas from their brokers as a consumer does. A request with a broker's id would count as that broker's progress
 //! and could move the high watermark.
 
-use crate::target::{FindError, Target, find};
+use crate::target::{FindError, Target, config_value, configs_request, find};
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
 use quorate_client::{ClientError, Connection, Options};
@@ -52,12 +52,22 @@ impl Replicas {
         let known = self.addresses.values().cloned().collect();
         match find(known, &self.client, Some(&target.topic), Some(target.partition)) {
             Ok(mut cluster) => {
-                self.addresses.extend(cluster.addresses);
+                let now = cluster.addresses;
+                self.connections.retain(|id, _| now.get(id) == self.addresses.get(id));
+                // The address of a broker that is down may be another one's now.
+                self.addresses.retain(|_, address| !now.values().any(|it| it == address));
+                self.addresses.extend(now);
                 Ok(cluster.targets.pop())
             }
             Err(FindError::NoTopic(_) | FindError::NoPartition(..)) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Where the replicas of a partition are read.
+    pub(crate) fn addresses_of(&self, target: &Target) -> BTreeMap<NodeId, String> {
+        let address = |id: &NodeId| Some((*id, self.addresses.get(id)?.clone()));
+        target.replicas.iter().filter_map(address).collect()
     }
 
     /// Reads from several replicas at the same time.
@@ -94,6 +104,11 @@ impl Replicas {
                 ClientError::Unexpected(format!("broker {broker} returned nothing for {target}: if the user has a quota, choose a rate below it"))
             })?;
             ClientError::check(what, found.error_code, None)?;
+            if let Some(other) = NodeId::known(found.preferred_read_replica) {
+                return Err(ClientError::Unexpected(format!(
+                    "broker {broker} returns no records of {target}, because its replica selector sends consumers to broker {other}"
+                )));
+            }
             let records = found.records.unwrap_or_default();
             Ok(Fetched {
                 records,
@@ -149,6 +164,19 @@ impl Replicas {
         })
     }
 
+    /// Settings of a topic as this broker applies them now, as far as it tells. Each broker has its own defaults.
+    pub(crate) fn settings<const N: usize>(
+        &mut self,
+        target: &Target,
+        broker: NodeId,
+        names: [&str; N],
+    ) -> [Option<String>; N] {
+        let request = configs_request(std::slice::from_ref(&target.topic), &names);
+        let response = self.call_each(vec![(broker, request)]).into_values().find_map(Result::ok);
+        let topic = response.as_ref().and_then(|it| it.results.first());
+        names.map(|name| config_value(topic?, name).map(str::to_owned))
+    }
+
     /// Sends all requests before it waits for the first response.
     fn call_each<R: Request>(&mut self, requests: Vec<(NodeId, R)>) -> Responses<R::Response> {
         let start = |(broker, request): (NodeId, R)| (broker, self.start(broker, request.into()));
@@ -175,6 +203,13 @@ impl Replicas {
                 let address = address.ok_or_else(|| {
                     ClientError::Unexpected(format!("broker {broker} is not running"))
                 })?;
+                let is_twin = |(id, it): &(&NodeId, &String)| **id != broker && *it == address;
+                if let Some((twin, _)) = self.addresses.iter().find(is_twin) {
+                    return Err(ClientError::Unexpected(format!(
+                        "brokers {broker} and {twin} both advertise {address}, so nobody knows whose replica is read there. Give \
+                         each its own address in advertised.listeners"
+                    )));
+                }
                 Connection::connect(address, self.client.clone())?
             }
         };

@@ -88,6 +88,8 @@ fn held_text(held: &Held) -> String {
         }
         Held::Nothing => "no records there, only later ones".to_owned(),
         Held::Compacted => "no records there, and no later ones with these keys".to_owned(),
+        Held::NoTombstone => "no tombstone there, although it cannot have expired".to_owned(),
+        Held::NoMarker => "no transaction marker there, although it cannot have expired".to_owned(),
         Held::Damaged(why) => format!("damaged: {why}"),
     }
 }
@@ -95,7 +97,12 @@ fn held_text(held: &Held) -> String {
 /// What readers of the topic notice.
 fn effect(it: &Difference, leader: Option<NodeId>) -> String {
     let odd = it.odd();
+    let has = |held: Held| it.copies.values().any(|it| *it == held);
     let seen = match it.kind() {
+        Kind::Missing if has(Held::NoTombstone) => "miss that these keys were deleted",
+        Kind::Missing if has(Held::NoMarker) => {
+            "of committed records may wait for ever, skip committed ones or get aborted ones"
+        }
         Kind::Damaged => "fail at this offset",
         Kind::Missing => "miss these records without an error",
         Kind::Undeleted => "get deleted records",
@@ -109,9 +116,15 @@ fn effect(it: &Difference, leader: Option<NodeId>) -> String {
         _ if odd.is_empty() => {
             "what consumers get depends on which of these brokers leads the partition".to_owned()
         }
+        _ if odd.len() == it.copies.len() => {
+            format!("consumers {seen} if they read from {}", brokers(odd))
+        }
         Some(leader) if odd.contains(&leader) => format!(
             "consumers {seen} now, because broker {leader} leads the partition: let another replica lead first"
         ),
+        _ if odd.len() > 1 => {
+            format!("consumers {seen} as soon as one of {} leads the partition", brokers(odd))
+        }
         _ => format!("consumers {seen} as soon as {} leads the partition", brokers(odd)),
     }
 }
@@ -123,7 +136,9 @@ pub fn json(target: &Target, checked: &Checked) -> (Vec<Value>, Vec<Value>) {
             Held::Records { version, epoch } => {
                 object!({ "broker": id, "state": "records", "version": version, "leaderEpoch": epoch })
             }
-            Held::Nothing | Held::Compacted => object!({ "broker": id, "state": "missing" }),
+            Held::Nothing | Held::Compacted | Held::NoTombstone | Held::NoMarker => {
+                object!({ "broker": id, "state": "missing" })
+            }
             Held::Damaged(why) => object!({ "broker": id, "state": "damaged", "reason": why }),
         };
         object!({

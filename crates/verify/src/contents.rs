@@ -1,6 +1,6 @@
 //! The records of batches that are not the same bytes on all replicas.
 
-use crate::log::Part;
+use crate::log::{OLD_FORMAT, Part, Stored};
 use quorate_base::{Epoch, Offset};
 use quorate_protocol::batch::{Batch, Record, Records};
 use std::collections::BTreeMap;
@@ -12,6 +12,19 @@ pub type ReadRecords = fn(&Batch) -> Result<Records, String>;
 
 /// Set in batches whose records all have the time at which the broker got them.
 const LOG_APPEND_TIME_BIT: i16 = 1 << 3;
+
+/// Set in batches whose first time is the one from which a cleaner may remove their tombstones or marker.
+const DELETE_HORIZON_BIT: i16 = 1 << 6;
+
+/// What a record tells about when a cleaner may remove it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Age {
+    pub(crate) written_ms: i64,
+    /// A producer has set that time, and no broker.
+    pub(crate) is_claimed: bool,
+    /// The delete horizon of its batch. The end of time if the cleaner has set none.
+    pub(crate) horizon_ms: i64,
+}
 
 /// What is compared of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +38,7 @@ pub(crate) struct Entry {
     /// The producer whose transaction it belongs to.
     pub(crate) transaction: Option<i64>,
     pub(crate) marker: Option<Marker>,
+    pub(crate) age: Age,
 }
 
 /// The end of a transaction.
@@ -52,12 +66,13 @@ impl Contents {
         offsets: &RangeInclusive<Offset>,
         read: ReadRecords,
     ) -> Result<(), String> {
-        match &part.batch {
-            Ok(batch) => {
+        match &part.stored {
+            Stored::Batch(batch) => {
                 let all = entries(batch, read)?.into_iter();
                 self.entries.extend(all.filter(|(offset, _)| offsets.contains(offset)));
             }
-            Err(why) => self.damaged = Some((part.first, why.clone())),
+            Stored::Old(_) => return Err(OLD_FORMAT.to_owned()),
+            Stored::Damage(why) => self.damaged = Some((part.first, why.clone())),
         }
         Ok(())
     }
@@ -77,14 +92,18 @@ fn entry(batch: &Batch, record: &Record) -> Entry {
     let has_append_time = header.attributes & LOG_APPEND_TIME_BIT != 0;
     let time = if has_append_time { header.max_timestamp } else { record.timestamp };
     let producer = (header.producer_id, header.producer_epoch);
-    let content = (&record.key, &record.value, &record.headers);
+    let headers: Vec<_> = record.headers.iter().map(|(name, value)| (text(name), value)).collect();
+    let content = (&record.key, &record.value, headers);
     let transactional = header.is_transactional();
     let marker = is_control.then_some(match record.key.as_deref() {
         // A version and the type.
         Some([_, _, 0, 0, ..]) => Marker::Abort,
         _ => Marker::Other,
     });
+    let has_horizon = header.attributes & DELETE_HORIZON_BIT != 0;
+    let horizon_ms = if has_horizon { header.base_timestamp } else { i64::MAX };
     Entry {
+        age: Age { written_ms: time, is_claimed: !has_append_time && !is_control, horizon_ms },
         digest: digest(&(content, time, producer, transactional, is_control)),
         epoch: header.partition_leader_epoch,
         key: record.key.as_ref().filter(|_| !is_control).map(digest),
@@ -92,6 +111,13 @@ fn entry(batch: &Batch, record: &Record) -> Entry {
         transaction: transactional.then_some(header.producer_id),
         marker,
     }
+}
+
+/// What compaction keeps of a header's name. It replaces bytes that are no UTF-8, and decoders differ in how many marks they write.
+fn text(name: &[u8]) -> Vec<char> {
+    let mut chars: Vec<char> = String::from_utf8_lossy(name).chars().collect();
+    chars.dedup_by(|a, b| a == b && *a == char::REPLACEMENT_CHARACTER);
+    chars
 }
 
 fn digest(value: &impl Hash) -> u64 {

@@ -1,19 +1,13 @@
 //! Compares logs with planted differences, and logs that differ as those of healthy replicas do.
+use crate::brokers::{Log, blamed, feed, read, run};
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use quorate_base::NodeId;
 use quorate_protocol::batch::{
-    Batch, BatchProducer, Records, TopicRecord, encode_topic_batch, encode_topic_records,
-    with_position,
+    Batch, BatchProducer, TopicRecord, encode_topic_batch, encode_topic_records, with_position,
 };
-use quorate_verify::{Cleanup, Comparer, Difference, Held, Kind, Outcome};
-use std::collections::{BTreeMap, BTreeSet};
-
-type Log = Vec<Bytes>;
-
-fn read(batch: &Batch) -> Result<Records, String> {
-    Ok(batch.records())
-}
+use quorate_verify::{Cleanup, Comparer, Difference, Held, Kind};
+use std::collections::BTreeMap;
 
 fn record(key: &str, value: Option<&str>) -> TopicRecord {
     TopicRecord {
@@ -34,42 +28,6 @@ fn log(records: &[(i64, &str, &str)]) -> Log {
         batch(*offset, 1, &[record(key, Some(*value).filter(|it| *it != "-"))])
     };
     records.iter().map(one).collect()
-}
-
-/// What a broker returns from this offset on: whole batches, and the beginning of the next one.
-fn fetch(log: &Log, offset: i64, bytes_max: usize) -> Bytes {
-    // Brokers look at the header alone, also in damaged batches.
-    let last = |it: &Bytes| {
-        let base = i64::from_be_bytes(it[..8].try_into().unwrap());
-        base + i64::from(i32::from_be_bytes(it[23..27].try_into().unwrap()))
-    };
-    let mut out = BytesMut::new();
-    for batch in log.iter().skip_while(|it| last(it) < offset) {
-        let is_first = out.is_empty();
-        let room = if is_first { batch.len() } else { bytes_max.saturating_sub(out.len()) };
-        out.extend_from_slice(&batch[..batch.len().min(room)]);
-        if room < batch.len() || out.len() >= bytes_max {
-            break;
-        }
-    }
-    out.freeze()
-}
-
-fn run(logs: &[Log], range: (i64, i64), cleanup: Cleanup, bytes_max: usize) -> Outcome {
-    let replicas: BTreeMap<NodeId, &Log> = (1..).map(NodeId).zip(logs).collect();
-    let mut comparer = Comparer::new(replicas.keys().copied(), range, cleanup, read);
-    let mut rounds = 0;
-    loop {
-        let wanted = comparer.wanted(bytes_max);
-        if wanted.is_empty() {
-            return comparer.finish();
-        }
-        for (replica, offset) in wanted {
-            assert!(comparer.add(replica, fetch(replicas[&replica], offset, bytes_max)));
-        }
-        rounds += 1;
-        assert!(rounds < 10_000, "it never ends");
-    }
 }
 
 fn short(found: &[Difference]) -> Vec<(i64, i64, Kind, Vec<i32>)> {
@@ -193,7 +151,7 @@ fn records_of_aborted_transactions_may_be_removed() {
 #[test]
 fn a_format_that_no_replica_can_read_ends_the_comparison() {
     let mut old = BytesMut::from(&log(&ABC)[2][..]);
-    old[16] = 1;
+    old[16] = 3;
     let mut log = log(&ABC);
     log[2] = old.freeze();
     let outcome = run(&[log.clone(), log], (0, 4), Cleanup::Delete, 1000);
@@ -293,12 +251,6 @@ fn flip(batch: &Bytes, at: usize, bit: u8) -> Bytes {
     bytes.freeze()
 }
 
-fn blamed(outcome: &Outcome) -> Vec<i32> {
-    let all = outcome.differences.iter().chain(&outcome.removed);
-    let odd: BTreeSet<NodeId> = all.flat_map(Difference::odd).collect();
-    odd.into_iter().map(|it| it.0).collect()
-}
-
 #[test]
 fn every_flipped_bit_blames_its_replica_alone() {
     let good = sized(&[3, 4, 2, 3], 1);
@@ -389,5 +341,77 @@ proptest! {
         let found = run(&[full, other], range, Cleanup::Compact, 300).removed;
         let lost: i64 = found.iter().map(|it| it.last - it.first + 1).sum();
         prop_assert_eq!(lost as usize, lacks_last.values().filter(|it| **it).count());
+    }
+}
+
+#[test]
+fn header_names_that_a_cleaner_rewrites_are_the_same() {
+    let with = |name: &'static [u8]| {
+        let headers = vec![(Bytes::from_static(name), None)];
+        vec![batch(0, 1, &[TopicRecord { headers, ..record("a", Some("1")) }])]
+    };
+    let differ = |a, b| run(&[with(a), with(b)], (0, 1), Cleanup::Compact, 999).differences.len();
+    assert_eq!(differ(b"caf\xe9", "caf\u{fffd}".as_bytes()), 0);
+    assert_eq!(differ(b"\xed\xa0\x80!", "\u{fffd}!".as_bytes()), 0);
+    assert_eq!(differ(b"caf", b"caff"), 1);
+}
+
+#[test]
+fn damaged_copy_has_no_vote_on_a_missing_record() {
+    let mut logs = [log(&ABC), log(&ABC), log(&ABC)];
+    logs[0].remove(1);
+    logs[1][1] = flip(&logs[1][1], 65, 0);
+    let found = run(&logs, (0, 4), Cleanup::Compact, 999).removed;
+    assert_eq!(short(&found), [(1, 1, Kind::Missing, vec![])]);
+}
+
+#[test]
+fn wrong_checksum_on_all_replicas_is_damage() {
+    let mut logs = [log(&ABC), log(&ABC)];
+    logs.iter_mut().for_each(|log| log[1] = flip(&log[1], 65, 0));
+    logs[1].remove(2);
+    let found = run(&logs, (0, 4), Cleanup::Delete, 999).differences;
+    assert_eq!(short(&found), [(1, 1, Kind::Damaged, vec![1, 2]), (2, 2, Kind::Missing, vec![2])]);
+}
+
+#[test]
+fn stale_batch_is_found_although_it_is_cut() {
+    let good = log(&ABC);
+    let stale = batch(1, 0, &[record("b", Some("stale"))]);
+    let mut comparer = Comparer::new([NodeId(1), NodeId(2)], (0, 4), Cleanup::Delete, read);
+    comparer.add(NodeId(2), [&good[0], &stale[..65]].concat().into());
+    let found = feed(comparer, &[good.clone(), good], 999).differences;
+    assert_eq!(short(&found), [(1, 1, Kind::Damaged, vec![2])]);
+}
+
+#[test]
+fn messages_in_old_formats_are_compared_as_bytes() {
+    // Format 0 with the key "a" and the value "1", and its checksum.
+    let message = b"\x56\xcf\x20\x5f\0\0\0\0\0\x01a\0\0\0\x011";
+    let old = Bytes::from([&0i64.to_be_bytes()[..], &16i32.to_be_bytes(), message].concat());
+    let compare = |firsts: [&Bytes; 2], cleanup| {
+        let mut comparer = Comparer::new([NodeId(1), NodeId(2)], (0, 4), cleanup, read);
+        let mut logs = [log(&ABC), log(&ABC)];
+        logs[1][2] = flip(&logs[1][2], 65, 0);
+        for (replica, (first, log)) in (1..).map(NodeId).zip(firsts.into_iter().zip(&logs)) {
+            comparer.add(replica, [&first[..], &log[1..].concat()].concat().into());
+        }
+        let outcome = feed(comparer, &logs, 999);
+        let damaged: Vec<i64> = outcome.differences.iter().map(|it| it.first).collect();
+        (damaged, outcome.unread.is_some())
+    };
+    assert_eq!(compare([&old, &old], Cleanup::Delete), (vec![2], false));
+    assert_eq!(compare([&old, &flip(&old, 27, 0)], Cleanup::Delete).0, [0, 2]);
+    // The cleaner of Kafka 4 converts them.
+    assert_eq!(compare([&old, &log(&ABC)[0]], Cleanup::Compact), (vec![2], true));
+}
+
+#[test]
+fn few_zeros_are_no_cut_batch() {
+    let good = log(&ABC);
+    for zeros in 12..70 {
+        let mut comparer = Comparer::new([NodeId(1), NodeId(2)], (0, 4), Cleanup::Delete, read);
+        comparer.add(NodeId(2), [&good[0][..], &vec![0; zeros]].concat().into());
+        assert_eq!(blamed(&feed(comparer, &[good.clone(), good.clone()], 999)), [2], "{zeros}");
     }
 }

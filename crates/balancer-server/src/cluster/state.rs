@@ -9,7 +9,7 @@ use quorate_protocol::messages::{
     ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
 use quorate_protocol::{ErrorCode, KStr};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A log directory.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -48,6 +48,7 @@ pub struct PartitionInfo {
     /// The brokers with a replica, including those that are being added or removed.
     pub replicas: Vec<NodeId>,
     pub leader: Option<NodeId>,
+    pub leader_epoch: i32,
     /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     /// Brokers that a reassignment adds.
@@ -149,16 +150,24 @@ impl StateReader {
         }
     }
 
-    /// Reads the log directories of these brokers. For brokers that do not respond, keeps the previous result.
-    pub fn read_disks(&mut self, links: &mut BrokerLinks, brokers: Vec<NodeId>) {
+    /// Reads the log directories of these brokers. For brokers that do not respond, keeps the previous result. Returns those
+    /// that responded.
+    pub fn read_disks(
+        &mut self,
+        links: &mut BrokerLinks,
+        brokers: Vec<NodeId>,
+    ) -> BTreeSet<NodeId> {
+        let mut listed = BTreeSet::new();
         let request = || DescribeLogDirsRequest { topics: None, ..Default::default() };
         let requests: Vec<_> = brokers.into_iter().map(|id| (id, request())).collect();
         for (broker, response) in links.call_each(requests, i16::MAX, OBSERVE_TIMEOUT) {
             let Ok(response) = response else { continue };
             if response.error_code == ErrorCode::None.code() {
                 self.disks.insert(broker, disks(response.results));
+                listed.insert(broker);
             }
         }
+        listed
     }
 }
 
@@ -220,6 +229,7 @@ fn topics(metadata: &MetadataResponse) -> BTreeMap<String, TopicInfo> {
         let partitions = complete.map(|(_, it)| PartitionInfo {
             replicas: NodeId::list(&it.replica_nodes),
             leader: Some(NodeId(it.leader_id)).filter(|it_| it.replica_nodes.contains(&it_.0)),
+            leader_epoch: it.leader_epoch,
             isr: NodeId::list(&it.isr_nodes),
             ..Default::default()
         });

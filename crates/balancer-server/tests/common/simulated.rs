@@ -116,6 +116,7 @@ impl Kafka {
             let to = *self.cluster.brokers.keys().find(free).expect("a broker has room");
             let replace = |it: &NodeId| if *it == from { to } else { *it };
             moves.push(PartitionMove {
+                topic_id: None,
                 via: Vec::new(),
                 leader: None,
                 partition: name.clone(),
@@ -197,7 +198,7 @@ async fn run(kafka: Arc<Mutex<Kafka>>, mut pending: mpsc::Receiver<PendingReques
                         events.push_back(Event::Written(Waiter::Executor, WriteResult::Written));
                     }
                     Action::TakeOver => events.push_back(Event::TakenOver(Ok(()))),
-                    Action::Observe(_) => {
+                    Action::Observe(..) => {
                         events.push_back(Event::Observed(Ok(kafka.observe())));
                     }
                     Action::Plan(number, parameters, _) => {

@@ -18,8 +18,11 @@ use serde_json::{Value, json as object};
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
+use std::time::Duration;
 
 const DEFAULT_RATE: f64 = 50.0;
+/// After a longer comparison, the first results are too old for a repair.
+const FRESH: Duration = Duration::from_secs(600);
 
 /// Describes the command line.
 pub fn command() -> Command {
@@ -27,7 +30,7 @@ pub fn command() -> Command {
         .about("Check that all replicas of a partition hold the same data")
         .long_about(
             "Reads every replica directly from its broker and compares them, while the cluster runs. Without --topic, all topics \
-             that the user may see. Nothing is changed without --repair and --execute. Kafka 3.9 and newer; the user needs the permissions DESCRIBE and READ.",
+             that the user may see. No replica is changed without --repair and --execute. Kafka 3.9 and newer; the user needs the permissions DESCRIBE and READ.",
         )
         .args([
             bootstrap().help("Brokers to contact; one that responds is enough [default: $QUORATE_BOOTSTRAP]"),
@@ -88,7 +91,7 @@ fn journal(parsed: &Parsed, path: &str, cluster: &Cluster) -> Result<Journal, Fa
     let given = ["topic", "partition", "sample", "since"]
         .map(|name| format!("{name} {}", parsed.value(name).unwrap_or("-")));
     let options = format!("quorate verify, cluster {}, {}", cluster.id, given.join(", "));
-    Journal::open(Path::new(path), &options).map_err(|error| match error {
+    Journal::open(Path::new(path), &options, wall_ms()).map_err(|error| match error {
         JournalError::OtherOptions(..) => Failure::usage(format!("--resume: {error}")),
         JournalError::Io(..) => unfinished(format!("--resume: {error}")),
     })
@@ -127,9 +130,15 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let journal = parsed.value("resume").map(|path| journal(parsed, path, &cluster)).transpose()?;
     let mut open = cluster.targets.clone();
     open.retain(|target| !journal.as_ref().is_some_and(|it| it.is_done(target)));
-    if let earlier @ 1.. = cluster.targets.len() - open.len() {
+    let started_ms = journal.as_ref().map_or_else(wall_ms, Journal::started_ms);
+    // `12h` means the same time in all runs.
+    let since_ms =
+        parsed.value("since").and_then(|it| time_argument::parse(it, started_ms)).or(since_ms);
+    let earlier = cluster.targets.len() - open.len();
+    if earlier > 0 {
+        let hours = wall_ms().saturating_sub(started_ms) as f64 / 3_600_000.0;
         tell(&format!(
-            "note: {earlier} partition(s) were identical in an earlier run, and are not read again"
+            "note: {earlier} partition(s) were identical in an earlier run, up to {hours:.1} hours ago, and are not read again"
         ));
     }
     // Any number will do that differs between runs.
@@ -141,15 +150,22 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         journal,
         since_ms,
         down: BTreeMap::new(),
+        lags: BTreeMap::new(),
     };
     let as_json = parsed.has("json");
     let mut found = check(&mut checker, open, !as_json);
-    if let Some(journal) = checker.journal.take_if(|_| is_finished(&found)) {
-        journal.finish().map_err(|error| unfinished(format!("--resume: {error}")))?;
+    if let Some(Err(error)) = checker.journal.take().map(|it| it.finish(is_finished(&found))) {
+        tell(&format!(
+            "warning: --resume: {error}. If the file is still there, delete it before the next comparison"
+        ));
     }
     let single = cluster.targets.iter().filter(|it| it.replicas.len() < 2).count();
     if as_json {
-        outln!("{}", all_json(&checker.pace, &cluster.targets, single, &found));
+        let mut json = all_json(&checker.pace, &cluster.targets, single, &found);
+        json["partitionsFromEarlierRuns"] = earlier.into();
+        json["chosenRecordsOnly"] = (share < 1.0 || since_ms.is_some()).into();
+        json["startedMs"] = started_ms.into();
+        outln!("{json}");
     } else {
         outln!("{}", summary(&checker, cluster.targets.len(), single, &found));
     }
@@ -160,7 +176,21 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             executes: parsed.has("execute"),
             bytes_per_second: megabytes.map(|it| (it * 1e6) as u64),
         };
-        let now = list(&addresses, &client, parsed.value("topic"), partition)?.targets;
+        if repair.executes
+            && cluster.targets.len() > found.len().max(1)
+            && checker.pace.elapsed() > FRESH
+        {
+            outln!("comparing these partitions again, because the good copies must be good now");
+            checker.pace = Pace::new(rate, found.len(), tell);
+            found = check(&mut checker, found.into_iter().map(|(it, _)| it).collect(), true);
+        }
+        // A difference decides the exit code, whatever fails now.
+        let exit_code = if is_identical(&found) { 4 } else { 1 };
+        let list = |addresses: &[String], client: &Options| {
+            list(addresses, client, parsed.value("topic"), partition)
+                .map_err(|it| Failure { exit_code, ..it })
+        };
+        let now = list(&addresses, &client)?.targets;
         if repair.run(addresses.clone(), client.clone(), &found, &now)? {
             // Their replicas and leaders are others now.
             let changed = |it: &Target| {
@@ -168,10 +198,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                     |other: &Target| (&it.topic, it.partition) == (&other.topic, other.partition);
                 found.iter().any(|(target, _)| same(target))
             };
-            cluster = list(&addresses, &client, parsed.value("topic"), partition)?;
+            cluster = list(&addresses, &client)?;
             cluster.targets.retain(changed);
             checker.replicas = Replicas::new(client, cluster.addresses);
             checker.down.clear();
+            checker.lags.clear();
             checker.pace = Pace::new(rate, cluster.targets.len(), tell);
             outln!("comparing the repaired partitions again");
             found = check(&mut checker, cluster.targets.clone(), true);
@@ -220,7 +251,6 @@ fn check(checker: &mut Checker, targets: Vec<Target>, prints: bool) -> Vec<(Targ
         } else if let Some(journal) = &mut checker.journal {
             journal.note_done(&target);
         }
-        checker.pace.done += 1;
     }
     found
 }

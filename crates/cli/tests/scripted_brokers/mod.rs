@@ -1,4 +1,4 @@
-//! Brokers in memory with the one partition of a topic `orders`. A test changes their logs, and lets their fetches fail.
+//! Brokers in memory with a topic `orders`. A test changes their logs, and lets their fetches fail.
 
 use bytes::{Buf, Bytes};
 use quorate_base::Uuid;
@@ -45,12 +45,18 @@ pub struct State {
     pub replicas: Vec<i32>,
     /// `None`: the user may not see it.
     pub policy: Option<&'static str>,
+    /// Other settings of the topic, for each broker.
+    pub configs: Vec<Vec<(&'static str, &'static str)>>,
     pub logs: Vec<Vec<Bytes>>,
     pub starts: Vec<i64>,
     /// Remote storage has the records before `starts`, from offset 0 on.
     pub is_tiered: bool,
     pub marks: Vec<i64>,
-    ports: Vec<u16>,
+    /// Records that the first broker has above its high watermark.
+    pub uncommitted: i64,
+    pub ports: Vec<u16>,
+    /// All have the same logs.
+    pub partitions: i32,
     script: Option<Script>,
 }
 
@@ -64,8 +70,10 @@ impl Brokers {
             topic_id: Uuid::from_u128(77),
             replicas: (0..count as i32).collect(),
             policy: Some("delete"),
+            partitions: 1,
             logs: vec![log.to_vec(); count],
             starts: vec![0; count],
+            configs: vec![Vec::new(); count],
             marks: vec![log.last().map_or(0, |it| last_offset(it) + 1); count],
             ..Default::default()
         })));
@@ -131,8 +139,13 @@ impl State {
                 self.metadata(it.topics.as_ref().is_none_or(|it| !it.is_empty()))
             }
             AnyRequest::DescribeConfigs(_) => {
-                let value = self.policy.map(Into::into);
-                let configs = vec![DescribeConfigsResourceResult { value, ..Default::default() }];
+                let entry = |(name, value): (&str, &str)| DescribeConfigsResourceResult {
+                    name: name.into(),
+                    value: Some(value.into()),
+                    ..Default::default()
+                };
+                let all = |it| [("cleanup.policy", it)].into_iter().chain(self.configs[id].clone());
+                let configs = self.policy.into_iter().flat_map(all).map(entry).collect();
                 let result = DescribeConfigsResult {
                     resource_name: "orders".into(),
                     configs,
@@ -167,11 +180,14 @@ impl State {
         let topic = |leader: &i32| MetadataResponseTopic {
             name: Some("orders".into()),
             topic_id: self.topic_id,
-            partitions: vec![MetadataResponsePartition {
-                leader_id: *leader,
-                replica_nodes: self.replicas.clone(),
-                ..Default::default()
-            }],
+            partitions: (0..self.partitions)
+                .map(|partition_index| MetadataResponsePartition {
+                    partition_index,
+                    leader_id: *leader,
+                    replica_nodes: self.replicas.clone(),
+                    ..Default::default()
+                })
+                .collect(),
             ..Default::default()
         };
         let topics = self.replicas.first().filter(|_| wants_topic).map(topic).into_iter().collect();
@@ -182,6 +198,7 @@ impl State {
 
     fn offset(&self, id: usize, time: i64) -> AnyResponse {
         let offset = match time {
+            -1 if id == 0 => self.marks[id] + self.uncommitted,
             -1 => self.marks[id],
             -2 if self.is_tiered => 0,
             ..-1 => self.starts[id],

@@ -2,7 +2,7 @@
 
 use crate::driver::{Driver, call, partition};
 use quorate_balancer::{Request, WrongReplica};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use quorate_operations::*;
 use std::time::Duration;
 
@@ -14,7 +14,12 @@ fn cluster_to_repair() -> (Driver, Call) {
     driver.via = vec![[1, 3].map(NodeId).to_vec(), [1, 2].map(NodeId).to_vec()];
     driver.plan = vec![(partition(0), [3, 1].map(NodeId).to_vec())];
     driver.pass(MINUTE);
-    let wrong = WrongReplica { topic: "orders".to_owned(), partition: 0, broker: NodeId(3) };
+    let wrong = WrongReplica {
+        topic: "orders".to_owned(),
+        topic_id: None,
+        partition: 0,
+        broker: NodeId(3),
+    };
     (driver, call(Request::Rebuild { replicas: vec![wrong], returns: true }))
 }
 
@@ -155,4 +160,138 @@ fn repair_leaves_a_partition_that_has_moved() {
     (state.replicas, state.target) = ([3, 2].map(NodeId).to_vec(), None);
     driver.pass(10 * MINUTE);
     assert_eq!(driver.sent, []);
+}
+
+#[test]
+fn repair_leaves_a_topic_that_was_created_again() {
+    for moves in 0..2 {
+        let (mut driver, call) = cluster_to_repair();
+        driver.holds_moves = true;
+        driver.task(ClientRequest::Run(call));
+        driver.pass(MINUTE);
+        for _ in 0..moves {
+            driver.end_moves();
+            driver.pass(MINUTE);
+        }
+        driver.end_moves();
+        driver.sent.clear();
+        driver.cluster.partitions.get_mut(&partition(0)).unwrap().topic_id = Uuid::ONE;
+        driver.pass(10 * MINUTE);
+        assert_eq!(driver.sent, []);
+    }
+}
+
+/// Broker 1 leads, broker 2 follows, and the copy of broker 3 is wrong. Broker 0 gets the new one.
+fn moves_after_death_of(broker: NodeId, ended_moves: usize) -> Vec<Vec<NodeId>> {
+    let all = [1, 2, 3].map(NodeId);
+    let mut driver = Driver::new(&[&all]);
+    driver.cluster.brokers.insert(NodeId(4), driver.cluster.brokers[&NodeId(0)].clone());
+    driver.via = vec![all.to_vec(), [1, 2, 0].map(NodeId).to_vec()];
+    driver.plan = vec![(partition(0), all.to_vec())];
+    driver.pass(MINUTE);
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(cluster_to_repair().1));
+    driver.pass(MINUTE);
+    for _ in 0..ended_moves {
+        driver.end_moves();
+        driver.pass(MINUTE);
+    }
+    driver.cluster.brokers.get_mut(&broker).unwrap().is_alive = false;
+    driver.pass(30 * MINUTE);
+    let target = |it| if let KafkaRequest::Move(it) = it { Some(it.to) } else { None };
+    driver.sent.into_iter().filter_map(target).collect()
+}
+
+#[test]
+fn dead_good_follower_keeps_its_replica() {
+    for ended_moves in 0..2 {
+        let moves = moves_after_death_of(NodeId(2), ended_moves);
+        assert!(!moves.is_empty() && moves.iter().all(|it| it.contains(&NodeId(2))), "{moves:?}");
+    }
+}
+
+#[test]
+fn wrong_copy_does_not_replace_a_dead_spare() {
+    let moves = moves_after_death_of(NodeId(0), 0);
+    assert_eq!(moves.last(), Some(&[1, 2, 4].map(NodeId).to_vec()));
+}
+
+/// A broker that reads the removal and the return at once keeps its directory.
+#[test]
+fn copy_returns_only_after_its_broker_has_deleted_it() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.paused.insert(NodeId(3));
+    driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([1, 2])));
+    let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+    state.directories.insert(NodeId(3), "/data".to_owned());
+    driver.paused.clear();
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([1, 2])));
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().directories.clear();
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([3, 1])));
+}
+
+#[test]
+fn repair_that_leaves_a_copy_missing_fails() {
+    let all = [1, 2, 3].map(NodeId);
+    let mut driver = Driver::new(&[&all]);
+    driver.cluster.brokers.remove(&NodeId(0));
+    driver.via = vec![all.to_vec(), all[..2].to_vec()];
+    driver.plan = vec![(partition(0), all.to_vec())];
+    driver.pass(MINUTE);
+    driver.paused.insert(NodeId(3));
+    let task = driver.task(ClientRequest::Run(cluster_to_repair().1));
+    driver.pass(MINUTE);
+    driver.cluster.brokers.get_mut(&NodeId(3)).unwrap().is_alive = false;
+    driver.pass(30 * MINUTE);
+    let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
+    assert!(reason.contains("was given up") && reason.contains("has 2 of 3 replicas"), "{reason}");
+}
+
+#[test]
+fn repair_that_has_waited_too_long_changes_nothing() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.pass(61 * MINUTE);
+    let task = driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
+    assert!(reason.contains("within an hour"), "{reason}");
+    assert_eq!(driver.sent, []);
+}
+
+#[test]
+fn new_copy_is_cancelled_if_a_wrong_one_leads() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.holds_moves = true;
+    let task = driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&to([1, 2])));
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().leader = Some(NodeId(3));
+    driver.pass(MINUTE);
+    assert_eq!(driver.sent.last(), Some(&KafkaRequest::CancelMove(partition(0))));
+    let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
+    assert!(reason.contains("A wrong copy leads"), "{reason}");
+}
+
+#[test]
+fn unseen_election_during_the_copy_fails_the_repair() {
+    // The end of the move takes one epoch.
+    for (epochs, completes) in [(1, true), (2, false)] {
+        let (mut driver, call) = cluster_to_repair();
+        driver.holds_moves = true;
+        let task = driver.task(ClientRequest::Run(call));
+        for step in 0..3 {
+            driver.pass(MINUTE);
+            driver.end_moves();
+            let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+            state.leader_epoch += if step == 1 { epochs } else { 5 };
+        }
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status == TaskStatus::Completed, completes);
+    }
 }
