@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 const SENTENCES_MAX: usize = 100;
 /// How long a repair may wait for a balancer. It allows for clocks that differ.
 const WAIT_MAX_MS: i64 = 3_600_000;
+/// How long after the comparison a step may begin that deletes a copy. If the good copy is lost meanwhile, the other may be the last one.
+const DELETE_WITHIN_MS: i64 = 6 * WAIT_MAX_MS;
 
 /// The replicas that a partition gets next on its way. `None`: it is not ready for them.
 ///
@@ -66,11 +68,20 @@ pub(crate) fn danger(
     let planned = goal.planned.filter(|it| !it.via.is_empty())?;
     let is_wrong = |id: NodeId| planned.from.contains(&id) && !goal.to.contains(&id);
     let copies = goal.to.iter().any(|id| !planned.from.contains(id));
+    let is_dropped = |id: &NodeId| goal.next().is_some_and(|next| !next.contains(id));
+    let deletes_next = goal.to.iter().any(|id| planned.from.contains(id) && is_dropped(id));
     if state.target.is_none() && is_outdated_repair(goal, &state.replicas) {
         Some("It has moved since it was compared. Compare it again.")
-    } else if goal.reached == 0 && has_begun_late(view, operation) {
+    } else if goal.reached == 0 && age(view, operation, operation.started_ms) > WAIT_MAX_MS {
         Some(
             "No balancer began it within an hour, so other copies may be the good ones now. Compare it again.",
+        )
+    } else if state.target.is_none()
+        && deletes_next
+        && age(view, operation, view.wall_ms) > DELETE_WITHIN_MS
+    {
+        Some(
+            "It was compared more than six hours ago, so other copies may be the good ones now. Compare it again.",
         )
     } else if copies && state.leader.is_some_and(is_wrong) {
         Some(
@@ -105,12 +116,10 @@ fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
     })
 }
 
-/// Whether an operation began so long after its plan that a comparison from that time tells nothing.
-fn has_begun_late(view: &View<'_>, operation: &Operation) -> bool {
+/// How many milliseconds old the comparison behind an operation is at that time.
+fn age(view: &View<'_>, operation: &Operation, at_ms: i64) -> i64 {
     let proposal = view.contents.proposals.get(&operation.proposal);
-    proposal.is_some_and(|(_, it)| {
-        operation.started_ms.saturating_sub(it.call.received_ms) > WAIT_MAX_MS
-    })
+    at_ms.saturating_sub(proposal.map_or(operation.started_ms, |(_, it)| it.call.received_ms))
 }
 
 /// Says which repairs of an operation were given up, and why. `None`: there are none.

@@ -263,6 +263,22 @@ fn repair_that_has_waited_too_long_changes_nothing() {
 }
 
 #[test]
+fn repair_deletes_no_copy_on_an_old_comparison() {
+    let (mut driver, call) = cluster_to_repair();
+    driver.holds_moves = true;
+    let task = driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    let ordered = driver.sent.clone();
+    // No balancer runs for seven hours, after the step that only orders the replicas.
+    driver.now.wall_ms += 7 * 3_600_000;
+    driver.end_moves();
+    driver.pass(MINUTE);
+    let TaskStatus::Failed { reason } = driver.status(task.id).status else { panic!() };
+    assert!(reason.contains("more than six hours ago"), "{reason}");
+    assert_eq!(driver.sent, ordered);
+}
+
+#[test]
 fn new_copy_is_cancelled_if_a_wrong_one_leads() {
     let (mut driver, call) = cluster_to_repair();
     driver.holds_moves = true;
