@@ -27,6 +27,7 @@ mod scram_quorum;
 mod secured;
 mod server;
 mod static_roll;
+mod steps;
 mod storage;
 mod undo;
 mod verify;

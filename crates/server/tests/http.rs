@@ -79,6 +79,7 @@ fn view(role: Role, name: &'static str, at: Now) -> CoreView {
             applied_timestamp_ms: at.wall_ms,
             snapshot: OffsetAndEpoch::default(),
             writing_snapshot: false,
+            backlog: Default::default(),
             fast_fencing: Default::default(),
             next_timeout: Some((at.time + LATELY, "the leader is silent")),
         },

@@ -13,12 +13,14 @@ const KEYS_MAX: usize = 1_000_000;
 /// A replica, and the digest of a record's key.
 type Key = (NodeId, u64);
 
+/// A record's offset and leader epoch. A tombstone also has an age.
+type Missing = (Offset, Epoch, Option<Age>);
+
 /// Records that replicas lack, as long as nothing replaces them.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Removed {
-    /// The last missing record of each key. Those of open transactions are kept apart, with their producer. Tombstones have
-    /// an age.
-    missing: BTreeMap<(Key, Option<i64>), (Offset, Epoch, Option<Age>)>,
+    /// The last missing record of each key. Those of open transactions are kept apart, with their producer.
+    missing: BTreeMap<(Key, Option<i64>), Missing>,
     /// Missing ends of transactions. Nothing replaces them.
     markers: BTreeMap<(Offset, NodeId), Ending>,
     /// Producers of which a replica has no records since the last marker that it lacks. It needs none of their next markers.
