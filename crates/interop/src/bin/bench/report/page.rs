@@ -72,7 +72,7 @@ fn description(scenario: Scenario) -> &'static str {
     match scenario {
         Scenario::Storm => {
             "Topics are created, with one replica in each of three racks. All brokers vanish; the time counts from the end of their sessions. Then all\n\
-             register at once, as after an unclean stop. Memory is read about five seconds after the storm, and four seconds after a restart of all\n\
+             register at once, as after an unclean stop. Memory is read after the storm, and after a restart of all\n\
              voters. At last all topics are deleted."
         }
         Scenario::Departures => {
