@@ -37,6 +37,7 @@ fn every_test_named_for_the_first_day_exists() {
 #[test]
 fn every_test_named_for_verify_exists() {
     check("verify.md", 20);
+    check("balancer.md", 70);
 }
 
 #[test]

@@ -10,8 +10,8 @@ use crate::workers::Workers;
 use crate::{PendingRequest, Settings};
 use quorate_base::{Now, Time};
 use quorate_operations::{
-    Action, ClientResponse, Event, Failure, Level, Process, Refused, RequestNumber, Waiter,
-    WriteResult,
+    Action, ClientResponse, Event, Failure, Level, OPERATIONS_TOPIC, Process, Refused,
+    RequestNumber, Waiter, WriteResult,
 };
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -38,6 +38,8 @@ pub enum Input {
     Done(u64, Event),
     /// Each request of the last [`Action::Send`] has been written to its connection, or given up.
     RequestsWritten,
+    /// See [`crate::topic::TopicReader::is_replaced`].
+    TopicReplaced,
 }
 
 type Respond = oneshot::Sender<Result<ClientResponse, Refused>>;
@@ -140,6 +142,7 @@ impl Driver {
                 }
                 self.execute(action)?;
             }
+            self.workers.keep_plans(|it| self.clients.get(it).is_some_and(|it| !it.is_closed()));
             let patience = self.patience();
             if patience.is_zero() {
                 // So that clients with many requests do not delay the executor.
@@ -221,6 +224,12 @@ impl Driver {
                     _ => None,
                 }
             }
+            Input::TopicReplaced => {
+                return Err(format!(
+                    "the topic {OPERATIONS_TOPIC} was deleted, or has lost records. A new process begins with what is \
+                     left. If an operation was running, look for its reassignments and throttles."
+                ));
+            }
             Input::RequestsWritten => {
                 self.is_sending = false;
                 if std::mem::take(&mut self.stops_timer_when_written) {
@@ -255,14 +264,17 @@ impl Driver {
                 self.workers.take_over(self.last_job);
             }
             Action::Observe(entries, listed) => {
-                let why = "the brokers did not respond in time".to_owned();
-                let late = Event::Observed(Err(Failure { why }));
-                let job = self.begin_job(4, late);
+                let job = self.begin_observation();
                 self.workers.observe(job, entries, listed);
+            }
+            Action::ObserveMoves(entries) => {
+                let job = self.begin_observation();
+                self.workers.observe_moves(job, entries);
             }
             Action::Plan(number, parameters, restrictions) => {
                 self.workers.plan(number, parameters, restrictions);
             }
+            Action::Inspect(number) => self.workers.inspect(number),
             Action::StartTimer => {
                 let started = self.timer.start(self.send_limit);
                 started.map_err(|error| format!("the timer cannot be started: {error}"))?;
@@ -294,6 +306,11 @@ impl Driver {
         self.last_job += 1;
         self.job = Some(Job { number: self.last_job, due: Some((Instant::now() + limit, late)) });
         self.last_job
+    }
+
+    fn begin_observation(&mut self) -> u64 {
+        let why = "the brokers did not respond in time. If they are always slow, raise quorate.balancer.send.limit.ms".to_owned();
+        self.begin_job(4, Event::Observed(Err(Failure { why })))
     }
 
     fn stop_timer(&mut self) -> Result<(), String> {

@@ -15,6 +15,8 @@ mod history;
 mod kill_timer;
 mod load_thread;
 mod observation;
+mod own_replicas;
+mod pattern;
 mod permissions;
 mod planner;
 mod rebuild;

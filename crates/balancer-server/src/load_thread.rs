@@ -16,6 +16,8 @@ use tokio::sync::watch;
 
 /// The second measurement follows soon, because the first plan needs rates.
 const FIRST_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between two attempts to read the saved forecasts.
+const READ_INTERVAL: Duration = Duration::from_secs(30);
 const HOUR_MS: i64 = 3_600_000;
 
 /// The last measured load. The measurement stops when the last clone is dropped.
@@ -108,13 +110,8 @@ impl HistoryStore {
         let (found, restored) = channel();
         let (to_save, jobs) = channel::<Changes>();
         std::thread::spawn(move || {
-            match topic.read() {
-                // This fails if the balancer has just ended.
-                Ok(forecasts) => _ = found.send(forecasts),
-                Err(why) => {
-                    tracing::warn!("The load history was not read, and begins again: {why}")
-                }
-            }
+            // This fails if the balancer has just ended.
+            let _ = read_first(|| topic.read(), &jobs, READ_INTERVAL).map(|it| found.send(it));
             for forecasts in jobs {
                 if let Err(why) = topic.write(&forecasts) {
                     tracing::warn!(
@@ -147,6 +144,27 @@ impl HistoryStore {
         if saves && !changes.is_empty() {
             // This fails only if the thread has panicked.
             let _ = self.to_save.send(changes);
+        }
+    }
+}
+
+/// Reads until it succeeds, or the balancer ends. Drops all changes until then: they would replace weeks of history.
+fn read_first<T, E: std::fmt::Display>(
+    mut read: impl FnMut() -> Result<T, E>,
+    jobs: &Receiver<Changes>,
+    interval: Duration,
+) -> Option<T> {
+    loop {
+        let result = read();
+        jobs.try_iter().for_each(drop);
+        match result {
+            Ok(found) => return Some(found),
+            Err(why) => {
+                tracing::warn!("The load history was not read. The balancer tries again: {why}")
+            }
+        }
+        if matches!(jobs.recv_timeout(interval), Err(RecvTimeoutError::Disconnected)) {
+            return None;
         }
     }
 }
@@ -192,6 +210,18 @@ fn measure(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nothing_is_saved_before_the_history_is_read() {
+        let (to_save, jobs) = channel();
+        let mut results = vec![Ok(7), Err("no broker"), Err("no broker")];
+        let read = || {
+            to_save.send(vec![("a".to_owned(), None)]).unwrap();
+            results.pop().unwrap()
+        };
+        assert_eq!(read_first(read, &jobs, Duration::ZERO), Some(7));
+        assert!(jobs.try_recv().is_err());
+    }
 
     #[test]
     fn saved_forecasts_survive_the_first_measurement() {

@@ -2,6 +2,8 @@
 
 use crate::Settings;
 use crate::cluster::{ClusterState, Confidence, LoadMeter, to_model};
+use crate::own_replicas::Resized;
+use crate::pattern::whole_name;
 use crate::rebuild::Rebuild;
 use quorate_balancer::{
     BrokerIndex, BrokerState, Cluster, Exclusions, Figure, Goal, Placement, Plan, Refusal, Request,
@@ -12,7 +14,6 @@ use quorate_operations::{
     BrokerLoad, GoalChange, NewPlan, OPERATIONS_TOPIC as TOPIC, ObservedCluster, Parameters,
     PartitionMove, Refused, Report, ReportSummary, Restrictions, TopicPartition,
 };
-use regex_lite::Regex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,18 +41,22 @@ pub struct PlanInput {
 }
 
 /// Makes a plan.
-pub fn make_plan(input: PlanInput, parameters: &Parameters) -> Result<NewPlan, Refused> {
+pub fn make_plan(mut input: PlanInput, parameters: &Parameters) -> Result<NewPlan, Refused> {
     let impossible = |why: String| Refused::Impossible { why };
+    let cordoned = input.state.cordoned();
+    let closed = [&cordoned[..], &input.restrictions.removed].concat();
+    let resized = Resized::new(&mut input.state, &parameters.request, &closed);
     let cluster = to_model(&input.state, &input.load, &input.settings.capacities);
     let cluster =
         cluster.map_err(|error| impossible(format!("the cluster cannot be planned: {error}")))?;
     let confidence = input.load.confidence(cluster.partitions());
-    let mut exclusions = exclusions(&cluster, parameters).map_err(impossible)?;
+    let mut exclusions = exclusions(&cluster, parameters, &input.settings).map_err(impossible)?;
     let Restrictions { mut removed, mut demoted } = input.restrictions.clone();
     for ids in [&mut removed, &mut demoted] {
         ids.retain(|id| cluster.broker(*id).is_some());
     }
     (exclusions.removed, exclusions.no_new_leaders) = (removed, demoted);
+    exclusions.no_new_replicas.extend(&cordoned);
     // Other goals are ignored here, because they have already determined the kind of request.
     let goals = parameters.goals.iter().filter_map(|it| Goal::named(it)).collect();
     let settings = PlanSettings { goals, ..input.settings.plans.clone() };
@@ -65,14 +70,20 @@ pub fn make_plan(input: PlanInput, parameters: &Parameters) -> Result<NewPlan, R
         Refusal::UnknownBrokers(ids) => Refused::UnknownBrokers(ids),
         other => impossible(other.to_string()),
     })?;
-    let (moves, skipped) = moves(&input.state, &cluster, &plan);
+    let (mut moves, skipped) = moves(&input.state, &cluster, &plan);
     let mut report = report(&input.state, &cluster, &plan, &settings, &exclusions);
     report.summary.notes = notes(&cluster, &plan, confidence, &skipped);
+    report.summary.notes.extend(resized.complete(&input.state, &mut moves));
     report.summary.notes.extend(plan.contradictions(&cluster, &settings));
     if !exclusions.removed.is_empty() {
         report.summary.notes.push(format!(
             "Brokers {:?} were removed and get nothing. To use them again, add them.",
             exclusions.removed
+        ));
+    }
+    if !cordoned.is_empty() {
+        report.summary.notes.push(format!(
+            "Brokers {cordoned:?} are cordoned and get nothing. To use them again, clear their cordoned.log.dirs."
         ));
     }
     if !exclusions.no_new_leaders.is_empty() {
@@ -106,18 +117,23 @@ fn rebuild_plan(
     Ok(NewPlan { moves, report, cluster: input.observed })
 }
 
-fn exclusions(cluster: &Cluster, parameters: &Parameters) -> Result<Exclusions, String> {
+fn exclusions(
+    cluster: &Cluster,
+    parameters: &Parameters,
+    settings: &Settings,
+) -> Result<Exclusions, String> {
     let mut exclusions = Exclusions::default();
-    if let Some(pattern) = &parameters.excluded_topics {
-        // The expression must match the whole name, as in Java.
-        let regex = Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
-            format!("excluded_topics={pattern} is not a regular expression: {error}")
-        })?;
+    if let Some(pattern) = parameters.excluded_topics.as_ref().or(settings.excluded_topics.as_ref())
+    {
+        let regex = whole_name(pattern).map_err(|why| format!("excluded_topics: {why}"))?;
         let names = cluster.topics.iter().map(|it| &it.name);
         exclusions.topics = names.filter(|it| regex.is_match(it)).cloned().collect();
     }
     exclusions.data_max_mb = parameters.data_max_mb.map(|it| it as f64);
     let wanted = &parameters.destination_brokers;
+    if let Some(unknown) = wanted.iter().find(|id| cluster.broker(**id).is_none()) {
+        return Err(format!("destination_broker_ids: the cluster has no broker {unknown}"));
+    }
     if !wanted.is_empty() {
         let ids = cluster.brokers.iter().map(|it| it.id);
         exclusions.no_new_replicas = ids.filter(|id| !wanted.contains(id)).collect();
@@ -283,7 +299,7 @@ fn notes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{BrokerInfo, PartitionInfo, TopicInfo, observed_cluster};
+    use crate::cluster::{BrokerInfo, DiskInfo, PartitionInfo, TopicInfo, observed_cluster};
     use quorate_balancer::WrongReplica;
     use quorate_config::properties::Properties;
     use quorate_operations::MoveLimits;
@@ -368,6 +384,43 @@ mod tests {
         assert!(!gets(&plan) && !plan.moves.is_empty(), "{:?}", plan.moves);
         let notes = plan.report.summary.notes.join("\n");
         assert!(notes.contains("[4] were removed"), "{notes}");
+    }
+
+    #[test]
+    fn configured_topics_stay_unless_the_request_names_others() {
+        let mut input = input();
+        Arc::make_mut(&mut input.settings).excluded_topics = Some("a".to_owned());
+        let mut request = parameters(Request::Rebalance);
+        for expected in ["a", TOPIC] {
+            let plan = make_plan(input.clone(), &request).unwrap();
+            assert_eq!(plan.report.summary.excluded_topics, [expected]);
+            assert!(plan.moves.iter().all(|it| it.partition.topic != expected));
+            request.excluded_topics = Some(TOPIC.to_owned());
+        }
+    }
+
+    #[test]
+    fn own_topic_does_not_keep_a_cluster_from_shrinking() {
+        let mut input = input();
+        input.state.topics.retain(|name, _| name == TOPIC);
+        let request = Request::RemoveBrokers(NodeId::list(&[2, 3, 4]));
+        let plan = make_plan(input, &parameters(request)).unwrap();
+        let moves: Vec<_> = plan.moves.iter().map(|it| (it.from.clone(), it.to.clone())).collect();
+        assert_eq!(moves, [(NodeId::list(&[4, 2]), vec![NodeId(1)])]);
+    }
+
+    #[test]
+    fn cordoned_broker_gets_nothing() {
+        let removal = parameters(Request::RemoveBrokers(vec![NodeId(4)]));
+        let gets = |plan: &NewPlan| plan.moves.iter().any(|it| it.receivers().contains(&NodeId(3)));
+        for is_cordoned in [false, true] {
+            let mut input = input();
+            let disk = DiskInfo { is_alive: true, is_cordoned, ..Default::default() };
+            input.state.brokers.get_mut(&NodeId(3)).unwrap().disks = Some(vec![disk]);
+            let plan = make_plan(input, &removal).unwrap();
+            let says_so = plan.report.summary.notes.join("\n").contains("[3] are cordoned");
+            assert_eq!((gets(&plan), says_so), (!is_cordoned, is_cordoned), "{:?}", plan.moves);
+        }
     }
 
     #[test]
@@ -458,6 +511,12 @@ mod tests {
 
     #[test]
     fn unknown_brokers_and_wrong_patterns_are_refused() {
+        let destination_brokers = vec![NodeId(1), NodeId(99)];
+        let wrong = Parameters { destination_brokers, ..parameters(Request::Rebalance) };
+        let refused = make_plan(input(), &wrong);
+        assert!(
+            matches!(refused, Err(Refused::Impossible { why }) if why.contains("no broker 99"))
+        );
         let refused =
             make_plan(input(), &parameters(Request::RemoveBrokers(vec![NodeId(9)]))).unwrap_err();
         assert_eq!(refused, Refused::UnknownBrokers(vec![NodeId(9)]));
@@ -465,7 +524,7 @@ mod tests {
             Parameters { excluded_topics: Some("(".to_owned()), ..parameters(Request::Rebalance) };
         let refused = make_plan(input(), &parameters).unwrap_err();
         assert!(
-            matches!(refused, Refused::Impossible { why } if why.contains("excluded_topics=("))
+            matches!(refused, Refused::Impossible { why } if why.contains("excluded_topics: ( is not"))
         );
     }
 }

@@ -34,6 +34,10 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> i32 {
         }
     };
     if !supervisor::is_child() {
+        if let Err(why) = settings.api.check_accounts() {
+            eprintln!("webserver.auth.credentials.file: {why}");
+            return EXIT_USAGE;
+        }
         return supervisor::supervise().unwrap_or_else(|error| {
             eprintln!("the balancer's process cannot be started: {error}");
             1
@@ -49,6 +53,9 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> i32 {
 }
 
 fn work(settings: &Settings) -> Result<(), String> {
+    if !settings.ignored.is_empty() {
+        tracing::warn!("These settings have no effect: {}.", settings.ignored.join(", "));
+    }
     permissions::check(settings);
     let (inputs, received) = Driver::channel();
     let healing = settings.healing.clone();

@@ -3,6 +3,7 @@
 use crate::api::ApiSettings;
 use crate::capacity::Capacities;
 use crate::comparisons::ComparisonSettings;
+use crate::pattern::whole_name;
 use crate::strimzi;
 use quorate_balancer::detect::{Healing, Kind, Rules};
 use quorate_balancer::{Goal, LeaderInRule, Settings as PlanSettings};
@@ -11,6 +12,8 @@ use quorate_config::properties::{Properties, Property};
 use quorate_operations::Settings as OperationSettings;
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::settings::{Protocol, Unusable};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -48,6 +51,39 @@ pub struct Settings {
     pub healing: Healing,
     /// `webserver.*` and other settings of the API.
     pub api: ApiSettings,
+    /// `topics.excluded.from.partition.movement`: for requests without `excluded_topics`.
+    pub excluded_topics: Option<String>,
+    /// The names of settings in the file that have no effect.
+    pub ignored: Vec<String>,
+}
+
+/// Properties that remember which of them were read.
+struct Tracked {
+    properties: Properties,
+    used: RefCell<BTreeSet<String>>,
+}
+
+impl Tracked {
+    fn get(&self, key: &str) -> Option<&Property> {
+        self.used.borrow_mut().insert(key.to_owned());
+        self.properties.get(key)
+    }
+
+    fn file(&self) -> &str {
+        self.properties.file()
+    }
+
+    /// In a controller's file, most settings are for the controller.
+    fn ignored(&self) -> Vec<String> {
+        let is_own_file = self.get("process.roles").is_none();
+        let is_own = |key: &str| {
+            let has_prefix =
+                ["quorate.balancer.", "webserver."].iter().any(|it| key.starts_with(it));
+            (is_own_file || has_prefix) && key != "quorate.balancer.enable"
+        };
+        let keys = self.properties.iter().map(|it| it.key.clone());
+        keys.filter(|key| is_own(key) && !self.used.borrow().contains(key)).collect()
+    }
 }
 
 impl Settings {
@@ -66,6 +102,8 @@ impl Settings {
             detection: Rules::default(),
             healing: Healing::default(),
             api: ApiSettings::default(),
+            excluded_topics: None,
+            ignored: Vec::new(),
         }
     }
 
@@ -95,6 +133,7 @@ impl Settings {
 
     /// Reads the settings from parsed properties.
     pub fn from_properties(properties: Properties) -> Result<Settings, String> {
+        let properties = Tracked { properties, used: RefCell::default() };
         let mut problems = Vec::new();
         let file = properties.file();
         let bootstrap = properties.get("bootstrap.servers").map_or("", |it| it.value.as_str());
@@ -125,6 +164,11 @@ impl Settings {
         let get = |key: &str| properties.get(key).map(|it| it.value.trim().to_owned());
         let mut unusable = Vec::new();
         let api = ApiSettings::read(&get, &mut unusable);
+        let key = "topics.excluded.from.partition.movement";
+        let excluded_topics = get(key).filter(|it| !it.is_empty());
+        if let Some(Err(why)) = excluded_topics.as_deref().map(whole_name) {
+            unusable.push(Unusable::new(key, &why));
+        }
         problems.extend(unusable.into_iter().map(|it| describe(it, &properties)));
         if problems.is_empty() {
             return Ok(Settings {
@@ -140,6 +184,8 @@ impl Settings {
                 detection,
                 healing,
                 api,
+                excluded_topics,
+                ignored: properties.ignored(),
             });
         }
         Err(problems.join("\n"))
@@ -148,7 +194,7 @@ impl Settings {
 
 /// The prefixes of the settings for connections to brokers, if this is a controller's file: those of the brokers' listener, then
 /// those with which this controller logs in to others. Without a prefix, the setting is for all listeners.
-fn prefixes(properties: &Properties) -> Vec<String> {
+fn prefixes(properties: &Tracked) -> Vec<String> {
     if properties.get("process.roles").is_none() {
         return Vec::new();
     }
@@ -157,7 +203,7 @@ fn prefixes(properties: &Properties) -> Vec<String> {
     names.map(|name| format!("listener.name.{}.", name.trim().to_lowercase())).collect()
 }
 
-fn client(properties: &Properties, problems: &mut Vec<String>) -> Options {
+fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
     let prefixes = prefixes(properties);
     let get = |key: &str| {
         let named = prefixes.iter().find_map(|prefix| properties.get(&format!("{prefix}{key}")));
@@ -191,12 +237,12 @@ fn client(properties: &Properties, problems: &mut Vec<String>) -> Options {
 }
 
 /// Describes a problem, and where the setting is.
-fn describe(Unusable { key, why }: Unusable, properties: &Properties) -> String {
+fn describe(Unusable { key, why }: Unusable, properties: &Tracked) -> String {
     let source = properties.get(&key).map(|it| it.source.to_string());
     format!("{}: {key}: {why}", source.as_deref().unwrap_or(properties.file()))
 }
 
-fn capacities(properties: &Properties) -> Result<Capacities, String> {
+fn capacities(properties: &Tracked) -> Result<Capacities, String> {
     let Some(Property { value, source, .. }) = properties.get("capacity.config.file") else {
         return Ok(Capacities::default());
     };
@@ -205,7 +251,7 @@ fn capacities(properties: &Properties) -> Result<Capacities, String> {
     Capacities::parse(&text).map_err(at)
 }
 
-fn plans(properties: &Properties, problems: &mut Vec<String>) -> PlanSettings {
+fn plans(properties: &Tracked, problems: &mut Vec<String>) -> PlanSettings {
     let mut plans = PlanSettings::default();
     let mut share = |key: &str, value: &mut f64| {
         read(properties, key, |it: &f64| (0.0..=1.0).contains(it), value, problems);
@@ -224,7 +270,7 @@ fn plans(properties: &Properties, problems: &mut Vec<String>) -> PlanSettings {
     plans
 }
 
-fn operations(properties: &Properties, problems: &mut Vec<String>) -> OperationSettings {
+fn operations(properties: &Tracked, problems: &mut Vec<String>) -> OperationSettings {
     let mut operations = OperationSettings::default();
     let limits = &mut operations.limits;
     let mut number = |key: &str, limit: &mut Option<u32>| {
@@ -250,7 +296,7 @@ fn operations(properties: &Properties, problems: &mut Vec<String>) -> OperationS
     operations
 }
 
-fn comparisons(properties: &Properties, problems: &mut Vec<String>) -> Option<ComparisonSettings> {
+fn comparisons(properties: &Tracked, problems: &mut Vec<String>) -> Option<ComparisonSettings> {
     let (mut interval_ms, mut bytes_per_second) = (0, COMPARED_BYTES_PER_SECOND);
     let key = "quorate.balancer.verify.interval.ms";
     read(properties, key, |it| *it >= 10_000, &mut interval_ms, problems);
@@ -261,7 +307,7 @@ fn comparisons(properties: &Properties, problems: &mut Vec<String>) -> Option<Co
 }
 
 /// The rules that define a problem, with Cruise Control's names.
-fn detection(properties: &Properties, plans: &PlanSettings, problems: &mut Vec<String>) -> Rules {
+fn detection(properties: &Tracked, plans: &PlanSettings, problems: &mut Vec<String>) -> Rules {
     let mut rules = Rules::default();
     let mut goals = std::mem::take(&mut rules.plans.goals);
     if let Some(Property { value, .. }) = properties.get("anomaly.detection.goals") {
@@ -280,7 +326,7 @@ fn detection(properties: &Properties, plans: &PlanSettings, problems: &mut Vec<S
 
 /// `self.healing.enabled` for all kinds, `self.healing.KIND.enabled` for one kind, and
 /// `KIND.self.healing.threshold.ms`.
-fn healing(properties: &Properties, problems: &mut Vec<String>) -> Healing {
+fn healing(properties: &Tracked, problems: &mut Vec<String>) -> Healing {
     let mut for_all = false;
     read(properties, "self.healing.enabled", |_| true, &mut for_all, problems);
     let mut healing = Healing::default();
@@ -301,7 +347,7 @@ fn healing(properties: &Properties, problems: &mut Vec<String>) -> Healing {
 
 /// Replaces `value` if the setting exists and is valid.
 fn read<T: FromStr>(
-    properties: &Properties,
+    properties: &Tracked,
     key: &str,
     is_valid: impl Fn(&T) -> bool,
     value: &mut T,
@@ -401,5 +447,33 @@ mod tests {
             let problems = settings(text).unwrap_err();
             assert!(problems.contains(expected), "{text}: {problems}");
         }
+    }
+
+    fn parsed(text: &str) -> Result<Settings, String> {
+        let text = format!("bootstrap.servers=a:1\n{text}");
+        Settings::from_properties(Properties::parse(text.as_bytes(), "file").unwrap())
+    }
+
+    #[test]
+    fn settings_without_effect_are_named() {
+        let text = "topics.excluded.from.partition.movement=a.*\ndefault.goals=X\nquorate.balancer.dead.brokers.ms=1\n";
+        let settings = parsed(text).unwrap();
+        assert_eq!(settings.excluded_topics.as_deref(), Some("a.*"));
+        assert_eq!(settings.ignored, ["default.goals", "quorate.balancer.dead.brokers.ms"]);
+        let in_quorum =
+            parsed(&format!("process.roles=controller\nquorate.balancer.enable=true\n{text}"));
+        assert_eq!(in_quorum.unwrap().ignored, ["quorate.balancer.dead.brokers.ms"]);
+    }
+
+    #[test]
+    fn typing_errors_switch_no_protection_off() {
+        for key in
+            ["webserver.security.enable", "webserver.ssl.enable", "two.step.verification.enabled"]
+        {
+            let problem = parsed(&format!("{key}=yes")).unwrap_err();
+            assert!(problem.contains(key) && problem.contains("true or false"), "{problem}");
+        }
+        let problem = parsed("topics.excluded.from.partition.movement=(").unwrap_err();
+        assert!(problem.contains("not a regular expression"), "{problem}");
     }
 }

@@ -8,13 +8,14 @@ use crate::planner::{PlanInput, make_plan};
 use crate::topic::{OwnerWriter, TopicReader, TopicWriter};
 use quorate_balancer::Request;
 use quorate_base::NodeId;
-use quorate_client::Options;
+use quorate_client::{ClientError, Options};
 use quorate_operations::{
-    ConfigKey, Event, Failure, KafkaRequest, KafkaResponse, Owner, Parameters, Record, Refused,
-    RequestNumber, Restrictions, Waiter,
+    ConfigKey, Event, Failure, KafkaRequest, KafkaResponse, ObservedCluster, Owner, Parameters,
+    Record, Refused, RequestNumber, Restrictions, TopicContent, Waiter,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::mpsc::{Sender, channel};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -35,6 +36,8 @@ pub struct Workers {
     client_observer: Sender<ObserverJob>,
     sender: Arc<RequestSender>,
     reachable: Arc<Mutex<Reachable>>,
+    /// The requests whose plans have not begun, and whose clients still wait.
+    wanted_plans: Arc<Mutex<BTreeSet<RequestNumber>>>,
 }
 
 enum OwnerJob {
@@ -45,7 +48,10 @@ enum OwnerJob {
 enum ObserverJob {
     /// Observe the cluster with these configuration entries and log directories, for the executor's job with this number.
     Observe(u64, BTreeSet<ConfigKey>, BTreeSet<NodeId>),
+    /// The same for reassignments and these entries only.
+    ObserveMoves(u64, BTreeSet<ConfigKey>),
     Plan(RequestNumber, Box<Parameters>, Restrictions),
+    Inspect(RequestNumber),
     /// The owner's record was read.
     Recorded(Arc<Owner>),
     /// Kafka has accepted these requests.
@@ -66,7 +72,9 @@ impl Workers {
         let (bootstrap, client) = (settings.bootstrap.clone(), settings.client.clone());
         let settings = Arc::new(settings.clone());
         let reachable: Arc<Mutex<Reachable>> = Arc::default();
+        let wanted_plans: Arc<Mutex<BTreeSet<RequestNumber>>> = Arc::default();
         let observer = || {
+            let wanted_plans = wanted_plans.clone();
             let inputs = inputs.clone();
             let (settings, load) = (settings.clone(), load.clone());
             let reachable = reachable.clone();
@@ -74,15 +82,24 @@ impl Workers {
             worker(move |job| match job {
                 ObserverJob::Observe(number, entries, listed) => {
                     let result = observer.observe(&entries, &listed).map(|(observed, _)| observed);
-                    // The addresses must be set first, because requests may follow at once.
-                    *reachable.lock().unwrap_or_else(PoisonError::into_inner) =
-                        observer.reachable();
-                    let result = result.map_err(|error| Failure { why: error.to_string() });
-                    tell(&inputs, Input::Done(number, Event::Observed(result)));
+                    tell_observed(&observer, &reachable, number, result, &inputs);
+                }
+                ObserverJob::ObserveMoves(number, entries) => {
+                    let result = observer.observe_moves(&entries);
+                    tell_observed(&observer, &reachable, number, result, &inputs);
                 }
                 ObserverJob::Plan(number, parameters, restrictions) => {
+                    if !wanted_plans.lock().unwrap_or_else(PoisonError::into_inner).remove(&number)
+                    {
+                        return;
+                    }
                     let wanted = (parameters, restrictions);
                     plan(&mut observer, number, wanted, &settings, &load, &inputs);
+                }
+                ObserverJob::Inspect(number) => {
+                    let result = observer.observe(&BTreeSet::new(), &BTreeSet::new());
+                    let result = result.map_err(|error| Failure { why: error.to_string() });
+                    tell(&inputs, Input::Event(Event::Inspected(number, result.map(|it| it.0))));
                 }
                 ObserverJob::Recorded(owner) => observer.note_recorded(&owner),
                 ObserverJob::Accepted(requests) => {
@@ -94,24 +111,11 @@ impl Workers {
         let reader = {
             // After a frozen leader is fenced, the next attempt finds the new one.
             let patient = Options { request_timeout: READ_ATTEMPT, ..client.clone() };
-            let mut topic = TopicReader::new(bootstrap.clone(), patient);
+            let topic = TopicReader::new(bootstrap.clone(), patient);
             let (inputs, observers) = (inputs.clone(), [observer.clone(), client_observer.clone()]);
-            worker(move |(waiter, number)| {
-                let late = topic.is_new().then(|| read_if_late(&topic, &inputs));
-                let result = topic.read();
-                if let Some(late) = late {
-                    *late.lock().unwrap_or_else(PoisonError::into_inner) = true;
-                }
-                for (_, record) in result.iter().flat_map(|it| &it.records) {
-                    if let Record::Owner(owner) = record {
-                        observers
-                            .iter()
-                            .for_each(|it| tell(it, ObserverJob::Recorded(owner.clone())));
-                    }
-                }
-                let event = Event::TopicRead { waiter, result, is_connected: true };
-                tell(&inputs, result_of(number, event));
-            })
+            let (reader, jobs) = channel();
+            std::thread::spawn(move || read_topic(topic, &jobs, &observers, &inputs));
+            reader
         };
         let writer = {
             let mut topic = TopicWriter::new(bootstrap.clone(), client.clone());
@@ -146,6 +150,7 @@ impl Workers {
             client_observer,
             sender: Arc::new(RequestSender::new(client)),
             reachable,
+            wanted_plans,
         }
     }
 
@@ -174,9 +179,25 @@ impl Workers {
         tell(&self.observer, ObserverJob::Observe(number, entries, listed));
     }
 
+    /// See [`quorate_operations::Action::ObserveMoves`].
+    pub fn observe_moves(&self, number: u64, entries: BTreeSet<ConfigKey>) {
+        tell(&self.observer, ObserverJob::ObserveMoves(number, entries));
+    }
+
     /// See [`quorate_operations::Action::Plan`].
     pub fn plan(&self, number: RequestNumber, parameters: Parameters, restrictions: Restrictions) {
+        self.wanted_plans.lock().unwrap_or_else(PoisonError::into_inner).insert(number);
         tell(&self.client_observer, ObserverJob::Plan(number, Box::new(parameters), restrictions));
+    }
+
+    /// Drops the plans that have not begun, and that nobody waits for.
+    pub fn keep_plans(&self, is_wanted: impl Fn(&RequestNumber) -> bool) {
+        self.wanted_plans.lock().unwrap_or_else(PoisonError::into_inner).retain(is_wanted);
+    }
+
+    /// See [`quorate_operations::Action::Inspect`].
+    pub fn inspect(&self, number: RequestNumber) {
+        tell(&self.client_observer, ObserverJob::Inspect(number));
     }
 
     /// See [`quorate_operations::Action::Send`].
@@ -195,6 +216,45 @@ impl Workers {
             observers.iter().for_each(|it| tell(it, ObserverJob::Accepted(accepted.clone())));
             tell(&inputs, Input::Event(Event::Sent(responses)));
         });
+    }
+}
+
+/// Reads the topic once for all who wait. While Kafka is away, each reading takes long, and requests would pile up.
+fn read_topic(
+    mut topic: TopicReader,
+    jobs: &Receiver<(Waiter, Option<u64>)>,
+    observers: &[Sender<ObserverJob>],
+    inputs: &Sender<Input>,
+) {
+    while let Ok(first) = jobs.recv() {
+        // Whoever comes during the reading needs the next one: this one may miss its records.
+        let waiting: Vec<_> = [first].into_iter().chain(jobs.try_iter()).collect();
+        let late = topic.is_new().then(|| read_if_late(&topic, inputs));
+        let mut result = topic.read();
+        if topic.is_replaced() {
+            return tell(inputs, Input::TopicReplaced);
+        }
+        if let Some(late) = late {
+            *late.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        }
+        for (_, record) in result.iter().flat_map(|it| &it.records) {
+            if let Record::Owner(owner) = record {
+                observers.iter().for_each(|it| tell(it, ObserverJob::Recorded(owner.clone())));
+            }
+        }
+        for (waiter, number) in waiting {
+            // The first event has the records. The process keeps them for everybody.
+            let result = match &mut result {
+                Ok(it) => {
+                    Ok(TopicContent { records: std::mem::take(&mut it.records), end: it.end })
+                }
+                Err(failure) => Err(failure.clone()),
+            };
+            tell(
+                inputs,
+                result_of(number, Event::TopicRead { waiter, result, is_connected: true }),
+            );
+        }
     }
 }
 
@@ -219,6 +279,19 @@ fn read_if_late(topic: &TopicReader, inputs: &Sender<Input>) -> Arc<Mutex<bool>>
     has_ended
 }
 
+fn tell_observed(
+    observer: &Observer,
+    reachable: &Mutex<Reachable>,
+    number: u64,
+    result: Result<ObservedCluster, ClientError>,
+    inputs: &Sender<Input>,
+) {
+    // The addresses must be set first, because requests may follow at once.
+    *reachable.lock().unwrap_or_else(PoisonError::into_inner) = observer.reachable();
+    let result = result.map_err(|error| Failure { why: error.to_string() });
+    tell(inputs, Input::Done(number, Event::Observed(result)));
+}
+
 /// This fails only when the process exits.
 fn tell<J>(to: &Sender<J>, job: J) {
     let _ = to.send(job);
@@ -232,7 +305,7 @@ fn result_of(number: Option<u64>, event: Event) -> Input {
     }
 }
 
-/// Reads the cluster, and makes a plan on a separate thread.
+/// Reads the cluster, and makes a plan. Only one is made at a time: it needs both cores, and a copy of the cluster.
 fn plan(
     observer: &mut Observer,
     number: RequestNumber,
@@ -253,13 +326,14 @@ fn plan(
                 }
                 _ => BTreeMap::new(),
             };
-            let (settings, load, inputs) = (settings.clone(), load.get(), inputs.clone());
-            std::thread::spawn(move || {
-                let input =
-                    PlanInput { state, observed, min_in_sync, load, restrictions, settings };
-                let result = make_plan(input, &parameters);
-                tell(&inputs, Input::Event(Event::Planned(number, result)));
-            });
+            let (settings, load) = (settings.clone(), load.get());
+            let input = PlanInput { state, observed, min_in_sync, load, restrictions, settings };
+            // The client needs a response, even if the search has a bug.
+            let result = catch_unwind(AssertUnwindSafe(|| make_plan(input, &parameters)));
+            let why = "the planner has a bug, and nothing has moved. Please report it, with the balancer's log";
+            let result =
+                result.unwrap_or_else(|_| Err(Refused::Impossible { why: why.to_owned() }));
+            tell(inputs, Input::Event(Event::Planned(number, result)));
         }
     }
 }

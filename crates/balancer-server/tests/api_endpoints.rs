@@ -4,7 +4,7 @@ use crate::common::{Fixture, settings};
 use quorate_balancer::Request;
 use quorate_balancer::detect::{Finding, Problem};
 use quorate_balancer_server::Detected;
-use quorate_balancer_server::api::{CorsSettings, ReviewSettings};
+use quorate_balancer_server::api::{ApiSettings, CorsSettings, ReviewSettings};
 use quorate_base::{NodeId, Uuid};
 use quorate_operations::{ClientRequest, MoveLimits, Refused, TaskId};
 use serde_json::json;
@@ -57,6 +57,7 @@ const INVALID: &[(&str, u16, &str)] = &[
     ("POST pause_sampling?json=true&x=1", 400, "[x]"),
     ("GET permissions?json=true", 400, "there are no roles"),
     ("GET proposals?json=true&dryrun=true", 400, "[dryrun]"),
+    ("POST rebalance?json=true&dryrun=ture", 400, "write true or false"),
     ("POST rebalance?json=true&goals=None", 400, "there is no goal None"),
     ("POST rebalance?json=true&goals=CpuCapacityGoal", 400, "Add skip_hard_goal_check=true"),
     ("POST remove_broker?json=true&brokerid=a", 400, "brokerid contains a"),
@@ -225,7 +226,7 @@ async fn verbose_responses_list_moves() {
 async fn topic_operator_gets_200_and_a_task() {
     let mut settings = settings();
     settings.wait_max = Duration::from_millis(300);
-    let fixture = Fixture::start(settings).await;
+    let mut fixture = Fixture::start(settings).await;
     fixture.operations.change(|world| world.plans_take_long = true);
     let body =
         r#"{"replication_factor": {"topic_by_replication_factor": {"3": "a.b|c", "2": "d"}}}"#;
@@ -240,6 +241,7 @@ async fn topic_operator_gets_200_and_a_task() {
     let taken = fixture.operations.change(|world| world.taken[0].clone());
     let ClientRequest::Run(call) = taken else { panic!("{taken:?}") };
     assert_eq!(call.parameters.request, Request::ChangeReplication(expected.to_vec()));
+    fixture.be_patient().await;
     let poll =
         line(&format!("GET user_tasks?user_task_ids={task}&fetch_completed_task=false&json=true"));
     let poll = fixture.client.send(&poll).await.expect("a response").json();
@@ -287,7 +289,7 @@ async fn long_parameters_are_refused_at_once() {
 async fn clients_continue_by_cookie_or_header() {
     let mut settings = settings();
     settings.wait_max = Duration::from_millis(300);
-    let fixture = Fixture::start(settings).await;
+    let mut fixture = Fixture::start(settings).await;
     fixture.operations.change(|world| world.plans_take_long = true);
     let request = line("POST rebalance?json=true&dryrun=true");
     let first = fixture.client.send(&request).await.expect("a response");
@@ -296,6 +298,7 @@ async fn clients_continue_by_cookie_or_header() {
     let cookie = first.header("set-cookie").expect("a cookie").split(';').next().expect("a value");
     let task = first.header("user-task-id").expect("a task");
     fixture.operations.change(|world| world.plans_take_long = false);
+    fixture.be_patient().await;
     for header in [("Cookie", cookie), ("User-Task-ID", task)] {
         let again = fixture.client.send_with(&request, &[header], "").await.expect("a response");
         assert_eq!((again.status, again.header("user-task-id")), (200, Some(task)), "{header:?}");
@@ -371,6 +374,12 @@ async fn changes_wait_for_their_review() {
     assert_eq!(send("POST rebalance?json=true&review_id=0").await.status, 400);
     assert_eq!(send("POST review?json=true&discard=0").await.status, 400);
 
+    // The reviewer sees all parameters. A request that is over makes room for a new one.
+    let form = [("Content-Type", "application/x-www-form-urlencoded")];
+    let request = line("POST rebalance?json=true");
+    let hidden = fixture.client.send_with(&request, &form, "dryrun=false").await;
+    let shown = &hidden.expect("a response").json()["RequestInfo"][0]["EndpointWithParams"];
+    assert_eq!(shown, "rebalance?json=true&dryrun=false");
     assert_eq!(send("POST stop_proposal_execution?json=true").await.status, 200);
     assert_eq!(send("POST stop_proposal_execution?json=true").await.status, 500);
     let board = send("GET review_board?json=true").await.json();
@@ -388,4 +397,25 @@ async fn pages_of_other_servers_are_allowed_by_settings() {
     assert_eq!(response.header("access-control-allow-methods"), Some("OPTIONS,GET"));
     let response = fixture.client.send(&line("GET state")).await.expect("a response");
     assert_eq!(response.header("access-control-allow-origin"), Some("http://ui"));
+}
+
+#[tokio::test]
+async fn pages_of_other_sites_change_nothing() {
+    let cors = |origin: &str| {
+        let (origin, methods, headers) = (origin.to_owned(), String::new(), String::new());
+        Some(CorsSettings { origin, methods, headers })
+    };
+    for (cors, site, status) in [
+        (None, "cross-site", 403),
+        (cors("http://other"), "cross-site", 403),
+        (cors("http://ui"), "cross-site", 200),
+        (None, "same-origin", 200),
+    ] {
+        let fixture = Fixture::start(ApiSettings { cors, ..settings() }).await;
+        let headers = [("Origin", "http://ui"), ("Sec-Fetch-Site", site)];
+        let request = line("POST rebalance?dryrun=false");
+        let response = fixture.client.send_with(&request, &headers, "").await;
+        assert_eq!(response.expect("a response").status, status);
+        assert_eq!(fixture.operations.change(|world| world.taken.is_empty()), status == 403);
+    }
 }

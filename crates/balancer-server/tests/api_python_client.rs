@@ -63,10 +63,11 @@ async fn python_client_understands_every_response() {
     // The client repeats its request while the status is 202. The cookie identifies its task.
     fixture.operations.change(|world| {
         world.tasks.clear();
+        world.received = 0;
         world.plans_take_long = true;
     });
     let waiting = tokio::spawn(run(address, "proposals"));
-    while fixture.operations.change(|world| world.received) < 8 {
+    while fixture.operations.change(|world| world.received) < 8 && !waiting.is_finished() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     fixture.operations.change(|world| world.plans_take_long = false);

@@ -40,7 +40,6 @@ impl Pod {
         let settings = self.settings.clone();
         let server = ApiServer::start(settings, requests, observations, detections, controls);
         let server = server.await.expect("the API starts");
-        self.settings.port = server.address().port();
         self.client.address = Some(server.address());
         self.running = Some((process, server));
     }

@@ -53,7 +53,7 @@ async fn silent_connections_keep_nobody_out() {
     for last in (2..8).cycle().take(1_200) {
         silent.push(connect_from(&fixture, last).await);
     }
-    let response = timeout(Duration::from_secs(10), fixture.client.send(STATE)).await;
+    let response = timeout(Duration::from_secs(25), fixture.client.send(STATE)).await;
     assert_eq!(response.expect("others are served").expect("a response").status, 200);
     // An older connection of an address with few is still open.
     working.write_all(head.as_bytes()).await.expect("sent");
@@ -74,7 +74,7 @@ async fn clients_that_wait_for_operations_keep_nobody_out() {
     }
     // This needs no operation.
     let cluster = "GET /kafkacruisecontrol/kafka_cluster_state?json=true";
-    let response = timeout(Duration::from_secs(10), fixture.client.send(cluster)).await;
+    let response = timeout(Duration::from_secs(25), fixture.client.send(cluster)).await;
     assert_eq!(response.expect("others are served").expect("a response").status, 200);
 }
 

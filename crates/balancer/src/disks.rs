@@ -98,7 +98,7 @@ pub(crate) fn balance(
             (None, []) => true,
             (None, emptied) => emptied.iter().any(|(it, _)| *it == broker),
         };
-        if !is_concerned || cluster.disks_of(broker).len() < 2 {
+        if !is_concerned || cluster.disks_of(broker).len() < 2 && task.emptied.is_empty() {
             continue;
         }
         let mut disks = disks_of(cluster, placement, &by_broker, broker, task);

@@ -7,7 +7,7 @@ use crate::feasible;
 use crate::figures::{Figure, Usage};
 use crate::goals::View;
 use crate::limits::Limits;
-use crate::model::{BrokerIndex, Cluster, Placement};
+use crate::model::{BrokerIndex, BrokerState, Cluster, Placement};
 use crate::order::order;
 use crate::refusal::Refusal;
 use crate::replication::with_replication;
@@ -58,7 +58,15 @@ pub fn plan(
     settings: &Settings,
 ) -> Result<Plan, Refusal> {
     let scope = Scope::new(cluster, request, exclusions)?;
+    let is_empty =
+        |id: &NodeId| cluster.broker(*id).is_none_or(|it| !cluster.placement.brokers.contains(&it));
     match request {
+        // The state of other brokers must not turn a removal that has succeeded into a refusal, or into moves.
+        Request::RemoveBrokers(ids) if ids.iter().all(is_empty) => {
+            let usage = Usage::of(cluster, &cluster.placement);
+            let limits = Limits::new(cluster, settings, &usage, &scope.holds());
+            Ok(finish(cluster, cluster.placement.clone(), &limits, usage, scope, 0.0, exclusions))
+        }
         Request::PreferredLeaders => Ok(preferred_leaders(cluster, exclusions, settings, scope)),
         Request::DemoteBrokers(_) => Ok(demote(cluster, exclusions, settings, scope)),
         Request::RemoveDisks(_) | Request::BalanceDisks | Request::RelieveDisk(..) => {
@@ -279,6 +287,12 @@ fn between_disks(
         Request::RemoveDisks(disks) => {
             let found = disks.iter().map(|(id, path)| find_disk(*id, path));
             task.emptied = found.collect::<Result<_, _>>()?;
+            let is_dead = |(broker, _): &&(BrokerIndex, usize)| {
+                cluster.brokers[usize::from(*broker)].state != BrokerState::Alive
+            };
+            if let Some((dead, _)) = task.emptied.iter().find(is_dead) {
+                return Err(Refusal::DeadBroker(cluster.brokers[usize::from(*dead)].id));
+            }
         }
         Request::RelieveDisk(id, path) => task.only_from = Some(find_disk(*id, path)?),
         _ => {}

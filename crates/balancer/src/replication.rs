@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// The same cluster with another number of replicas. New replicas are on an additional broker at the end, which is
 /// offline. So the search treats them like all replicas that must move. Surplus replicas are removed: first those
-/// that share a rack, then those on the fullest disks.
+/// that are offline, then those that share a rack, then those on the fullest disks.
 pub(crate) fn with_replication(
     cluster: &Cluster,
     changes: &[(String, u8)],
@@ -83,10 +83,19 @@ fn least_useful(cluster: &Cluster, usage: &Usage, slots: &[usize], leader: usize
     let fill = |broker: BrokerIndex| {
         usage.get(broker, Figure::Disk) / cluster.disk_mb(broker).max(f64::MIN_POSITIVE)
     };
-    let candidates = (0..slots.len()).filter(|at| slots[*at] != leader);
+    let is_offline = |at: usize| {
+        let disk =
+            cluster.disks_of(broker(slots[at])).get(cluster.placement.disk(index_u32(slots[at])));
+        cluster.brokers[usize::from(broker(slots[at]))].state != BrokerState::Alive
+            || disk.is_some_and(|it| !it.is_alive)
+    };
+    let candidates = (0..slots.len()).filter(|at| slots[*at] != leader || is_offline(*at));
     let order = |a: &usize, b: &usize| {
         let by_rack = shares_rack(*a).cmp(&shares_rack(*b));
-        by_rack.then(fill(broker(slots[*a])).total_cmp(&fill(broker(slots[*b]))))
+        is_offline(*a)
+            .cmp(&is_offline(*b))
+            .then(by_rack)
+            .then(fill(broker(slots[*a])).total_cmp(&fill(broker(slots[*b]))))
     };
     candidates.max_by(order).expect("one replica besides the leader is there to give up")
 }

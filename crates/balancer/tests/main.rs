@@ -7,6 +7,7 @@ mod chosen_goals;
 mod detect;
 mod exact;
 mod goals;
+mod odd_clusters;
 mod properties;
 mod refusals;
 mod sizing;

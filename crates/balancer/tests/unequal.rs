@@ -3,7 +3,7 @@
 use crate::common::check_steps;
 use quorate_balancer::synthetic::Synthetic;
 use quorate_balancer::{
-    Cluster, Exclusions, Figure, Goal, Limits, Plan, Request, Settings, Usage, plan,
+    Cluster, Exclusions, Figure, Goal, LeaderInRule, Limits, Plan, Request, Settings, Usage, plan,
 };
 
 const NETWORK: [Figure; 3] = [Figure::NetworkIn, Figure::NetworkOut, Figure::LeaderIn];
@@ -69,4 +69,17 @@ fn disks_come_first_if_the_network_is_no_goal() {
     let (low, high) = range(&cluster, &plan, Figure::Disk);
     assert!(low > 0.9 && high < 1.1, "{low:.2} to {high:.2}");
     assert_eq!(plan.given_way, []);
+}
+
+#[test]
+fn setting_selects_cruise_controls_rule_for_leaders() {
+    let cluster = cluster(10.0);
+    let usage = Usage::of(&cluster, &cluster.placement);
+    for (leader_in, expected) in [(LeaderInRule::ByCapacity, 10.0), (LeaderInRule::Evenly, 1.0)] {
+        let settings = Settings { leader_in, ..Settings::default() };
+        let limits = Limits::new(&cluster, &settings, &usage, &[true; 60]);
+        let shares = || (0..60).map(|it| limits.fair(it, Figure::LeaderIn));
+        let factor = shares().fold(0.0, f64::max) / shares().fold(f64::INFINITY, f64::min);
+        assert!((factor - expected).abs() < 0.01, "{leader_in:?}: {factor}");
+    }
 }

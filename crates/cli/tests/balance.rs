@@ -127,3 +127,18 @@ fn explain_compares_a_broker_with_its_share() {
         assert!(refused.exit_code == 1 && refused.err.contains(" no "), "{refused:?}");
     }
 }
+
+#[test]
+fn throttle_that_never_ends_is_refused() {
+    for rate in ["0", "0.0000001", "NaN"] {
+        let refused = quorate(&["balance", "run", "--throttle", rate, "--url", "127.0.0.1:1"]);
+        assert!(refused.exit_code == 2 && refused.err.contains("more than 0 MB"), "{refused:?}");
+    }
+}
+
+#[test]
+fn removal_of_a_part_is_refused() {
+    let refused =
+        quorate(&["balance", "run", "--remove", "1", "--max-data", "1", "--url", "127.0.0.1:1"]);
+    assert!(refused.exit_code == 2 && refused.err.contains("use --relieve"), "{refused:?}");
+}

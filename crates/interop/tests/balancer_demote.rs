@@ -16,7 +16,7 @@ fn demoted_broker_leads_nothing_until_it_is_added() -> TestResult<()> {
     ensure!(led_by_2(&cluster, "orders")? > 0, "broker 2 leads nothing");
     let shown = balance(&cluster, &["run", "--demote", "2"])?;
     ensure!(shown.ends_with("completed\n"), "{shown}");
-    ensure!(led_by_2(&cluster, "orders")? == 0, "broker 2 still leads");
+    await_no_leaders(&cluster, "orders", &balancer)?;
 
     // Nobody requests anything for the new topic.
     Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
@@ -42,7 +42,9 @@ fn demoted_broker_leads_nothing_until_it_is_added() -> TestResult<()> {
         balancer::start_task(&cluster, &["--add", "2"])
     })?;
     await_completed(&cluster, &task, Duration::from_secs(120))?;
-    ensure!(led_by_2(&cluster, "orders")? > 0, "broker 2 leads nothing after it was added");
+    cluster.await_topic(1, "orders", "has a leader on broker 2", DEADLINE, |topic| {
+        topic.partitions.iter().any(|it| it.leader == Some(2))
+    })?;
     balancer.stop()?;
     cluster.discard();
     Ok(())

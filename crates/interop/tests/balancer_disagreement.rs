@@ -73,7 +73,20 @@ fn balancer_names_setting_that_brokers_disagree_about() -> TestResult<()> {
         ensure!(balancer.log().contains("now moves data"), "{}", balancer.log());
         Ok(())
     })?;
+    deleted_topic_is_created_again(&cluster, &balancer)?;
     balancer.stop()?;
     cluster.discard();
     Ok(())
+}
+
+/// What the process knows is of no use then, so a new one begins.
+fn deleted_topic_is_created_again(cluster: &Cluster, balancer: &Balancer) -> TestResult<()> {
+    let propose = || balancer.run("POST rebalance?json=true&dryrun=true");
+    let old = wait_for("the balancer has a plan", DEADLINE, propose)?;
+    Admin::connect(&cluster.brokers[&1].address())?.delete_topic("__quorate_operations")?;
+    wait_for("a new process responds", DEADLINE, || {
+        ensure!(balancer.status(&old)?.is_none(), "it knows the old task\n{}", balancer.log());
+        Ok(())
+    })?;
+    balancer.await_completed(&wait_for("it has a plan again", DEADLINE, propose)?, DEADLINE)
 }

@@ -48,7 +48,12 @@ fn full_disk_is_relieved(cluster: &Cluster, first: &str, second: &str) -> TestRe
     let file = cluster.write_file("capacity.json", &capacities)?;
     let file = file.display().to_string();
     let before = bytes_by_disk(cluster)?;
-    let others = partitions_on(cluster, 2, 1)?;
+    // The balancer creates the topic for its history at any full hour.
+    let on_2 = || {
+        let all = partitions_on(cluster, 2, 1)?.into_iter();
+        TestResult::Ok(all.filter(|it| it.starts_with("orders")).collect::<Vec<_>>())
+    };
+    let others = on_2()?;
 
     let own = format!("capacity.config.file={file}\nquorate.balancer.measure.interval.ms=2000\n");
     let balancer = Balancer::start(cluster, "relieving", &own)?;
@@ -71,7 +76,7 @@ fn full_disk_is_relieved(cluster: &Cluster, first: &str, second: &str) -> TestRe
         Ok(())
     });
     relieved.map_err(|it| Failure(format!("{it}\n{}", balancer.log())))?;
-    ensure!(partitions_on(cluster, 2, 1)? == others, "replicas of other brokers moved");
+    ensure!(on_2()? == others, "replicas of other brokers moved");
     balancer.stop()
 }
 

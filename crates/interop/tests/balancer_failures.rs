@@ -2,9 +2,10 @@
 
 use crate::balancer;
 use crate::balancer::{
-    Balancer, await_completed, create_filled, moving, partitions_on, start_task, task_status,
-    throttles,
+    Balancer, await_completed, await_empty, await_throttles, create_filled, moving, partitions_on,
+    start_task, task_status, throttles,
 };
+use quorate_client::Admin;
 use quorate_interop::{
     Cluster, Controller, DEADLINE, Failure, KafkaVersion, Signal, TestResult, ensure, wait_for,
 };
@@ -49,8 +50,8 @@ fn stop_works_next_to_a_frozen_broker(
     cluster: &mut Cluster,
     stop: &(impl Fn() -> TestResult<String> + Sync),
 ) -> TestResult<()> {
-    // At 1 MB/s this operation takes much longer than the test.
-    let task = start_task(cluster, &["--remove", "4", "--throttle", "1"])?;
+    // At this rate, one replica takes half a minute. So some are left for the second call.
+    let task = start_task(cluster, &["--remove", "4", "--throttle", "0.2"])?;
     // The balancer's own topics move first.
     let frozen = wait_for("the topic moves", DEADLINE, || {
         let left = partitions_on(cluster, 4, 1)?;
@@ -90,24 +91,25 @@ fn stop_works_next_to_a_frozen_broker(
 
 fn wait_until_fenced(cluster: &Cluster, broker: i32) -> TestResult<()> {
     wait_for(&format!("broker {broker} is fenced"), DEADLINE, || {
-        let topic = cluster.topic(1, "orders")?;
-        let leads = topic.partitions.iter().any(|it| it.leader == Some(broker));
-        ensure!(!leads, "{topic:?}");
+        // The plan may be made from the metadata of any of them.
+        for other in cluster.brokers.iter().filter(|(id, _)| **id != broker) {
+            let running = Admin::connect(&other.1.address())?.metadata(None)?.brokers;
+            ensure!(running.iter().all(|it| it.node_id != broker), "broker {} lists it", other.0);
+        }
         Ok(())
     })
 }
 
 fn dead_broker_is_replaced(cluster: &mut Cluster) -> TestResult<()> {
+    // After the freezes, broker 3 could be the only one with the data of a partition.
+    cluster.await_topic(1, "orders", "has full ISRs", DEADLINE, |it| it.isr_is(2))?;
     cluster.broker(3).kill();
     wait_until_fenced(cluster, 3)?;
     let task = start_task(cluster, &["--fix-offline", "--throttle", "50"])?;
     await_completed(cluster, &task, Duration::from_secs(180))?;
-    let left = partitions_on(cluster, 3, 1)?;
-    ensure!(left.is_empty(), "broker 3 still has {left:?}");
+    await_empty(cluster, 3)?;
     cluster.await_topic(1, "orders", "has full ISRs", DEADLINE, |it| it.isr_is(2))?;
-    let throttles = throttles(cluster, &[1, 2, 4])?;
-    ensure!(throttles.is_empty(), "throttles are left: {throttles:?}");
-    Ok(())
+    await_throttles(cluster, &[1, 2, 4], &[])
 }
 
 /// Broker 3 returns and gets its share again. Then it dies for good.
@@ -121,7 +123,5 @@ fn dead_target_is_replaced(cluster: &mut Cluster) -> TestResult<()> {
     cluster.broker(3).kill();
     await_completed(cluster, &task, Duration::from_secs(120))?;
     ensure!(moving(cluster, 1)? == 0, "something still moves");
-    let throttles = throttles(cluster, &[1, 2, 4])?;
-    ensure!(throttles.is_empty(), "throttles are left: {throttles:?}");
-    Ok(())
+    await_throttles(cluster, &[1, 2, 4], &[])
 }

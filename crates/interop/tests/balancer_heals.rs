@@ -1,6 +1,8 @@
 //! Self-healing with real brokers: nobody requests the repairs.
 
-use crate::balancer::{Balancer, create_filled, moving, partitions_on, throttles};
+use crate::balancer::{
+    Balancer, await_empty, await_throttles, create_filled, moving, partitions_on,
+};
 use quorate_balancer::Forecast;
 use quorate_balancer_server::topic::HistoryTopic;
 use quorate_client::Options;
@@ -26,18 +28,9 @@ fn dead_broker_is_replaced_and_new_ones_filled() -> TestResult<()> {
     balancer.await_api()?;
     ensure!(!partitions_on(&cluster, 4, 1)?.is_empty(), "broker 4 has nothing to lose");
     cluster.broker(4).kill();
-    let healed = wait_for("broker 4 has no replicas", DEADLINE, || {
-        let left = partitions_on(&cluster, 4, 1)?;
-        ensure!(left.is_empty(), "broker 4 still has {left:?}");
-        Ok(())
-    });
-    healed.map_err(|it| Failure(format!("{it}\n{}", balancer.log())))?;
+    await_empty(&cluster, 4).map_err(|it| Failure(format!("{it}\n{}", balancer.log())))?;
     cluster.await_topic(1, "orders", "has full ISRs", DEADLINE, |it| it.isr_is(2))?;
-    wait_for("all throttles are removed", DEADLINE, || {
-        let throttles = throttles(&cluster, &[1, 2, 3])?;
-        ensure!(throttles.is_empty(), "{throttles:?}");
-        Ok(())
-    })?;
+    await_throttles(&cluster, &[1, 2, 3], &[])?;
     let tasks = balancer.request("GET user_tasks?json=true")?.body.to_string();
     ensure!(tasks.contains("for=broker_failure"), "{tasks}");
     cluster.brokers.extend(later);
@@ -79,7 +72,8 @@ fn load_history_is_kept_by_kafka(cluster: &Cluster) -> TestResult<()> {
     let brokers = vec![cluster.brokers[&1].address()];
     let open = || HistoryTopic::new(brokers.clone(), Options::default());
     let hours = || {
-        let read = open().read()?.into_iter();
+        // If a full hour has begun during the test, the balancer has saved forecasts, too. It counts hours from 1970.
+        let read = open().read()?.into_iter().filter(|(_, it)| it.hour() < 1000);
         Ok::<_, Failure>(read.map(|(topic, it)| (topic, it.hour())).collect::<Vec<_>>())
     };
     ensure!(hours()?.is_empty(), "{:?}", hours());

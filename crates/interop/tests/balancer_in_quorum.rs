@@ -71,7 +71,7 @@ fn operation_continues_on_next_leader() -> TestResult<()> {
     wait_for("the removal is completed", DEADLINE * 2, || {
         let status = balance(&["status", "--url", &api])?.out;
         let line = status.lines().find(|line| line.contains(&task)).unwrap_or_default();
-        ensure!(line.to_lowercase().contains("completed"), "{status}");
+        ensure!(line.split_whitespace().nth(1) == Some("Completed"), "{status}");
         Ok(())
     })?;
     let describe = ["--bootstrap-server", &brokers, "--describe", "--topic", "orders"];

@@ -15,7 +15,7 @@ const TOPICS: i32 = 100;
 /// With three replicas each, every broker has 120 replicas.
 const PARTITIONS: i32 = 100;
 const REMOVED: i32 = 10;
-/// The limit is 5 s; the rest is for slow machines.
+/// The goal is 5 s, and the test prints what it has measured. The rest is for slow machines.
 const FIRST_MOVE: Duration = Duration::from_secs(15);
 
 /// The replicas of each partition.

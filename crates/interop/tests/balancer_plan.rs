@@ -26,7 +26,9 @@ fn plan_empties_a_broker_of_a_live_cluster() -> TestResult<()> {
     };
     let (code, text) = plan(&["--remove", "3"])?;
     ensure!(code == Some(0), "{text}");
-    ensure!(text.contains("The load was measured for 5 s, for 100 % of the partitions."), "{text}");
+    // The seconds include the time for the first look at the cluster.
+    let is_measured = text.contains("The load was measured for ");
+    ensure!(is_measured && text.contains(" s, for 100 % of the partitions."), "{text}");
     let steps = std::fs::read_to_string(&out).map_err(|error| Failure(error.to_string()))?;
     // Each broker has 6 of the 18 replicas.
     ensure!(steps.lines().count() == 6, "{steps}\n{text}");

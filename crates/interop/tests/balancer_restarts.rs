@@ -2,8 +2,8 @@
 //! Throttles of other administrators stay.
 
 use crate::balancer::{
-    Balancer, Traffic, await_completed, balance, create_filled, moving, partitions_on, start_task,
-    task_status, throttles,
+    Balancer, Traffic, await_completed, await_empty, await_throttles, balance, create_filled,
+    moving, partitions_on, start_task, task_status, throttles,
 };
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, Tool, ensure, wait_for};
 use std::time::Duration;
@@ -39,16 +39,18 @@ fn operations_survive_killed_and_frozen_balancers() -> TestResult<()> {
             .tool(Tool::Configs, &[entity, &["--alter", "--add-config", value]].concat())?
             .ok()?;
     }
-    let before = throttles(&cluster, &[1, 2, 3, 4])?;
-    // The default counts for each broker.
-    ensure!(before.len() == 6, "{before:?}");
+    let before = wait_for("all brokers know the throttles", DEADLINE, || {
+        let before = throttles(&cluster, &[1, 2, 3, 4])?;
+        // The default counts for each broker.
+        ensure!(before.len() == 6, "{before:?}");
+        Ok(before)
+    })?;
     let traffic = Traffic::start(&cluster, "ledger", 6)?;
 
     killed_again_and_again(&mut cluster)?;
-    ensure!(throttles(&cluster, &[1, 2, 3, 4])? == before, "throttles changed");
+    await_throttles(&cluster, &[1, 2, 3, 4], &before)?;
     frozen_while_another_takes_over(&cluster)?;
-    let after = throttles(&cluster, &[1, 2, 3, 4])?;
-    ensure!(after == before, "throttles changed from {before:?} to {after:?}");
+    await_throttles(&cluster, &[1, 2, 3, 4], &before)?;
 
     let records = traffic.finish(&cluster)?;
     ensure!(records > 100, "only {records} records were written meanwhile");
@@ -90,8 +92,7 @@ fn killed_again_and_again(cluster: &mut Cluster) -> TestResult<()> {
         std::thread::sleep(TAKE_OVER + Duration::from_millis(500 * lives));
     }
     ensure!(lives > 2, "it completed before it was killed: {lives}");
-    let left = partitions_on(cluster, 4, 1)?;
-    ensure!(left.is_empty(), "broker 4 still has {left:?}");
+    await_empty(cluster, 4)?;
     balancer.stop()
 }
 
@@ -112,16 +113,29 @@ fn frozen_while_another_takes_over(cluster: &Cluster) -> TestResult<()> {
     first.signal_worker("-STOP")?;
     let second = Balancer::start(cluster, "successor", SLOWLY)?;
     await_completed(cluster, &task, Duration::from_secs(300))?;
-    let on_it = partitions_on(cluster, 4, 1)?;
+    let on_it = of_clients(cluster)?;
     ensure!(!on_it.is_empty(), "broker 4 has got nothing");
     // If the frozen process's timer has expired, it is already dead, and its parent has started a new one.
     first.signal_worker("-CONT")?;
-    wait_for("both balancers have looked at the topic", DEADLINE, || {
-        ensure!(second.log().contains("now moves data"), "{}", second.log());
-        Ok(())
-    })?;
+    // Either process may have been the successor. The thawed one must know the result.
+    first.await_completed(&task, DEADLINE)?;
+    second.await_completed(&task, DEADLINE)?;
     ensure!(moving(cluster, 1)? == 0, "something moves after the end");
-    ensure!(partitions_on(cluster, 4, 1)? == on_it, "replicas moved after the end");
+    ensure!(of_clients(cluster)? == on_it, "replicas moved after the end");
     first.stop()?;
     second.stop()
+}
+
+/// The partitions on broker 4, without those of internal topics: the balancer creates its history at any full hour.
+fn of_clients(cluster: &Cluster) -> TestResult<Vec<String>> {
+    wait_for("broker 1 knows the end of all moves", DEADLINE, || {
+        for topic in ["orders", "ledger"] {
+            let partitions = cluster.topic(1, topic)?.partitions;
+            ensure!(partitions.iter().all(|it| it.replicas.len() == 3), "{partitions:?}");
+        }
+        let mut all = partitions_on(cluster, 4, 1)?;
+        all.retain(|it| !it.starts_with("__"));
+        all.sort_unstable();
+        Ok(all)
+    })
 }

@@ -102,9 +102,9 @@ fn balancer_names_missing_permission_and_works_with_it() -> TestResult<()> {
     let run = balancer.balance(&["run", "--add", "2", "--throttle", "50"]);
     let run = run.map_err(|it| Failure(format!("{it}\n{}", balancer.log())))?;
     ensure!(run.ends_with("completed\n"), "{run}");
-    let topic = cluster.topic(1, "orders")?;
-    let on_2 = topic.partitions.iter().filter(|it| it.replicas == [2]).count();
-    ensure!(on_2 >= 2, "broker 2 has {on_2} of 6 partitions");
+    cluster.await_topic(1, "orders", "has two partitions on broker 2", DEADLINE, |topic| {
+        topic.partitions.iter().filter(|it| it.replicas == [2]).count() >= 2
+    })?;
     balancer.stop()?;
     cluster.discard();
     Ok(())

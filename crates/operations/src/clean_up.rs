@@ -6,8 +6,8 @@ use crate::decide::Decision;
 use crate::mutant::mutated;
 use crate::record::{KafkaRequest, Key, MovesPart, Operation, OperationPhase, RequestedMove};
 use crate::restrictions::Restricted;
-use crate::run::remove_configs;
 use crate::task::TaskId;
+use crate::throttles::remove_throttles;
 use crate::view::{Goal, View};
 use quorate_base::NodeId;
 use std::borrow::Cow;
@@ -21,7 +21,7 @@ pub(crate) fn step(view: &View<'_>, decision: &mut Decision) {
     }
     decision.owner.next = late_moves(view, &BTreeMap::new());
     if decision.owner.next.is_empty() {
-        remove_configs(view, decision);
+        remove_throttles(view, decision);
     }
     if decision.owner.next.is_empty() {
         decision.deleted = old_tasks(view);
@@ -39,7 +39,7 @@ pub(crate) fn late_moves(
     let is_late = |it: &&RequestedMove| {
         let state = view.partition(&it.partition);
         let now = state.map(|state| state.target.as_ref().unwrap_or(&state.replicas));
-        now == Some(&it.to) && !goals.contains_key(&it.partition)
+        now == Some(&it.to) && !goals.contains_key(&it.partition) && !view.is_offline(&it.partition)
     };
     let late: Vec<&RequestedMove> = view.owner.requested.iter().filter(is_late).collect();
     if late.is_empty() {

@@ -1,11 +1,13 @@
 //! Requests of clients. Every process serves them; what they want becomes a record, and the owner acts on it.
 //!
-//! A request is served in steps: read the topic, make a plan if necessary, read the topic again, write, read once more what
+//! A request is served in steps: read the topic, make a plan or check the stored one, read the topic again, write, read once more what
 //! became of it, respond. A request of a client that has disconnected has no effect.
 
+use crate::cluster::ObservedCluster;
 use crate::contents::{Contents, RunDecision, Standing};
 use crate::event::{Action, Event, Failure, NewPlan, RequestNumber, Waiter, WriteResult};
 use crate::mutant::mutated;
+use crate::outdated::{outdated_plan, result_holds};
 use crate::record::{
     Approval, Broker, MovesPart, NewLimits, OtherFields, Proposal, Record, Stop, VERSION,
 };
@@ -53,6 +55,10 @@ enum Step {
     Read,
     /// A plan. The offset is the end of the topic when the request was read.
     Plan(Offset),
+    /// The state of the cluster.
+    Inspect,
+    /// The topic's content, with the state of the cluster.
+    ReadWithCluster(Arc<ObservedCluster>),
     /// The topic's content, with a plan that is to be executed.
     ReadWithPlan(Arc<NewPlan>),
     /// Its records are being written: the task that it will be.
@@ -94,6 +100,7 @@ impl Clients {
             }
             Event::Written(Waiter::Client(number), result) => self.written(number, result, cx),
             Event::Planned(number, result) => self.planned(number, result, cx),
+            Event::Inspected(number, result) => self.inspected(number, result, cx),
             _ => {}
         }
         cx.actions.get(before..).unwrap_or_default().iter().any(|it| match it {
@@ -169,11 +176,15 @@ impl Clients {
             (ClientRequest::Run(_), Step::Confirm(id)) => self.confirm(number, pending, id, cx),
             (ClientRequest::Run(call), Step::ReadWithPlan(plan)) => {
                 let call = call.clone();
-                self.run(number, pending, &call, Some(&plan), cx);
+                self.run(number, pending, &call, Some(&plan.cluster), Some(&plan), cx);
+            }
+            (ClientRequest::Run(call), Step::ReadWithCluster(cluster)) => {
+                let call = call.clone();
+                self.run(number, pending, &call, Some(&cluster), None, cx);
             }
             (ClientRequest::Run(call), _) => {
                 let call = call.clone();
-                self.run(number, pending, &call, None, cx);
+                self.run(number, pending, &call, None, None, cx);
             }
         }
     }
@@ -253,6 +264,7 @@ impl Clients {
         number: RequestNumber,
         mut pending: Pending,
         call: &Call,
+        cluster: Option<&ObservedCluster>,
         plan: Option<&NewPlan>,
         cx: &mut Context<'_>,
     ) {
@@ -261,12 +273,37 @@ impl Clients {
         if mutated!(cx.settings, RunsAnyPlan) && matches!(decision, RunDecision::Approve(_)) {
             decision = RunDecision::Plan(false);
         }
+        match (decision, cluster) {
+            (RunDecision::Approve(_) | RunDecision::Finished(_), None) => {
+                cx.actions.push(Action::Inspect(number));
+                self.requests.insert(number, Pending { step: Step::Inspect, ..pending });
+                return;
+            }
+            (RunDecision::Approve(proposal), Some(cluster)) => {
+                let why = outdated_plan(cx.contents, proposal, cluster);
+                if let Some(why) = why.filter(|_| !mutated!(cx.settings, RunsOutdatedPlan)) {
+                    pending.note.get_or_insert_with(|| new_plan_note(&why));
+                    decision = RunDecision::Plan(false);
+                }
+            }
+            (RunDecision::Finished(task), Some(cluster))
+                if !result_holds(cx.contents, task, cluster)
+                    && !mutated!(cx.settings, TrustsOldResults) =>
+            {
+                let why = format!("the cluster has changed since task {task} executed it");
+                pending.note.get_or_insert_with(|| new_plan_note(&why));
+                decision = RunDecision::Plan(false);
+            }
+            _ => {}
+        }
         if let (Some(why), RunDecision::Approve(_) | RunDecision::Plan(_)) = (cx.blocked, decision)
         {
             return respond(number, Err(Refused::Unavailable { why: why.to_owned() }), cx);
         }
         let (proposal, mut records) = match decision {
-            RunDecision::Existing(task) => return respond_task(number, task, cx),
+            RunDecision::Existing(task) | RunDecision::Finished(task) => {
+                return respond_task(number, task, cx);
+            }
             RunDecision::Other(task) => {
                 return respond(number, Err(Refused::OtherOperation(task)), cx);
             }
@@ -274,8 +311,7 @@ impl Clients {
             RunDecision::Plan(too_old) => {
                 let Some(plan) = plan else {
                     if too_old {
-                        let note = "The plan that was shown before is too old. This is a new one.";
-                        pending.note = Some(note.to_owned());
+                        pending.note = Some(new_plan_note("it is too old"));
                     }
                     request_plan(number, call.parameters.clone(), cx);
                     pending.step = Step::Plan(cx.contents.end);
@@ -292,6 +328,24 @@ impl Clients {
         cx.actions.push(Action::Write(number, records));
         pending.step = Step::Write(id);
         self.requests.insert(number, pending);
+    }
+
+    /// The client may have given up meanwhile, or another one may have been faster. So the topic is read again.
+    fn inspected(
+        &mut self,
+        number: RequestNumber,
+        result: Result<ObservedCluster, Failure>,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(pending) = self.requests.remove(&number) else { return };
+        match result {
+            Ok(cluster) => {
+                cx.actions.push(Action::ReadTopic(Waiter::Client(number)));
+                let step = Step::ReadWithCluster(Arc::new(cluster));
+                self.requests.insert(number, Pending { step, ..pending });
+            }
+            Err(Failure { why }) => self.retry(number, pending, why, cx),
+        }
     }
 
     /// The driver made a plan, or found that there is none.
@@ -390,6 +444,11 @@ impl Clients {
             }
         }
     }
+}
+
+/// Tells a client that another plan runs than the one that it has approved.
+fn new_plan_note(why: &str) -> String {
+    format!("The plan that was shown before is no longer valid: {why}. This is a new one.")
 }
 
 /// Lets the driver make a plan.

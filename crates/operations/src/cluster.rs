@@ -72,6 +72,8 @@ pub struct ObservedCluster {
     pub configs: BTreeMap<ConfigKey, String>,
     /// Brokers that have listed their log directories for this observation. What is known of the others may be old.
     pub listed: BTreeSet<NodeId>,
+    /// The log directories that can get replicas, as far as they are known.
+    pub disks: BTreeMap<NodeId, Vec<String>>,
 }
 
 /// A registered broker.

@@ -47,8 +47,10 @@ pub(crate) enum Standing {
 /// What a request to run something leads to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RunDecision {
-    /// The request repeats this operation.
+    /// The request repeats this operation, which runs.
     Existing(TaskId),
+    /// The request repeats this operation, which has ended.
+    Finished(TaskId),
     /// This operation runs, and has other parameters.
     Other(TaskId),
     /// Execute this proposal.
@@ -200,6 +202,14 @@ impl Contents {
         changed.or(own.unwrap_or_default()).or(settings.limits)
     }
 
+    /// The log directories that an operation empties.
+    pub fn removed_disks(&self, id: TaskId) -> &[(NodeId, String)] {
+        match self.approvals.get(&id).map(|(_, it)| &it.call.parameters.request) {
+            Some(quorate_balancer::Request::RemoveDisks(disks)) => disks,
+            _ => &[],
+        }
+    }
+
     /// The operation that runs or is about to begin.
     pub fn active(&self) -> Option<TaskId> {
         let is_active = |id: &TaskId| {
@@ -250,7 +260,7 @@ impl Contents {
             Some((used, (_, operation)))
                 if age(operation.finished_ms) <= settings.repeated_request.as_millis() =>
             {
-                RunDecision::Existing(*used)
+                RunDecision::Finished(*used)
             }
             Some(_) => RunDecision::Plan(false),
             None if age(proposal.call.received_ms) <= settings.keep_tasks.as_millis() => {

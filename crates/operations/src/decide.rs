@@ -145,8 +145,17 @@ pub(crate) fn change(
         to,
         reached,
         reason,
+        has_failed: false,
         copy_epoch,
     });
+}
+
+/// Leaves a partition alone although it should move. The other moves continue.
+pub(crate) fn give_up(operation: &mut Operation, partition: &TopicPartition, reason: String) {
+    change(operation, partition, None, reason);
+    if let Some(changed) = operation.changed.last_mut() {
+        changed.has_failed = true;
+    }
 }
 
 /// The partition has the replicas of its goal. These are the next ones.

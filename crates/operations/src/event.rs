@@ -46,6 +46,8 @@ pub enum Event {
     Observed(Result<ObservedCluster, Failure>),
     /// The result of [`Action::Plan`].
     Planned(RequestNumber, Result<NewPlan, Refused>),
+    /// The result of [`Action::Inspect`].
+    Inspected(RequestNumber, Result<ObservedCluster, Failure>),
     /// The result of [`Action::Send`], one for each request, in their order.
     Sent(Vec<KafkaResponse>),
     /// The time that [`crate::Process::next_timeout`] names has come. Harmless at any other time.
@@ -107,7 +109,7 @@ pub enum KafkaResponse {
     Accepted,
     /// Kafka refused it. It has no effect, now or later.
     Refused(Failure),
-    /// It was never written to a connection, because its broker did not accept one in time. It has no effect.
+    /// Its broker did not accept a connection in time, or Kafka is not ready for it yet. It has no effect.
     NotSent(Failure),
     /// There was no response in time. The driver has closed the connection. The request may have an effect now or later.
     Missing(Failure),
@@ -135,9 +137,15 @@ pub enum Action {
     /// Request the state of the cluster for the executor, with these configuration entries, and the log directories of these
     /// brokers. All requests must be sent after this action. Returns [`Event::Observed`].
     Observe(BTreeSet<ConfigKey>, BTreeSet<NodeId>),
+    /// The same, but only for the partitions that are being reassigned, and for these configuration entries. It must end within the
+    /// send limit, and the metadata of a large cluster takes longer. Returns [`Event::Observed`].
+    ObserveMoves(BTreeSet<ConfigKey>),
     /// Make a plan for these parameters. Returns [`Event::Planned`]. If the client disconnects, the driver may give up without an
     /// event.
     Plan(RequestNumber, Parameters, Restrictions),
+    /// Request the state of the cluster for a client, without configuration entries. It shows whether a stored plan or result
+    /// is still valid. Returns [`Event::Inspected`].
+    Inspect(RequestNumber),
     /// Start the kernel timer that kills this process after the send limit. It must run before the next action begins. At
     /// most one timer runs.
     StartTimer,

@@ -9,21 +9,18 @@ use crate::decide::{active, decide};
 use crate::event::{Action, Failure, KafkaResponse, Level, Waiter, WriteResult};
 use crate::last_look::{Checked, last_look};
 use crate::mutant::mutated;
+use crate::outages::{Lost, Outages};
 use crate::own_topics::repair_own_topics;
 use crate::rebuild::brokers_to_list;
 use crate::record::{KafkaRequest, Owner, Record, RequestedMove};
+use crate::refusals::Refusals;
 use crate::settings::Settings;
 use crate::throttles::throttles_to_observe;
 use crate::unrecorded_stop::{UnrecordedStop, cancel_moves, planned_moves};
 use crate::view::View;
-use quorate_base::{NodeId, Now, Offset, Time};
-use std::collections::{BTreeMap, BTreeSet};
+use quorate_base::{Now, Offset, Time};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// A request with this number of failed attempts is not repeated.
-pub(crate) const FAILURES_MAX: u8 = 60;
-/// Counts like this many attempts for which a broker was too busy.
-const REFUSAL: u8 = FAILURES_MAX / 3;
 
 /// The state of this part.
 #[derive(Clone, PartialEq, Hash, Debug)]
@@ -58,10 +55,8 @@ pub(crate) struct Executor {
     silent_at: Time,
     /// This process has not looked at the topic yet.
     is_new: bool,
-    /// Dead brokers, with the time from which nothing waits for them any more.
-    dead: BTreeMap<NodeId, Time>,
-    /// Requests that Kafka refused or that were not sent, how often, and why.
-    refused: BTreeMap<KafkaRequest, (u8, String)>,
+    outages: Outages,
+    refused: Refusals,
     /// Why this process could not become the owner when it tried last, while there is no other owner.
     blocked: Option<String>,
     /// The internal topics may have too few replicas to be written to.
@@ -127,8 +122,8 @@ impl Executor {
             seen: None,
             silent_at: Time::ZERO,
             is_new: true,
-            dead: BTreeMap::new(),
-            refused: BTreeMap::new(),
+            outages: Outages::default(),
+            refused: Refusals::default(),
             blocked: None,
             suspects_topics: false,
             is_ending: false,
@@ -186,13 +181,14 @@ impl Executor {
             &mut self.beat_at,
             &mut self.silent_at,
         ];
-        for at in times.into_iter().chain(self.dead.values_mut()) {
+        for at in times.into_iter().chain(self.outages.times()) {
             let rest = at.since(now);
             *at = match *at <= now {
                 true => Time::ZERO,
                 false => to + if rest > forever / 2 { forever } else { rest },
             };
         }
+        self.refused.forget_small_counts();
         if self.stage == Stage::Wait {
             self.may_complete_removal = false;
             self.seen = None;
@@ -229,7 +225,7 @@ impl Executor {
             }
             self.stage = Stage::ObserveForStop;
             self.unrecorded_stop = UnrecordedStop::AfterRound(cx.now.time + cx.settings.poll);
-            cx.actions.extend([Action::StartTimer, Action::Observe([].into(), [].into())]);
+            cx.actions.extend([Action::StartTimer, Action::ObserveMoves([].into())]);
             return;
         }
         let is_due = self.is_ending || cx.now.time >= self.wake.max(self.not_before);
@@ -370,7 +366,7 @@ impl Executor {
         self.is_owner = false;
         self.suspects_topics = true;
         self.owner = Owner::default();
-        self.refused.clear();
+        self.refused = Refusals::default();
         self.seen = cx.contents.owner.as_ref().map(|(offset, _)| *offset);
         self.silent_at = cx.now.time + cx.settings.take_over_after;
         self.wait(cx.now.time + cx.settings.poll);
@@ -384,6 +380,10 @@ impl Executor {
             Err(Failure { why }) => {
                 match stage {
                     Stage::LookAgain(before) => {
+                        let unsent = KafkaResponse::NotSent(Failure { why: why.clone() });
+                        for request in &self.owner.next {
+                            self.refused.count(request.clone(), &unsent);
+                        }
                         self.forget_unsent(*before);
                         cx.actions.push(Action::StopTimer);
                     }
@@ -396,7 +396,9 @@ impl Executor {
                 return self.wait(next);
             }
         };
-        self.count_dead(&cluster, cx);
+        if matches!(stage, Stage::Observe | Stage::ObserveForRepair) {
+            self.outages.update(&cluster, cx.now.time + cx.settings.dead_broker_after);
+        }
         match stage {
             Stage::Observe => self.decide(&cluster, cx),
             Stage::LookAgain(before) => {
@@ -405,7 +407,7 @@ impl Executor {
                 self.send(send, cx);
             }
             Stage::ObserveForRepair => {
-                let lost = self.lost(cx.now.time);
+                let lost = self.outages.lost(cx.now.time);
                 let requests = repair_own_topics(&self.view(&cluster, &lost, cx));
                 self.send(requests, cx);
             }
@@ -435,6 +437,7 @@ impl Executor {
     fn forget_unsent(&mut self, before: Owner) {
         self.owner.requested = before.requested;
         self.owner.configs = before.configs;
+        self.owner.extended = before.extended;
     }
 
     fn send(&mut self, requests: Vec<KafkaRequest>, cx: &mut Context<'_>) {
@@ -447,22 +450,10 @@ impl Executor {
         self.stage = Stage::Send(requests);
     }
 
-    fn count_dead(&mut self, cluster: &ObservedCluster, cx: &Context<'_>) {
-        let is_dead = |id: &NodeId| cluster.brokers.get(id).is_some_and(|it| !it.is_alive);
-        self.dead.retain(|id, _| is_dead(id));
-        for id in cluster.brokers.keys().filter(|id| is_dead(id)) {
-            self.dead.entry(*id).or_insert(cx.now.time + cx.settings.dead_broker_after);
-        }
-    }
-
-    fn lost(&self, now: Time) -> BTreeSet<NodeId> {
-        self.dead.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect()
-    }
-
     fn view<'a>(
         &'a self,
         cluster: &'a ObservedCluster,
-        lost: &'a BTreeSet<NodeId>,
+        lost: &'a Lost,
         cx: &Context<'a>,
     ) -> View<'a> {
         View {
@@ -480,7 +471,11 @@ impl Executor {
 
     fn decide(&mut self, cluster: &ObservedCluster, cx: &mut Context<'_>) {
         let now = cx.now.time;
-        let lost = self.lost(now);
+        if cx.contents.active().is_some_and(|id| !cx.contents.operations.contains_key(&id)) {
+            // A new operation tries everything again. An administrator may have removed the cause.
+            self.refused = Refusals::default();
+        }
+        let lost = self.outages.lost(now);
         let view = self.view(cluster, &lost, cx);
         if !repair_own_topics(&view).is_empty() {
             // No record can be written. The next round looks again, with the timer, and repairs them.
@@ -536,7 +531,7 @@ impl Executor {
                 } else {
                     self.stage = Stage::LookAgain(before);
                     let entries = self.owner.next.iter().filter_map(KafkaRequest::config_entry);
-                    cx.actions.push(Action::Observe(entries.cloned().collect(), [].into()));
+                    cx.actions.push(Action::ObserveMoves(entries.cloned().collect()));
                 }
             }
             (Stage::Write(before, _), WriteResult::Failed(failure)) => {
@@ -565,25 +560,20 @@ impl Executor {
     pub fn sent(&mut self, responses: &[KafkaResponse], cx: &mut Context<'_>) {
         let Stage::Send(requests) = std::mem::replace(&mut self.stage, Stage::Wait) else { return };
         let now = cx.now.time;
-        let mut is_missing = responses.len() != requests.len();
+        let is_missing = responses.len() != requests.len()
+            || responses.iter().any(|it| matches!(it, KafkaResponse::Missing(_)));
         // The moves follow at once when their throttles are set.
         let is_prepared = requests.iter().all(|it| matches!(it, KafkaRequest::SetConfig(..)))
             && responses.iter().all(|it| *it == KafkaResponse::Accepted);
-        for (request, response) in requests.into_iter().zip(responses) {
-            match response {
-                KafkaResponse::Accepted => {
-                    self.refused.remove(&request);
-                }
-                KafkaResponse::Refused(Failure { why })
-                | KafkaResponse::NotSent(Failure { why }) => {
-                    let is_refused = matches!(response, KafkaResponse::Refused(_));
-                    let (count, reason) = self.refused.entry(request).or_default();
-                    let weight = if is_refused { REFUSAL } else { 1 };
-                    *count = count.saturating_add(weight).min(FAILURES_MAX);
-                    reason.clone_from(why);
-                }
-                KafkaResponse::Missing(_) => is_missing = true,
-            }
+        let results = requests.into_iter().zip(responses);
+        let refused: Vec<&str> =
+            results.filter_map(|(it, response)| self.refused.count(it, response)).collect();
+        if let Some(why) = refused.first() {
+            let count = refused.len();
+            cx.log(
+                Level::Warning,
+                format!("Kafka has refused {count} requests. The first one: {why}"),
+            );
         }
         if is_missing && !mutated!(cx.settings, IgnoresSendLimit) {
             self.not_before = now + cx.settings.send_limit;

@@ -29,7 +29,9 @@ pub(crate) fn last_look(owner: &Owner, before: &Owner, cluster: &ObservedCluster
             let moves = cluster.partitions.get(partition).is_some_and(|it| it.target.is_some());
             moves && is_free(partition)
         }
-        KafkaRequest::SetConfig(key, _) => own_config(key) != Some(false),
+        KafkaRequest::SetConfig(key, _) => {
+            own_config(key) == Some(true) || cluster.configs.get(key) == owner.list_before(key)
+        }
         KafkaRequest::RemoveConfig(key) => own_config(key) == Some(true),
         KafkaRequest::MoveDirectory(..) | KafkaRequest::ElectPreferredLeader(_) => true,
     };

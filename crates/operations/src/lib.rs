@@ -10,9 +10,9 @@
 //! [`Process::next_timeout`] has come.
 //!
 //! ```text
-//! client ── Event::Request ──▶ ReadTopic ▶ Plan ▶ ReadTopic ▶ Write ▶ ReadTopic ▶ Respond
+//! client ── Event::Request ──▶ ReadTopic ▶ Plan or Inspect ▶ ReadTopic ▶ Write ▶ ReadTopic ▶ Respond
 //! standby ─ Event::Timeout ──▶ ReadTopic ▶ TakeOver ▶ ReadTopic                  (if the owner is gone)
-//! owner ─── Event::Timeout ──▶ ReadTopic ▶ Observe ▶ StartTimer, WriteAsOwner ▶ Observe ▶ Send, StopTimer
+//! owner ─── Event::Timeout ──▶ ReadTopic ▶ Observe ▶ StartTimer, WriteAsOwner ▶ ObserveMoves ▶ Send, StopTimer
 //! ```
 //!
 //! Each `▶` is one action with a result: the driver works on it while it handles other events, and returns exactly one event, also
@@ -37,14 +37,20 @@ mod clients;
 mod cluster;
 mod contents;
 mod decide;
+mod disks;
+mod ending;
 mod event;
 mod executor;
 mod last_look;
 mod mutant;
+mod outages;
+mod outdated;
 mod own_topics;
+mod pacing;
 mod process;
 mod rebuild;
 mod record;
+mod refusals;
 mod request;
 mod restrictions;
 mod run;

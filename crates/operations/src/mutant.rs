@@ -27,6 +27,12 @@ pub enum Mutant {
     RepeatsOperations,
     /// A run makes a new plan instead of the one that the client saw.
     RunsAnyPlan,
+    /// A run executes the plan that the client saw, whatever has changed since.
+    RunsOutdatedPlan,
+    /// A request that repeats a finished operation gets its task, whatever has changed since.
+    TrustsOldResults,
+    /// Moves begin whether their new brokers are running or not.
+    MovesToAnyBroker,
     /// An approval counts for whatever proposal is the newest.
     ApprovesNewest,
     /// A stop ends whatever operation runs when the owner reads it.

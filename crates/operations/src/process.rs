@@ -104,6 +104,7 @@ impl Process {
             | Event::Disconnected(_)
             | Event::TopicRead { .. }
             | Event::Written(..)
+            | Event::Inspected(..)
             | Event::Planned(..) => {
                 if matches!(&event, Event::Written(_, result) if *result != WriteResult::Written) {
                     executor.suspect_topics();

@@ -10,7 +10,7 @@ use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
 /// Partitions that the reason of a failure names. It is part of one record.
-const SENTENCES_MAX: usize = 100;
+pub(crate) const SENTENCES_MAX: usize = 100;
 /// How long a repair may wait for a balancer. It allows for clocks that differ.
 const WAIT_MAX_MS: i64 = 3_600_000;
 /// How long after the comparison a step may begin that deletes a copy. If the good copy is lost meanwhile, the other may be the last one.
@@ -55,6 +55,8 @@ pub(crate) fn brokers_to_list(contents: &Contents) -> BTreeSet<NodeId> {
     for (_, operation) in contents.operations.values().filter(|(_, it)| !it.phase.is_final()) {
         brokers.extend(goals(contents, operation).values().flat_map(returning));
     }
+    let emptied = contents.active().map(|id| contents.removed_disks(id)).unwrap_or_default();
+    brokers.extend(emptied.iter().map(|(broker, _)| broker));
     brokers
 }
 

@@ -248,6 +248,9 @@ pub struct ChangedTarget {
     pub reached: usize,
     /// Why.
     pub reason: String,
+    /// Whether the operation has given it up, although it should move. The operation then fails at its end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
     /// The partition's leader epoch when a spare broker began to get a copy, until that is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_epoch: Option<Epoch>,
@@ -292,11 +295,22 @@ pub struct Owner {
     pub requested: BTreeSet<RequestedMove>,
     /// Configuration entries that it set, with their values.
     pub configs: ConfigEntries,
+    /// Other administrators' lists of throttled replicas, as they were before it added its own.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub extended: ConfigEntries,
     /// It ended in an orderly way: another process may take over at once.
     pub has_resigned: bool,
     /// Fields of later versions.
     #[serde(flatten)]
     pub other: OtherFields,
+}
+
+impl Owner {
+    /// The value that this entry gets back. `None`: it is removed.
+    pub(crate) fn list_before(&self, key: &ConfigKey) -> Option<&String> {
+        let (found, list) = self.extended.range((key.clone(), String::new())..).next()?;
+        (found == key).then_some(list)
+    }
 }
 
 /// Configuration entries with their values.

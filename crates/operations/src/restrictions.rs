@@ -1,6 +1,6 @@
 //! Brokers that an operation emptied or demoted. Later plans give them nothing, until a request adds them.
 
-use crate::contents::Contents;
+use crate::contents::{Contents, Standing};
 use crate::record::OperationPhase;
 use crate::request::Call;
 use crate::task::TaskId;
@@ -28,6 +28,7 @@ impl Restricted {
     /// The newest operation that names a broker counts. Those that were refused, stopped or failed do not.
     pub fn new(contents: &Contents) -> Restricted {
         let mut restricted = Restricted::default();
+        let standings = contents.standings();
         for (_, id) in contents.approvals_in_order() {
             let Some((_, approval)) = contents.approvals.get(&id) else { continue };
             let has_no_effect = contents.operations.get(&id).is_some_and(|(_, it)| {
@@ -36,7 +37,8 @@ impl Restricted {
                     OperationPhase::Refused | OperationPhase::Stopped | OperationPhase::Failed
                 )
             });
-            if has_no_effect {
+            // The owner may not have refused it yet.
+            if has_no_effect || standings.get(&id) != Some(&Standing::Accepted) {
                 continue;
             }
             match &approval.call.parameters.request {

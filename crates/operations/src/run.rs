@@ -2,24 +2,26 @@
 
 use crate::clean_up::late_moves;
 use crate::cluster::TopicPartition;
-use crate::decide::{Decision, change, go_on};
+use crate::decide::{Decision, change, give_up, go_on};
+use crate::disks::between_directories;
+use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
+use crate::outdated::is_moved_by_others;
 use crate::own_topics::is_own_topic;
-use crate::rebuild::{check_new_copy, danger, given_up, missing_replicas, next_replicas};
-use crate::record::{ConfigEntries, KafkaRequest, Operation, OperationPhase, RequestedMove};
+use crate::pacing::{election, moves_to_start};
+use crate::rebuild::{check_new_copy, danger, given_up, next_replicas};
+use crate::record::{KafkaRequest, Operation, OperationPhase, RequestedMove};
 use crate::task::{Phase, TaskId};
-use crate::throttles::throttles_to_set;
+use crate::throttles::set_throttles;
 use crate::view::{Goal, View};
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Requests in one record.
-const REQUESTS_MAX: usize = 1000;
+pub(crate) const REQUESTS_MAX: usize = 1000;
 
-/// The first sentence of the reason of a stopped operation.
-const STOPPED: &str = "A client stopped it.";
-
-type Goals<'a> = BTreeMap<&'a TopicPartition, Goal<'a>>;
+/// What an operation wants for each partition.
+pub(crate) type Goals<'a> = BTreeMap<&'a TopicPartition, Goal<'a>>;
 
 /// Chooses the next step of an operation.
 pub(crate) fn step(view: &View<'_>, id: TaskId, before: &Operation, decision: &mut Decision) {
@@ -70,21 +72,6 @@ fn count_begun(view: &View<'_>, goals: &Goals<'_>) -> u64 {
     goals.iter().filter(is_begun).count() as u64
 }
 
-/// What a stopped operation leaves.
-fn stopped_text(view: &View<'_>, operation: &Operation, goals: &Goals<'_>) -> String {
-    let (all, done) = (goals.len() as u64, operation.partitions_done);
-    let rest = all.saturating_sub(done);
-    let cancelled = operation.partitions_cancelled.min(rest);
-    let mut text = format!(
-        "{STOPPED} Of {all} partitions, {done} are done, {cancelled} were rolled back, and {} had not begun.",
-        rest - cancelled
-    );
-    for (partition, goal) in goals {
-        text += &missing_replicas(view, partition, goal);
-    }
-    text
-}
-
 /// Whether the partition has the replicas that it must have in the end, and does not move.
 fn is_placed(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
     goal.next().is_none() && has_replicas(view, partition, goal)
@@ -93,71 +80,6 @@ fn is_placed(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bo
 /// Whether the partition has the replicas that it must have now, and does not move.
 pub(crate) fn has_replicas(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
     view.partition(partition).is_some_and(|it| it.target.is_none() && it.replicas == *goal.to)
-}
-
-/// Cancels what moves, then removes the throttles, then ends.
-fn stop(
-    view: &View<'_>,
-    id: TaskId,
-    goals: &Goals<'_>,
-    operation: &mut Operation,
-    decision: &mut Decision,
-) {
-    for (partition, state) in &view.cluster.partitions {
-        let own = state.target.as_ref().is_some_and(|target| view.is_own(partition, target));
-        if own {
-            decision.owner.next.push(KafkaRequest::CancelMove(partition.clone()));
-        }
-        // A replica stops moving to another directory when it is requested to be where it is. A dead broker copies nothing.
-        let planned = goals.get(partition).and_then(|goal| goal.planned);
-        let copying = state.next_directories.iter().filter(|(broker, _)| view.is_alive(**broker));
-        for (broker, directory) in copying {
-            let is_planned = planned.and_then(|it| it.directories.get(broker)) == Some(directory);
-            if let (true, Some(now)) = (is_planned, state.directories.get(broker)) {
-                let back = KafkaRequest::MoveDirectory(partition.clone(), *broker, now.clone());
-                decision.owner.next.push(back);
-            }
-        }
-    }
-    decision.owner.next.truncate(REQUESTS_MAX);
-    if decision.owner.next.is_empty() {
-        let stopped = view.contents.stops.contains(&id) || mutated!(view.settings, StopsAny);
-        let phase = if stopped { OperationPhase::Stopped } else { OperationPhase::Failed };
-        if operation.reason.starts_with(STOPPED) {
-            operation.reason = stopped_text(view, operation, goals);
-        }
-        finish(view, phase, operation, decision);
-    }
-}
-
-/// Removes the throttles. Once they are gone, the operation ends.
-fn finish(
-    view: &View<'_>,
-    phase: OperationPhase,
-    operation: &mut Operation,
-    decision: &mut Decision,
-) {
-    remove_configs(view, decision);
-    if decision.owner.next.is_empty() {
-        operation.phase = phase;
-        operation.activity = Phase::Idle;
-        operation.finished_ms = view.wall_ms;
-    }
-}
-
-/// Removes the configuration entries that the balancer set and nobody changed since. Those of dead brokers remain in the owner's
-/// record until the broker returns, and nothing waits for that.
-pub(crate) fn remove_configs(view: &View<'_>, decision: &mut Decision) {
-    let is_set = |(key, value): &(_, String)| view.cluster.configs.get(key) == Some(value);
-    let remaining: ConfigEntries =
-        decision.owner.configs.iter().filter(|it| is_set(it)).cloned().collect();
-    decision.owner.next = remaining
-        .iter()
-        .filter(|(key, _)| view.can_change(key))
-        .map(|(key, _)| KafkaRequest::RemoveConfig(key.clone()))
-        .take(REQUESTS_MAX)
-        .collect();
-    decision.owner.configs = remaining;
 }
 
 fn run(
@@ -180,7 +102,7 @@ fn run(
     let trusts = mutated!(view.settings, TrustsResponses);
     let is_open = |partition: &TopicPartition, goal: &Goal<'_>| {
         let sent = trusts && view.requests_for(partition).any(|it| it.to == *goal.to);
-        !is_placed(view, partition, goal) && !sent
+        !is_placed(view, partition, goal) && !sent && !view.lost.partitions.contains(partition)
     };
     let mut open: Vec<_> = goals.iter().filter(|(it, goal)| is_open(it, goal)).collect();
     if open.iter().any(|(it, _)| is_own_topic(it)) {
@@ -188,18 +110,9 @@ fn run(
     }
     if !open.is_empty() {
         // The limit may have changed since these moves began.
-        let throttles = throttles_to_set(view, id, goals);
-        let refusal = throttles.iter().find_map(|(key, value)| {
-            let why = view.refusal(&KafkaRequest::SetConfig(key.clone(), value.clone()))?;
-            Some(format!("Kafka refuses to set {key}, which limits the speed: {why}"))
-        });
-        if let Some(reason) = refusal {
+        if let Err(reason) = set_throttles(view, id, goals, decision) {
             return fail(operation, reason);
         }
-        let entries: Vec<_> = throttles.into_iter().take(REQUESTS_MAX).collect();
-        decision.owner.configs.extend(entries.iter().cloned());
-        let set = |(key, value)| KafkaRequest::SetConfig(key, value);
-        decision.owner.next = entries.into_iter().map(set).collect();
         if decision.owner.next.is_empty() {
             decision.owner.next = moves_to_start(view, id, &open);
         }
@@ -209,6 +122,7 @@ fn run(
         }
     }
     decision.owner.next = late_moves(view, goals);
+    decision.owner.next.retain(|it| view.refusal(it).is_none());
     if !decision.owner.next.is_empty() || !open.is_empty() {
         return;
     }
@@ -223,11 +137,52 @@ fn run(
     let exists = removed.iter().any(|id| view.cluster.brokers.contains_key(id));
     let waits = exists && !view.may_complete_removal;
     if !waits || mutated!(view.settings, CompletesRemovalAtOnce) {
-        match given_up(view, operation) {
+        let failure = stranded(view, goals, &removed)
+            .or_else(|| given_up(view, operation))
+            .or_else(|| refused(view, goals, operation));
+        match failure {
             Some(reason) => fail(operation, reason),
             None => finish(view, OperationPhase::Completed, operation, decision),
         }
     }
+}
+
+/// Names the partitions that must move and cannot, because they have no leader. `None`: there are none.
+fn stranded(view: &View<'_>, goals: &Goals<'_>, removed: &BTreeSet<NodeId>) -> Option<String> {
+    let must_move = |partition: &&TopicPartition| {
+        let replicas = view.partition(partition).map(|it| it.replicas.as_slice());
+        goals.get(partition).is_some_and(|goal| !is_placed(view, partition, goal))
+            || replicas.unwrap_or_default().iter().any(|id| removed.contains(id))
+    };
+    let stranded: Vec<&TopicPartition> = view.lost.partitions.iter().filter(must_move).collect();
+    (!stranded.is_empty()).then(|| {
+        format!(
+            "No broker leads {}, so their data cannot be copied. All other moves are done. Start the brokers that have \
+             their replicas, then request a new plan.",
+            names(&stranded)
+        )
+    })
+}
+
+/// Names the partitions that were given up, or whose new leader or directory Kafka refuses. `None`: there are none.
+fn refused(view: &View<'_>, goals: &Goals<'_>, operation: &Operation) -> Option<String> {
+    let given_up = operation.changed.iter().filter(|it| it.has_failed);
+    let given_up = given_up.map(|it| (&it.partition, it.reason.as_str()));
+    let details = goals.iter().filter_map(|(partition, goal)| {
+        let (planned, state) = (goal.planned?, view.partition(partition)?);
+        let directories =
+            planned.directories.iter().filter(|(id, path)| state.directories.get(id) != Some(path));
+        let moves = directories
+            .map(|(id, path)| KafkaRequest::MoveDirectory((*partition).clone(), *id, path.clone()));
+        let why = moves.chain(election(view, partition, goal)).find_map(|it| view.refusal(&it))?;
+        Some((*partition, why))
+    });
+    let (partitions, reasons): (Vec<&TopicPartition>, Vec<&str>) = given_up.chain(details).unzip();
+    let why = reasons.first()?.trim_end_matches('.');
+    Some(format!(
+        "The plan was not executed for {}. All other moves are done. The reason for the first one: {why}.",
+        names(&partitions)
+    ))
 }
 
 /// Gives partitions new targets where the plan cannot be followed any more. Returns whether this step ends here: it changed or
@@ -241,6 +196,8 @@ fn adapt(
     let mut banned = view.banned();
     banned.extend(removed);
     let before = operation.changed.len();
+    let has_new_target: BTreeSet<TopicPartition> =
+        operation.changed.iter().map(|it| it.partition.clone()).collect();
     let mut has_changed = false;
     for (partition, goal) in goals {
         let topic_id = goal.planned.and_then(|it| it.topic_id.as_ref());
@@ -281,6 +238,12 @@ fn adapt(
             has_changed = true;
             continue;
         }
+        if is_moved_by_others(goal, has_new_target.contains(*partition), state) {
+            let reason = "Another administrator has reassigned it.".to_owned();
+            change(operation, partition, None, reason);
+            has_changed = true;
+            continue;
+        }
         let request = match election(view, partition, goal) {
             Some(election) if has_replicas(view, partition, goal) => election,
             _ => KafkaRequest::Move(RequestedMove {
@@ -291,19 +254,25 @@ fn adapt(
         if let Some(why) = view.refusal(&request) {
             has_changed = true;
             if removed.is_empty() {
-                change(operation, partition, None, format!("Kafka refuses to move it: {why}"));
+                give_up(operation, partition, format!("Kafka refuses to move it: {why}"));
                 continue;
             }
             fail(operation, format!("Kafka refuses to move {partition} to {:?}: {why}", goal.to));
             return true;
         }
-        let unfit = |id: &NodeId| view.is_lost(*id) || removed.contains(id);
+        let is_new = |id: &NodeId| goal.planned.is_none_or(|it| !it.from.contains(id));
+        let unfit = |id: &NodeId| {
+            view.is_lost(*id) || removed.contains(id) || (banned.contains(id) && is_new(id))
+        };
         let lost: Vec<NodeId> = goal.to.iter().copied().filter(unfit).collect();
         let is_good = |id: &NodeId| goal.planned.is_some_and(|it| it.is_good_copy(*id));
         let good_leads = state.leader.is_some_and(|it| is_good(&it) && !unfit(&it));
         // A missing copy is made from the leader's, and needs no other follower.
         let grows = goal.before().is_some_and(|it| it.len() < goal.to.len());
-        if lost.is_empty() || (good_leads && grows && lost.iter().all(is_good)) {
+        if lost.is_empty()
+            || mutated!(view.settings, MovesToAnyBroker)
+            || (good_leads && grows && lost.iter().all(is_good))
+        {
             continue;
         }
         has_changed = true;
@@ -321,14 +290,19 @@ fn adapt(
         let banned: BTreeSet<NodeId> = banned.iter().chain(wrong).copied().collect();
         match view.replace(partition, &goal.to, &banned) {
             Some(to) => {
-                change(operation, partition, Some(to), format!("Brokers {lost:?} are dead."));
+                change(
+                    operation,
+                    partition,
+                    Some(to),
+                    format!("Brokers {lost:?} are dead or removed."),
+                );
             }
             // A broker restarts. The operation continues when it is back, or ends once it is lost.
             None if view.has_brokers_soon(goal.to.len(), &banned) => return true,
             None if removed.is_empty() => {
                 let reason =
                     format!("Brokers {lost:?} are dead and no other broker can replace them.");
-                change(operation, partition, None, reason);
+                give_up(operation, partition, reason);
             }
             None => {
                 fail(operation, too_few_brokers(partition));
@@ -339,129 +313,10 @@ fn adapt(
     has_changed || operation.changed.len() != before
 }
 
-/// Ends an operation that cannot succeed. What it moves is cancelled first.
-fn fail(operation: &mut Operation, reason: String) {
-    operation.phase = OperationPhase::Stopping;
-    operation.activity = Phase::Stopping;
-    operation.reason = reason;
-}
-
 fn too_few_brokers(partition: &TopicPartition) -> String {
     format!(
         "{partition} cannot leave the removed brokers: too few others are alive. Start brokers, then repeat the request."
     )
-}
-
-/// The moves that may begin now, within the limit of each broker.
-fn moves_to_start(
-    view: &View<'_>,
-    id: TaskId,
-    open: &[(&&TopicPartition, &Goal<'_>)],
-) -> Vec<KafkaRequest> {
-    let limit = view.limits(id).moves_per_broker.unwrap_or(u32::MAX).max(1);
-    let mut busy: BTreeMap<NodeId, u32> = BTreeMap::new();
-    // Brokers that send or receive data: those that are only on one side of the move.
-    let brokers = |partition: &TopicPartition, goal: &Goal<'_>| {
-        let state = view.partition(partition);
-        let now = goal.before().map_or_else(
-            || state.map(|it| it.replicas.clone()).unwrap_or_default(),
-            <[NodeId]>::to_vec,
-        );
-        let gains = goal.to.iter().filter(|id| !now.contains(id));
-        let loses = now.iter().filter(|id| !goal.to.contains(id));
-        gains.chain(loses).copied().collect::<Vec<NodeId>>()
-    };
-    let mut waiting = Vec::new();
-    for (partition, goal) in open {
-        let target = view.partition(partition).and_then(|it| it.target.as_ref());
-        if target.is_some_and(|target| *target == *goal.to) {
-            for broker in brokers(partition, goal) {
-                *busy.entry(broker).or_default() += 1;
-            }
-        } else {
-            waiting.push((*partition, goal));
-        }
-    }
-    let mut starting = Vec::new();
-    for (partition, goal) in waiting {
-        if has_replicas(view, partition, goal) {
-            // It is on its way, and waits for its leader.
-            starting.extend(election(view, partition, goal));
-            continue;
-        }
-        let brokers = brokers(partition, goal);
-        let is_free = |id: &NodeId| busy.get(id).is_none_or(|count| *count < limit);
-        if !brokers.iter().all(is_free) {
-            continue;
-        }
-        for broker in brokers {
-            *busy.entry(broker).or_default() += 1;
-        }
-        let mut to = goal.to.to_vec();
-        if mutated!(view.settings, DerivesTargets) {
-            let removed: BTreeSet<NodeId> = view.removed_brokers(id).iter().copied().collect();
-            let now = view.partition(partition).map(|it| it.replicas.clone()).unwrap_or_default();
-            to = view.replace(partition, &now, &removed).unwrap_or(to);
-        }
-        let requested = RequestedMove { partition: (*partition).clone(), to };
-        starting.push(KafkaRequest::Move(requested));
-        if starting.len() == REQUESTS_MAX {
-            break;
-        }
-    }
-    starting
-}
-
-/// Lets the first replica lead, if it can and does not.
-fn election(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> Option<KafkaRequest> {
-    let (state, first) = (view.partition(partition)?, goal.to.first()?);
-    let is_due = state.leader != Some(*first) && state.in_sync.contains(first);
-    is_due.then(|| KafkaRequest::ElectPreferredLeader(partition.clone()))
-}
-
-/// Moves replicas to other directories of their brokers. Returns whether there is something left to do.
-fn between_directories(
-    view: &View<'_>,
-    id: TaskId,
-    goals: &Goals<'_>,
-    operation: &mut Operation,
-    decision: &mut Decision,
-) -> bool {
-    let limit = view.limits(id).disk_moves_per_broker.unwrap_or(u32::MAX).max(1);
-    let mut busy: BTreeMap<NodeId, u32> = BTreeMap::new();
-    let mut waiting = Vec::new();
-    for (partition, goal) in goals {
-        let (Some(planned), Some(state)) = (goal.planned, view.partition(partition)) else {
-            continue;
-        };
-        for (broker, directory) in &planned.directories {
-            let is_there = state.directories.get(broker) == Some(directory);
-            // A dead broker moves nothing. Its replicas stay where they are.
-            let request =
-                KafkaRequest::MoveDirectory((*partition).clone(), *broker, directory.clone());
-            let is_hopeless = !view.is_alive(*broker) || view.refusal(&request).is_some();
-            if is_there || !goal.to.contains(broker) || is_hopeless {
-                continue;
-            }
-            if state.next_directories.get(broker) == Some(directory) {
-                *busy.entry(*broker).or_default() += 1;
-            } else {
-                waiting.push((*broker, request));
-            }
-        }
-    }
-    let is_done = busy.is_empty() && waiting.is_empty();
-    for (broker, request) in waiting {
-        let count = busy.entry(broker).or_default();
-        if *count < limit && decision.owner.next.len() < REQUESTS_MAX {
-            *count += 1;
-            decision.owner.next.push(request);
-        }
-    }
-    if !is_done {
-        operation.activity = Phase::DiskMoves;
-    }
-    !is_done
 }
 
 /// Lets the planned replicas lead. Returns whether there is something left to do.
@@ -482,7 +337,7 @@ fn elect_leaders(
         };
         let request = KafkaRequest::ElectPreferredLeader((*partition).clone());
         let is_hopeless = !view.is_alive(*first) || view.refusal(&request).is_some();
-        if state.leader == Some(*first) || is_hopeless {
+        if state.leader.is_none_or(|leader| leader == *first) || is_hopeless {
             continue;
         }
         is_done = false;
@@ -513,7 +368,8 @@ fn is_empty(
     for (partition, state) in view.cluster.partitions.iter().filter(|(it, _)| counts(it)) {
         let on_removed = |id: &NodeId| removed.contains(id);
         let target = state.target.as_ref().unwrap_or(&state.replicas);
-        if !state.replicas.iter().any(on_removed) && !target.iter().any(on_removed) {
+        let is_on_removed = state.replicas.iter().chain(target).any(on_removed);
+        if !is_on_removed || view.lost.partitions.contains(partition) {
             continue;
         }
         is_empty = false;

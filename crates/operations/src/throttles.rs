@@ -4,12 +4,17 @@ use crate::cluster::{
     ConfigKey, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, TopicPartition,
 };
 use crate::contents::Contents;
-use crate::record::{ConfigEntries, Owner};
+use crate::decide::Decision;
+use crate::record::{ConfigEntries, KafkaRequest, Owner, PartitionMove};
+use crate::run::REQUESTS_MAX;
 use crate::settings::Settings;
 use crate::task::TaskId;
 use crate::view::{Goal, View, goals, planned_goals};
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Kafka's limit for a value is 32,767 bytes.
+const LIST_BYTES_MAX: usize = 16_000;
 
 /// Entries that the owner must know: its own, and those that the running operation wants. A cluster has many more topics.
 pub(crate) fn throttles_to_observe(
@@ -35,26 +40,75 @@ pub(crate) fn throttles_to_observe(
     keys
 }
 
-/// Entries that are missing, or that the balancer set with another limit. An entry of somebody else is never replaced.
-pub(crate) fn throttles_to_set(
+/// Requests the entries that are missing, or that the balancer set with another limit. Returns why that is not possible.
+///
+/// A rate of somebody else is never replaced. Somebody else's list of replicas is extended, and restored afterwards: tools leave
+/// such lists behind, and replicas that are not in them move without any limit.
+pub(crate) fn set_throttles(
     view: &View<'_>,
     id: TaskId,
     goals: &BTreeMap<&TopicPartition, Goal<'_>>,
-) -> ConfigEntries {
-    let mut entries = wanted_throttles(view.limits(id).throttle_bytes_per_second, goals);
-    entries.retain(|(key, wanted)| {
-        let is_right = match view.cluster.configs.get(key) {
-            None => false,
-            Some(value) if value == wanted => true,
-            Some(value) => !view.owner.configs.contains(&(key.clone(), value.clone())),
-        };
-        !is_right && view.can_change(key)
-    });
-    entries
+    decision: &mut Decision,
+) -> Result<(), String> {
+    let wanted = wanted_throttles(view.limits(id).throttle_bytes_per_second, goals);
+    let changes =
+        wanted.into_iter().filter(|(key, _)| view.can_change(key)).filter_map(|(key, wanted)| {
+            let now = view.cluster.configs.get(&key);
+            let is_own = |it: &&String| view.owner.configs.contains(&(key.clone(), (*it).clone()));
+            let value = match (&key, now) {
+                (ConfigKey::Topic(..), list) => extended(list.map_or("", String::as_str), &wanted),
+                (ConfigKey::Broker(..), None) => wanted,
+                (ConfigKey::Broker(..), Some(rate)) if is_own(&rate) => wanted,
+                (ConfigKey::Broker(..), Some(_)) => return None,
+            };
+            let before = match now.filter(is_own) {
+                Some(_) => view.owner.list_before(&key),
+                None => now,
+            };
+            (now != Some(&value)).then(|| (key, value, before.cloned()))
+        });
+    let changes: Vec<_> = changes.take(REQUESTS_MAX).collect();
+    for (key, value, _) in &changes {
+        if let Some(why) = view.refusal(&KafkaRequest::SetConfig(key.clone(), value.clone())) {
+            return Err(format!("Kafka refuses to set {key}, which limits the speed: {why}"));
+        }
+    }
+    let owner = &mut decision.owner;
+    for (key, value, before) in changes {
+        owner.extended.retain(|(it, _)| *it != key);
+        owner.extended.extend(before.map(|list| (key.clone(), list)));
+        owner.configs.insert((key.clone(), value.clone()));
+        owner.next.push(KafkaRequest::SetConfig(key, value));
+    }
+    Ok(())
 }
 
-/// The rate of each broker that takes part, and the replicas of each topic that it applies to. They depend on the plan only, so
-/// that they stay the same during the operation.
+/// A list of replicas, followed by the wanted ones that it lacks. If that is too long, all replicas of the topic.
+fn extended(list: &str, wanted: &str) -> String {
+    let has: BTreeSet<&str> = list.split(',').map(str::trim).collect();
+    let missing = wanted.split(',').filter(|it| !has.contains(it) && !has.contains("*"));
+    let all: Vec<&str> = [list].into_iter().filter(|it| !it.is_empty()).chain(missing).collect();
+    let all = all.join(",");
+    if all.len() > LIST_BYTES_MAX && all != list { "*".to_owned() } else { all }
+}
+
+/// Takes back the entries that the balancer set and nobody changed since. Those of dead brokers remain in the owner's record
+/// until the broker returns, and nothing waits for that.
+pub(crate) fn remove_throttles(view: &View<'_>, decision: &mut Decision) {
+    let owner = &mut decision.owner;
+    owner.configs.retain(|(key, value)| view.cluster.configs.get(key) == Some(value));
+    let keys: BTreeSet<ConfigKey> = owner.configs.iter().map(|(key, _)| key.clone()).collect();
+    owner.extended.retain(|(key, _)| keys.contains(key));
+    let request = |key: ConfigKey| match owner.list_before(&key) {
+        Some(list) => KafkaRequest::SetConfig(key, list.clone()),
+        None => KafkaRequest::RemoveConfig(key),
+    };
+    let keys = keys.into_iter().filter(|key| view.can_change(key));
+    owner.next = keys.map(request).take(REQUESTS_MAX).collect();
+}
+
+/// The rate of each broker that takes part, and the replicas of each topic that it applies to. They depend on the targets only, so
+/// that they do not change with each move.
 fn wanted_throttles(
     rate: Option<u64>,
     goals: &BTreeMap<&TopicPartition, Goal<'_>>,
@@ -63,15 +117,18 @@ fn wanted_throttles(
     let mut brokers: BTreeSet<NodeId> = BTreeSet::new();
     let mut topics: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
     for (partition, goal) in goals {
-        let Some(planned) = goal.planned else { continue };
         let number = partition.partition;
-        let gains = planned.receivers();
+        // Kafka does not slow down replicas that are in sync. So without a plan, all of the target can be listed.
+        let from: &[NodeId] = goal.planned.map_or(&goal.to, |it| &it.from);
+        let mut gains = goal.planned.map_or_else(|| goal.to.to_vec(), PartitionMove::receivers);
+        let others = goal.to.iter().filter(|id| !from.contains(id) && !gains.contains(id));
+        gains.extend(others.copied().collect::<Vec<_>>());
         if gains.is_empty() {
             continue;
         }
-        brokers.extend(planned.from.iter().chain(&gains));
+        brokers.extend(from.iter().chain(&gains));
         let [senders, receivers] = topics.entry(&partition.topic).or_default();
-        senders.extend(planned.from.iter().map(|id| format!("{number}:{id}")));
+        senders.extend(from.iter().map(|id| format!("{number}:{id}")));
         receivers.extend(gains.iter().map(|id| format!("{number}:{id}")));
     }
     let of_broker = brokers.into_iter().flat_map(|id| {

@@ -2,9 +2,10 @@
 
 use crate::cluster::{ConfigKey, ObservedCluster, ObservedPartition, TopicPartition};
 use crate::contents::Contents;
-use crate::executor::FAILURES_MAX;
 use crate::mutant::mutated;
+use crate::outages::Lost;
 use crate::record::{KafkaRequest, Operation, Owner, PartitionMove, RequestedMove};
+use crate::refusals::Refusals;
 use crate::request::MoveLimits;
 use crate::restrictions::Restricted;
 use crate::settings::Settings;
@@ -22,10 +23,8 @@ pub(crate) struct View<'a> {
     /// The owner's record, without requests that it did not send.
     pub owner: &'a Owner,
     pub cluster: &'a ObservedCluster,
-    /// Brokers that are dead for so long that nothing should wait for them.
-    pub lost: &'a BTreeSet<NodeId>,
-    /// Requests that Kafka refused, how often, and why.
-    pub refused: &'a BTreeMap<KafkaRequest, (u8, String)>,
+    pub lost: &'a Lost,
+    pub refused: &'a Refusals,
     pub wall_ms: i64,
     /// Requests may still arrive late: what was requested is not forgotten.
     pub expects_late_requests: bool,
@@ -42,6 +41,8 @@ pub(crate) struct Goal<'a> {
     pub to: Cow<'a, [NodeId]>,
     /// How many lists of [`PartitionMove::via`] it has reached.
     pub reached: usize,
+    /// Its place in the order of the plan. Partitions that were not part of the plan come last.
+    pub step: usize,
 }
 
 impl<'a> Goal<'a> {
@@ -102,7 +103,7 @@ impl<'a> View<'a> {
 
     /// Whether nothing should wait for this broker.
     pub fn is_lost(&self, broker: NodeId) -> bool {
-        self.lost.contains(&broker) || !self.cluster.brokers.contains_key(&broker)
+        self.lost.brokers.contains(&broker) || !self.cluster.brokers.contains_key(&broker)
     }
 
     /// What an operation wants for each partition, in the order of the partitions.
@@ -118,10 +119,19 @@ impl<'a> View<'a> {
         }
     }
 
+    /// The log directories that an operation empties.
+    pub fn removed_disks(&self, id: TaskId) -> &'a [(NodeId, String)] {
+        self.contents.removed_disks(id)
+    }
+
+    /// Whether a partition has no leader. Kafka then neither copies it nor cancels its move.
+    pub fn is_offline(&self, partition: &TopicPartition) -> bool {
+        self.partition(partition).is_some_and(|it| it.leader.is_none())
+    }
+
     /// Why Kafka refuses this request again and again. `None`: it does not.
     pub fn refusal(&self, request: &KafkaRequest) -> Option<&'a str> {
-        let (count, why) = self.refused.get(request)?;
-        (*count >= FAILURES_MAX).then_some(why.as_str())
+        self.refused.why(request)
     }
 
     /// Brokers that must not get replicas: the newest operation that names them removed them.
@@ -171,8 +181,8 @@ pub(crate) fn planned_goals(
     proposal: TaskId,
 ) -> BTreeMap<&TopicPartition, Goal<'_>> {
     let moves = contents.moves_of(proposal).unwrap_or_default().into_iter();
-    let goal = |it| Goal { planned: Some(it), to: Cow::from(it.target(0)), reached: 0 };
-    moves.map(|it: &PartitionMove| (&it.partition, goal(it))).collect()
+    let goal = |step, it| Goal { planned: Some(it), to: Cow::from(it.target(0)), reached: 0, step };
+    moves.enumerate().map(|(step, it)| (&it.partition, goal(step, it))).collect()
 }
 
 /// What an operation wants for each partition, in the order of the partitions.
@@ -191,6 +201,7 @@ pub(crate) fn goals<'a>(
                     planned: None,
                     to: Cow::default(),
                     reached: 0,
+                    step: usize::MAX,
                 });
                 (goal.to, goal.reached) = (Cow::from(to), changed.reached);
             }

@@ -100,6 +100,11 @@ async fn respond(api: &Api, parts: Parts, body: Incoming, remote: IpAddr) -> Res
         response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_HEADERS, allowed);
         return response;
     }
+    if parts.method == Method::POST && is_from_other_site(api, &parts.headers) {
+        let why = "Forbidden: a page of another site has sent this request. To allow that, set \
+                   webserver.http.cors.enabled and webserver.http.cors.origin.\n";
+        return text_response(StatusCode::FORBIDDEN, why.to_owned());
+    }
     let role = match &api.accounts {
         None => None,
         Some(accounts) => {
@@ -126,8 +131,8 @@ async fn respond(api: &Api, parts: Parts, body: Incoming, remote: IpAddr) -> Res
         let why = format!("Forbidden: {path} needs the role {needed}.\n");
         return text_response(StatusCode::FORBIDDEN, why);
     }
-    let query_text = parts.uri.query().unwrap_or_default().to_owned();
-    let (query, result) = match read_query(endpoint, &query_text, &parts.headers, body).await {
+    let mut query_text = parts.uri.query().unwrap_or_default().to_owned();
+    let (query, result) = match read_query(endpoint, &mut query_text, &parts.headers, body).await {
         Err(error) => (Query::default(), Err(error)),
         Ok((query, body)) => {
             let request = Parked { query: query.clone(), query_text, body, may_start: true };
@@ -155,10 +160,25 @@ async fn respond(api: &Api, parts: Parts, body: Incoming, remote: IpAddr) -> Res
     })
 }
 
-/// Parameters from the URL and from a form, and a JSON body where one has a meaning.
+/// Whether a browser sends this request for a page that is neither the console nor allowed. Any page can submit a form, and the
+/// browser adds the administrator's password.
+fn is_from_other_site(api: &Api, headers: &HeaderMap) -> bool {
+    let Some(origin) = text(headers, &header::ORIGIN) else { return false };
+    let is_allowed =
+        api.settings.cors.as_ref().is_some_and(|it| it.origin == "*" || it.origin == origin);
+    // Behind a proxy the hosts differ, and only the browser knows.
+    let is_own = text(headers, &HeaderName::from_static("sec-fetch-site")) == Some("same-origin")
+        || origin
+            .split_once("://")
+            .is_some_and(|(_, host)| Some(host) == text(headers, &header::HOST));
+    !is_allowed && !is_own
+}
+
+/// Parameters from the URL and from a form, and a JSON body where one has a meaning. Adds the form to `text`, which
+/// reviewers and the list of tasks show.
 async fn read_query(
     endpoint: Endpoint,
-    text: &str,
+    text: &mut String,
     headers: &HeaderMap,
     body: Incoming,
 ) -> Result<(Query, Option<TopicsBody>), ApiError> {
@@ -179,6 +199,8 @@ async fn read_query(
         let form = std::str::from_utf8(&bytes)
             .map_err(|_| ApiError::Parameter("the form is not UTF-8 text".into()))?;
         query.add(form)?;
+        text.push_str(if text.is_empty() { "" } else { "&" });
+        text.push_str(form);
         return Ok((query, None));
     }
     if !has_topics {

@@ -88,7 +88,10 @@ impl Api {
                 (200, progress(&task, wall_ms()))
             }
             TaskStatus::Planning => (202, progress(&task, wall_ms())),
-            TaskStatus::Failed { reason } => return Err(ApiError::Failed(reason.clone())),
+            TaskStatus::Failed { reason } => {
+                let again = "To begin again, first request a new plan with dryrun=true";
+                return Err(ApiError::Failed(format!("{reason} {again}")));
+            }
             TaskStatus::Executing | TaskStatus::Completed => (200, optimization_result(&task)),
         };
         Ok(ApiResponse { status, body, task: Some(task.id) })

@@ -20,6 +20,13 @@ pub(crate) struct TopicsBody {
     replication_factor: TopicsByFactor,
 }
 
+impl std::fmt::Display for TopicsBody {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let topics = &self.replication_factor.topic_by_replication_factor;
+        write!(f, "topics by replication factor: {topics:?}")
+    }
+}
+
 #[derive(Clone, Debug, Deserialize)]
 struct TopicsByFactor {
     topic_by_replication_factor: BTreeMap<u8, String>,
@@ -228,14 +235,14 @@ fn matching_topics(expression: &str, cluster: Option<&Cluster>) -> Result<Vec<St
         ApiError::Failed(super::error::not_enough_data(why))
     })?;
     let names = cluster.topics.iter().map(|topic| topic.name.as_str());
+    // `.*` must not take copies from the topics that Kafka and the balancer need. They can be named.
+    let names = names.filter(|name| !name.starts_with("__"));
     Ok(names.filter(|name| regex.is_match(name)).map(str::to_owned).collect())
 }
 
 /// A regular expression that must match the whole name.
 pub(crate) fn regex(expression: &str) -> Result<Regex, ApiError> {
-    let whole = format!("^(?:{expression})$");
-    Regex::new(&whole)
-        .map_err(|error| wrong(format!("{expression} is not a regular expression: {error}")))
+    crate::pattern::whole_name(expression).map_err(wrong)
 }
 
 #[cfg(test)]

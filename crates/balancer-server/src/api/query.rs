@@ -9,6 +9,8 @@ use std::str::FromStr;
 const PARAMETERS_MAX: usize = 100;
 /// Maximum length of all parameters, in bytes. An operation is saved with its parameters, in one record of 1 MB at most.
 const BYTES_MAX: usize = 200_000;
+/// For these, `false` is not the harmless value: it executes a plan, or another kind of plan.
+const STRICT_BOOLEANS: [&str; 2] = ["dryrun", "rebalance_disk"];
 
 /// Parameters by name, in lower case. If a name occurs several times, the first one counts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -38,8 +40,14 @@ impl Query {
         Ok(())
     }
 
-    /// Rejects parameters that the endpoint does not have.
+    /// Rejects parameters that the endpoint does not have, and typing errors that would move data.
     pub(crate) fn check(&self, endpoint: Endpoint) -> Result<(), ApiError> {
+        for name in STRICT_BOOLEANS {
+            let value = self.text(name).unwrap_or("false").trim();
+            if !["true", "false"].iter().any(|it| value.eq_ignore_ascii_case(it)) {
+                return Err(wrong(format!("{name} has the value {value}: write true or false")));
+            }
+        }
         let unknown: Vec<&str> =
             self.0.keys().map(String::as_str).filter(|name| !endpoint.accepts(name)).collect();
         if unknown.is_empty() {

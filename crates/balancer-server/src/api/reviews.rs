@@ -75,6 +75,12 @@ impl Reviews {
         now_ms: i64,
     ) -> Result<Value, ApiError> {
         let mut parked = self.parked(now_ms);
+        let is_over =
+            |it: &ParkedRequest| matches!(it.status, Status::Submitted | Status::Discarded);
+        let oldest = parked.iter().find(|(_, it)| is_over(it)).map(|(id, _)| *id);
+        if let Some(id) = oldest.filter(|_| parked.len() >= self.settings.requests_max) {
+            parked.remove(&id);
+        }
         if parked.len() >= self.settings.requests_max {
             return Err(ApiError::Failed(format!(
                 "{} requests wait for a review, and no more are kept: approve or discard some",
@@ -174,12 +180,13 @@ fn result(parked: &BTreeMap<u64, ParkedRequest>, ids: &[u64]) -> Value {
     let requests = ids.iter().filter_map(|id| Some((id, parked.get(id)?)));
     let requests: Vec<Value> = requests
         .map(|(id, it)| {
+            let body = it.request.body.as_ref().map(|it| format!(" with {it}")).unwrap_or_default();
             json!({
                 "Id": id,
                 "SubmitterAddress": it.client,
                 "SubmissionTimeMs": it.received_ms,
                 "Status": it.status.name(),
-                "EndpointWithParams": format!("{}?{}", it.endpoint.name(), it.request.query_text),
+                "EndpointWithParams": format!("{}?{}{body}", it.endpoint.name(), it.request.query_text),
                 "Reason": it.reason,
             })
         })

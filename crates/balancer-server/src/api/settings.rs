@@ -71,10 +71,30 @@ impl Default for ApiSettings {
 }
 
 impl ApiSettings {
+    /// Returns why the file with the users is not usable. Without it, the API cannot start.
+    pub fn check_accounts(&self) -> Result<(), String> {
+        self.accounts_file
+            .as_deref()
+            .map_or(Ok(()), |it| super::accounts::Accounts::load(it).map(drop))
+    }
+
     /// Reads the settings. Adds errors to `problems`.
     pub fn read(get: Lookup<'_>, problems: &mut Vec<Unusable>) -> ApiSettings {
         let text = |key: &str| get(key).filter(|value| !value.is_empty());
-        let is_on = |key: &str| get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        // A typing error must not switch a protection off.
+        let [has_tls, has_accounts, has_reviews, has_cors] = [
+            "webserver.ssl.enable",
+            "webserver.security.enable",
+            "two.step.verification.enabled",
+            "webserver.http.cors.enabled",
+        ]
+        .map(|key| {
+            let value = text(key).map_or(Ok(false), |it| it.to_lowercase().parse());
+            value.unwrap_or_else(|_| {
+                problems.push(Unusable::new(key, "expected true or false"));
+                false
+            })
+        });
         let mut settings = ApiSettings::default();
         if let Some(host) = text("webserver.http.address") {
             settings.host = host;
@@ -107,7 +127,7 @@ impl ApiSettings {
                 settings.prefix = "/".into();
             }
         }
-        if is_on("webserver.ssl.enable") {
+        if has_tls {
             let of_server = |key: &str| get(&format!("webserver.{key}"));
             let before = problems.len();
             let tls = TlsSettings::read(&of_server, problems);
@@ -122,7 +142,7 @@ impl ApiSettings {
             }
             settings.tls = Some(tls);
         }
-        if is_on("webserver.security.enable") {
+        if has_accounts {
             let key = "webserver.auth.credentials.file";
             settings.accounts_file = text(key).map(PathBuf::from);
             if settings.accounts_file.is_none() {
@@ -130,7 +150,7 @@ impl ApiSettings {
                 problems.push(Unusable::new(key, why));
             }
         }
-        if is_on("two.step.verification.enabled") {
+        if has_reviews {
             let retention = number(get, "two.step.purgatory.retention.time.ms", problems);
             let requests_max = number(get, "two.step.purgatory.max.requests", problems);
             settings.reviews = Some(ReviewSettings {
@@ -138,7 +158,7 @@ impl ApiSettings {
                 requests_max: requests_max.unwrap_or(25),
             });
         }
-        if is_on("webserver.http.cors.enabled") {
+        if has_cors {
             let or = |key: &str, default: &str| text(key).unwrap_or_else(|| default.to_owned());
             settings.cors = Some(CorsSettings {
                 origin: or("webserver.http.cors.origin", "*"),

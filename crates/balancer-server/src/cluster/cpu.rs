@@ -152,11 +152,19 @@ fn reported_cpu(value: &[u8]) -> Option<(NodeId, f64)> {
 fn exported_cpu(host: &str, port: u16) -> Option<f64> {
     let address = (host, port).to_socket_addrs().ok()?.next()?;
     let mut stream = TcpStream::connect_timeout(&address, READING).ok()?;
-    stream.set_read_timeout(Some(READING)).ok()?;
     stream.write_all(format!("GET /metrics HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes()).ok()?;
-    let mut page = String::new();
-    stream.take(PAGE_MAX_BYTES).read_to_string(&mut page).ok()?;
-    cpu_seconds(&page)
+    // One deadline for the whole page. Otherwise a slow exporter would keep a thread for each measurement.
+    let deadline = Instant::now() + READING;
+    let (mut page, mut buffer) = (Vec::new(), [0; 16 * 1024]);
+    while (page.len() as u64) < PAGE_MAX_BYTES {
+        // This fails if no time is left.
+        stream.set_read_timeout(Some(deadline.saturating_duration_since(Instant::now()))).ok()?;
+        match stream.read(&mut buffer).ok()? {
+            0 => break,
+            length => page.extend_from_slice(&buffer[..length]),
+        }
+    }
+    cpu_seconds(&String::from_utf8_lossy(&page))
 }
 
 fn cpu_seconds(page: &str) -> Option<f64> {

@@ -1,5 +1,6 @@
 //! Reads the cluster for the operations, including the configuration entries that they can set.
 
+use super::state::reassignments;
 use super::{
     BrokerInfo, BrokerLinks, ClusterState, OBSERVE_TIMEOUT, Reachable, StateReader, min_in_sync,
 };
@@ -84,6 +85,32 @@ impl Observer {
         self.read(entries, |id| listed.contains(id))
     }
 
+    /// Reads only the partitions that are being reassigned, and these configuration entries.
+    pub fn observe_moves(
+        &mut self,
+        entries: &BTreeSet<ConfigKey>,
+    ) -> Result<ObservedCluster, ClientError> {
+        let mut observed =
+            ObservedCluster { configs: self.configs(entries)?, ..Default::default() };
+        for topic in reassignments(&mut self.links)?.1.topics {
+            for it in topic.partitions {
+                let Ok(partition) = u32::try_from(it.partition_index) else { continue };
+                let replicas = NodeId::list(&it.replicas);
+                let stay =
+                    replicas.iter().copied().filter(|id| !it.removing_replicas.contains(&id.0));
+                let state = ObservedPartition {
+                    target: Some(stay.collect()),
+                    replicas,
+                    ..Default::default()
+                };
+                observed
+                    .partitions
+                    .insert(TopicPartition { topic: topic.name.to_string(), partition }, state);
+            }
+        }
+        Ok(observed)
+    }
+
     fn read(
         &mut self,
         entries: &BTreeSet<ConfigKey>,
@@ -103,20 +130,17 @@ impl Observer {
         }
         let mut observed = observed_cluster(&state);
         observed.listed = listed;
-        observed.configs = self.configs(entries, &state)?;
+        observed.configs = self.configs(entries)?;
         Ok((observed, state))
     }
 
-    fn configs(
-        &mut self,
-        entries: &BTreeSet<ConfigKey>,
-        state: &ClusterState,
-    ) -> Result<Configs, ClientError> {
+    fn configs(&mut self, entries: &BTreeSet<ConfigKey>) -> Result<Configs, ClientError> {
         let (topics, brokers) = resources(entries);
         let request = |resources| DescribeConfigsRequest { resources, ..Default::default() };
         let mut configs = Configs::new();
-        let topics = topics.into_iter().filter(|(name, _)| state.topics.contains_key(*name));
-        let topics: Vec<_> = topics.map(|(name, names)| resource(TOPIC, name, names)).collect();
+        // A topic that was deleted has an error instead of values.
+        let topics: Vec<_> =
+            topics.into_iter().map(|(name, names)| resource(TOPIC, name, names)).collect();
         if !topics.is_empty() {
             let timeout = OBSERVE_TIMEOUT * 3;
             let (_, response) = self.links.call_any(&request(topics), i16::MAX, timeout)?;
@@ -209,6 +233,9 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
     }
     for (broker, info) in &state.brokers {
         for disk in info.disks.iter().flatten() {
+            if disk.is_alive && !disk.is_cordoned {
+                observed.disks.entry(*broker).or_default().push(disk.path.clone());
+            }
             add_directories(&mut observed, *broker, &disk.path, &disk.replicas, false);
             add_directories(&mut observed, *broker, &disk.path, &disk.arriving, true);
         }

@@ -277,7 +277,20 @@ fn judge(code: i16, message: Option<KStr>, request: &KafkaRequest) -> KafkaRespo
                 | ErrorCode::NetworkException
         )
     );
-    if is_unclear { KafkaResponse::Missing(failure) } else { KafkaResponse::Refused(failure) }
+    let passes = matches!(
+        error,
+        Some(
+            ErrorCode::NotController
+                | ErrorCode::LeaderNotAvailable
+                | ErrorCode::ReplicaNotAvailable
+                | ErrorCode::PreferredLeaderNotAvailable
+        )
+    );
+    match (is_unclear, passes) {
+        (true, _) => KafkaResponse::Missing(failure),
+        (false, true) => KafkaResponse::NotSent(failure),
+        (false, false) => KafkaResponse::Refused(failure),
+    }
 }
 
 fn partition_of(request: &KafkaRequest) -> (&str, i32) {
@@ -355,6 +368,7 @@ mod tests {
                     partition_response(0, ErrorCode::NoReassignmentInProgress),
                     partition_response(1, ErrorCode::InvalidReplicaAssignment),
                     partition_response(2, ErrorCode::RequestTimedOut),
+                    partition_response(4, ErrorCode::NotController),
                 ],
                 ..Default::default()
             }],
@@ -366,5 +380,6 @@ mod tests {
         assert!(matches!(result(KafkaRequest::Move(to(1))), KafkaResponse::Refused(_)));
         assert!(matches!(result(KafkaRequest::Move(to(2))), KafkaResponse::Missing(_)));
         assert!(matches!(result(KafkaRequest::Move(to(3))), KafkaResponse::Missing(_)));
+        assert!(matches!(result(KafkaRequest::Move(to(4))), KafkaResponse::NotSent(_)));
     }
 }

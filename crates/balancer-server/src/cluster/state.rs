@@ -6,7 +6,8 @@ use quorate_client::{ClientError, host_port};
 use quorate_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use quorate_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
-    ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, MetadataRequest,
+    MetadataResponse,
 };
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,8 @@ pub struct DiskInfo {
     pub path: String,
     /// Whether the broker can use it.
     pub is_alive: bool,
+    /// Whether an administrator has cordoned it. If all directories of a broker are, Kafka refuses to give it replicas.
+    pub is_cordoned: bool,
     /// The capacity for Kafka in bytes, including the replicas that are already there; `None` if unknown.
     pub capacity: Option<u64>,
     /// The replicas by topic and partition, with their sizes in bytes.
@@ -88,6 +91,17 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
+    /// Brokers whose log directories are all cordoned.
+    pub fn cordoned(&self) -> Vec<NodeId> {
+        let is_cordoned = |disks: &Vec<DiskInfo>| {
+            disks.iter().any(|it| it.is_cordoned)
+                && disks.iter().all(|it| it.is_cordoned || !it.is_alive)
+        };
+        let cordoned =
+            self.brokers.iter().filter(|(_, it)| it.disks.as_ref().is_some_and(is_cordoned));
+        cordoned.map(|(id, _)| *id).collect()
+    }
+
     /// Whether a broker has replicas, or will get some.
     pub fn has_replicas(&self, broker: NodeId) -> bool {
         let mut partitions = self.topics.values().flat_map(|it| &it.partitions);
@@ -106,14 +120,7 @@ impl StateReader {
     pub fn read(&self, links: &mut BrokerLinks) -> Result<ClusterState, ClientError> {
         // The reassignments are read first, from the controller. If one completes before the metadata is read, it
         // only looks as if it were still in progress.
-        let request = ListPartitionReassignmentsRequest {
-            timeout_ms: OBSERVE_TIMEOUT.as_millis() as i32,
-            topics: None,
-            ..Default::default()
-        };
-        let (responder, moving) = links.call_any(&request, i16::MAX, OBSERVE_TIMEOUT * 3)?;
-        let what = || "list partition reassignments".to_owned();
-        ClientError::check(what, moving.error_code, moving.error_message.as_ref())?;
+        let (responder, moving) = reassignments(links)?;
         let request = MetadataRequest {
             topics: None,
             allow_auto_topic_creation: false,
@@ -169,6 +176,21 @@ impl StateReader {
         }
         listed
     }
+}
+
+/// All reassignments, and the broker that has responded.
+pub(super) fn reassignments(
+    links: &mut BrokerLinks,
+) -> Result<(NodeId, ListPartitionReassignmentsResponse), ClientError> {
+    let request = ListPartitionReassignmentsRequest {
+        timeout_ms: OBSERVE_TIMEOUT.as_millis() as i32,
+        topics: None,
+        ..Default::default()
+    };
+    let (responder, moving) = links.call_any(&request, i16::MAX, OBSERVE_TIMEOUT * 3)?;
+    let what = || "list partition reassignments".to_owned();
+    ClientError::check(what, moving.error_code, moving.error_message.as_ref())?;
+    Ok((responder, moving))
 }
 
 /// The brokers, and whether the fenced ones are among them.
@@ -251,6 +273,7 @@ fn disk(dir: DescribeLogDirsResult) -> DiskInfo {
     let mut disk = DiskInfo {
         path: dir.log_dir.to_string(),
         is_alive: dir.error_code == ErrorCode::None.code(),
+        is_cordoned: dir.is_cordoned,
         ..Default::default()
     };
     let mut stored = 0;

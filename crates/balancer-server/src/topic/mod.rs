@@ -15,6 +15,7 @@ pub use shared::SharedTopic;
 pub use writer::TopicWriter;
 
 use crate::clock::wall_ms;
+use quorate_base::Uuid;
 use quorate_client::records::TopicRecord;
 use quorate_client::{Brokers, ClientError, NewTopic, Options};
 use quorate_operations::{Failure, OPERATIONS_TOPIC as TOPIC, Record};
@@ -25,8 +26,10 @@ use std::time::{Duration, Instant};
 
 /// The time between two attempts, after a temporary error of Kafka.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// Keys and values in one batch, before compression. Kafka accepts 1 MB unless it is configured otherwise.
+const BATCH_BYTES: usize = 256 * 1024;
 /// Three replicas are enough to lose any one broker.
-const REPLICAS_MAX: usize = 3;
+pub(crate) const REPLICAS_MAX: usize = 3;
 
 fn partition() -> (String, i32) {
     (TOPIC.to_owned(), 0)
@@ -48,14 +51,19 @@ fn metadata(brokers: &Brokers, name: &str) -> Result<Option<MetadataResponseTopi
     Ok(brokers.call_any(request)?.topics.into_iter().next())
 }
 
+/// The id of a topic. `None`: it does not exist.
+fn topic_id(brokers: &Brokers, name: &str) -> Result<Option<Uuid>, ClientError> {
+    let topic = metadata(brokers, name)?.unwrap_or_default();
+    if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        return Ok(None);
+    }
+    ClientError::check(|| format!("metadata of topic {name}"), topic.error_code, None)?;
+    Ok(Some(topic.topic_id))
+}
+
 /// Whether the topic exists.
 fn exists(brokers: &Brokers, name: &str) -> Result<bool, ClientError> {
-    let code = metadata(brokers, name)?.map_or(ErrorCode::None.code(), |it| it.error_code);
-    if code == ErrorCode::UnknownTopicOrPartition.code() {
-        return Ok(false);
-    }
-    ClientError::check(|| format!("metadata of topic {name}"), code, None)?;
-    Ok(true)
+    Ok(topic_id(brokers, name)?.is_some())
 }
 
 /// Creates the topic if it does not exist. With three brokers, the topic survives the loss of one of them, because
@@ -94,6 +102,24 @@ fn encode(records: &[Record]) -> Vec<TopicRecord> {
         ..Default::default()
     };
     encoded.map(record).collect()
+}
+
+/// Groups records for one request each. A request for each record takes seconds if a cluster has hundreds of brokers.
+fn batches(records: &[TopicRecord]) -> Vec<&[TopicRecord]> {
+    let bytes = |it: &TopicRecord| {
+        [&it.key, &it.value].into_iter().flatten().map(|it| it.len()).sum::<usize>()
+    };
+    let mut batches = Vec::new();
+    let (mut start, mut size) = (0, 0);
+    for (at, record) in records.iter().enumerate() {
+        if at > start && size + bytes(record) > BATCH_BYTES {
+            batches.push(&records[start..at]);
+            (start, size) = (at, 0);
+        }
+        size += bytes(record);
+    }
+    batches.extend((start < records.len()).then(|| &records[start..]));
+    batches
 }
 
 fn failure(error: &ClientError) -> Failure {
@@ -140,5 +166,23 @@ fn retry_while<T>(
             }
             result => return result,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_records_share_a_request() {
+        let record =
+            |bytes| TopicRecord { value: Some(vec![0; bytes].into()), ..Default::default() };
+        let lengths = |sizes: &[usize]| {
+            let records: Vec<TopicRecord> = sizes.iter().copied().map(record).collect();
+            batches(&records).iter().map(|it| it.len()).collect::<Vec<_>>()
+        };
+        assert_eq!(lengths(&[30; 1000]), [1000]);
+        assert_eq!(lengths(&[BATCH_BYTES + 1, 1, BATCH_BYTES - 1, 1]), [1, 2, 1]);
+        assert!(lengths(&[]).is_empty());
     }
 }

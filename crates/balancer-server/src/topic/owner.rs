@@ -3,7 +3,8 @@
 
 use super::coordinators::disagreement;
 use super::{
-    TOPIC, connect, create_compacted, encode, failure, is_temporary, partition, retry, retry_while,
+    TOPIC, batches, connect, create_compacted, encode, failure, is_temporary, partition, retry,
+    retry_while,
 };
 use quorate_client::records::{Compression, Producer};
 use quorate_client::{ClientError, Options};
@@ -81,9 +82,9 @@ impl OwnerWriter {
             return WriteResult::Failed(Failure { why });
         };
         // Without a commit, none of the records will ever be visible.
-        let sent = encode(records).into_iter().try_for_each(|record| {
-            retry(deadline, || producer.send(&partition(), std::slice::from_ref(&record))).map(drop)
-        });
+        let sent = batches(&encode(records))
+            .into_iter()
+            .try_for_each(|batch| retry(deadline, || producer.send(&partition(), batch)).map(drop));
         match sent.and_then(|()| producer.commit()) {
             Ok(()) => {
                 self.producer = Some(producer);

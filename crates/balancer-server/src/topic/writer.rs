@@ -1,6 +1,6 @@
 //! Records that every process can write.
 
-use super::{TOPIC, connect, create_compacted, encode, failure, partition, retry};
+use super::{TOPIC, batches, connect, create_compacted, encode, failure, partition, retry};
 use quorate_client::records::{Compression, Producer};
 use quorate_client::{ClientError, Options};
 use quorate_operations::{Record, WriteResult};
@@ -30,11 +30,8 @@ impl TopicWriter {
             Ok(producer) => producer,
             Err(error) => return WriteResult::Failed(failure(&error)),
         };
-        for (number, record) in encode(records).into_iter().enumerate() {
-            // Uses one batch per record, because all records together may exceed the maximum size of a batch.
-            let written =
-                retry(deadline, || producer.send(&partition(), std::slice::from_ref(&record)));
-            match written {
+        for (number, batch) in batches(&encode(records)).into_iter().enumerate() {
+            match retry(deadline, || producer.send(&partition(), batch)) {
                 Ok(_) => {}
                 Err(error) if number == 0 && is_refused(&error) => {
                     return WriteResult::Failed(failure(&error));

@@ -53,7 +53,7 @@ impl Fixture {
         fixture
     }
 
-    /// Opens the port again, with the same number.
+    /// Opens a port again. Another test may have got the old one meanwhile.
     pub async fn open(&mut self) {
         let server = ApiServer::start(
             self.settings.clone(),
@@ -64,8 +64,14 @@ impl Fixture {
         );
         let server = server.await.expect("the API starts");
         self.client.address = Some(server.address());
-        self.settings.port = server.address().port();
         self.server = Some(server);
+    }
+
+    /// After a request that had to run out of time, the others get all the time that a slow machine needs.
+    pub async fn be_patient(&mut self) {
+        self.close().await;
+        self.settings.wait_max = settings().wait_max;
+        self.open().await;
     }
 
     /// Closes the port.

@@ -198,11 +198,14 @@ async fn run(kafka: Arc<Mutex<Kafka>>, mut pending: mpsc::Receiver<PendingReques
                         events.push_back(Event::Written(Waiter::Executor, WriteResult::Written));
                     }
                     Action::TakeOver => events.push_back(Event::TakenOver(Ok(()))),
-                    Action::Observe(..) => {
+                    Action::Observe(..) | Action::ObserveMoves(_) => {
                         events.push_back(Event::Observed(Ok(kafka.observe())));
                     }
                     Action::Plan(number, parameters, _) => {
                         events.push_back(Event::Planned(number, kafka.plan(&parameters)));
+                    }
+                    Action::Inspect(number) => {
+                        events.push_back(Event::Inspected(number, Ok(kafka.cluster.clone())));
                     }
                     Action::Send(requests) => {
                         requests.iter().for_each(|request| kafka.change(request));

@@ -191,11 +191,11 @@ impl<'a> Board<'a> {
         (((self.random.next_u64() >> 32) * bound as u64) >> 32) as usize
     }
 
-    /// A random broker that can get replicas.
+    /// A random broker that can get replicas. `None`: there is none.
     #[inline]
-    pub(crate) fn receiver(&mut self) -> BrokerIndex {
+    pub(crate) fn receiver(&mut self) -> Option<BrokerIndex> {
         let at = self.below(self.problem.receivers.len());
-        self.problem.receivers[at]
+        self.problem.receivers.get(at).copied()
     }
 
     /// The slots in a broker's list. Some of them may have left the broker.

@@ -29,7 +29,7 @@ impl Board<'_> {
         let before: f32 = self.penalties.iter().sum();
         let Some(slot) = self.draw(broker) else { return };
         let partition = self.partition(slot);
-        let to = self.receiver();
+        let Some(to) = self.receiver() else { return };
         let load = self.load(partition, self.leads(partition, slot));
         if !self.suits(slot, partition, to, &load) {
             return;

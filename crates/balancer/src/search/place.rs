@@ -35,7 +35,7 @@ impl Board<'_> {
             let mut best: Option<(Fit, BrokerIndex)> = None;
             if receivers.len() > TARGETS {
                 for _ in 0..TARGETS {
-                    let to = self.receiver();
+                    let Some(to) = self.receiver() else { break };
                     self.look_at_place(*slot, to, &mut best);
                 }
             }

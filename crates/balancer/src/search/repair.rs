@@ -97,7 +97,7 @@ impl Board<'_> {
         let gain_here = self.penalties[usize::from(broker)] - self.penalty_with(broker, &left);
         let least_cost = self.least_cost(slot, partition);
         for _ in 0..targets {
-            let to = self.receiver();
+            let Some(to) = self.receiver() else { break };
             // The target cannot gain more than its whole penalty.
             if gain_here + self.penalties[usize::from(to)] > best.value * least_cost {
                 self.look_at_move(slot, partition, to, &load, gain_here, best);

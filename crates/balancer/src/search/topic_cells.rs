@@ -144,9 +144,10 @@ impl Board<'_> {
                 self.penalties[usize::from(cell.broker)] - self.penalty_with(cell.broker, &left);
             for target in 0..TARGETS {
                 let to = match needy.len() {
-                    from if from > 0 && target % 2 == 0 => needy[self.below(from)],
+                    from if from > 0 && target % 2 == 0 => Some(needy[self.below(from)]),
                     _ => self.receiver(),
                 };
+                let Some(to) = to else { break };
                 self.evaluations -= 1;
                 let after = plus(&self.figures[usize::from(to)], &load);
                 let gain =

@@ -41,14 +41,10 @@ impl Direct {
 
     /// Requests an execution and waits until it has ended.
     pub fn run(&self, wanted: &Wanted, parsed: &Parsed) -> Result<(), Failure> {
-        let throttle = parsed.value("throttle").map(|it| super::wanted::number("throttle", it));
-        let throttle: Option<f64> = throttle.transpose()?;
         let topics = parsed.value("exclude").map(|it| it.split(',').map(regex_lite::escape));
         let excluded_topics = topics.map(|it| it.collect::<Vec<_>>().join("|"));
-        let limits = MoveLimits {
-            throttle_bytes_per_second: throttle.map(|mb| (mb * 1024.0 * 1024.0) as u64),
-            ..Default::default()
-        };
+        let limits =
+            MoveLimits { throttle_bytes_per_second: wanted.throttle, ..Default::default() };
         let parameters = Parameters {
             request: wanted.request.clone(),
             excluded_topics,
@@ -60,7 +56,9 @@ impl Direct {
         };
         let call = call(parameters, "quorate balance run");
         // With a new plan, it is not a repetition of a task that was stopped, or has failed.
-        self.propose(call.clone())?;
+        let excluded =
+            self.propose(call.clone())?.report.unwrap_or_default().summary.excluded_topics;
+        wanted.check_excluded(|topic| excluded.contains(topic))?;
         let task = self.start(call)?;
         outln!("task {}", task.id);
         if let Some(report) = &task.report {

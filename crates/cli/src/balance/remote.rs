@@ -89,18 +89,15 @@ impl Remote {
             let topics: Vec<String> = topics.split(',').map(regex_lite::escape).collect();
             path.push_str(&format!("&excluded_topics={}", escaped(&topics.join("|"))));
         }
-        if let Some(limit) = parsed.value("throttle") {
-            let mb: f64 = super::wanted::number("throttle", limit)?;
-            path.push_str(&format!("&replication_throttle={:.0}", mb * 1024.0 * 1024.0));
+        if let Some(bytes) = wanted.throttle {
+            path.push_str(&format!("&replication_throttle={bytes}"));
         }
-        let run = format!("{path}&dryrun=false");
-        let mut response = self.send(true, &run)?;
-        let task = self.task(response.task.as_deref().unwrap_or_default())?;
-        if task["Status"] == "CompletedWithError" {
-            // The request repeats a task that was stopped, or has failed. With a new plan, it is another one.
-            self.send(true, &format!("{path}&dryrun=true"))?;
-            response = self.send(true, &run)?;
+        // With a new plan, it is not a repetition of an earlier task.
+        let plan = self.send(true, &format!("{path}&dryrun=true"))?.body;
+        if let Some(excluded) = plan["summary"]["excludedTopics"].as_array() {
+            wanted.check_excluded(|topic| excluded.iter().any(|it| it == topic.as_str()))?;
         }
+        let response = self.send(true, &format!("{path}&dryrun=false"))?;
         let task = response.task.unwrap_or_default();
         outln!("task {task}");
         let load = |name: &str| shares(&response.body[name]);

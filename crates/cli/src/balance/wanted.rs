@@ -24,6 +24,8 @@ pub struct Wanted {
     pub request: Request,
     pub exclusions: Exclusions,
     pub settings: Settings,
+    /// Bytes per second that moves may use on each broker.
+    pub throttle: Option<u64>,
 }
 
 impl Wanted {
@@ -48,7 +50,33 @@ impl Wanted {
         if let Some(gb) = parsed.value("max-data") {
             exclusions.data_max_mb = Some(number::<f64>("max-data", gb)? * 1024.0);
         }
-        Ok(Wanted { request: request(parsed)?, exclusions, settings })
+        let throttle = parsed.value("throttle").map(throttle).transpose()?;
+        let request = request(parsed)?;
+        let empties = matches!(request, Request::RemoveBrokers(_) | Request::RemoveDisks(_));
+        if empties && exclusions.data_max_mb.is_some() {
+            let why =
+                "--max-data cannot limit a removal, because everything must move: use --relieve";
+            return Err(Failure::usage(why.to_owned()));
+        }
+        Ok(Wanted { request, exclusions, settings, throttle })
+    }
+
+    /// Fails if a plan does not exclude all topics of `--exclude`. After a typing error, the real topic would move.
+    pub fn check_excluded(&self, is_excluded: impl Fn(&String) -> bool) -> Result<(), Failure> {
+        match self.exclusions.topics.iter().find(|it| !is_excluded(it)) {
+            Some(topic) => {
+                Err(Failure::failed(format!("--exclude: the cluster has no topic {topic}")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// With a rate of 0, an operation would never end.
+fn throttle(mb: &str) -> Result<u64, Failure> {
+    match number::<f64>("throttle", mb)? * 1024.0 * 1024.0 {
+        bytes if (1.0..1e18).contains(&bytes) => Ok(bytes as u64),
+        _ => Err(Failure::usage(format!("--throttle {mb}: expected more than 0 MB per second"))),
     }
 }
 

@@ -66,13 +66,16 @@ impl Balancer {
     pub fn signal_worker(&self, signal: &str) -> TestResult<()> {
         let parent = self.process.pid();
         let children = format!("/proc/{parent}/task/{parent}/children");
-        let child = std::fs::read_to_string(&children);
-        let child = child.map_err(|error| Failure(format!("{children}: {error}")))?;
-        let child = child.split_whitespace().next().unwrap_or_default().to_owned();
-        ensure!(!child.is_empty(), "the balancer has no child process");
-        let status = Command::new("kill").args([signal, &child]).status();
-        ensure!(status.is_ok_and(|it| it.success()), "kill {signal} {child} failed");
-        Ok(())
+        // If its timer has just killed the child, the parent starts the next one within a second.
+        wait_for("the balancer has a child process", DEADLINE, || {
+            let child = std::fs::read_to_string(&children);
+            let child = child.map_err(|error| Failure(format!("{children}: {error}")))?;
+            let child = child.split_whitespace().next().unwrap_or_default();
+            ensure!(!child.is_empty(), "it has none");
+            let status = Command::new("kill").args([signal, child]).status();
+            ensure!(status.is_ok_and(|it| it.success()), "kill {signal} {child} failed");
+            Ok(())
+        })
     }
 
     /// Stops it like a service manager does.
@@ -226,6 +229,24 @@ pub fn partitions_on(cluster: &Cluster, broker: i32, seen_by: i32) -> TestResult
         found.extend(on_it.map(|it| format!("{name}-{}", it.partition_index)));
     }
     Ok(found)
+}
+
+/// Waits until broker 1 shows no replica on a broker. It may learn that later than the balancer.
+pub fn await_empty(cluster: &Cluster, broker: i32) -> TestResult<()> {
+    wait_for(&format!("broker {broker} has no replicas"), DEADLINE, || {
+        let left = partitions_on(cluster, broker, 1)?;
+        ensure!(left.is_empty(), "it still has {left:?}");
+        Ok(())
+    })
+}
+
+/// Waits until these brokers show exactly these [`throttles`]. Each of them learns of a change at its own time.
+pub fn await_throttles(cluster: &Cluster, brokers: &[i32], expected: &[String]) -> TestResult<()> {
+    wait_for(&format!("the throttles are {expected:?}"), DEADLINE, || {
+        let throttles = throttles(cluster, brokers)?;
+        ensure!(throttles == expected, "they are {throttles:?}");
+        Ok(())
+    })
 }
 
 /// Dynamic replication throttles of the brokers and topics, as `RESOURCE NAME=VALUE`.

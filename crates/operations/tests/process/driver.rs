@@ -32,6 +32,8 @@ pub struct Driver {
     pub coordinator: Coordinator,
     /// Brokers are too busy for new connections.
     pub is_busy: bool,
+    /// The last look before a request takes too long.
+    pub is_slow: bool,
     /// Responses that Kafka gives instead of success.
     pub refuses: Option<String>,
     pub has_exited: bool,
@@ -107,6 +109,7 @@ impl Driver {
             is_unwritable: false,
             coordinator: Coordinator::Works,
             is_busy: false,
+            is_slow: false,
             refuses: None,
             has_exited: false,
             restrictions: Restrictions::default(),
@@ -235,6 +238,16 @@ impl Driver {
                 self.restrictions = restrictions;
                 Event::Planned(number, self.make_plan(&parameters))
             }
+            Action::ObserveMoves(_) if self.is_slow => {
+                Event::Observed(Err(Failure { why: "no response in time".to_owned() }))
+            }
+            Action::ObserveMoves(entries) => {
+                let ObservedCluster { mut partitions, mut configs, .. } = self.cluster.clone();
+                partitions.retain(|_, it| it.target.is_some());
+                configs.retain(|key, _| entries.contains(key));
+                Event::Observed(Ok(ObservedCluster { partitions, configs, ..Default::default() }))
+            }
+            Action::Inspect(number) => Event::Inspected(number, Ok(self.cluster.clone())),
             Action::Send(requests) => {
                 let responses = requests.iter().map(|it| self.execute_request(it)).collect();
                 self.sent.extend(requests);
@@ -289,7 +302,7 @@ impl Driver {
             to: to.clone(),
             leader: None,
             directories: BTreeMap::new(),
-            elects_leader: false,
+            elects_leader: parameters.request == Request::PreferredLeaders,
             bytes: 5 * 1024 * 1024,
         });
         let mut report = Report::default();

@@ -2,6 +2,9 @@
 #![forbid(unsafe_code)]
 
 mod driver;
+mod obstacles;
+mod outdated;
+mod pacing;
 mod rebuild;
 
 use driver::{Coordinator, Driver, call, partition};

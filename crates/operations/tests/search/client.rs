@@ -36,14 +36,15 @@ pub fn client_steps(world: &World, out: &mut Steps<'_>) {
         return repeat(world, out);
     }
     match world.client.step {
-        Step::Propose => propose(world, out, true),
-        Step::Approve => approve(world, out),
+        Step::Propose if out.scenario.proposes => propose(world, out, true),
+        Step::Propose | Step::Approve => approve(world, out),
         Step::Poll(task) => poll(world, task, out),
         Step::Finished(task) => {
             let mut next = world.clone();
             let is_removed =
                 out.scenario.operations[index] && world.client.completed.contains_key(&task);
-            if is_removed && !world.cluster.gone.contains(&DRAINED) {
+            let is_needed = out.scenario.operations[index..].contains(&false);
+            if is_removed && !is_needed && !world.cluster.gone.contains(&DRAINED) {
                 next.cluster.alive.remove(&DRAINED);
                 next.cluster.gone.insert(DRAINED);
                 return out.add(next, "the client deletes the drained broker", 0, true);
@@ -81,10 +82,31 @@ fn approve(world: &World, out: &mut Steps<'_>) {
     }
     let mut approved = world.clone();
     approved.client.approved.extend(world.client.seen);
+    let planned = world.client.seen.map_or(&[][..], |seen| world.moves(seen));
+    let is_outdated = planned.iter().any(|planned| {
+        let it = &world.cluster.partitions[&planned.partition];
+        it.target.is_none() && it.replicas.iter().any(|id| !planned.from.contains(id))
+    });
+    let is_dead = |id: &NodeId| !world.cluster.alive.contains(id);
+    // A late request may undo a removal.
+    let is_undone = out.scenario.is_late
+        && world.cluster.holds(DRAINED)
+        && world.operations().any(|(_, it)| {
+            Some(it.proposal) == world.client.seen && it.phase == OperationPhase::Completed
+        });
+    approved.client.has_approved_outdated |=
+        is_outdated || is_undone || planned.iter().any(|it| it.receivers().iter().any(is_dead));
     slow_request(&approved, &request, false, out);
     let mut next = approved;
     match serve(out.scenario, &mut next, &request, false, Until::Response) {
         Served::Response(Ok(ClientResponse::Task(task))) => {
+            let approves_seen = !world.log.contains_key(&Key::Approval(task.id))
+                && matches!(next.log.get(&Key::Approval(task.id)),
+                    Some((_, Record::Approval(_, it))) if Some(it.proposal) == world.client.seen);
+            if is_outdated && approves_seen {
+                let fault = Some(Fault::OutdatedPlanApproved);
+                return out.add_with(next, "the client approves", 0, true, fault);
+            }
             // The response is lost: the client repeats its request.
             if next.log != world.log {
                 out.add(next.clone(), "the client approves and does not learn it", 0, true);
@@ -238,6 +260,7 @@ fn go_on(
                 Action::Plan(number, parameters, _) => {
                     Event::Planned(number, plan(world, &parameters, prefers_high))
                 }
+                Action::Inspect(number) => Event::Inspected(number, Ok(world.cluster.observe())),
                 Action::Write(_, records) if until == Until::Write => {
                     let next = SlowStep::Write(records);
                     return Served::Slow(Box::new(Slow { process, number, prefers_high, next }));

@@ -8,6 +8,10 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub enum Fault {
     OtherPlanExecuted,
+    /// A plan was approved although a partition of it has other replicas now.
+    OutdatedPlanApproved,
+    /// A move was decided although its new broker was seen to be dead or gone.
+    TargetNotRunning,
     OperationForgotten,
     CompletedTooEarly,
     LeaderOrDiskForgotten,
@@ -64,6 +68,34 @@ fn has_details(scenario: &Scenario, world: &World, operation: &Operation) -> boo
     })
 }
 
+/// The client has approved this plan, or it replaces one that was no longer valid, and says so.
+fn is_approved(scenario: &Scenario, world: &World, proposal: TaskId) -> bool {
+    let says_so = match world.log.get(&Key::Proposal(proposal)) {
+        Some((_, Record::Proposal(_, it))) => {
+            it.report.summary.notes.iter().any(|note| note.contains("no longer valid"))
+        }
+        _ => false,
+    };
+    !scenario.proposes
+        || world.client.approved.contains(&proposal)
+        || says_so && world.client.has_approved_outdated
+}
+
+/// Whether these records of the owner request a replica on a broker that is not running.
+pub fn has_dead_target(world: &World, records: &[Record]) -> bool {
+    let owners = records.iter().filter_map(|it| match it {
+        Record::Owner(owner) => Some(owner),
+        _ => None,
+    });
+    owners.flat_map(|it| &it.next).any(|request| match request {
+        KafkaRequest::Move(it) => it.to.iter().any(|id| {
+            !world.cluster.alive.contains(id)
+                && !world.cluster.partitions[&it.partition].replicas.contains(id)
+        }),
+        _ => false,
+    })
+}
+
 /// What is wrong with a record of the owner. `world` does not have it yet.
 pub fn check_record(scenario: &Scenario, world: &World, record: &Record) -> Option<Fault> {
     let Record::Operation(id, new) = record else { return None };
@@ -76,6 +108,15 @@ pub fn check_record(scenario: &Scenario, world: &World, record: &Record) -> Opti
             return Some(Fault::ProgressDecreased);
         }
     }
+    // It takes its own move for that of another administrator. A repair of the internal topic counts as one.
+    let is_own = |it: &ChangedTarget| {
+        it.reason.contains("has reassigned it")
+            && it.partition != own_topic()
+            && !world.cluster.partitions[&it.partition].is_foreign
+    };
+    if !scenario.is_late && new.changed.iter().any(is_own) {
+        return Some(Fault::OtherPlanExecuted);
+    }
     if old.map(|old| old.phase) == Some(new.phase) {
         return None;
     }
@@ -86,7 +127,7 @@ pub fn check_record(scenario: &Scenario, world: &World, record: &Record) -> Opti
         *partition != own_topic() && matches!(it.target, Some((_, By::Balancer))) || is_copying
     });
     match new.phase {
-        OperationPhase::Running if !world.client.approved.contains(&new.proposal) => {
+        OperationPhase::Running if !is_approved(scenario, world, new.proposal) => {
             Some(Fault::OtherPlanExecuted)
         }
         OperationPhase::Completed if !is_done(world, *id, new) => Some(Fault::CompletedTooEarly),
@@ -112,12 +153,17 @@ pub fn check_record(scenario: &Scenario, world: &World, record: &Record) -> Opti
 
 /// What is wrong with a state, whatever led to it.
 pub fn check_state(scenario: &Scenario, world: &World) -> Option<Fault> {
+    if world.has_dead_target {
+        return Some(Fault::TargetNotRunning);
+    }
     for (task, index) in &world.client.completed {
         match world.operation(*task) {
             Some(operation) if operation.phase == OperationPhase::Completed => {}
             _ => return Some(Fault::FinishedChanged),
         }
-        if scenario.operations[*index] && world.cluster.holds(DRAINED) {
+        let is_added_again =
+            scenario.operations.iter().take(world.client.index + 1).skip(*index).any(|it| !it);
+        if !is_added_again && world.cluster.holds(DRAINED) {
             return Some(Fault::DrainedBrokerFilled);
         }
     }

@@ -127,6 +127,20 @@ fn addition_then_removal_survive_dying_broker() {
     both_are_correct(2, Faults { takeovers: 1, brokers: 1, ..Faults::default() });
 }
 
+/// Equal requests follow each other, as those of Strimzi's topic operator do.
+fn there_and_back() -> Scenario {
+    let operations = vec![REMOVE, ADD, REMOVE];
+    Scenario { operations, proposes: false, partitions: 1, processes: 1, ..Scenario::default() }
+}
+
+#[test]
+fn equal_request_runs_again_after_another_operation() {
+    is_correct(
+        &Scenario { faults: Faults { crashes: 1, ..Faults::default() }, ..there_and_back() },
+        &[],
+    );
+}
+
 #[test]
 fn leaders_and_disks_change_whatever_happens() {
     let details = |faults| {
@@ -208,6 +222,9 @@ fn every_missing_rule_is_found() {
         },
         one(Mutant::RepeatsOperations, Faults { repeats: 1, ..none }),
         one(Mutant::RunsAnyPlan, none),
+        one(Mutant::RunsOutdatedPlan, Faults { other_moves: 1, ..none }),
+        one(Mutant::MovesToAnyBroker, Faults { brokers: 1, ..none }),
+        Scenario { mutant: Some(Mutant::TrustsOldResults), ..there_and_back() },
         one(Mutant::ApprovesNewest, slow),
         Scenario {
             operations: both(),

@@ -1,7 +1,7 @@
 //! The steps that are possible in a state.
 
 use crate::client::client_steps;
-use crate::faults::{Fault, check_record, check_state, execute};
+use crate::faults::{Fault, check_record, check_state, execute, has_dead_target};
 use crate::world::*;
 use quorate_base::{NodeId, Time};
 use quorate_operations::*;
@@ -79,8 +79,20 @@ pub fn run(world: &mut World, slot: usize, time: Time, event: Event) {
                     cluster.configs.retain(|key, _| entries.contains(key));
                     events.push(Event::Observed(Ok(cluster)));
                 }
+                Action::ObserveMoves(entries) => {
+                    it.is_overtaken = false;
+                    let ObservedCluster { mut partitions, mut configs, .. } =
+                        world.cluster.observe();
+                    partitions.retain(|_, it| it.target.is_some());
+                    configs.retain(|key, _| entries.contains(key));
+                    let cluster = ObservedCluster { partitions, configs, ..Default::default() };
+                    events.push(Event::Observed(Ok(cluster)));
+                }
                 Action::TakeOver => it.pending = Pending::TakeOver,
-                Action::WriteAsOwner(records) => it.pending = Pending::Write(records),
+                Action::WriteAsOwner(records) => {
+                    world.has_dead_target |= has_dead_target(world, &records);
+                    it.pending = Pending::Write(records);
+                }
                 Action::Send(requests) => it.pending = Pending::Send(requests),
                 Action::StartTimer => it.has_timer = true,
                 // After a request it stops only when the request was sent.

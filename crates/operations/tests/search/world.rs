@@ -117,6 +117,8 @@ pub struct Client {
     pub seen: Option<TaskId>,
     /// The plans that it approved.
     pub approved: BTreeSet<TaskId>,
+    /// It has approved a plan after something else had changed the cluster.
+    pub has_approved_outdated: bool,
     /// Tasks that were reported as completed, with their operation.
     pub completed: BTreeMap<TaskId, usize>,
     /// Tasks that it wanted to stop.
@@ -157,6 +159,8 @@ pub struct World {
     pub cluster: Cluster,
     pub client: Client,
     pub faults: Faults,
+    /// See [`crate::faults::Fault::TargetNotRunning`].
+    pub has_dead_target: bool,
 }
 
 /// What a run explores.
@@ -164,6 +168,8 @@ pub struct World {
 pub struct Scenario {
     /// Whether each operation removes the drained broker; otherwise it adds it.
     pub operations: Vec<bool>,
+    /// The client requests a plan before each run. Otherwise it only runs, and operations of the same kind are equal requests.
+    pub proposes: bool,
     pub processes: usize,
     pub partitions: usize,
     /// The internal topic is on this cluster too, and can become unwritable.
@@ -183,6 +189,7 @@ impl Default for Scenario {
     fn default() -> Scenario {
         Scenario {
             operations: vec![true],
+            proposes: true,
             processes: 2,
             partitions: 2,
             has_own_topic: false,
@@ -270,10 +277,12 @@ impl Scenario {
                 step: Step::Propose,
                 seen: None,
                 approved: BTreeSet::new(),
+                has_approved_outdated: false,
                 completed: BTreeMap::new(),
                 stopped: BTreeSet::new(),
             },
             faults: self.faults,
+            has_dead_target: false,
         }
     }
 
@@ -287,8 +296,7 @@ impl Scenario {
             request,
             excluded_topics: None,
             destination_brokers: Vec::new(),
-            // Two operations of the same kind are two requests.
-            goals: vec![index.to_string()],
+            goals: Vec::from_iter(self.proposes.then(|| index.to_string())),
             skip_hard_goals: false,
             data_max_mb: None,
             limits: MoveLimits { throttle_bytes_per_second: rate, ..MoveLimits::default() },
@@ -348,6 +356,7 @@ impl Cluster {
             }
         };
         ObservedCluster {
+            disks: BTreeMap::new(),
             listed: self.alive.iter().copied().collect(),
             brokers: BROKERS
                 .iter()
@@ -472,6 +481,9 @@ pub fn mutant(name: &str) -> Mutant {
         Mutant::CompletesRemovalAtOnce,
         Mutant::RepeatsOperations,
         Mutant::RunsAnyPlan,
+        Mutant::RunsOutdatedPlan,
+        Mutant::MovesToAnyBroker,
+        Mutant::TrustsOldResults,
         Mutant::ApprovesNewest,
         Mutant::StopsAny,
         Mutant::IgnoresDisconnects,

@@ -1,0 +1,136 @@
+//! Moves of replicas between the log directories of their brokers.
+
+use crate::cluster::{ObservedPartition, TopicPartition};
+use crate::decide::Decision;
+use crate::ending::fail;
+use crate::record::{KafkaRequest, Operation};
+use crate::run::{Goals, REQUESTS_MAX};
+use crate::task::{Phase, TaskId};
+use crate::view::View;
+use quorate_base::NodeId;
+use std::collections::BTreeMap;
+
+/// Moves replicas to other directories of their brokers. Returns whether there is something left to do.
+pub(crate) fn between_directories(
+    view: &View<'_>,
+    id: TaskId,
+    goals: &Goals<'_>,
+    operation: &mut Operation,
+    decision: &mut Decision,
+) -> bool {
+    let mut wanted: BTreeMap<(&TopicPartition, NodeId), &String> = BTreeMap::new();
+    for (partition, goal) in goals {
+        let planned = goal.planned.into_iter().flat_map(|it| &it.directories);
+        let stay = planned.filter(|(broker, _)| goal.to.contains(broker));
+        wanted.extend(stay.map(|(broker, path)| ((*partition, *broker), path)));
+    }
+    let is_known = match add_leaving(view, id, &mut wanted) {
+        Ok(is_known) => is_known,
+        Err(reason) => {
+            fail(operation, reason);
+            return true;
+        }
+    };
+    let limit = view.limits(id).disk_moves_per_broker.unwrap_or(u32::MAX).max(1);
+    let mut busy: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut waiting = Vec::new();
+    for ((partition, broker), directory) in wanted {
+        let Some(state) = view.partition(partition) else { continue };
+        let request = KafkaRequest::MoveDirectory(partition.clone(), broker, directory.clone());
+        // Such replicas stay where they are.
+        let is_hopeless = view.is_lost(broker) || view.refusal(&request).is_some();
+        if state.directories.get(&broker) == Some(directory) || is_hopeless {
+            continue;
+        }
+        if state.next_directories.get(&broker) == Some(directory) || !view.is_alive(broker) {
+            *busy.entry(broker).or_default() += 1;
+        } else {
+            waiting.push((broker, request));
+        }
+    }
+    let is_done = is_known && busy.is_empty() && waiting.is_empty();
+    for (broker, request) in waiting {
+        let count = busy.entry(broker).or_default();
+        if *count < limit && decision.owner.next.len() < REQUESTS_MAX {
+            *count += 1;
+            decision.owner.next.push(request);
+        }
+    }
+    if !is_done {
+        operation.activity = Phase::DiskMoves;
+    }
+    !is_done
+}
+
+/// Gives each replica on a removed directory another one, also those that came after the plan. Kafka prefers the emptiest
+/// directory for new partitions. Returns whether all brokers have listed their replicas, or why a directory cannot be emptied.
+fn add_leaving<'a>(
+    view: &View<'a>,
+    id: TaskId,
+    wanted: &mut BTreeMap<(&'a TopicPartition, NodeId), &'a String>,
+) -> Result<bool, String> {
+    let removed = view.removed_disks(id);
+    let mut is_known = true;
+    for (broker, path) in removed {
+        let failed = |why: String| format!("{path} of broker {broker} cannot be emptied: {why}");
+        if view.is_lost(*broker) {
+            return Err(failed(
+                "the broker is dead. Start it, then repeat the request.".to_owned(),
+            ));
+        }
+        if !view.cluster.listed.contains(broker) {
+            is_known = false;
+            continue;
+        }
+        let stays = |it: &&String| !removed.iter().any(|(id, path)| id == broker && path == *it);
+        let others: Vec<&String> =
+            view.cluster.disks.get(broker).into_iter().flatten().filter(stays).collect();
+        for (partition, state) in &view.cluster.partitions {
+            if !is_on(state, *broker, path) {
+                continue;
+            }
+            let spread = others.get(partition.partition as usize % others.len().max(1)).copied();
+            let planned = wanted.get(&(partition, *broker)).copied();
+            let copying = state.next_directories.get(broker);
+            let Some(to) =
+                copying.into_iter().chain(planned).find(|it| others.contains(it)).or(spread)
+            else {
+                return Err(failed(format!(
+                    "the broker has no other log directory for {partition}."
+                )));
+            };
+            let request = KafkaRequest::MoveDirectory(partition.clone(), *broker, to.clone());
+            if let Some(why) = view.refusal(&request) {
+                return Err(failed(format!("Kafka refuses to {why}")));
+            }
+            wanted.insert((partition, *broker), to);
+        }
+    }
+    Ok(is_known)
+}
+
+fn is_on(state: &ObservedPartition, broker: NodeId, path: &String) -> bool {
+    state.replicas.contains(&broker) && state.directories.get(&broker) == Some(path)
+}
+
+/// A replica stops moving to another directory when it is requested to be where it is. A dead broker copies nothing.
+pub(crate) fn cancel_disk_moves(
+    view: &View<'_>,
+    id: TaskId,
+    goals: &Goals<'_>,
+) -> Vec<KafkaRequest> {
+    let removed = view.removed_disks(id);
+    let mut requests = Vec::new();
+    for (partition, state) in &view.cluster.partitions {
+        for (broker, next) in state.next_directories.iter().filter(|(id, _)| view.is_alive(**id)) {
+            let planned = goals.get(partition).and_then(|goal| goal.planned);
+            let is_own = planned.and_then(|it| it.directories.get(broker)) == Some(next)
+                || removed.iter().any(|(id, path)| id == broker && is_on(state, *id, path));
+            if let (true, Some(now)) = (is_own, state.directories.get(broker)) {
+                requests.push(KafkaRequest::MoveDirectory(partition.clone(), *broker, now.clone()));
+            }
+        }
+    }
+    requests.retain(|it| view.refusal(it).is_none());
+    requests
+}

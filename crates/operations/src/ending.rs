@@ -1,0 +1,105 @@
+//! How an operation ends: it cancels its moves if it was stopped or has failed, and removes its throttles.
+
+use crate::decide::Decision;
+use crate::disks::cancel_disk_moves;
+use crate::mutant::mutated;
+use crate::rebuild::{SENTENCES_MAX, missing_replicas};
+use crate::record::{KafkaRequest, Operation, OperationPhase};
+use crate::run::{Goals, REQUESTS_MAX};
+use crate::task::{Phase, TaskId};
+use crate::throttles::remove_throttles;
+use crate::view::View;
+use std::fmt::Display;
+
+/// Partitions or entries that a reason names. It is part of one record.
+const NAMES_MAX: usize = 10;
+
+/// The first sentence of the reason of a stopped operation.
+pub(crate) const STOPPED: &str = "A client stopped it.";
+
+/// Ends an operation that cannot succeed. What it moves is cancelled first.
+pub(crate) fn fail(operation: &mut Operation, reason: String) {
+    operation.phase = OperationPhase::Stopping;
+    operation.activity = Phase::Stopping;
+    operation.reason = reason;
+}
+
+/// Cancels what moves, then removes the throttles, then ends. It does not wait for what Kafka cannot cancel.
+pub(crate) fn stop(
+    view: &View<'_>,
+    id: TaskId,
+    goals: &Goals<'_>,
+    operation: &mut Operation,
+    decision: &mut Decision,
+) {
+    let mut still_moving = Vec::new();
+    for (partition, state) in &view.cluster.partitions {
+        if state.target.as_ref().is_some_and(|target| view.is_own(partition, target)) {
+            let request = KafkaRequest::CancelMove(partition.clone());
+            match view.is_offline(partition) || view.refusal(&request).is_some() {
+                true => still_moving.push(partition),
+                false => decision.owner.next.push(request),
+            }
+        }
+    }
+    decision.owner.next.extend(cancel_disk_moves(view, id, goals));
+    decision.owner.next.truncate(REQUESTS_MAX);
+    if !decision.owner.next.is_empty() {
+        return;
+    }
+    let stopped = view.contents.stops.contains(&id) || mutated!(view.settings, StopsAny);
+    let phase = if stopped { OperationPhase::Stopped } else { OperationPhase::Failed };
+    if operation.reason.starts_with(STOPPED) {
+        operation.reason = stopped_text(view, operation, goals);
+    }
+    finish(view, phase, operation, decision);
+    if operation.phase.is_final() && !still_moving.is_empty() {
+        operation.reason += &format!(
+            " Kafka cannot cancel the moves of {} now. The balancer does that as soon as it is possible.",
+            names(&still_moving)
+        );
+    }
+}
+
+/// Removes the throttles. Once they are gone, the operation ends. Those that Kafka refuses to remove stay in the owner's record,
+/// and it tries again while no operation runs.
+pub(crate) fn finish(
+    view: &View<'_>,
+    phase: OperationPhase,
+    operation: &mut Operation,
+    decision: &mut Decision,
+) {
+    remove_throttles(view, decision);
+    decision.owner.next.retain(|it| view.refusal(it).is_none());
+    if decision.owner.next.is_empty() {
+        operation.phase = phase;
+        operation.activity = Phase::Idle;
+        operation.finished_ms = view.wall_ms;
+    }
+}
+
+/// The first few of a list, and the number of the others.
+pub(crate) fn names(all: &[impl Display]) -> String {
+    let first: Vec<String> = all.iter().take(NAMES_MAX).map(ToString::to_string).collect();
+    match all.len() - first.len() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+/// What a stopped operation leaves.
+fn stopped_text(view: &View<'_>, operation: &Operation, goals: &Goals<'_>) -> String {
+    let (all, done) = (goals.len() as u64, operation.partitions_done);
+    let rest = all.saturating_sub(done);
+    let cancelled = operation.partitions_cancelled.min(rest);
+    let mut text = format!(
+        "{STOPPED} Of {all} partitions, {done} are done, {cancelled} were rolled back, and {} had not begun.",
+        rest - cancelled
+    );
+    // Only a repair takes a copy away on its way.
+    let repairs =
+        goals.iter().filter(|(_, goal)| goal.planned.is_some_and(|it| !it.via.is_empty()));
+    let missing = repairs.map(|(partition, goal)| missing_replicas(view, partition, goal));
+    text.extend(missing.filter(|it| !it.is_empty()).take(SENTENCES_MAX));
+    text
+}

@@ -1,0 +1,131 @@
+//! Whether a plan, or the result of an operation, still fits the cluster. Hours may pass before a client approves a plan.
+
+use crate::cluster::{ObservedCluster, ObservedPartition};
+use crate::contents::Contents;
+use crate::record::{Operation, OperationPhase};
+use crate::restrictions::Restricted;
+use crate::task::TaskId;
+use crate::view::{Goal, goals};
+use quorate_balancer::Request;
+use quorate_base::{NodeId, Offset};
+
+/// Why a proposal must not be executed any more. `None`: it is still valid.
+pub(crate) fn outdated_plan(
+    contents: &Contents,
+    proposal: TaskId,
+    cluster: &ObservedCluster,
+) -> Option<String> {
+    let (made, it) = contents.proposals.get(&proposal)?;
+    // A new plan would rest on the same comparison. The owner checks each step of a repair.
+    if matches!(it.call.parameters.request, Request::Rebuild { .. }) {
+        return None;
+    }
+    if let Some(task) = ended_after(contents, *made) {
+        return Some(format!("task {task} has changed the cluster since then"));
+    }
+    contents.moves_of(proposal)?.into_iter().find_map(|planned| {
+        // The owner leaves out partitions that were deleted, and those that somebody else is moving.
+        let state = cluster.partitions.get(&planned.partition).filter(|it| it.target.is_none())?;
+        if !is_same_set(&state.replicas, &planned.from) {
+            return Some(format!("{} has other replicas now", planned.partition));
+        }
+        let is_dead = |id: &NodeId| !cluster.brokers.get(id).is_some_and(|it| it.is_alive);
+        let dead = planned.receivers().into_iter().find(is_dead)?;
+        Some(format!("broker {dead} would get replicas, and is not running"))
+    })
+}
+
+/// Whether the task of a finished operation is a true response to the same request. If not, the request needs a new plan.
+pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &ObservedCluster) -> bool {
+    let (Some((end, operation)), Some((_, approval))) =
+        (contents.operations.get(&task), contents.approvals.get(&task))
+    else {
+        return false;
+    };
+    let is_last = ended_after(contents, *end).is_none();
+    if operation.phase != OperationPhase::Completed {
+        return is_last;
+    }
+    let is_alive = |id: &NodeId| cluster.brokers.get(id).is_some_and(|it| it.is_alive);
+    let is_reached = |request: &Request, topic: &str, it: &ObservedPartition| match request {
+        Request::RemoveBrokers(ids) => {
+            !it.replicas.iter().chain(it.target.iter().flatten()).any(|id| ids.contains(id))
+        }
+        Request::DemoteBrokers(ids) => {
+            it.leader.is_none_or(|id| !ids.contains(&id)) || it.in_sync.len() < 2
+        }
+        Request::FixOffline => it.replicas.iter().all(is_alive),
+        Request::PreferredLeaders => {
+            it.replicas.first().is_none_or(|id| it.leader == Some(*id) || !it.in_sync.contains(id))
+        }
+        Request::RemoveDisks(disks) => {
+            !disks.iter().any(|(id, path)| it.directories.get(id) == Some(path))
+        }
+        Request::ChangeReplication(topics) => topics
+            .iter()
+            .all(|(name, factor)| name != topic || it.replicas.len() == usize::from(*factor)),
+        _ => true,
+    };
+    let request = &approval.call.parameters.request;
+    let is_undisturbed = match request {
+        // Other operations do not matter, unless they have added the brokers again.
+        Request::RemoveBrokers(ids) => {
+            let removed = Restricted::new(contents).removed;
+            ids.iter().all(|id| removed.contains_key(id) || !cluster.brokers.contains_key(id))
+        }
+        _ => is_last && is_as_left(contents, operation, cluster),
+    };
+    is_undisturbed
+        && cluster.partitions.iter().all(|(name, it)| is_reached(request, &name.topic, it))
+}
+
+/// Whether no broker has joined, and the partitions of an operation are where it has put them.
+fn is_as_left(contents: &Contents, operation: &Operation, cluster: &ObservedCluster) -> bool {
+    cluster.brokers.keys().all(|id| operation.brokers.contains(id))
+        && goals(contents, operation).iter().all(|(partition, goal)| {
+            cluster.partitions.get(*partition).is_none_or(|it| is_same_set(&it.replicas, &goal.to))
+        })
+}
+
+/// Whether another administrator has given a partition other replicas since it got its goal. Its move would undo that.
+/// `has_new_target`: the goal is no longer that of the plan.
+pub(crate) fn is_moved_by_others(
+    goal: &Goal<'_>,
+    has_new_target: bool,
+    state: &ObservedPartition,
+) -> bool {
+    let replicas = &state.replicas;
+    // A broker may still show a move that the controller has completed: with a new replica that is not in sync.
+    let is_old = |id: &NodeId| goal.planned.is_some_and(|it| it.from.contains(id));
+    let is_copying = |id: &NodeId| !is_old(id) && !state.in_sync.contains(id);
+    let may_be_own =
+        goal.to.iter().all(|id| replicas.contains(id)) && replicas.iter().any(is_copying);
+    if state.target.is_some() || may_be_own || is_same_set(replicas, &goal.to) {
+        return false;
+    }
+    match goal.planned {
+        // A repair has its own checks.
+        Some(planned) if !planned.via.is_empty() => false,
+        Some(planned) if is_same_set(replicas, &planned.from) && !has_new_target => false,
+        Some(_) if !has_new_target => true,
+        // Only the number of its replicas at that time is known.
+        Some(planned)
+            if replicas.len() == planned.from.len() && goal.to.len() == planned.to.len() =>
+        {
+            false
+        }
+        _ => replicas.len() != goal.to.len(),
+    }
+}
+
+/// An operation that has begun, and has ended after this offset.
+fn ended_after(contents: &Contents, offset: Offset) -> Option<TaskId> {
+    let mut operations = contents.operations.iter();
+    let found =
+        operations.find(|(_, (end, it))| *end > offset && it.phase != OperationPhase::Refused);
+    found.map(|(id, _)| *id)
+}
+
+fn is_same_set(one: &[NodeId], other: &[NodeId]) -> bool {
+    one.len() == other.len() && one.iter().all(|id| other.contains(id))
+}

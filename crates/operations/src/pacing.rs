@@ -1,0 +1,92 @@
+//! Which moves of an operation begin next.
+
+use crate::cluster::TopicPartition;
+use crate::mutant::mutated;
+use crate::record::{KafkaRequest, RequestedMove};
+use crate::run::{REQUESTS_MAX, has_replicas};
+use crate::task::TaskId;
+use crate::view::{Goal, View};
+use quorate_base::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The moves that may begin now, in the order of the plan and within the limit of each broker.
+///
+/// The plan may fill a broker only because earlier steps make room there. So no move to a broker overtakes a move away from it.
+pub(crate) fn moves_to_start(
+    view: &View<'_>,
+    id: TaskId,
+    open: &[(&&TopicPartition, &Goal<'_>)],
+) -> Vec<KafkaRequest> {
+    let limit = view.limits(id).moves_per_broker.unwrap_or(u32::MAX).max(1);
+    let mut busy: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut waiting = Vec::new();
+    for (partition, goal) in open {
+        let target = view.partition(partition).and_then(|it| it.target.as_ref());
+        if target.is_some_and(|target| *target == *goal.to) {
+            for broker in sides(view, partition, goal).concat() {
+                *busy.entry(broker).or_default() += 1;
+            }
+        } else {
+            waiting.push((*partition, goal));
+        }
+    }
+    waiting.sort_by_key(|(_, goal)| goal.step);
+    let mut starting = Vec::new();
+    let mut without_room = BTreeSet::new();
+    for (partition, goal) in waiting {
+        if view.is_offline(partition) {
+            continue;
+        }
+        if has_replicas(view, partition, goal) {
+            // It is on its way, and waits for its leader.
+            starting.extend(election(view, partition, goal));
+            continue;
+        }
+        let [gains, loses] = sides(view, partition, goal);
+        let is_free = |id: &NodeId| busy.get(id).is_none_or(|count| *count < limit);
+        let is_running = |id| view.is_alive(id) || mutated!(view.settings, MovesToAnyBroker);
+        let can_receive = |id: &NodeId| is_running(*id) && !without_room.contains(id);
+        if !gains.iter().chain(&loses).all(is_free) || !gains.iter().all(can_receive) {
+            without_room.extend(loses);
+            continue;
+        }
+        for broker in gains.into_iter().chain(loses) {
+            *busy.entry(broker).or_default() += 1;
+        }
+        let mut to = goal.to.to_vec();
+        if mutated!(view.settings, DerivesTargets) {
+            let removed: BTreeSet<NodeId> = view.removed_brokers(id).iter().copied().collect();
+            let now = view.partition(partition).map(|it| it.replicas.clone()).unwrap_or_default();
+            to = view.replace(partition, &now, &removed).unwrap_or(to);
+        }
+        let requested = RequestedMove { partition: (*partition).clone(), to };
+        starting.push(KafkaRequest::Move(requested));
+        if starting.len() == REQUESTS_MAX {
+            break;
+        }
+    }
+    starting
+}
+
+/// The brokers that gain a replica by a move, and those that lose one.
+fn sides(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> [Vec<NodeId>; 2] {
+    let now = match (view.partition(partition), goal.before()) {
+        // During a move, Kafka lists the old replicas and the new ones.
+        (Some(state), Some(before)) if state.target.is_some() => before,
+        (state, _) => state.map_or(&[][..], |it| &it.replicas),
+    };
+    let gains = goal.to.iter().filter(|id| !now.contains(id));
+    let loses = now.iter().filter(|id| !goal.to.contains(id));
+    [gains.copied().collect(), loses.copied().collect()]
+}
+
+/// Lets the first replica lead, if it can and does not.
+pub(crate) fn election(
+    view: &View<'_>,
+    partition: &TopicPartition,
+    goal: &Goal<'_>,
+) -> Option<KafkaRequest> {
+    let (state, first) = (view.partition(partition)?, goal.to.first()?);
+    let is_due = state.leader != Some(*first) && state.in_sync.contains(first);
+    is_due.then(|| KafkaRequest::ElectPreferredLeader(partition.clone()))
+}

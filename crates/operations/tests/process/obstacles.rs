@@ -1,0 +1,205 @@
+//! An operation meets something that it cannot change. It ends, and says why.
+
+use crate::driver::{Driver, call, partition};
+use crate::{MINUTE, cluster_to_drain, removal};
+use quorate_balancer::Request;
+use quorate_base::NodeId;
+use quorate_operations::*;
+
+fn throttled_removal() -> ClientRequest {
+    let mut run = removal();
+    run.parameters.limits.throttle_bytes_per_second = Some(1000);
+    ClientRequest::Run(run)
+}
+
+fn reason(driver: &mut Driver, task: TaskId) -> String {
+    match driver.status(task).status {
+        TaskStatus::Failed { reason } => reason,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn partition_without_leader_blocks_nothing() {
+    for stops in [false, true] {
+        let mut driver = cluster_to_drain();
+        driver.holds_moves = true;
+        let task = driver.task(throttled_removal());
+        driver.pass(MINUTE);
+        let mut offline = driver.cluster.partitions[&partition(0)].clone();
+        offline.leader = None;
+        driver.end_moves();
+        driver.cluster.partitions.insert(partition(0), offline);
+        if stops {
+            driver.respond(ClientRequest::Stop).unwrap();
+        } else {
+            driver.pass(MINUTE);
+            assert_eq!(driver.status(task.id).status, TaskStatus::Executing, "it may return");
+            driver.pass(2 * MINUTE);
+        }
+        driver.pass(MINUTE);
+        let reason = reason(&mut driver, task.id);
+        assert!(reason.contains("cannot cancel the moves of orders-0"), "{reason}");
+        assert_eq!(reason.contains("No broker leads orders-0,"), !stops, "{reason}");
+        assert!(driver.cluster.configs.is_empty(), "{:?}", driver.cluster.configs);
+
+        driver.cluster.partitions.get_mut(&partition(0)).unwrap().leader = Some(NodeId(3));
+        driver.pass(MINUTE);
+        assert_eq!(driver.cluster.partitions[&partition(0)].target, None);
+    }
+}
+
+#[test]
+fn stop_ends_although_kafka_refuses_everything() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    let task = driver.task(throttled_removal());
+    driver.pass(MINUTE);
+    driver.refuses = Some("no permission".to_owned());
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE);
+    let reason = reason(&mut driver, task.id);
+    assert!(reason.contains("cannot cancel the moves of orders-0, orders-1"), "{reason}");
+    assert!(driver.lines.iter().any(|it| it.contains("no permission")), "{:?}", driver.lines);
+    driver.refuses = None;
+    driver.pass(MINUTE);
+    assert!(driver.cluster.partitions.values().all(|it| it.target.is_none()));
+    assert!(driver.cluster.configs.is_empty(), "{:?}", driver.cluster.configs);
+}
+
+#[test]
+fn refused_moves_are_no_success() {
+    let mut driver = cluster_to_drain();
+    driver.refuses = Some("no permission".to_owned());
+    let task = driver.task(ClientRequest::Run(call(Request::Rebalance)));
+    driver.pass(MINUTE);
+    let reason = reason(&mut driver, task.id);
+    assert!(reason.contains("orders-0, orders-1") && reason.contains("no permission"), "{reason}");
+}
+
+#[test]
+fn refused_elections_are_no_success() {
+    let mut driver = cluster_to_drain();
+    driver.plan = vec![(partition(2), vec![NodeId(0), NodeId(1)])];
+    driver.cluster.partitions.get_mut(&partition(2)).unwrap().leader = Some(NodeId(1));
+    driver.refuses = Some("no permission".to_owned());
+    let task = driver.task(ClientRequest::Run(call(Request::PreferredLeaders)));
+    driver.pass(MINUTE);
+    let reason = reason(&mut driver, task.id);
+    assert!(reason.contains("orders-2") && reason.contains("no permission"), "{reason}");
+}
+
+#[test]
+fn next_operation_tries_refused_moves_again() {
+    let mut driver = cluster_to_drain();
+    driver.refuses = Some("policy violation".to_owned());
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    driver.refuses = None;
+    driver.task(ClientRequest::Propose(removal()));
+    let task = driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+}
+
+#[test]
+fn list_of_another_tool_is_extended_and_restored() {
+    for (list, during) in [("7:1", "7:1,0:1,1:2"), ("", "0:1,1:2"), ("1:2", "1:2,0:1"), ("*", "*")]
+    {
+        let mut driver = cluster_to_drain();
+        let key = ConfigKey::Topic("orders".to_owned(), FOLLOWER_REPLICAS.to_owned());
+        driver.cluster.configs.insert(key.clone(), list.to_owned());
+        let before = driver.cluster.configs.clone();
+        driver.holds_moves = true;
+        let task = driver.task(throttled_removal());
+        driver.pass(MINUTE);
+        driver.restart(Settings::default());
+        driver.pass(MINUTE);
+        assert_eq!(driver.cluster.configs[&key], during);
+        driver.end_moves();
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+        assert_eq!(driver.cluster.configs, before);
+    }
+}
+
+/// Broker 3 has two replicas on `/a`. The plan is older than both.
+fn remove_disk(disks: &[&str], change: fn(&mut Driver)) -> (Driver, TaskId) {
+    let mut driver = cluster_to_drain();
+    driver.plan.clear();
+    driver.cluster.disks.insert(NodeId(3), disks.iter().map(|it| (*it).to_owned()).collect());
+    for number in 0..2 {
+        let it = driver.cluster.partitions.get_mut(&partition(number)).unwrap();
+        it.directories.insert(NodeId(3), "/a".to_owned());
+    }
+    change(&mut driver);
+    let request = Request::RemoveDisks(vec![(NodeId(3), "/a".to_owned())]);
+    let task = driver.task(ClientRequest::Run(call(request))).id;
+    driver.pass(MINUTE);
+    (driver, task)
+}
+
+#[test]
+fn removal_of_disk_completes_only_when_it_is_empty() {
+    let (mut driver, task) = remove_disk(&["/a", "/b", "/c"], |it| _ = it.paused.insert(NodeId(3)));
+    assert_eq!(driver.status(task).status, TaskStatus::Executing, "nobody knows what is on it");
+    driver.paused.clear();
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task).status, TaskStatus::Completed);
+    let directories = driver.cluster.partitions.values().flat_map(|it| it.directories.values());
+    assert_eq!(directories.collect::<Vec<_>>(), ["/b", "/c"]);
+}
+
+#[test]
+fn removal_of_disk_fails_if_replicas_stay() {
+    let dies = |it: &mut Driver| it.cluster.brokers.get_mut(&NodeId(3)).unwrap().is_alive = false;
+    for ((mut driver, task), why) in [
+        (remove_disk(&["/a"], |_| {}), "no other log directory"),
+        (remove_disk(&["/a", "/b"], dies), "the broker is dead"),
+        (remove_disk(&["/a", "/b"], |it| it.refuses = Some("move it".to_owned())), "refuses"),
+    ] {
+        driver.pass(4 * MINUTE);
+        let reason = reason(&mut driver, task);
+        assert!(reason.starts_with("/a of broker 3 cannot") && reason.contains(why), "{reason}");
+    }
+}
+
+/// Kafka refuses a list of more than 32,767 bytes, and Strimzi copies the reason into a resource.
+#[test]
+fn topic_with_many_partitions_keeps_texts_short() {
+    let mut driver = Driver::new(&[&[NodeId(0), NodeId(1)][..]; 3000]);
+    driver.plan = (0..3000).map(|it| (partition(it), NodeId::list(&[0, 1, 2]))).collect();
+    driver.holds_moves = true;
+    let task = driver.task(throttled_removal());
+    driver.pass(MINUTE / 10);
+    let key = ConfigKey::Topic("orders".to_owned(), LEADER_REPLICAS.to_owned());
+    assert_eq!(driver.cluster.configs[&key], "*");
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE / 10);
+    assert!(reason(&mut driver, task.id).len() < 200 && driver.cluster.configs.is_empty());
+}
+
+#[test]
+fn partition_that_came_after_the_plan_is_throttled() {
+    let mut driver = cluster_to_drain();
+    driver.plan.clear();
+    driver.holds_moves = true;
+    driver.task(throttled_removal());
+    driver.pass(MINUTE);
+    let key = ConfigKey::Topic("orders".to_owned(), FOLLOWER_REPLICAS.to_owned());
+    for broker in driver.cluster.partitions[&partition(1)].target.as_ref().unwrap() {
+        assert!(driver.cluster.configs[&key].contains(&format!("1:{broker}")));
+        let rate = ConfigKey::Broker(*broker, FOLLOWER_RATE.to_owned());
+        assert_eq!(driver.cluster.configs[&rate], "1000");
+    }
+}
+
+#[test]
+fn brokers_that_are_always_too_slow_end_the_operation() {
+    let mut driver = cluster_to_drain();
+    driver.is_slow = true;
+    let task = driver.task(ClientRequest::Run(removal()));
+    driver.pass(5 * MINUTE);
+    assert!(reason(&mut driver, task.id).contains("no response in time"));
+    assert!(driver.sent.is_empty());
+}

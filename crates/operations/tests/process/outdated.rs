@@ -1,0 +1,118 @@
+//! The cluster changes between a plan and its approval, during an operation, or before a request is repeated.
+
+use crate::driver::{Driver, call, partition};
+use crate::{MINUTE, cluster_to_drain, removal};
+use quorate_balancer::Request;
+use quorate_base::NodeId;
+use quorate_operations::*;
+
+type Change = fn(&mut Driver);
+
+/// Another administrator has completed a reassignment.
+fn set_replicas(driver: &mut Driver, number: u32, replicas: &[i32]) {
+    let it = driver.cluster.partitions.get_mut(&partition(number)).unwrap();
+    (it.replicas, it.in_sync) = (NodeId::list(replicas), NodeId::list(replicas));
+}
+
+fn replicas(driver: &Driver, number: u32) -> Vec<i32> {
+    NodeId::numbers(&driver.cluster.partitions[&partition(number)].replicas)
+}
+
+fn kill(driver: &mut Driver, broker: i32) {
+    driver.cluster.brokers.get_mut(&NodeId(broker)).unwrap().is_alive = false;
+}
+
+fn run_another(driver: &mut Driver, request: Request) {
+    driver.plan.clear();
+    driver.task(ClientRequest::Run(call(request)));
+    driver.pass(MINUTE);
+}
+
+#[test]
+fn approval_of_outdated_plan_runs_a_new_one() {
+    let changes: [(Change, Option<&str>); 6] = [
+        (|it| set_replicas(it, 0, &[0, 3, 2]), Some("orders-0 has other replicas now")),
+        (|it| kill(it, 2), Some("broker 2 would get replicas, and is not running")),
+        (|it| drop(it.cluster.brokers.remove(&NodeId(2))), Some("broker 2 would get replicas")),
+        (|it| run_another(it, Request::DemoteBrokers(vec![NodeId(2)])), Some("has changed")),
+        (|it| set_replicas(it, 2, &[0, 1, 2]), None),
+        (|it| set_replicas(it, 0, &[3, 0]), None),
+    ];
+    for (change, why) in changes {
+        let mut driver = cluster_to_drain();
+        let proposal = driver.task(ClientRequest::Propose(removal()));
+        change(&mut driver);
+        driver.plan = vec![(partition(1), vec![NodeId(1), NodeId(0)])];
+        let task = driver.task(ClientRequest::Run(removal()));
+        let notes = task.report.unwrap().summary.notes.join(" ");
+        assert_eq!(task.moves == proposal.moves, why.is_none(), "{why:?}");
+        assert_eq!(notes.contains("no longer valid"), why.is_some(), "{notes}");
+        assert!(notes.contains(why.unwrap_or_default()), "{notes}");
+    }
+}
+
+/// The other administrator's reassignment ends between two observations, while the partition waits for its turn.
+#[test]
+fn running_operation_keeps_replicas_that_others_added() {
+    for is_removal in [false, true] {
+        let mut driver = cluster_to_drain();
+        driver.holds_moves = true;
+        let mut run = if is_removal { removal() } else { call(Request::Rebalance) };
+        run.parameters.limits.moves_per_broker = Some(1);
+        let task = driver.task(ClientRequest::Run(run));
+        driver.pass(MINUTE);
+        set_replicas(&mut driver, 1, &[1, 3, 2]);
+        driver.end_moves();
+        driver.holds_moves = false;
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+        assert_eq!(replicas(&driver, 1), if is_removal { [1, 2, 0] } else { [1, 3, 2] });
+    }
+}
+
+#[test]
+fn repeated_request_runs_again_if_its_result_is_gone() {
+    let remove = || Request::RemoveBrokers(vec![NodeId(3)]);
+    let cases: [(Request, Change, bool); 10] = [
+        (remove(), |it| run_another(it, Request::Rebalance), true),
+        (remove(), |it| run_another(it, Request::AddBrokers(vec![NodeId(3)])), false),
+        (remove(), |it| set_replicas(it, 2, &[0, 3]), false),
+        (Request::Rebalance, |_| {}, true),
+        (Request::Rebalance, |it| run_another(it, Request::FixOffline), false),
+        (Request::Rebalance, |it| set_replicas(it, 0, &[0, 2]), false),
+        (
+            Request::Rebalance,
+            |it| drop(it.cluster.brokers.insert(NodeId(4), ObservedBroker::default())),
+            false,
+        ),
+        (Request::FixOffline, |it| kill(it, 3), true),
+        (Request::FixOffline, |it| kill(it, 1), false),
+        (
+            Request::ChangeReplication(vec![("orders".to_owned(), 2)]),
+            |it| set_replicas(it, 2, &[0]),
+            false,
+        ),
+    ];
+    for (number, (request, change, is_same)) in cases.into_iter().enumerate() {
+        let mut driver = cluster_to_drain();
+        let first = driver.task(ClientRequest::Run(call(request.clone())));
+        driver.pass(MINUTE);
+        change(&mut driver);
+        let again = driver.task(ClientRequest::Run(call(request)));
+        assert_eq!(again.id == first.id, is_same, "case {number}");
+        assert_eq!(again.status == TaskStatus::Completed, is_same, "case {number}");
+    }
+}
+
+/// The plan of the test driver ignores the restrictions, like one that a slow process approves late.
+#[test]
+fn removed_broker_gets_no_replica_of_any_plan() {
+    let mut driver = cluster_to_drain();
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    driver.plan = vec![(partition(2), vec![NodeId(0), NodeId(3)])];
+    let task = driver.task(ClientRequest::Run(call(Request::Rebalance)));
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+    assert!(!replicas(&driver, 2).contains(&3));
+}
