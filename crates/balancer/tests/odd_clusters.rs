@@ -84,12 +84,13 @@ fn online(cluster: &Cluster, placement: &Placement, partition: u32) -> Vec<u16> 
 #[test]
 fn any_request_is_planned_correctly_or_refused() {
     let mut planned = [0; 11];
-    for seed in 0..120 {
+    for seed in 0..120u64 {
         let mut random = Prng::new(seed);
         let (cluster, brokers) = cluster(&mut random);
         let named = u16::try_from(pick(&mut random, brokers)).unwrap();
         let factor = u8::try_from(1 + pick(&mut random, 3)).unwrap();
-        let closed = (0..brokers).filter(|_| seed % 4 == 0 && random.chance(3, 4)).map(NodeId);
+        let closed =
+            (0..brokers).filter(|_| seed.is_multiple_of(4) && random.chance(3, 4)).map(NodeId);
         let exclusions = Exclusions { no_new_replicas: closed.collect(), ..Exclusions::default() };
         for (kind, request) in requests(NodeId(named.into()), factor).iter().enumerate() {
             let Ok(plan) = plan(&cluster, request, &exclusions, &Settings::default()) else {

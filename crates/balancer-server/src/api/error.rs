@@ -92,7 +92,7 @@ pub(crate) fn task_text(task: TaskId) -> String {
     format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
 }
 
-/// Parses the output of [`task_text`].
+/// Parses the output of [`task_text`], or Kafka's format, which the log and the command line use.
 pub(crate) fn parse_task(text: &str) -> Option<TaskId> {
     let parts: Vec<&str> = text.trim().split('-').collect();
     let lengths = [8, 4, 4, 4, 12];
@@ -100,8 +100,10 @@ pub(crate) fn parse_task(text: &str) -> Option<TaskId> {
         && parts.iter().zip(lengths).all(|(part, length)| {
             part.len() == length && part.bytes().all(|byte| byte.is_ascii_hexdigit())
         });
-    let number = fits.then(|| u128::from_str_radix(&parts.concat(), 16).ok())?;
-    number.map(Uuid::from_u128).map(TaskId)
+    if !fits {
+        return text.trim().parse().ok();
+    }
+    u128::from_str_radix(&parts.concat(), 16).ok().map(Uuid::from_u128).map(TaskId)
 }
 
 #[cfg(test)]
@@ -114,6 +116,7 @@ mod tests {
         let id = TaskId(Uuid::from_u128(0x0123_4567_89ab_4def_8012_3456_789a_bcde));
         assert_eq!(task_text(id), "01234567-89ab-4def-8012-3456789abcde");
         assert_eq!(parse_task(&task_text(id)), Some(id));
+        assert_eq!(parse_task(&id.to_string()), Some(id));
         for wrong in [
             "",
             "1-2-3-4-5",
