@@ -4,7 +4,8 @@
 //! difference within a minute is almost the difference of the clocks. Raft does not depend on wall clocks, but people do: logs,
 //! audits, tokens and certificates.
 
-use crate::raft::{Cx, Raft};
+use crate::handler::AsFollower;
+use crate::raft::Cx;
 use quorate_base::{Incident, NodeId, Now, Time};
 use std::time::Duration;
 
@@ -46,10 +47,10 @@ impl ClockDifference {
     }
 }
 
-impl Raft {
+impl AsFollower<'_> {
     /// The leader has written this batch at `written_ms`, in its own epoch.
     pub(crate) fn compare_clocks(&mut self, cx: &mut Cx, leader: NodeId, written_ms: i64) {
-        let Some(difference) = self.clock.note(cx.now, leader, written_ms) else { return };
+        let Some(difference) = self.clock_mut().note(cx.now, leader, written_ms) else { return };
         let seconds = difference.unsigned_abs() as f64 / 1000.0;
         let side = if difference > 0 { "ahead of" } else { "behind" };
         self.report(

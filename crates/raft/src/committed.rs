@@ -1,6 +1,7 @@
 //! The committed offset, kept on disk across restarts. No leader may truncate this log below it. A log that ends before
 //! it has lost records (docs/decisions/0007-logs-are-compared.md).
 
+use crate::handler::AsFollower;
 use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
 use crate::{Action, LogLevel};
@@ -74,14 +75,6 @@ impl Raft {
         cx.push(Action::SaveCommitted(self.mark.clone()));
     }
 
-    /// The log is empty again because the leader never had these records. That is no loss.
-    pub(crate) fn note_emptied_log(&mut self, cx: &mut Cx) {
-        if self.log.end().offset == 0 && self.mark.end.offset == 0 && !self.mark.voters.is_empty() {
-            self.mark = CommittedMark::default();
-            cx.push(Action::SaveCommitted(self.mark.clone()));
-        }
-    }
-
     /// Called once, at start. If the log has lost committed records, the remaining ones are still protected. The
     /// records after them are fetched again and may be truncated like any others.
     pub(crate) fn note_lost_records(&mut self, cx: &mut Cx) {
@@ -144,5 +137,15 @@ impl Raft {
     pub(crate) fn stop(&mut self, cx: &mut Cx, reason: String) {
         self.shut_down = true;
         cx.push(Action::Stop { reason });
+    }
+}
+
+impl AsFollower<'_> {
+    /// The log is empty again because the leader never had these records. That is no loss.
+    pub(crate) fn note_emptied_log(&mut self, cx: &mut Cx) {
+        if self.log.end().offset == 0 && self.mark.end.offset == 0 && !self.mark.voters.is_empty() {
+            *self.mark_mut() = CommittedMark::default();
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        }
     }
 }

@@ -4,8 +4,8 @@
 //! sends one fetch at a time, so a second parked fetch shows that there are two processes. While there are two, the
 //! voter keeps the address that was known first.
 
-use crate::raft::{Cx, Raft};
-use crate::role::RoleState;
+use crate::handler::AsLeader;
+use crate::raft::Cx;
 use crate::{PeerAddress, Voter};
 use quorate_base::{Incident, ReplicaKey, Time};
 use std::time::Duration;
@@ -22,12 +22,12 @@ pub(crate) struct Copies {
     moved: Option<(Time, PeerAddress)>,
 }
 
-impl Raft {
+impl AsLeader<'_> {
     /// Called before a fetch is parked, to notice another parked one under the same id.
     pub(crate) fn note_waiting_fetch(&mut self, cx: &Cx, key: ReplicaKey) {
         if self.voters().contains(key)
             && self.parked.values().any(|it| it.replica() == Some(key))
-            && let RoleState::Leader(state) = &mut self.role
+            && let Some(state) = self.state_mut()
             && let Some(progress) = state.voters.get_mut(&key.id)
         {
             progress.copies.seen = Some(cx.now.time);
@@ -39,7 +39,7 @@ impl Raft {
         let (key, now) = (voter.key, cx.now.time);
         let Some(old) = self.voter_address(key.id).filter(|old| *old != new) else { return true };
         let fresh = self.config.fetch_timeout * 3;
-        let RoleState::Leader(state) = &mut self.role else { return false };
+        let Some(state) = self.state_mut() else { return false };
         let Some(progress) = state.voters.get_mut(&key.id) else { return true };
         let copies = &mut progress.copies;
         let are_two = copies.seen.is_some_and(|at| now < at + fresh);
@@ -55,7 +55,7 @@ impl Raft {
              address. One of them runs on a copy of the other's directory: stop it, and format a directory of its own for it",
             old.host, old.port, new.host, new.port
         );
-        if self.peers.should_log_failure(&new, &why, now) {
+        if self.peers_mut().should_log_failure(&new, &why, now) {
             self.report(cx, Incident::DuplicateNode, why);
         }
         false

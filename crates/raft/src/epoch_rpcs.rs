@@ -1,6 +1,7 @@
 //! BeginQuorumEpoch and EndQuorumEpoch: a leader notifies the voters that it leads or has resigned.
 
 use crate::election_reason::ElectionReason;
+use crate::handler::{AsLeader, AsResigned};
 use crate::mutant::mutated;
 use crate::pass::acknowledge_pass;
 use crate::peers::{Outstanding, Purpose};
@@ -81,6 +82,94 @@ macro_rules! epoch_request_handler {
     };
 }
 
+impl AsLeader<'_> {
+    pub(crate) fn begin_epoch_request(&mut self, cx: &Cx, voter: NodeId) -> PeerRequest {
+        let unconfirmed = self.directory_to_prove(cx, voter);
+        let listed = self.voters().get(voter).and_then(|v| v.key.directory_id);
+        let directory = listed.or(unconfirmed);
+        let pass = self.passes_mut().issue(voter);
+        let endpoints = self.config.listeners.iter().map(|e| begin_request::LeaderEndpoint {
+            name: e.name.as_str().into(),
+            host: e.host.as_str().into(),
+            port: e.port,
+            ..Default::default()
+        });
+        PeerRequest::BeginQuorumEpoch(BeginQuorumEpochRequest {
+            cluster_id: Some(self.config.cluster_id.as_str().into()),
+            voter_id: voter.0,
+            topics: vec![begin_request::TopicData {
+                topic_name: TOPIC.into(),
+                partitions: vec![begin_request::PartitionData {
+                    partition_index: 0,
+                    voter_directory_id: directory.unwrap_or_default(),
+                    leader_id: self.config.node_id.0,
+                    leader_epoch: self.epoch,
+                    unknown_tags: pass,
+                }],
+                ..Default::default()
+            }],
+            leader_endpoints: endpoints.collect(),
+            ..Default::default()
+        })
+    }
+
+    pub(crate) fn handle_begin_epoch_response(
+        &mut self,
+        cx: &mut Cx,
+        call: &Outstanding,
+        result: Result<PeerResponse, RpcFailure>,
+    ) {
+        let partition = match &result {
+            Ok(PeerResponse::BeginQuorumEpoch(response)) if response.error_code == 0 => {
+                response.topics.first().and_then(|t| t.partitions.first())
+            }
+            _ => None,
+        };
+        if let (Err(failure), Some(voter)) = (&result, call.to.node) {
+            let is_unsupported = *failure == RpcFailure::UnsupportedVersion;
+            self.passes_mut().not_delivered(voter, is_unsupported);
+        }
+        if matches!(result, Err(RpcFailure::Timeout)) {
+            // It may be cut off. It is called at a fixed interval: a growing pause would delay its return once it is
+            // reachable again.
+            return;
+        }
+        let Some(partition) = partition else {
+            self.handle_failed_call(cx, call, &result);
+            return self.notify_again_after_pause(cx, call);
+        };
+        if partition.error_code == 0 {
+            self.peers_mut().succeeded(&call.to);
+            self.voter_accepted(cx, call.to.node, &partition.unknown_tags);
+        } else if !self.claim_refused(cx, call, partition.error_code) {
+            self.handle_error_code(cx, call, partition.error_code);
+        }
+        if partition.error_code != ErrorCode::InvalidVoterKey.code()
+            || mutated!(self, LearnsFromStrangers)
+        {
+            self.maybe_transition(
+                cx,
+                partition.leader_epoch,
+                NodeId::known(partition.leader_id),
+                Vec::new(),
+            );
+        }
+    }
+
+    fn notify_again_after_pause(&mut self, cx: &mut Cx, call: &Outstanding) {
+        let now = cx.now.time;
+        let unheard_since = call.sent + self.config.fetch_timeout / 2;
+        if let (Some(state), Some(id)) = (self.state_mut(), call.to.node)
+            && let Some(progress) = state.voters.get_mut(&id)
+            // A voter that has fetched since then knows who leads.
+            && progress.begin_epoch_at <= unheard_since
+        {
+            // The pause after the failure decides.
+            progress.begin_epoch_at = progress.begin_epoch_at.min(now);
+        }
+    }
+}
+
 impl Raft {
     epoch_request_handler!(
         handle_begin_epoch,
@@ -98,35 +187,6 @@ impl Raft {
         EndQuorumEpochResponse,
         end_response
     );
-
-    pub(crate) fn begin_epoch_request(&mut self, cx: &Cx, voter: NodeId) -> PeerRequest {
-        let unconfirmed = self.directory_to_prove(cx, voter);
-        let listed = self.voters().get(voter).and_then(|v| v.key.directory_id);
-        let directory = listed.or(unconfirmed);
-        let endpoints = self.config.listeners.iter().map(|e| begin_request::LeaderEndpoint {
-            name: e.name.as_str().into(),
-            host: e.host.as_str().into(),
-            port: e.port,
-            ..Default::default()
-        });
-        PeerRequest::BeginQuorumEpoch(BeginQuorumEpochRequest {
-            cluster_id: Some(self.config.cluster_id.as_str().into()),
-            voter_id: voter.0,
-            topics: vec![begin_request::TopicData {
-                topic_name: TOPIC.into(),
-                partitions: vec![begin_request::PartitionData {
-                    partition_index: 0,
-                    voter_directory_id: directory.unwrap_or_default(),
-                    leader_id: self.config.node_id.0,
-                    leader_epoch: self.epoch,
-                    unknown_tags: self.passes.issue(voter),
-                }],
-                ..Default::default()
-            }],
-            leader_endpoints: endpoints.collect(),
-            ..Default::default()
-        })
-    }
 
     /// The error if the sender cannot be the leader of `epoch`. The sender of either request claims to lead in it.
     fn validate_leader(&mut self, cx: &mut Cx, leader: NodeId, epoch: Epoch) -> Option<ErrorCode> {
@@ -226,62 +286,35 @@ impl Raft {
         }
     }
 
-    pub(crate) fn handle_begin_epoch_response(
+    fn process_end_epoch(
         &mut self,
         cx: &mut Cx,
-        call: &Outstanding,
-        result: Result<PeerResponse, RpcFailure>,
-    ) {
-        let partition = match &result {
-            Ok(PeerResponse::BeginQuorumEpoch(response)) if response.error_code == 0 => {
-                response.topics.first().and_then(|t| t.partitions.first())
-            }
-            _ => None,
+        _: &EndQuorumEpochRequest,
+        partition: &end_request::PartitionData,
+    ) -> Option<ErrorCode> {
+        let (leader, epoch) = (NodeId(partition.leader_id), partition.leader_epoch);
+        if self.is_of_other_quorum(leader, epoch) {
+            return Some(ErrorCode::InvalidVoterKey);
+        }
+        if let Some(error) = self.validate_leader(cx, leader, epoch) {
+            return Some(error);
+        }
+        // The sender may be anybody, so the addresses in the request do not count.
+        self.maybe_transition(cx, epoch, Some(leader), Vec::new());
+        let successors: Vec<NodeId> = if partition.preferred_candidates.is_empty() {
+            partition.preferred_successors.iter().copied().map(NodeId).collect()
+        } else {
+            partition.preferred_candidates.iter().map(|c| NodeId(c.candidate_id)).collect()
         };
-        if let (Err(failure), Some(voter)) = (&result, call.to.node) {
-            let is_unsupported = *failure == RpcFailure::UnsupportedVersion;
-            self.passes.not_delivered(voter, is_unsupported);
+        if self.passes.is_from_leader(leader, epoch, &partition.unknown_tags) {
+            self.as_follower().node_refused(Some(leader));
         }
-        if matches!(result, Err(RpcFailure::Timeout)) {
-            // It may be cut off. It is called at a fixed interval: a growing pause would delay its return once it is
-            // reachable again.
-            return;
-        }
-        let Some(partition) = partition else {
-            self.handle_failed_call(cx, call, &result);
-            return self.notify_again_after_pause(cx, call);
-        };
-        if partition.error_code == 0 {
-            self.peers.succeeded(&call.to);
-            self.voter_accepted(cx, call.to.node, &partition.unknown_tags);
-        } else if !self.claim_refused(cx, call, partition.error_code) {
-            self.handle_error_code(cx, call, partition.error_code);
-        }
-        if partition.error_code != ErrorCode::InvalidVoterKey.code()
-            || mutated!(self, LearnsFromStrangers)
-        {
-            self.maybe_transition(
-                cx,
-                partition.leader_epoch,
-                NodeId::known(partition.leader_id),
-                Vec::new(),
-            );
-        }
+        self.as_follower().note_resignation(cx, leader, &successors);
+        None
     }
+}
 
-    fn notify_again_after_pause(&mut self, cx: &mut Cx, call: &Outstanding) {
-        let now = cx.now.time;
-        let unheard_since = call.sent + self.config.fetch_timeout / 2;
-        if let (RoleState::Leader(state), Some(id)) = (&mut self.role, call.to.node)
-            && let Some(progress) = state.voters.get_mut(&id)
-            // A voter that has fetched since then knows who leads.
-            && progress.begin_epoch_at <= unheard_since
-        {
-            // The pause after the failure decides.
-            progress.begin_epoch_at = progress.begin_epoch_at.min(now);
-        }
-    }
-
+impl AsResigned<'_> {
     /// Notifies the voters, best successor first, that this leader resigned. Starts an election later.
     pub(crate) fn poll_resigned(&mut self, cx: &mut Cx) {
         let now = cx.now.time;
@@ -346,33 +379,6 @@ impl Raft {
         })
     }
 
-    fn process_end_epoch(
-        &mut self,
-        cx: &mut Cx,
-        _: &EndQuorumEpochRequest,
-        partition: &end_request::PartitionData,
-    ) -> Option<ErrorCode> {
-        let (leader, epoch) = (NodeId(partition.leader_id), partition.leader_epoch);
-        if self.is_of_other_quorum(leader, epoch) {
-            return Some(ErrorCode::InvalidVoterKey);
-        }
-        if let Some(error) = self.validate_leader(cx, leader, epoch) {
-            return Some(error);
-        }
-        // The sender may be anybody, so the addresses in the request do not count.
-        self.maybe_transition(cx, epoch, Some(leader), Vec::new());
-        let successors: Vec<NodeId> = if partition.preferred_candidates.is_empty() {
-            partition.preferred_successors.iter().copied().map(NodeId).collect()
-        } else {
-            partition.preferred_candidates.iter().map(|c| NodeId(c.candidate_id)).collect()
-        };
-        if self.passes.is_from_leader(leader, epoch, &partition.unknown_tags) {
-            self.node_refused(Some(leader));
-        }
-        self.note_resignation(cx, leader, &successors);
-        None
-    }
-
     pub(crate) fn handle_end_epoch_response(
         &mut self,
         cx: &mut Cx,
@@ -388,8 +394,8 @@ impl Raft {
         let Some(partition) = partition else {
             return self.handle_failed_call(cx, call, &result);
         };
-        self.peers.succeeded(&call.to);
-        if let (RoleState::Resigned(state), Some(id)) = (&mut self.role, call.to.node) {
+        self.peers_mut().succeeded(&call.to);
+        if let (Some(state), Some(id)) = (self.state_mut(), call.to.node) {
             state.unacknowledged.remove(&id);
         }
         self.maybe_transition(

@@ -1,8 +1,9 @@
 //! A leader's handling of Fetch (KIP-595, KIP-630) from voters and observers.
 
+use crate::handler::AsLeader;
 use crate::log_view::FetchPosition;
 use crate::pass::Pass;
-use crate::raft::{Cx, Raft};
+use crate::raft::Cx;
 use crate::responses::{TOPIC, respond};
 use crate::voter_set::known_directory;
 use crate::{Action, LogRead, RequestId};
@@ -105,7 +106,7 @@ enum Decision {
     Nothing,
 }
 
-impl Raft {
+impl AsLeader<'_> {
     pub(crate) fn handle_fetch(
         &mut self,
         cx: &mut Cx,
@@ -182,7 +183,7 @@ impl Raft {
             if let Some(replica) = requested.replica {
                 self.note_waiting_fetch(cx, replica);
             }
-            self.parked.insert(token, ParkedFetch { asked: requested, deadline });
+            self.parked_mut().insert(token, ParkedFetch { asked: requested, deadline });
         } else {
             self.respond_to_fetch(cx, token, &requested, decision);
         }
@@ -275,7 +276,7 @@ impl Raft {
     /// Decides again and responds in any case: no fetch is parked twice.
     pub(crate) fn wake(&mut self, cx: &mut Cx, tokens: Vec<RequestId>) {
         for token in tokens {
-            if let Some(parked) = self.parked.remove(token) {
+            if let Some(parked) = self.parked_mut().remove(token) {
                 let decision = self.decide_fetch(&parked.asked);
                 self.respond_to_fetch(cx, token, &parked.asked, decision);
             }
@@ -307,14 +308,14 @@ impl Raft {
 
     /// This replica has lost leadership: the waiting replicas have to look for the new leader.
     pub(crate) fn reject_parked_fetches(&mut self, cx: &mut Cx) {
-        for (token, parked) in std::mem::take(&mut self.parked).by_token {
+        for (token, parked) in std::mem::take(self.parked_mut()).by_token {
             let refusal = Decision::Refuse(ErrorCode::NotLeaderOrFollower);
             self.respond_to_fetch(cx, token, &parked.asked, refusal);
         }
     }
 
     pub(crate) fn cancel(&mut self, token: RequestId) {
-        self.parked.remove(token);
+        self.parked_mut().remove(token);
         self.cancel_voter_change(token);
     }
 }

@@ -1,11 +1,12 @@
 //! Finding a leader, following it, and suspecting it.
 
 use crate::election_reason::ElectionReason;
+use crate::handler::{AsFollower, AsUnattached};
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::responses::TOPIC;
 use crate::role::{Follower, RoleState};
-use crate::{Action, LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
+use crate::{LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
 use quorate_protocol::UnknownTags;
@@ -26,7 +27,7 @@ const LATE: Duration = Duration::from_millis(650);
 /// The longest steps of a leader change each partition of a broker, and this is the time for one of them.
 const STEP_PER_PARTITION: Duration = Duration::from_micros(4);
 
-impl Raft {
+impl AsUnattached<'_> {
     pub(crate) fn poll_unattached(&mut self, cx: &mut Cx) {
         let RoleState::Unattached(state) = &self.role else {
             return;
@@ -47,7 +48,7 @@ impl Raft {
         if due && !self.is_voter() {
             self.forget_epoch();
             let again = cx.now.time + self.election_timeout();
-            if let RoleState::Unattached(state) = &mut self.role {
+            if let Some(state) = self.state_mut() {
                 state.election_deadline = again;
             }
             self.announce(cx);
@@ -61,7 +62,7 @@ impl Raft {
             if let Some(to) = places.get(at)
                 && self.peers.is_ready(to, cx.now.time)
             {
-                self.discovery_turn = at + 1;
+                *self.discovery_turn_mut() = at + 1;
                 // Anonymous: a fetch under this replica's id is an acknowledgement, and it is not known yet whether the
                 // other node has the same log.
                 let request = self.fetch_request(Duration::ZERO, false);
@@ -70,7 +71,9 @@ impl Raft {
             }
         }
     }
+}
 
+impl Raft {
     /// True for a voter that is neither replacing its log nor shutting down.
     pub(crate) fn can_start_election(&self) -> bool {
         self.can_be_elected() && self.installing.is_none() && self.shutdown_deadline.is_none()
@@ -153,77 +156,6 @@ impl Raft {
         }
     }
 
-    pub(crate) fn poll_follower(&mut self, cx: &mut Cx) {
-        self.poll_resignation(cx);
-        let now = cx.now.time;
-        let overdue = self.fetch_overdue_at().is_some_and(|at| at <= now);
-        let held = self.peers.outstanding(Purpose::Fetch).map(|(_, fetch)| now.since(fetch.sent));
-        let may_stand = self.can_start_election();
-        let is_voter = self.can_be_elected();
-        let RoleState::Follower(state) = &mut self.role else {
-            return;
-        };
-        let suspected = state.suspect_at.is_some_and(|at| at <= now);
-        let lost = state.fetch_deadline <= now;
-        let (leader, resigned) = (state.leader, state.leader_resigned);
-        let fetch_deadline = state.fetch_deadline;
-        let silent = state.last_fetch.map_or(self.config.fetch_timeout, |at| now.since(at));
-        if may_stand && suspected && resigned && state.start_election_at_once {
-            self.report_election(cx, ElectionReason::LeaderResigned(leader));
-            self.become_candidate(cx);
-            return self.poll(cx);
-        }
-        if may_stand && (suspected || lost || overdue) {
-            let reason = if resigned {
-                ElectionReason::LeaderResigned(leader)
-            } else if suspected {
-                ElectionReason::ConnectionLost(leader)
-            } else if let Some(waits) = held.filter(|_| overdue) {
-                ElectionReason::FetchOverdue(leader, waits)
-            } else {
-                ElectionReason::LeaderSilent(leader, silent)
-            };
-            self.become_prospective(cx, (!resigned).then_some(leader), reason);
-            self.suspected_leader = Some(leader);
-            if let RoleState::Prospective(election) = &mut self.role {
-                election.only_suspicion = !lost && !resigned;
-                election.fetch_deadline = election.only_suspicion.then_some(fetch_deadline);
-            }
-            return self.poll(cx);
-        }
-        if !is_voter && lost && self.installing.is_none() {
-            // An observer cannot start an election, so it looks for the leader elsewhere.
-            let epoch = self.epoch;
-            self.become_unattached(cx, epoch, None);
-            return self.poll(cx);
-        }
-        if resigned || self.installing.is_some() || self.log.persisted() < self.log.end().offset {
-            return;
-        }
-        let (download, doubtful) = (state.download, state.suspect_at.is_some());
-        let Some(to) = self.leader_address(leader) else {
-            return;
-        };
-        if !self.peers.is_ready(&to, now) || self.poll_membership(cx, &to) {
-            return;
-        }
-        match download {
-            Some(download) => {
-                let request = self.snapshot_request(download);
-                self.send(cx, to, Purpose::FetchSnapshot, request);
-            }
-            None => {
-                if self.compare_logs(cx, &to) || self.request_voters(cx, &to) {
-                    return;
-                }
-                // A suspected leader does not have to wait for new records: any response shows that it is alive.
-                let wait = if doubtful { Duration::ZERO } else { MAX_WAIT };
-                let request = self.fetch_request(wait, self.may_fetch_as_voter());
-                self.send(cx, to, Purpose::Fetch, request);
-            }
-        }
-    }
-
     /// When the outstanding fetch becomes a reason to suspect the leader.
     fn fetch_overdue_at(&self) -> Option<Time> {
         if !self.can_suspect_leader() {
@@ -279,6 +211,75 @@ impl Raft {
         let lost = (may_stand || !self.can_be_elected()).then_some(lost);
         [lost, suspect, overdue].into_iter().flatten().min()
     }
+}
+
+impl AsFollower<'_> {
+    pub(crate) fn poll_follower(&mut self, cx: &mut Cx) {
+        self.poll_resignation(cx);
+        let now = cx.now.time;
+        let overdue = self.fetch_overdue_at().is_some_and(|at| at <= now);
+        let held = self.peers.outstanding(Purpose::Fetch).map(|(_, fetch)| now.since(fetch.sent));
+        let may_stand = self.can_start_election();
+        let is_voter = self.can_be_elected();
+        let RoleState::Follower(state) = &self.role else {
+            return;
+        };
+        let suspected = state.suspect_at.is_some_and(|at| at <= now);
+        let lost = state.fetch_deadline <= now;
+        let (leader, resigned) = (state.leader, state.leader_resigned);
+        let fetch_deadline = state.fetch_deadline;
+        let silent = state.last_fetch.map_or(self.config.fetch_timeout, |at| now.since(at));
+        if may_stand && suspected && resigned && state.start_election_at_once {
+            self.report_election(cx, ElectionReason::LeaderResigned(leader));
+            self.become_candidate(cx);
+            return self.poll(cx);
+        }
+        if may_stand && (suspected || lost || overdue) {
+            let reason = if resigned {
+                ElectionReason::LeaderResigned(leader)
+            } else if suspected {
+                ElectionReason::ConnectionLost(leader)
+            } else if let Some(waits) = held.filter(|_| overdue) {
+                ElectionReason::FetchOverdue(leader, waits)
+            } else {
+                ElectionReason::LeaderSilent(leader, silent)
+            };
+            let lost_at = (!lost && !resigned).then_some(fetch_deadline);
+            self.suspect_leader(cx, leader, reason, lost_at);
+            return self.poll(cx);
+        }
+        if !is_voter && lost && self.installing.is_none() {
+            // An observer cannot start an election, so it looks for the leader elsewhere.
+            let epoch = self.epoch;
+            self.become_unattached(cx, epoch, None);
+            return self.poll(cx);
+        }
+        if resigned || self.installing.is_some() || self.log.persisted() < self.log.end().offset {
+            return;
+        }
+        let (download, doubtful) = (state.download, state.suspect_at.is_some());
+        let Some(to) = self.leader_address(leader) else {
+            return;
+        };
+        if !self.peers.is_ready(&to, now) || self.poll_membership(cx, &to) {
+            return;
+        }
+        match download {
+            Some(download) => {
+                let request = self.snapshot_request(download);
+                self.send(cx, to, Purpose::FetchSnapshot, request);
+            }
+            None => {
+                if self.compare_logs(cx, &to) || self.request_voters(cx, &to) {
+                    return;
+                }
+                // A suspected leader does not have to wait for new records: any response shows that it is alive.
+                let wait = if doubtful { Duration::ZERO } else { MAX_WAIT };
+                let request = self.fetch_request(wait, self.may_fetch_as_voter());
+                self.send(cx, to, Purpose::Fetch, request);
+            }
+        }
+    }
 
     /// The leader's process is probably gone: ask the other voters soon.
     pub(crate) fn peer_down(&mut self, cx: &mut Cx, node: NodeId) {
@@ -289,7 +290,7 @@ impl Raft {
         }
         let pause = self.election_stagger(node) + self.jitter(self.stagger_interval() / 2);
         let at = (cx.now.time + pause).max(self.no_suspicion_until);
-        if let RoleState::Follower(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && state.leader == node
         {
             state.suspect_at = Some(state.suspect_at.map_or(at, |old| old.min(at)));
@@ -298,7 +299,7 @@ impl Raft {
 
     /// A call to the leader failed, and no other node is known to lead.
     pub(crate) fn leader_call_failed(&mut self, cx: &mut Cx, call: &Outstanding) {
-        self.peers.failed(&call.to, cx.now.time);
+        self.peers_mut().failed(&call.to, cx.now.time);
         self.was_out_of_reach(call.to.node);
     }
 
@@ -338,8 +339,8 @@ impl Raft {
         if partition.error_code != 0 {
             return self.handle_error_code(cx, call, partition.error_code);
         }
-        let RoleState::Follower(state) = &mut self.role else {
-            return self.peers.failed(&call.to, cx.now.time);
+        let Some(state) = self.state_mut() else {
+            return self.peers_mut().failed(&call.to, cx.now.time);
         };
         if call.to.node != Some(state.leader) {
             return;
@@ -348,13 +349,14 @@ impl Raft {
         state.suspect_at = None;
         let leader = state.leader;
         self.leader_leads(call.sent);
-        self.passes.note_recognized(leader, self.epoch, &partition.unknown_tags);
+        let epoch = self.epoch;
+        self.passes_mut().note_recognized(leader, epoch, &partition.unknown_tags);
         match self.apply_fetch_response(cx, partition) {
             Ok(is_followed) => {
                 if is_followed {
                     self.note_successful_fetch(cx, partition.high_watermark);
                 }
-                self.peers.succeeded(&call.to);
+                self.peers_mut().succeeded(&call.to);
             }
             // The fetch timeout keeps running: no follower can use a leader whose responses are always invalid, for
             // example one that has lost data.
@@ -386,10 +388,11 @@ impl Raft {
     }
 
     fn note_successful_fetch(&mut self, cx: &Cx, leader_high_watermark: Offset) {
-        let RoleState::Follower(state) = &mut self.role else {
+        let fetch_deadline = cx.now.time + self.config.fetch_timeout;
+        let Some(state) = self.state_mut() else {
             return;
         };
-        state.fetch_deadline = cx.now.time + self.config.fetch_timeout;
+        state.fetch_deadline = fetch_deadline;
         state.has_fetched = true;
         state.last_fetch = Some(cx.now.time);
         if leader_high_watermark >= 0 {
@@ -427,7 +430,7 @@ impl Raft {
         }
         let records = partition.records.clone().unwrap_or_default();
         let ok = self.append_fetched(cx, records);
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.log_matches_leader |= ok.is_ok();
         }
         let reached =
@@ -435,9 +438,7 @@ impl Raft {
         // A leader that has not committed in its epoch reports -1. A later leader may know less than its predecessor
         // reported.
         if reached >= 0 && self.high_watermark.is_none_or(|hw| reached > hw) {
-            self.high_watermark = Some(reached);
-            self.log.committed(reached);
-            cx.push(Action::HighWatermark { offset: reached });
+            self.commit(cx, reached);
         }
         ok.map(|()| true)
     }

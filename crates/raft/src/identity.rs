@@ -5,12 +5,12 @@
 //! BeginQuorumEpoch request for N and that directory was accepted at N's configured address. A replaced disk passes
 //! this check, a broker does not. Voters before Kafka 3.9 send no directory id; for them the node id has to be enough.
 
+use crate::handler::AsLeader;
 use crate::leader::Progress;
 use crate::mutant::mutated;
 use crate::pass::Pass;
 use crate::peers::Outstanding;
-use crate::raft::{Cx, Raft};
-use crate::role::RoleState;
+use crate::raft::Cx;
 use crate::voter_set::known_directory;
 use quorate_base::{Incident, NodeId, Offset, ReplicaKey, Time, Uuid};
 use quorate_protocol::{ErrorCode, UnknownTags};
@@ -29,7 +29,7 @@ pub(crate) struct Claim {
     pub ask_at: Time,
 }
 
-impl Raft {
+impl AsLeader<'_> {
     /// Whether a fetch with this key and pass comes from the voter.
     pub(crate) fn is_proven(&mut self, cx: &mut Cx, key: ReplicaKey, pass: Option<Pass>) -> bool {
         if mutated!(self, AnybodyAcknowledges) {
@@ -44,7 +44,7 @@ impl Raft {
             return true;
         }
         let Some(directory) = key.directory_id else {
-            if self.without_directory.insert(key.id) {
+            if self.without_directory_mut().insert(key.id) {
                 let id = key.id;
                 self.warn(
                     cx,
@@ -69,9 +69,9 @@ impl Raft {
             return;
         }
         let key = ReplicaKey { id, directory_id: Some(directory) };
-        self.known_directories.extend([key]);
-        let former = self.proven.insert(id, directory);
-        if let RoleState::Leader(state) = &mut self.role
+        self.known_directories_mut().extend([key]);
+        let former = self.proven_mut().insert(id, directory);
+        if let Some(state) = self.state_mut()
             && let Some(progress) = state.voters.get_mut(&id)
             && former.is_some()
         {
@@ -86,7 +86,7 @@ impl Raft {
     /// A replica fetches as a voter and is not confirmed: check the voter's address.
     pub(crate) fn note_claim(&mut self, cx: &Cx, key: ReplicaKey, end: Option<Offset>) {
         let now = cx.now.time;
-        if let RoleState::Leader(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && let Some(progress) = state.voters.get_mut(&key.id)
             && let directory = key.directory_id.unwrap_or(Uuid::ZERO)
         {
@@ -108,7 +108,7 @@ impl Raft {
     pub(crate) fn directory_to_prove(&mut self, cx: &Cx, voter: NodeId) -> Option<Uuid> {
         let now = cx.now.time;
         let timeout = self.config.fetch_timeout;
-        let RoleState::Leader(state) = &mut self.role else { return None };
+        let Some(state) = self.state_mut() else { return None };
         let progress = state.voters.get_mut(&voter)?;
         progress.claims.retain(|_, claim| now < claim.seen + timeout * 2);
         if progress.begin_epoch_at <= now {
@@ -131,12 +131,12 @@ impl Raft {
         voter: Option<NodeId>,
         response: &UnknownTags,
     ) {
-        let RoleState::Leader(state) = &mut self.role else { return };
+        let Some(state) = self.state_mut() else { return };
         let Some(id) = voter else { return };
         let Some(progress) = state.voters.get_mut(&id) else { return };
         let directory = progress.proving.take();
         let claim = directory.and_then(|it| progress.claims.remove(&it));
-        if self.passes.accepted(id, response) {
+        if self.passes_mut().accepted(id, response) {
             // Its next fetch shows the pass. The claim may be another process's.
             return self.wake_without_pass(cx, id);
         }
@@ -154,7 +154,7 @@ impl Raft {
 
     /// BeginQuorumEpoch was rejected. True if the voter's address belongs to another directory.
     pub(crate) fn claim_refused(&mut self, cx: &mut Cx, call: &Outstanding, code: i16) -> bool {
-        let RoleState::Leader(state) = &mut self.role else { return false };
+        let Some(state) = self.state_mut() else { return false };
         let Some(id) = call.to.node else { return false };
         let Some(progress) = state.voters.get_mut(&id) else { return false };
         let Some(directory) = progress.proving.take() else { return false };
@@ -163,14 +163,15 @@ impl Raft {
         }
         progress.claims.remove(&directory);
         // The next claim gets its turn soon, but a flood of claims does not become a flood of calls.
-        self.peers.pause(&call.to, cx.now.time + self.config.retry_backoff);
+        let again = cx.now.time + self.config.retry_backoff;
+        self.peers_mut().pause(&call.to, again);
         let (host, port) = (&call.to.host, call.to.port);
         let why = format!(
             "a process with node.id {id} and directory {directory} fetches the metadata, but it is not the one at {host}:{port}, \
              the address of voter {id}. It does not count as that voter. If it is a broker, give it a node.id of its own; if it \
              is a controller, correct the address"
         );
-        if self.peers.should_log_failure(&call.to, &why, cx.now.time) {
+        if self.peers_mut().should_log_failure(&call.to, &why, cx.now.time) {
             self.report(cx, Incident::DuplicateNode, why);
         }
         true

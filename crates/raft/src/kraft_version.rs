@@ -1,14 +1,15 @@
 //! Raises kraft.version from 0 to 1 (KIP-853), which moves the voter set from the configuration to the log.
 
 use crate::Action;
+use crate::handler::AsLeader;
 use crate::leader::voters_record;
-use crate::raft::{Cx, Raft};
+use crate::raft::Cx;
 use crate::voter_change::Refusal;
 use crate::{RequestId, VoterSet};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::control::ControlRecord;
 
-impl Raft {
+impl AsLeader<'_> {
     /// Raises kraft.version from 0 to 1. From then on the voter set is stored in the log.
     pub(crate) fn upgrade_kraft_version(
         &mut self,

@@ -2,6 +2,7 @@
 
 use crate::config::Config;
 use crate::copied_voter::Copies;
+use crate::handler::AsLeader;
 use crate::identity::Claim;
 use crate::mutant::mutated;
 use crate::observers::Observers;
@@ -52,7 +53,7 @@ pub(crate) struct Progress {
     /// End of its synced log; `None` before its first fetch.
     pub end: Option<Offset>,
     /// The leader's log end at the last fetch of this replica.
-    leader_end_at_fetch: Offset,
+    leader_end_at_fetch: Option<Offset>,
     pub last_fetch: Option<Now>,
     /// The high watermark in the last response, and that in the response before this replica's last fetch.
     pub told_committed: Offset,
@@ -78,7 +79,7 @@ impl Progress {
         Progress {
             key,
             end: None,
-            leader_end_at_fetch: -1,
+            leader_end_at_fetch: None,
             last_fetch: None,
             told_committed: 0,
             knows_committed: 0,
@@ -107,14 +108,14 @@ impl Progress {
     fn fetched(&mut self, cx: &Cx, key: ReplicaKey, end: Offset, leader_end: Offset) {
         if end >= leader_end {
             self.last_caught_up = Some(cx.now);
-        } else if self.leader_end_at_fetch > 0 && end >= self.leader_end_at_fetch {
+        } else if self.leader_end_at_fetch.is_some_and(|then| then > 0 && end >= then) {
             // It has everything that the leader had at its previous fetch.
             self.last_caught_up = self.last_caught_up.max(self.last_fetch);
         }
         if key.directory_id.is_some() {
             self.key = key;
         }
-        self.leader_end_at_fetch = leader_end;
+        self.leader_end_at_fetch = Some(leader_end);
         self.last_fetch = Some(cx.now);
         self.knows_committed = self.told_committed.min(end);
         self.end = Some(end);
@@ -146,15 +147,6 @@ impl Raft {
         progress.max_by_key(|it| it.last_fetch)
     }
 
-    /// An observer gets a response with this high watermark.
-    pub(crate) fn note_told_committed(&mut self, key: ReplicaKey, high_watermark: Offset) {
-        if let RoleState::Leader(state) = &mut self.role
-            && let Some(progress) = state.observers.get_mut(key)
-        {
-            progress.told_committed = high_watermark;
-        }
-    }
-
     pub(crate) fn become_leader(&mut self, cx: &mut Cx, granting: Vec<NodeId>) {
         let start_offset = self.log.end().offset;
         let now = cx.now.time;
@@ -183,8 +175,8 @@ impl Raft {
             granting_voters: granting,
         }];
         records.extend(self.voters_to_write_at_epoch_start());
-        self.append_control(cx, &records);
-        self.poll_leader(cx);
+        self.as_leader().append_control(cx, &records);
+        self.as_leader().poll_leader(cx);
     }
 
     /// Writes the voter set to the log if only the bootstrap checkpoint has it, which no replica can fetch, or if this
@@ -217,28 +209,6 @@ impl Raft {
         }
     }
 
-    /// Appends control records in one batch. They take effect when appended.
-    pub(crate) fn append_control(&mut self, cx: &mut Cx, records: &[ControlRecord]) {
-        let base_offset = self.log.end().offset;
-        let bytes = encode_control_batch(base_offset, self.epoch, cx.now.wall_ms, records);
-        let end_offset = base_offset + records.len() as Offset;
-        for (offset, record) in (base_offset..).zip(records) {
-            self.apply_control(offset, record);
-        }
-        self.append(
-            cx,
-            LogBatch {
-                base_offset,
-                end_offset,
-                epoch: self.epoch,
-                append_time_ms: cx.now.wall_ms,
-                is_control: true,
-                bytes,
-            },
-        );
-        self.follow_voter_set(cx);
-    }
-
     /// Applies a control record when it is appended.
     pub(crate) fn apply_control(&mut self, offset: Offset, record: &ControlRecord) {
         match record {
@@ -261,6 +231,94 @@ impl Raft {
         cx.push(Action::AppendLog { batch });
     }
 
+    /// Moves the high watermark.
+    pub(crate) fn commit(&mut self, cx: &mut Cx, offset: Offset) {
+        self.high_watermark = Some(offset);
+        self.log.committed(offset);
+        cx.push(Action::HighWatermark { offset });
+    }
+
+    /// The high watermark that responses contain.
+    pub(crate) fn high_watermark_for_responses(&self) -> Option<Offset> {
+        match &self.role {
+            RoleState::Leader(state) if !state.committed_own_epoch => None,
+            _ => self.high_watermark,
+        }
+    }
+
+    pub(crate) fn leader_timeout(&self, state: &LeaderState) -> Option<(Time, &'static str)> {
+        let check = (!state.voters.is_empty())
+            .then_some((state.check_quorum_at, "resign unless a majority fetches"));
+        let begin = state
+            .voters
+            .iter()
+            .filter(|(id, _)| self.voter_address(**id).is_some_and(|to| !self.peers.is_busy(&to)))
+            .map(|(_, p)| (p.call_at(), "send BeginQuorumEpoch to a voter"))
+            .min();
+        let change = state.change.as_ref().map(|c| (c.deadline, "give up the voter change"));
+        let pending_transfer =
+            state.pending_transfer.map(|h| (h.deadline, "end the wait for a successor"));
+        [check, begin, change, pending_transfer].into_iter().flatten().min()
+    }
+
+    pub(crate) fn begin_shutdown(&mut self, cx: &mut Cx) {
+        if self.shutdown_deadline.is_none() {
+            self.shutdown_deadline = Some(cx.now.time + self.config.request_timeout);
+            self.save_committed(cx, true);
+            self.as_leader().resign_to_successors(cx, None);
+        }
+    }
+
+    /// A resigned leader waits until its successors know, or until another node leads.
+    pub(crate) fn poll_shutdown(&mut self, cx: &mut Cx) {
+        let Some(deadline) = self.shutdown_deadline else {
+            return;
+        };
+        let waiting = match &self.role {
+            RoleState::Resigned(state) => !state.unacknowledged.is_empty(),
+            _ => false,
+        };
+        if !waiting || cx.now.time >= deadline {
+            self.as_leader().reject_parked_fetches(cx);
+            self.as_leader().transfer_interrupted(cx, "this controller shuts down");
+            self.shut_down = true;
+            cx.push(Action::ShutdownComplete);
+        }
+    }
+}
+
+impl AsLeader<'_> {
+    /// An observer gets a response with this high watermark.
+    pub(crate) fn note_told_committed(&mut self, key: ReplicaKey, high_watermark: Offset) {
+        if let Some(state) = self.state_mut()
+            && let Some(progress) = state.observers.get_mut(key)
+        {
+            progress.told_committed = high_watermark;
+        }
+    }
+
+    /// Appends control records in one batch. They take effect when appended.
+    pub(crate) fn append_control(&mut self, cx: &mut Cx, records: &[ControlRecord]) {
+        let base_offset = self.log.end().offset;
+        let bytes = encode_control_batch(base_offset, self.epoch, cx.now.wall_ms, records);
+        let end_offset = base_offset + records.len() as Offset;
+        for (offset, record) in (base_offset..).zip(records) {
+            self.apply_control(offset, record);
+        }
+        self.append(
+            cx,
+            LogBatch {
+                base_offset,
+                end_offset,
+                epoch: self.epoch,
+                append_time_ms: cx.now.wall_ms,
+                is_control: true,
+                bytes,
+            },
+        );
+        self.follow_voter_set(cx);
+    }
+
     pub(crate) fn append_as_leader(&mut self, cx: &mut Cx, batch: LogBatch) {
         assert!(self.is_leader(), "only the leader appends");
         assert_eq!(batch.epoch, self.epoch, "a batch has the leader's epoch");
@@ -274,7 +332,7 @@ impl Raft {
         let others = self.other_voters();
         let set = self.voters().clone();
         let period = check_quorum_period(&self.config);
-        if let RoleState::Leader(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             if state.voters.is_empty() {
                 // It was the only voter until now. The first other voter gets a full period.
                 state.check_quorum_at = cx.now.time + period;
@@ -321,7 +379,7 @@ impl Raft {
             self.note_position(cx, key.id, fetch_offset, true);
         }
         self.note_contact(cx, key, pass);
-        let RoleState::Leader(state) = &mut self.role else {
+        let Some(state) = self.state_mut() else {
             return;
         };
         let now = cx.now.time;
@@ -350,7 +408,7 @@ impl Raft {
         is_valid: bool,
     ) {
         let (now, epoch) = (cx.now.time, self.epoch);
-        let RoleState::Leader(state) = &mut self.role else { return };
+        let Some(state) = self.state_mut() else { return };
         let Some(progress) = state.voters.get_mut(&id) else { return };
         let had = progress.acknowledged;
         if offset >= had {
@@ -385,7 +443,7 @@ impl Raft {
         }
         let period = check_quorum_period(&self.config);
         let begin_epoch_at = cx.now.time + self.config.fetch_timeout / 2;
-        let RoleState::Leader(state) = &mut self.role else {
+        let Some(state) = self.state_mut() else {
             return;
         };
         if let Some(progress) = state.voters.get_mut(&key.id) {
@@ -395,7 +453,7 @@ impl Raft {
         let in_touch = std::mem::take(&mut state.fetched);
         let me = self.is_voter().then_some(self.config.node_id);
         let is_majority = self.is_majority(|id| me == Some(id) || in_touch.contains(&id));
-        if let RoleState::Leader(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             if is_majority {
                 state.check_quorum_at = cx.now.time + period;
             } else {
@@ -434,22 +492,12 @@ impl Raft {
         if !own_epoch || self.high_watermark.is_some_and(|hw| reached <= hw) {
             return;
         }
-        self.high_watermark = Some(reached);
-        if let RoleState::Leader(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.committed_own_epoch = true;
         }
-        self.log.committed(reached);
-        cx.push(Action::HighWatermark { offset: reached });
+        self.commit(cx, reached);
         self.wake_all(cx);
         self.voter_change_committed(cx);
-    }
-
-    /// The high watermark that responses contain.
-    pub(crate) fn high_watermark_for_responses(&self) -> Option<Offset> {
-        match &self.role {
-            RoleState::Leader(state) if !state.committed_own_epoch => None,
-            _ => self.high_watermark,
-        }
     }
 
     pub(crate) fn poll_leader(&mut self, cx: &mut Cx) {
@@ -457,7 +505,7 @@ impl Raft {
         self.poll_lone_leader(cx);
         self.poll_voter_change(cx);
         self.poll_pending_transfer(cx);
-        let RoleState::Leader(state) = &mut self.role else {
+        let Some(state) = self.state_mut() else {
             return;
         };
         state.observers.expire(now);
@@ -475,7 +523,7 @@ impl Raft {
                 let request = self.begin_epoch_request(cx, id);
                 self.send(cx, to, Purpose::BeginQuorumEpoch, request);
                 let again = now + self.config.fetch_timeout / 2;
-                if let RoleState::Leader(state) = &mut self.role
+                if let Some(state) = self.state_mut()
                     && let Some(progress) = state.voters.get_mut(&id)
                     && progress.begin_epoch_at <= now
                 {
@@ -483,21 +531,6 @@ impl Raft {
                 }
             }
         }
-    }
-
-    pub(crate) fn leader_timeout(&self, state: &LeaderState) -> Option<(Time, &'static str)> {
-        let check = (!state.voters.is_empty())
-            .then_some((state.check_quorum_at, "resign unless a majority fetches"));
-        let begin = state
-            .voters
-            .iter()
-            .filter(|(id, _)| self.voter_address(**id).is_some_and(|to| !self.peers.is_busy(&to)))
-            .map(|(_, p)| (p.call_at(), "send BeginQuorumEpoch to a voter"))
-            .min();
-        let change = state.change.as_ref().map(|c| (c.deadline, "give up the voter change"));
-        let pending_transfer =
-            state.pending_transfer.map(|h| (h.deadline, "end the wait for a successor"));
-        [check, begin, change, pending_transfer].into_iter().flatten().min()
     }
 
     /// The other voters, most complete log first; `wanted` before all.
@@ -515,31 +548,6 @@ impl Raft {
         let successors = self.successors(to);
         if !successors.is_empty() {
             self.enter_resigned(cx, successors);
-        }
-    }
-
-    pub(crate) fn begin_shutdown(&mut self, cx: &mut Cx) {
-        if self.shutdown_deadline.is_none() {
-            self.shutdown_deadline = Some(cx.now.time + self.config.request_timeout);
-            self.save_committed(cx, true);
-            self.resign_to_successors(cx, None);
-        }
-    }
-
-    /// A resigned leader waits until its successors know, or until another node leads.
-    pub(crate) fn poll_shutdown(&mut self, cx: &mut Cx) {
-        let Some(deadline) = self.shutdown_deadline else {
-            return;
-        };
-        let waiting = match &self.role {
-            RoleState::Resigned(state) => !state.unacknowledged.is_empty(),
-            _ => false,
-        };
-        if !waiting || cx.now.time >= deadline {
-            self.reject_parked_fetches(cx);
-            self.transfer_interrupted(cx, "this controller shuts down");
-            self.shut_down = true;
-            cx.push(Action::ShutdownComplete);
         }
     }
 }

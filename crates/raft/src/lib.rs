@@ -15,6 +15,7 @@ mod epoch_rpcs;
 mod event;
 mod fetch;
 mod follower;
+mod handler;
 mod identity;
 mod kraft_version;
 mod later_members;

@@ -5,6 +5,7 @@
 //! formatted again, and both may have a record 40 of epoch 2. So the leader first has to show the last batch that both
 //! logs should share. The follower appends and truncates nothing before that.
 
+use crate::handler::AsFollower;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
@@ -47,6 +48,61 @@ enum Comparison {
 }
 
 impl Raft {
+    /// Whether this replica has records, or had committed ones. Any record may be committed, even if this replica does
+    /// not know it: it acknowledges a record before it learns the leader's high watermark.
+    fn has_records_to_lose(&self) -> bool {
+        self.log.end().offset > 0 || self.ever_committed() > 0
+    }
+
+    pub(crate) fn is_comparing_logs(&self) -> bool {
+        match &self.role {
+            RoleState::Follower(state) => {
+                state.leader_log != LeaderLog::Same && self.has_records_to_lose()
+            }
+            _ => false,
+        }
+    }
+
+    /// The first check of a candidate, for a replica with committed records. False if the candidate's log was refused,
+    /// or if the quorum was recovered and the candidate does not have the recovered log.
+    pub(crate) fn may_have_right_log(&self, now: Time, id: NodeId, log: OffsetAndEpoch) -> bool {
+        let refused = self.refused_logs.get(&id).is_some_and(|until| now < *until);
+        let recovered = log.epoch.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP;
+        !refused && (recovered || !self.is_left_behind_by_recovery())
+    }
+
+    /// Whether the quorum was recovered without this replica: it has refused the log of a recovered leader. It must
+    /// neither lead nor vote for another replica that was left behind: together they could be a majority of the old
+    /// voters and undo the recovery. This ends when it follows a leader again, or when `quorate recover` raises the
+    /// epoch of this log as well.
+    pub(crate) fn is_left_behind_by_recovery(&self) -> bool {
+        let last = self.log.last_epoch();
+        self.mark.refused_recovery.is_some_and(|it| it.saturating_sub(last) >= RECOVERY_EPOCH_GAP)
+    }
+
+    /// Looks for another leader, because the known one belongs to another quorum.
+    pub(crate) fn leave_leader(&mut self, cx: &mut Cx) {
+        let again = cx.now.time + self.config.fetch_timeout;
+        self.refused_leader = self.epoch_leader.take().map(|id| (id, self.epoch, again));
+        self.leader_endpoints.clear();
+        self.forget_epoch();
+        let epoch = self.epoch;
+        self.become_unattached(cx, epoch, None);
+    }
+
+    /// The reason why this replica cannot follow a leader whose log diverges below this log's committed offset.
+    pub(crate) fn leader_lacks_committed(&self, until: Offset) -> String {
+        format!(
+            "its log agrees with this node's log only up to offset {until}, but records up to {} are committed here. \
+             That leader has lost data, or the quorum was recovered without this node. This node keeps its log. If the \
+             leader is right, run `quorate quorum replace-controller` on this node; that deletes its records from \
+             {until} on",
+            self.committed_floor()
+        )
+    }
+}
+
+impl AsFollower<'_> {
     fn next_comparison(&self) -> Comparison {
         let RoleState::Follower(state) = &self.role else {
             return Comparison::Done;
@@ -99,28 +155,13 @@ impl Raft {
         if self.compared.is_none_or(|(leader, _)| Some(leader) != node) {
             return;
         }
-        self.compared = None;
+        *self.compared_mut() = None;
         let until = self.log.end().offset;
-        if let RoleState::Follower(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && state.leader_log == LeaderLog::Same
             && state.download.is_none()
         {
             state.leader_log = LeaderLog::AgreesUntil(until);
-        }
-    }
-
-    /// Whether this replica has records, or had committed ones. Any record may be committed, even if this replica does
-    /// not know it: it acknowledges a record before it learns the leader's high watermark.
-    fn has_records_to_lose(&self) -> bool {
-        self.log.end().offset > 0 || self.ever_committed() > 0
-    }
-
-    pub(crate) fn is_comparing_logs(&self) -> bool {
-        match &self.role {
-            RoleState::Follower(state) => {
-                state.leader_log != LeaderLog::Same && self.has_records_to_lose()
-            }
-            _ => false,
         }
     }
 
@@ -139,9 +180,10 @@ impl Raft {
     fn refuse_leader(&mut self, cx: &mut Cx) {
         let RoleState::Follower(state) = &self.role else { return };
         let leader = state.leader;
-        self.refused_logs.insert(leader, cx.now.time + self.config.fetch_timeout * 10);
+        let until = cx.now.time + self.config.fetch_timeout * 10;
+        self.refused_logs_mut().insert(leader, until);
         let at = self.leader_address(leader);
-        self.refused_in_epoch = at.clone().map(|it| (it, self.epoch));
+        *self.refused_in_epoch_mut() = at.clone().map(|it| (it, self.epoch));
         // Any process can claim to lead and name its own address. Only a node at a known address proves a recovery.
         let is_known = at.is_some_and(|it| self.is_known_address(&it.host, it.port));
         let recovery = self.recovery_since_log_end();
@@ -153,26 +195,9 @@ impl Raft {
     /// Saved at once: after a power cut, the voters that the recovery left behind may start first.
     fn set_refused_recovery(&mut self, cx: &mut Cx, epoch: Option<Epoch>) {
         if self.mark.refused_recovery != epoch {
-            self.mark.refused_recovery = epoch;
+            self.mark_mut().refused_recovery = epoch;
             cx.push(Action::SaveCommitted(self.mark.clone()));
         }
-    }
-
-    /// The first check of a candidate, for a replica with committed records. False if the candidate's log was refused,
-    /// or if the quorum was recovered and the candidate does not have the recovered log.
-    pub(crate) fn may_have_right_log(&self, now: Time, id: NodeId, log: OffsetAndEpoch) -> bool {
-        let refused = self.refused_logs.get(&id).is_some_and(|until| now < *until);
-        let recovered = log.epoch.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP;
-        !refused && (recovered || !self.is_left_behind_by_recovery())
-    }
-
-    /// Whether the quorum was recovered without this replica: it has refused the log of a recovered leader. It must
-    /// neither lead nor vote for another replica that was left behind: together they could be a majority of the old
-    /// voters and undo the recovery. This ends when it follows a leader again, or when `quorate recover` raises the
-    /// epoch of this log as well.
-    pub(crate) fn is_left_behind_by_recovery(&self) -> bool {
-        let last = self.log.last_epoch();
-        self.mark.refused_recovery.is_some_and(|it| it.saturating_sub(last) >= RECOVERY_EPOCH_GAP)
     }
 
     /// A replica that refuses a leader's log does not follow that leader again for a while. The leader of the right
@@ -185,21 +210,11 @@ impl Raft {
         self.leave_leader(cx);
     }
 
-    /// Looks for another leader, because the known one belongs to another quorum.
-    pub(crate) fn leave_leader(&mut self, cx: &mut Cx) {
-        let again = cx.now.time + self.config.fetch_timeout;
-        self.refused_leader = self.epoch_leader.take().map(|id| (id, self.epoch, again));
-        self.leader_endpoints.clear();
-        self.forget_epoch();
-        let epoch = self.epoch;
-        self.become_unattached(cx, epoch, None);
-    }
-
     /// The logs are the same up to the point where they agree. Records after it in this log were never committed.
     fn accept_leader_log(&mut self, cx: &mut Cx) {
-        let RoleState::Follower(state) = &mut self.role else { return };
+        let Some(state) = self.state_mut() else { return };
         let agreed = std::mem::replace(&mut state.leader_log, LeaderLog::Same);
-        self.compared = Some((state.leader, self.epoch));
+        *self.compared_mut() = Some((state.leader, self.epoch));
         self.keep_last_recovery(cx);
         self.set_refused_recovery(cx, None);
         self.nothing_is_lost(cx);
@@ -224,7 +239,7 @@ impl Raft {
         }
         self.refuse_log(cx);
         let until = self.log.end().offset;
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.leader_log = LeaderLog::AgreesUntil(until);
         }
         Err(self.leader_lacks_committed(end - 1))
@@ -271,7 +286,7 @@ impl Raft {
                 self.refuse_leader(cx);
                 return Err(self.recovered_without_this_node());
             }
-            if let RoleState::Follower(state) = &mut self.role {
+            if let Some(state) = self.state_mut() {
                 state.snapshot_offered = true;
             }
             return Ok(false);
@@ -281,7 +296,7 @@ impl Raft {
             // This does not prove that the leader lacks the batch: it may have been unable to read it. A fetch from the
             // end of the batch makes it name the epoch in which the logs diverge.
             None => {
-                if let RoleState::Follower(state) = &mut self.role {
+                if let Some(state) = self.state_mut() {
                     state.compare_from_end = !state.compare_from_end;
                 }
                 return Ok(false);
@@ -327,7 +342,7 @@ impl Raft {
             return Err(self.leader_lacks_committed(until));
         }
         let deadline = cx.now.time + self.config.fetch_timeout;
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.leader_log = LeaderLog::AgreesUntil(until);
             state.compare_from_end = false;
             state.fetch_deadline = deadline;
@@ -354,17 +369,6 @@ impl Raft {
         )
     }
 
-    /// The reason why this replica cannot follow a leader whose log diverges below this log's committed offset.
-    pub(crate) fn leader_lacks_committed(&self, until: Offset) -> String {
-        format!(
-            "its log agrees with this node's log only up to offset {until}, but records up to {} are committed here. \
-             That leader has lost data, or the quorum was recovered without this node. This node keeps its log. If the \
-             leader is right, run `quorate quorum replace-controller` on this node; that deletes its records from \
-             {until} on",
-            self.committed_floor()
-        )
-    }
-
     /// Handles the leader's response to the DescribeQuorum request that checks its identity.
     pub(crate) fn leader_described(
         &mut self,
@@ -384,12 +388,12 @@ impl Raft {
         let (leader, epoch) = (NodeId(partition.leader_id), self.epoch);
         let follows = matches!(&self.role, RoleState::Follower(state) if state.leader == leader);
         if !follows || partition.leader_epoch != epoch {
-            return self.peers.failed(&call.to, cx.now.time);
+            return self.peers_mut().failed(&call.to, cx.now.time);
         }
         self.note_leaders_recovery(Some(partition));
         if self.next_comparison() != Comparison::Identity {
             // Nothing else was in question: the logs themselves can be compared.
-            return self.peers.succeeded(&call.to);
+            return self.peers_mut().succeeded(&call.to);
         }
         let voters = &partition.current_voters;
         let leader_end =
@@ -415,11 +419,11 @@ impl Raft {
             self.handle_bad_response(cx, call, &why);
             return self.leave_refused_leader(cx);
         }
-        let RoleState::Follower(state) = &mut self.role else { return };
+        let Some(state) = self.state_mut() else { return };
         let since = *state.undecided_since.get_or_insert(cx.now.time);
         let is_patient = cx.now.time < since + self.config.fetch_timeout / 2;
         if match_quorum == QuorumMatch::Undecided && is_patient {
-            return self.peers.failed(&call.to, cx.now.time);
+            return self.peers_mut().failed(&call.to, cx.now.time);
         }
         let voters: Vec<NodeId> = voters.iter().map(|voter| NodeId(voter.replica_id)).collect();
         let is_offered = matches!(&self.role, RoleState::Follower(state) if state.snapshot_offered);
@@ -464,13 +468,13 @@ impl Raft {
             self.handle_bad_response(cx, call, &why);
             return self.leave_refused_leader(cx);
         }
-        self.peers.succeeded(&call.to);
+        self.peers_mut().succeeded(&call.to);
         let deadline = cx.now.time + self.config.fetch_timeout;
         let start = self.log.start();
         // Node ids alone do not show that this is the log of which an observer has the beginning.
         let begins_again =
             match_quorum != QuorumMatch::Same && may_give_up && !mutated!(self, ContinuesOtherLog);
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.leader_is_known_voter = true;
             state.fetch_deadline = deadline;
             if begins_again && state.snapshot_offered {
@@ -501,9 +505,9 @@ impl Raft {
 
     /// Removes everything at and above `to`, which is the end of a batch.
     pub(crate) fn truncate(&mut self, cx: &mut Cx, to: Offset) {
-        self.log.truncate(to);
-        self.history.truncate(to);
-        self.static_lists.truncate(to);
+        self.log_mut().truncate(to);
+        self.history_mut().truncate(to);
+        self.static_lists_mut().truncate(to);
         // First, so that a power cut in between does not leave an empty log that seems to have been deleted.
         self.note_emptied_log(cx);
         cx.push(Action::TruncateLog { to: self.log.end() });

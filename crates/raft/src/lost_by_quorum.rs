@@ -5,6 +5,7 @@
 //! which quorum it leads. If that is its own quorum, it saves the answer, and takes no snapshot from this quorum until a
 //! leader shows that it has the records.
 
+use crate::handler::AsFollower;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
@@ -21,7 +22,7 @@ pub(crate) struct RefusedLeader {
     ask_until: Time,
 }
 
-impl Raft {
+impl AsFollower<'_> {
     /// The leader at this address lacks committed records.
     pub(crate) fn note_lost_by(&mut self, cx: &Cx, leader: NodeId, to: PeerAddress) {
         // Any process can claim to lead and name its own address.
@@ -29,10 +30,21 @@ impl Raft {
         if is_known && self.mark.refused_epoch.is_none() && self.holds_committed_records() {
             let ask_until = cx.now.time + self.config.fetch_timeout * 2;
             let epoch = self.epoch;
-            self.refused_leader_to_ask = Some(RefusedLeader { to, leader, epoch, ask_until });
+            *self.refused_leader_to_ask_mut() =
+                Some(RefusedLeader { to, leader, epoch, ask_until });
         }
     }
 
+    /// A leader has shown that it has all records that are committed here.
+    pub(crate) fn nothing_is_lost(&mut self, cx: &mut Cx) {
+        *self.refused_leader_to_ask_mut() = None;
+        if self.mark_mut().refused_epoch.take().is_some() {
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        }
+    }
+}
+
+impl Raft {
     /// Asks the refused leader, whatever role this replica has now.
     pub(crate) fn poll_refused_leader(&mut self, cx: &mut Cx) {
         let Some(RefusedLeader { to, ask_until, .. }) = &self.refused_leader_to_ask else { return };
@@ -62,14 +74,6 @@ impl Raft {
             && !mutated!(self, ForgetsLostRecords)
         {
             self.mark.refused_epoch = Some(refused.1);
-            cx.push(Action::SaveCommitted(self.mark.clone()));
-        }
-    }
-
-    /// A leader has shown that it has all records that are committed here.
-    pub(crate) fn nothing_is_lost(&mut self, cx: &mut Cx) {
-        self.refused_leader_to_ask = None;
-        if self.mark.refused_epoch.take().is_some() {
             cx.push(Action::SaveCommitted(self.mark.clone()));
         }
     }

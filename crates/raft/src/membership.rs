@@ -1,8 +1,9 @@
 //! A follower's own entry in the voter set: it reports changed endpoints (KIP-853), and joins by itself if that is
 //! configured (KIP-1186).
 
+use crate::handler::AsFollower;
 use crate::peers::{Outstanding, Purpose};
-use crate::raft::{Cx, Raft};
+use crate::raft::Cx;
 use crate::role::RoleState;
 use crate::same_quorum::{describe_request, described_partition};
 use crate::{PeerAddress, PeerRequest, PeerResponse, RpcFailure};
@@ -14,7 +15,7 @@ use quorate_protocol::messages::{
 };
 use std::time::Duration;
 
-impl Raft {
+impl AsFollower<'_> {
     /// Sends the request that is due to the leader, if any. True if one was sent.
     pub(crate) fn poll_membership(&mut self, cx: &mut Cx, to: &PeerAddress) -> bool {
         let now = cx.now.time;
@@ -72,12 +73,12 @@ impl Raft {
     ) {
         let now = cx.now.time;
         let (me, again) = (self.config.node_id, now + self.config.fetch_timeout);
-        let RoleState::Follower(state) = &mut self.role else { return };
+        let Some(state) = self.state_mut() else { return };
         state.join_at = again;
         let Some(quorum) = described_partition(&result).filter(|it| it.error_code == 0) else {
-            return self.peers.failed(&call.to, now);
+            return self.peers_mut().failed(&call.to, now);
         };
-        self.peers.succeeded(&call.to);
+        self.peers_mut().succeeded(&call.to);
         // The leader's clock has set both times.
         let last_fetch = |id: NodeId| {
             let voter = quorum.current_voters.iter().find(|voter| voter.replica_id == id.0);
@@ -87,6 +88,7 @@ impl Raft {
             last_fetch(NodeId(quorum.leader_id)).zip(last_fetch(me)).map(|(now, at)| now - at);
         let limit = i64::try_from(self.config.fetch_timeout.as_millis()).unwrap_or(i64::MAX);
         let fetches = quorum.leader_id == me.0 || age.is_some_and(|age| age < limit);
+        let Some(state) = self.state_mut() else { return };
         if !fetches {
             state.namesake_silent_since.get_or_insert(now);
             return;
@@ -96,7 +98,7 @@ impl Raft {
             "another controller has node.id {me} and is a voter, so this one does not join. Give this node an id of its own and \
              format its directory again. If it replaces the other controller, stop that one first"
         );
-        if self.peers.should_log_failure(&call.to, &why, now) {
+        if self.peers_mut().should_log_failure(&call.to, &why, now) {
             self.report(cx, Incident::DuplicateNode, why);
         }
     }
@@ -173,15 +175,15 @@ impl Raft {
         let response = match result {
             Ok(PeerResponse::UpdateRaftVoter(response)) => response,
             other => {
-                if let RoleState::Follower(state) = &mut self.role {
+                if let Some(state) = self.state_mut() {
                     state.update_voter_at = again;
                     // A leader of Kafka 3.8 or before does not know the request.
                     state.updated_leader |= other == Err(RpcFailure::UnsupportedVersion);
                 }
-                return self.peers.failed(&call.to, cx.now.time);
+                return self.peers_mut().failed(&call.to, cx.now.time);
             }
         };
-        self.peers.succeeded(&call.to);
+        self.peers_mut().succeeded(&call.to);
         let leader = &response.current_leader;
         let endpoints = self.endpoints_on_default_listener(
             u16::try_from(leader.port)
@@ -198,7 +200,7 @@ impl Raft {
         ) {
             return;
         }
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.update_voter_at = again;
             let settled = [ErrorCode::None, ErrorCode::UnsupportedVersion];
             state.updated_leader |= settled.iter().any(|e| e.code() == response.error_code);
@@ -212,12 +214,12 @@ impl Raft {
         result: Result<PeerResponse, RpcFailure>,
     ) {
         let again = cx.now.time + self.config.fetch_timeout;
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.join_at = again;
         }
         match result {
-            Ok(_) => self.peers.succeeded(&call.to),
-            Err(_) => self.peers.failed(&call.to, cx.now.time),
+            Ok(_) => self.peers_mut().succeeded(&call.to),
+            Err(_) => self.peers_mut().failed(&call.to, cx.now.time),
         }
     }
 }

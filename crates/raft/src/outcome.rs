@@ -24,24 +24,34 @@ impl Raft {
         self.peers.note_response(&call.to, responded);
         self.note_last_response(&call, &result);
         match call.purpose {
-            Purpose::PreVote | Purpose::Vote => self.handle_vote_response(cx, &call, result),
-            Purpose::BeginQuorumEpoch => self.handle_begin_epoch_response(cx, &call, result),
-            Purpose::EndQuorumEpoch => self.handle_end_epoch_response(cx, &call, result),
-            Purpose::Fetch => self.handle_fetch_response(cx, &call, result),
-            Purpose::FetchSnapshot => self.handle_snapshot_chunk(cx, &call, result),
-            Purpose::DescribeLeader => self.leader_described(cx, &call, result),
+            Purpose::PreVote | Purpose::Vote => {
+                self.as_candidate().handle_vote_response(cx, &call, result)
+            }
+            Purpose::BeginQuorumEpoch => {
+                self.as_leader().handle_begin_epoch_response(cx, &call, result)
+            }
+            Purpose::EndQuorumEpoch => {
+                self.as_resigned().handle_end_epoch_response(cx, &call, result)
+            }
+            Purpose::Fetch => self.as_follower().handle_fetch_response(cx, &call, result),
+            Purpose::FetchSnapshot => self.as_follower().handle_snapshot_chunk(cx, &call, result),
+            Purpose::DescribeLeader => self.as_follower().leader_described(cx, &call, result),
             Purpose::DescribeRefused => self.refused_leader_described(cx, &call, &result),
-            Purpose::RequestVoters => self.handle_voters_response(cx, &call, result),
+            Purpose::RequestVoters => self.as_follower().handle_voters_response(cx, &call, result),
             Purpose::FindOtherLeader => self.other_leader_found(cx, &call, result),
             Purpose::DescribeOtherLeader => self.other_leader_described(cx, &call, result),
-            Purpose::UpdateVoter => self.handle_update_voter_response(cx, &call, result),
-            Purpose::JoinAdd | Purpose::JoinRemove => self.handle_join_response(cx, &call, result),
-            Purpose::FindNamesake => self.handle_namesake_response(cx, &call, result),
+            Purpose::UpdateVoter => {
+                self.as_follower().handle_update_voter_response(cx, &call, result)
+            }
+            Purpose::JoinAdd | Purpose::JoinRemove => {
+                self.as_follower().handle_join_response(cx, &call, result)
+            }
+            Purpose::FindNamesake => self.as_follower().handle_namesake_response(cx, &call, result),
             Purpose::ProbeVote | Purpose::ProbeFetch => {
                 self.handle_recovery_probe_response(cx, &call, result);
             }
-            Purpose::ProbeVoter => self.handle_probe_response(cx, &call, result),
-            Purpose::ProbeAddress => self.handle_address_response(cx, &call, &result),
+            Purpose::ProbeVoter => self.as_leader().handle_probe_response(cx, &call, result),
+            Purpose::ProbeAddress => self.as_leader().handle_address_response(cx, &call, &result),
         }
     }
 
@@ -88,8 +98,8 @@ impl Raft {
             // Unreachable peers are normal, and a missing leader is logged elsewhere (`leaderless.rs`).
             Err(RpcFailure::Timeout | RpcFailure::Disconnected | RpcFailure::Refused) => {
                 self.peers.failed(&call.to, cx.now.time);
-                self.was_out_of_reach(call.to.node);
-                self.node_refused(call.to.node);
+                self.as_follower().was_out_of_reach(call.to.node);
+                self.as_follower().node_refused(call.to.node);
             }
         }
     }
@@ -102,7 +112,7 @@ impl Raft {
             ErrorCode::NotLeaderOrFollower,
             ErrorCode::BrokerNotAvailable,
         ];
-        self.node_refused(call.to.node);
+        self.as_follower().node_refused(call.to.node);
         if ordinary.iter().any(|error| error.code() == code) {
             self.peers.failed(&call.to, cx.now.time);
         } else {

@@ -9,7 +9,8 @@
 //! Kafka's voters ignore the pass. Their fetches count once BeginQuorumEpoch was accepted at their address, until that
 //! address is out of reach. This stops a process that fetches for a dead voter, but not one that fetches for a living one.
 
-use crate::raft::{Cx, Raft};
+use crate::handler::AsLeader;
+use crate::raft::Cx;
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Prng};
 use quorate_protocol::UnknownTags;
@@ -185,7 +186,7 @@ pub(crate) fn acknowledge_pass(request: &UnknownTags) -> UnknownTags {
     if has_pass(request) { known_pass() } else { UnknownTags::default() }
 }
 
-impl Raft {
+impl AsLeader<'_> {
     /// Responds to the fetches that a voter sent before it had its pass.
     pub(crate) fn wake_without_pass(&mut self, cx: &mut Cx, voter: NodeId) {
         let is_without = |it: &crate::fetch::ParkedFetch| {

@@ -226,14 +226,14 @@ impl Raft {
                 self.handle_request(&mut cx, token, listener, api_version, request);
             }
             Event::RequestCancelled { token } => {
-                self.cancel(token);
-                self.cancel_transfer_request(token);
+                self.as_leader().cancel(token);
+                self.as_leader().cancel_transfer_request(token);
             }
             Event::Response { rpc, result } => self.handle_outcome(&mut cx, rpc, result),
-            Event::Append { batch } => self.append_as_leader(&mut cx, batch),
+            Event::Append { batch } => self.as_leader().append_as_leader(&mut cx, batch),
             Event::Persisted { end } => {
                 self.log.set_persisted(end);
-                self.advance_leader_high_watermark(&mut cx);
+                self.as_leader().advance_leader_high_watermark(&mut cx);
             }
             Event::SnapshotWritten { id } => {
                 assert!(
@@ -251,16 +251,16 @@ impl Raft {
                 self.snapshot_installed(&mut cx, id, voters, kraft_version);
             }
             Event::SnapshotRejected { id } => self.snapshot_rejected(&mut cx, id),
-            Event::PeerDown { node } => self.peer_down(&mut cx, node),
+            Event::PeerDown { node } => self.as_follower().peer_down(&mut cx, node),
             Event::PartitionsCounted { count } => {
                 self.has_topics |= count > 0;
                 self.partition_count = count;
             }
             Event::Timeout => {}
             Event::Shutdown => self.begin_shutdown(&mut cx),
-            Event::TransferLeader { to } => self.transfer_leader(&mut cx, to),
+            Event::TransferLeader { to } => self.as_leader().transfer_leader(&mut cx, to),
             Event::UpgradeKraftVersion { token, level, validate_only } => {
-                self.upgrade_kraft_version(&mut cx, token, level, validate_only);
+                self.as_leader().upgrade_kraft_version(&mut cx, token, level, validate_only);
             }
         }
         self.poll(&mut cx);
@@ -315,17 +315,19 @@ impl Raft {
             PeerRequest::EndQuorumEpoch(r) => {
                 self.handle_end_epoch(cx, token, &listener, version, &r)
             }
-            PeerRequest::Fetch(r) => self.handle_fetch(cx, token, listener, version, r),
+            PeerRequest::Fetch(r) => self.as_leader().handle_fetch(cx, token, listener, version, r),
             PeerRequest::FetchSnapshot(r) => {
-                self.handle_fetch_snapshot(cx, token, &listener, version, &r);
+                self.as_leader().handle_fetch_snapshot(cx, token, &listener, version, &r);
             }
             PeerRequest::DescribeQuorum(r) => self.handle_describe(cx, token, version, &r),
-            PeerRequest::AddRaftVoter(r) => self.handle_add_voter(cx, token, version, r),
-            PeerRequest::RemoveRaftVoter(r) => self.handle_remove_voter(cx, token, &r),
-            PeerRequest::UpdateRaftVoter(r) => {
-                self.handle_update_voter(cx, token, &listener, &r);
+            PeerRequest::AddRaftVoter(r) => {
+                self.as_leader().handle_add_voter(cx, token, version, r)
             }
-            PeerRequest::TransferLeadership(r) => self.handle_transfer(cx, token, &r),
+            PeerRequest::RemoveRaftVoter(r) => self.as_leader().handle_remove_voter(cx, token, &r),
+            PeerRequest::UpdateRaftVoter(r) => {
+                self.as_leader().handle_update_voter(cx, token, &listener, &r);
+            }
+            PeerRequest::TransferLeadership(r) => self.as_leader().handle_transfer(cx, token, &r),
             PeerRequest::ApiVersions(_) => {
                 panic!("the node responds to ApiVersions requests itself")
             }
@@ -346,17 +348,19 @@ impl Raft {
         let committed = self.high_watermark.map(|hw| self.history.at(hw));
         self.was_voter |= committed.is_some_and(|set| set.contains(self.config.local_key()));
         self.poll_static_lists(cx);
-        self.respond_to_overdue_fetches(cx);
+        self.as_leader().respond_to_overdue_fetches(cx);
         self.poll_recovery(cx);
         self.poll_refused_leader(cx);
         match self.role {
-            RoleState::Unattached(_) => self.poll_unattached(cx),
-            RoleState::Prospective(_) | RoleState::Candidate(_) => self.poll_election(cx),
-            RoleState::Follower(_) => self.poll_follower(cx),
-            RoleState::Leader(_) => self.poll_leader(cx),
-            RoleState::Resigned(_) => self.poll_resigned(cx),
+            RoleState::Unattached(_) => self.as_unattached().poll_unattached(cx),
+            RoleState::Prospective(_) | RoleState::Candidate(_) => {
+                self.as_candidate().poll_election(cx)
+            }
+            RoleState::Follower(_) => self.as_follower().poll_follower(cx),
+            RoleState::Leader(_) => self.as_leader().poll_leader(cx),
+            RoleState::Resigned(_) => self.as_resigned().poll_resigned(cx),
         }
-        self.poll_transfer(cx);
+        self.as_leader().poll_transfer(cx);
         self.poll_leaderless(cx);
         self.poll_shutdown(cx);
     }

@@ -9,6 +9,7 @@
 //! to be enough.
 
 use crate::Action;
+use crate::handler::AsFollower;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -41,18 +42,6 @@ impl Raft {
             && self.epoch.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP
     }
 
-    /// Handles the leader's description, or a response without one.
-    pub(crate) fn note_leaders_recovery(&mut self, described: Option<&PartitionData>) {
-        if !self.has_to_ask_for_recovery() {
-            return;
-        }
-        let told = described.and_then(told_recovery);
-        let epoch = self.epoch;
-        if let RoleState::Follower(state) = &mut self.role {
-            state.last_recovery = Some(told.unwrap_or(epoch));
-        }
-    }
-
     /// The epoch in which the leader's log was recovered, or may have been, if that was after this log's last record.
     pub(crate) fn recovery_since_log_end(&self) -> Option<Epoch> {
         match &self.role {
@@ -63,20 +52,34 @@ impl Raft {
         }
     }
 
+    /// Whether this quorum was recovered after that epoch.
+    pub(crate) fn was_recovered_since(&self, epoch: Epoch) -> bool {
+        self.last_recovery() > epoch && self.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
+    }
+}
+
+impl AsFollower<'_> {
+    /// Handles the leader's description, or a response without one.
+    pub(crate) fn note_leaders_recovery(&mut self, described: Option<&PartitionData>) {
+        if !self.has_to_ask_for_recovery() {
+            return;
+        }
+        let told = described.and_then(told_recovery);
+        let epoch = self.epoch;
+        if let Some(state) = self.state_mut() {
+            state.last_recovery = Some(told.unwrap_or(epoch));
+        }
+    }
+
     /// This log continues with the leader's. What holds for both logs holds for the result. It is saved before the first
     /// record of the leader's log.
     pub(crate) fn keep_last_recovery(&mut self, cx: &mut Cx) {
         if let RoleState::Follower(state) = &self.role
             && let Some(told) = state.last_recovery.filter(|it| *it > self.last_recovery())
         {
-            self.mark.last_recovery = Some(told);
+            self.mark_mut().last_recovery = Some(told);
             cx.push(Action::SaveCommitted(self.mark.clone()));
         }
-    }
-
-    /// Whether this quorum was recovered after that epoch.
-    pub(crate) fn was_recovered_since(&self, epoch: Epoch) -> bool {
-        self.last_recovery() > epoch && self.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
     }
 }
 

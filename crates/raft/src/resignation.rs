@@ -5,8 +5,8 @@
 //! Then it counts once the leader's own address confirms it: the leader refuses a fetch, or is gone. A leader that resigns
 //! refuses the fetches that wait there at the same moment.
 
-use crate::raft::{Cx, Raft};
-use crate::role::RoleState;
+use crate::handler::AsFollower;
+use crate::raft::Cx;
 use quorate_base::{NodeId, Time};
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(crate) struct TermEnd {
     refused: bool,
 }
 
-impl Raft {
+impl AsFollower<'_> {
     /// Somebody says that the leader of this epoch has resigned, and names its successors, best first.
     pub(crate) fn note_resignation(&mut self, cx: &mut Cx, leader: NodeId, successors: &[NodeId]) {
         let me = self.config.node_id;
@@ -41,7 +41,7 @@ impl Raft {
             None => self.config.election_timeout,
         };
         let pause = pause.min(self.config.election_backoff_max);
-        if let RoleState::Follower(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && state.leader == leader
         {
             let is_first = place == Some(0);
@@ -52,7 +52,7 @@ impl Raft {
 
     /// A node has refused a request, is out of reach, or has shown that it does not lead any more.
     pub(crate) fn node_refused(&mut self, node: Option<NodeId>) {
-        if let RoleState::Follower(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && node == Some(state.leader)
         {
             state.term_end.refused = true;
@@ -62,7 +62,7 @@ impl Raft {
     /// The leader has responded to a fetch that was sent at this time. What others said before that is wrong. The response to an
     /// earlier fetch may be older than the resignation.
     pub(crate) fn leader_leads(&mut self, fetch_sent: Time) {
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             let end = &mut state.term_end;
             end.refused = false;
             end.said = end.said.filter(|it| fetch_sent <= it.received);
@@ -72,7 +72,7 @@ impl Raft {
     /// Prepares an election if the leader has confirmed that it resigned.
     pub(crate) fn poll_resignation(&mut self, cx: &mut Cx) {
         let may_stand = self.can_be_elected();
-        let RoleState::Follower(state) = &mut self.role else { return };
+        let Some(state) = self.state_mut() else { return };
         if !state.term_end.refused {
             return;
         }

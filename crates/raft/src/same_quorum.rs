@@ -8,6 +8,7 @@
 //! In a dynamic quorum, the field also contains the voters that were removed. One that was away then has to recognise
 //! its quorum, although few of the voters that it knows are left.
 
+use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
@@ -147,55 +148,6 @@ impl Raft {
         }
     }
 
-    /// Asks the leader of a static quorum for the directories of its voters from time to time. True if a request was
-    /// sent.
-    pub(crate) fn request_voters(&mut self, cx: &mut Cx, to: &PeerAddress) -> bool {
-        let follows = matches!(
-            &self.role,
-            RoleState::Follower(state) if state.has_fetched && state.leader_log == LeaderLog::Same
-        );
-        if !follows || self.kraft_version() > 0 || cx.now.time < self.request_voters_at {
-            return false;
-        }
-        self.request_voters_at = cx.now.time + self.config.fetch_timeout / 2;
-        self.send(cx, to.clone(), Purpose::RequestVoters, describe_request());
-        true
-    }
-
-    /// Handles the voters in the response of this replica's leader.
-    pub(crate) fn handle_voters_response(
-        &mut self,
-        cx: &mut Cx,
-        call: &Outstanding,
-        result: Result<PeerResponse, RpcFailure>,
-    ) {
-        let Some(partition) = described_partition(&result) else {
-            if result.is_ok() {
-                // The leader may not support this. That must not delay the next fetch.
-                self.request_voters_at = cx.now.time + ASK_AGAIN;
-                return;
-            }
-            return self.peers.failed(&call.to, cx.now.time);
-        };
-        self.peers.succeeded(&call.to);
-        let follows = matches!(&self.role, RoleState::Follower(state) if state.leader == NodeId(partition.leader_id));
-        if !follows || partition.leader_epoch != self.epoch {
-            return;
-        }
-        let named = named_voters(partition);
-        let is_complete =
-            partition.current_voters.iter().all(|it| named.0.contains_key(&NodeId(it.replica_id)));
-        if is_complete || named.0.is_empty() {
-            self.request_voters_at = cx.now.time + ASK_AGAIN;
-        }
-        let before = self.known_directories.clone();
-        self.known_directories.extend(named.keys());
-        if self.known_directories != before && !self.mark.voters.is_empty() {
-            self.mark.voters = self.known_voter_keys();
-            cx.push(Action::SaveCommitted(self.mark.clone()));
-        }
-    }
-
     /// The response of a replica that does not lead. It also names its voters to a controller that asks for their directories:
     /// that one may have an old log and be one of them (`later_members.rs`).
     pub(crate) fn add_known_voters(
@@ -239,6 +191,57 @@ impl Raft {
         }
         tags.insert(VOTER_DIRECTORIES, bytes.freeze());
         tags
+    }
+}
+
+impl AsFollower<'_> {
+    /// Asks the leader of a static quorum for the directories of its voters from time to time. True if a request was
+    /// sent.
+    pub(crate) fn request_voters(&mut self, cx: &mut Cx, to: &PeerAddress) -> bool {
+        let follows = matches!(
+            &self.role,
+            RoleState::Follower(state) if state.has_fetched && state.leader_log == LeaderLog::Same
+        );
+        if !follows || self.kraft_version() > 0 || cx.now.time < self.request_voters_at {
+            return false;
+        }
+        *self.request_voters_at_mut() = cx.now.time + self.config.fetch_timeout / 2;
+        self.send(cx, to.clone(), Purpose::RequestVoters, describe_request());
+        true
+    }
+
+    /// Handles the voters in the response of this replica's leader.
+    pub(crate) fn handle_voters_response(
+        &mut self,
+        cx: &mut Cx,
+        call: &Outstanding,
+        result: Result<PeerResponse, RpcFailure>,
+    ) {
+        let Some(partition) = described_partition(&result) else {
+            if result.is_ok() {
+                // The leader may not support this. That must not delay the next fetch.
+                *self.request_voters_at_mut() = cx.now.time + ASK_AGAIN;
+                return;
+            }
+            return self.peers_mut().failed(&call.to, cx.now.time);
+        };
+        self.peers_mut().succeeded(&call.to);
+        let follows = matches!(&self.role, RoleState::Follower(state) if state.leader == NodeId(partition.leader_id));
+        if !follows || partition.leader_epoch != self.epoch {
+            return;
+        }
+        let named = named_voters(partition);
+        let is_complete =
+            partition.current_voters.iter().all(|it| named.0.contains_key(&NodeId(it.replica_id)));
+        if is_complete || named.0.is_empty() {
+            *self.request_voters_at_mut() = cx.now.time + ASK_AGAIN;
+        }
+        let before = self.known_directories.clone();
+        self.known_directories_mut().extend(named.keys());
+        if self.known_directories != before && !self.mark.voters.is_empty() {
+            self.mark_mut().voters = self.known_voter_keys();
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        }
     }
 }
 

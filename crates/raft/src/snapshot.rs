@@ -1,5 +1,6 @@
 //! Snapshots (KIP-630): served by a leader, fetched and installed by a follower.
 
+use crate::handler::{AsFollower, AsLeader};
 use crate::log_comparison::LeaderLog;
 use crate::pass::Pass;
 use crate::peers::{Outstanding, Purpose};
@@ -26,7 +27,7 @@ pub(crate) struct SnapshotPause {
     until: Time,
 }
 
-impl Raft {
+impl AsLeader<'_> {
     pub(crate) fn handle_fetch_snapshot(
         &mut self,
         cx: &mut Cx,
@@ -114,7 +115,9 @@ impl Raft {
         };
         cx.push(Action::RespondSnapshotChunk { token, response, read });
     }
+}
 
+impl AsFollower<'_> {
     /// The leader offered a snapshot instead of records.
     pub(crate) fn begin_download(&mut self, cx: &Cx, id: OffsetAndEpoch) {
         if let Some(pause) = self.snapshot_pause
@@ -123,40 +126,13 @@ impl Raft {
             // Keep fetching from the leader, so that it does not seem lost, and fetch the snapshot later.
             if let Some(to) = self.known_leader().and_then(|leader| self.leader_address(leader)) {
                 let beat = cx.now.time + self.config.fetch_timeout / 4;
-                self.peers.pause(&to, pause.until.min(beat));
+                self.peers_mut().pause(&to, pause.until.min(beat));
             }
             return;
         }
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.download = Some(Download { id, position: 0, installing: false });
         }
-    }
-
-    pub(crate) fn snapshot_request(&self, download: Download) -> PeerRequest {
-        let (replica_id, directory) = self.fetch_identity(self.may_fetch_as_voter());
-        let partition = ask::PartitionSnapshot {
-            partition: 0,
-            current_leader_epoch: self.epoch,
-            snapshot_id: ask::SnapshotId {
-                end_offset: download.id.offset,
-                epoch: download.id.epoch,
-                ..Default::default()
-            },
-            position: i64::try_from(download.position).unwrap_or(i64::MAX),
-            replica_directory_id: directory,
-            unknown_tags: self.passes.show(self.epoch_leader, self.epoch),
-        };
-        PeerRequest::FetchSnapshot(FetchSnapshotRequest {
-            cluster_id: Some(self.config.cluster_id.as_str().into()),
-            replica_id: NodeId::or_minus_one(replica_id),
-            max_bytes: i32::try_from(self.config.fetch_snapshot_max_bytes).unwrap_or(i32::MAX),
-            topics: vec![ask::TopicSnapshot {
-                name: TOPIC.into(),
-                partitions: vec![partition],
-                ..Default::default()
-            }],
-            ..Default::default()
-        })
     }
 
     pub(crate) fn handle_snapshot_chunk(
@@ -188,7 +164,8 @@ impl Raft {
         {
             return;
         }
-        let RoleState::Follower(state) = &mut self.role else {
+        let fetch_deadline = cx.now.time + self.config.fetch_timeout;
+        let Some(state) = self.state_mut() else {
             return;
         };
         let Some(download) = &mut state.download else {
@@ -204,7 +181,7 @@ impl Raft {
         if gone || unnamed {
             state.download = None;
             cx.push(Action::DiscardSnapshot { id });
-            return self.peers.failed(&call.to, cx.now.time);
+            return self.peers_mut().failed(&call.to, cx.now.time);
         }
         let fits = chunk.error_code == 0
             && chunk.snapshot_id.end_offset == id.offset
@@ -226,16 +203,45 @@ impl Raft {
             );
             return self.handle_bad_response(cx, call, &why);
         }
-        state.fetch_deadline = cx.now.time + self.config.fetch_timeout;
+        state.fetch_deadline = fetch_deadline;
         state.suspect_at = None;
         download.position = end;
         download.installing = end == size;
-        self.peers.succeeded(&call.to);
+        self.peers_mut().succeeded(&call.to);
         cx.push(Action::WriteSnapshotChunk { id, position, bytes });
         if end == size {
-            self.installing = Some(id);
+            *self.installing_mut() = Some(id);
             cx.push(Action::InstallSnapshot { id });
         }
+    }
+}
+
+impl Raft {
+    pub(crate) fn snapshot_request(&self, download: Download) -> PeerRequest {
+        let (replica_id, directory) = self.fetch_identity(self.may_fetch_as_voter());
+        let partition = ask::PartitionSnapshot {
+            partition: 0,
+            current_leader_epoch: self.epoch,
+            snapshot_id: ask::SnapshotId {
+                end_offset: download.id.offset,
+                epoch: download.id.epoch,
+                ..Default::default()
+            },
+            position: i64::try_from(download.position).unwrap_or(i64::MAX),
+            replica_directory_id: directory,
+            unknown_tags: self.passes.show(self.epoch_leader, self.epoch),
+        };
+        PeerRequest::FetchSnapshot(FetchSnapshotRequest {
+            cluster_id: Some(self.config.cluster_id.as_str().into()),
+            replica_id: NodeId::or_minus_one(replica_id),
+            max_bytes: i32::try_from(self.config.fetch_snapshot_max_bytes).unwrap_or(i32::MAX),
+            topics: vec![ask::TopicSnapshot {
+                name: TOPIC.into(),
+                partitions: vec![partition],
+                ..Default::default()
+            }],
+            ..Default::default()
+        })
     }
 
     pub(crate) fn snapshot_installed(

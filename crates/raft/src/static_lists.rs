@@ -179,7 +179,7 @@ impl Raft {
         if self.high_watermark.is_some_and(|hw| self.static_lists.committed(hw)) {
             // From now on only this list counts, also for a process that starts with a log without the record.
             self.persist_voter_list(cx);
-            self.advance_leader_high_watermark(cx);
+            self.as_leader().advance_leader_high_watermark(cx);
         }
         if !self.is_static() {
             return;

@@ -3,6 +3,7 @@
 
 use crate::RequestId;
 use crate::fetch::ParkedFetch;
+use crate::handler::AsLeader;
 use crate::raft::{Cx, Raft};
 use crate::responses::respond;
 use crate::role::RoleState;
@@ -35,7 +36,7 @@ pub(crate) struct TransferRequest {
     respond_by: Option<Time>,
 }
 
-impl Raft {
+impl AsLeader<'_> {
     pub(crate) fn handle_transfer(
         &mut self,
         cx: &mut Cx,
@@ -60,7 +61,7 @@ impl Raft {
         }
         self.transfer_interrupted(cx, "another transfer was requested");
         let epoch = self.epoch;
-        self.transfer = Some(TransferRequest { token, to, epoch, respond_by: None });
+        *self.transfer_mut() = Some(TransferRequest { token, to, epoch, respond_by: None });
         let ms = u64::try_from(request.timeout_ms).unwrap_or(0);
         self.start_transfer(cx, to, Duration::from_millis(ms).min(LONGEST_WAIT));
     }
@@ -86,7 +87,7 @@ impl Raft {
 
     fn start_transfer(&mut self, cx: &mut Cx, to: NodeId, wait: Duration) {
         let (end, deadline) = (self.log.end().offset, cx.now.time + wait);
-        if let RoleState::Leader(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             let since = cx.now.time;
             state.pending_transfer = Some(LeadershipTransfer { to, end, since, deadline });
         }
@@ -97,7 +98,7 @@ impl Raft {
     /// slightly behind. So at the end of the wait it only needs the log as of the request. A successor that does not
     /// fetch has stopped, even if it had the whole log: another voter would be elected.
     pub(crate) fn poll_pending_transfer(&mut self, cx: &mut Cx) {
-        let RoleState::Leader(state) = &mut self.role else {
+        let RoleState::Leader(state) = &self.role else {
             return;
         };
         let Some(pending_transfer) = state.pending_transfer else { return };
@@ -114,7 +115,9 @@ impl Raft {
         if fetches && has_enough {
             self.resign_to_successors(cx, Some(pending_transfer.to));
         } else if over {
-            state.pending_transfer = None;
+            if let Some(state) = self.state_mut() {
+                state.pending_transfer = None;
+            }
             let (to, want) = (pending_transfer.to, pending_transfer.end);
             let text = if fetches {
                 format!(
@@ -124,7 +127,7 @@ impl Raft {
                 format!("voter {to} does not fetch from this leader: check that it is running")
             };
             self.warn(cx, format!("leadership was not transferred: {text}"));
-            if let Some(requested) = self.transfer.take() {
+            if let Some(requested) = self.transfer_mut().take() {
                 self.respond_to_transfer(cx, requested.token, ErrorCode::RequestTimedOut, text);
             }
         }
@@ -132,12 +135,13 @@ impl Raft {
 
     /// Responds once the next leader is known.
     pub(crate) fn poll_transfer(&mut self, cx: &mut Cx) {
-        let Some(requested) = &mut self.transfer else { return };
+        let leads = self.is_leader().then_some(self.epoch);
+        let wait = self.config.election_timeout;
+        let Some(requested) = self.transfer_mut() else { return };
         let (token, to, epoch) = (requested.token, requested.to, requested.epoch);
-        if self.epoch == epoch && matches!(self.role, RoleState::Leader(_)) {
+        if leads == Some(epoch) {
             return;
         }
-        let wait = self.config.election_timeout;
         let respond_by = *requested.respond_by.get_or_insert(cx.now.time + wait);
         let (error, text) = match self.known_leader() {
             Some(leader) if leader == to => (ErrorCode::None, String::new()),
@@ -153,18 +157,13 @@ impl Raft {
             }
             _ => return,
         };
-        self.transfer = None;
+        *self.transfer_mut() = None;
         self.respond_to_transfer(cx, token, error, text);
-    }
-
-    pub(crate) fn transfer_timeout(&self) -> Option<(Time, &'static str)> {
-        let at = self.transfer.as_ref()?.respond_by?;
-        Some((at, "respond that no leader is known after a transfer"))
     }
 
     /// Responds to the waiting client. A transfer that has started continues.
     pub(crate) fn transfer_interrupted(&mut self, cx: &mut Cx, why: &str) {
-        if let Some(requested) = self.transfer.take() {
+        if let Some(requested) = self.transfer_mut().take() {
             self.respond_to_transfer(
                 cx,
                 requested.token,
@@ -175,7 +174,7 @@ impl Raft {
     }
 
     pub(crate) fn cancel_transfer_request(&mut self, token: RequestId) {
-        self.transfer = self.transfer.filter(|requested| requested.token != token);
+        *self.transfer_mut() = self.transfer.filter(|requested| requested.token != token);
     }
 
     fn respond_to_transfer(&self, cx: &mut Cx, token: RequestId, error: ErrorCode, why: String) {
@@ -187,5 +186,12 @@ impl Raft {
             ..Default::default()
         };
         respond(cx, token, AnyResponse::TransferLeadership(response));
+    }
+}
+
+impl Raft {
+    pub(crate) fn transfer_timeout(&self) -> Option<(Time, &'static str)> {
+        let at = self.transfer.as_ref()?.respond_by?;
+        Some((at, "respond that no leader is known after a transfer"))
     }
 }

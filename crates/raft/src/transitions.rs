@@ -7,7 +7,7 @@ use crate::raft::{Cx, Raft};
 use crate::resignation::TermEnd;
 use crate::role::{Election, Follower, Resigned, RoleState, Unattached};
 use crate::{Action, ElectionState, Endpoint, PeerAddress};
-use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, epoch_limit};
+use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, Time, epoch_limit};
 
 impl Raft {
     /// The first role of a process. A leader never resumes its epoch, and a candidate never resumes its election: both
@@ -83,9 +83,9 @@ impl Raft {
         self.persist(cx);
         if let RoleState::Leader(leader) = old {
             cx.push(Action::LostLeadership { epoch: leader.epoch });
-            self.abandon_voter_change(cx, *leader);
+            self.as_leader().abandon_voter_change(cx, *leader);
         }
-        self.reject_parked_fetches(cx);
+        self.as_leader().reject_parked_fetches(cx);
         self.announce(cx);
     }
 
@@ -311,6 +311,23 @@ impl Raft {
         self.enter(cx, RoleState::Prospective(election));
     }
 
+    /// A follower starts a pre-vote. `lost_at` is the end of its fetch timeout, if it only suspects the leader so far.
+    pub(crate) fn suspect_leader(
+        &mut self,
+        cx: &mut Cx,
+        leader: NodeId,
+        reason: ElectionReason,
+        lost_at: Option<Time>,
+    ) {
+        let has_resigned = reason == ElectionReason::LeaderResigned(leader);
+        self.become_prospective(cx, (!has_resigned).then_some(leader), reason);
+        self.suspected_leader = Some(leader);
+        if let RoleState::Prospective(election) = &mut self.role {
+            election.only_suspicion = lost_at.is_some();
+            election.fetch_deadline = lost_at;
+        }
+    }
+
     pub(crate) fn become_candidate(&mut self, cx: &mut Cx) {
         assert!(self.can_be_elected(), "an observer does not start an election");
         let next = self.epoch.checked_add(1).expect("the last possible epoch is over");
@@ -318,7 +335,7 @@ impl Raft {
         self.voted = Some(self.config.local_key());
         let deadline = cx.now.time + self.election_timeout();
         self.enter(cx, RoleState::Candidate(Election::new(self.config.node_id, deadline)));
-        self.check_tally(cx);
+        self.as_candidate().check_tally(cx);
     }
 
     pub(crate) fn enter_leader(&mut self, cx: &mut Cx, state: crate::leader::LeaderState) {

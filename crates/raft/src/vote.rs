@@ -1,12 +1,13 @@
 //! Votes and pre-votes (KIP-595, KIP-996).
 
 use crate::election_reason::ElectionReason;
+use crate::handler::AsCandidate;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::quorum::{Tally, tally};
 use crate::raft::{Cx, Raft};
 use crate::responses::{NamedLeader, TOPIC, respond};
-use crate::role::{Election, RoleState};
+use crate::role::{Election, Role, RoleState};
 use crate::voter_set::{known_directory, same_replica};
 use crate::{Action, Endpoint, PeerAddress, PeerRequest, PeerResponse, RequestId, RpcFailure};
 use quorate_base::{NodeId, OffsetAndEpoch, ReplicaKey, Time, Uuid};
@@ -206,44 +207,6 @@ impl Raft {
         }
     }
 
-    /// Requests a vote from each voter that has not responded yet, and ends the election at its deadline.
-    pub(crate) fn poll_election(&mut self, cx: &mut Cx) {
-        let now = cx.now.time;
-        let (pre_vote, election) = match &self.role {
-            RoleState::Prospective(election) => (true, election),
-            RoleState::Candidate(election) => (false, election),
-            _ => return,
-        };
-        if !self.can_be_elected() {
-            let epoch = self.epoch;
-            self.become_unattached(cx, epoch, None);
-            return self.poll(cx);
-        }
-        if now >= election.deadline {
-            self.failed_elections += 1;
-            self.election_over(cx);
-            return self.poll(cx);
-        }
-        let open: Vec<ReplicaKey> = self
-            .other_voters()
-            .into_iter()
-            .filter(|k| !election.granted.contains(&k.id) && !election.rejected.contains(&k.id))
-            .collect();
-        for voter in open {
-            if let Some(to) = self.voter_address(voter.id)
-                && self.peers.is_ready(&to, now)
-            {
-                self.send_vote(cx, to, voter, pre_vote);
-            }
-        }
-    }
-
-    fn send_vote(&mut self, cx: &mut Cx, to: PeerAddress, voter: ReplicaKey, pre_vote: bool) {
-        let request = self.vote_request(voter, pre_vote);
-        let purpose = if pre_vote { Purpose::PreVote } else { Purpose::Vote };
-        self.send(cx, to, purpose, request);
-    }
-
     pub(crate) fn vote_request(&self, voter: ReplicaKey, pre_vote: bool) -> PeerRequest {
         let me = self.config.local_key();
         let end = self.log.end();
@@ -289,6 +252,60 @@ impl Raft {
         cx.push(Action::Send { rpc, to, request, timeout });
     }
 
+    /// Endpoints in responses are for the listener that received the request: the default one.
+    pub(crate) fn endpoints_on_default_listener<'a>(
+        &self,
+        endpoints: impl Iterator<Item = (&'a str, u16)>,
+    ) -> Vec<Endpoint> {
+        endpoints
+            .map(|(host, port)| Endpoint {
+                name: self.config.default_listener.clone(),
+                host: host.to_owned(),
+                port,
+            })
+            .collect()
+    }
+}
+
+impl AsCandidate<'_> {
+    /// Requests a vote from each voter that has not responded yet, and ends the election at its deadline.
+    pub(crate) fn poll_election(&mut self, cx: &mut Cx) {
+        let now = cx.now.time;
+        let (pre_vote, election) = match &self.role {
+            RoleState::Prospective(election) => (true, election),
+            RoleState::Candidate(election) => (false, election),
+            _ => return,
+        };
+        if !self.can_be_elected() {
+            let epoch = self.epoch;
+            self.become_unattached(cx, epoch, None);
+            return self.poll(cx);
+        }
+        if now >= election.deadline {
+            *self.failed_elections_mut() += 1;
+            self.election_over(cx);
+            return self.poll(cx);
+        }
+        let open: Vec<ReplicaKey> = self
+            .other_voters()
+            .into_iter()
+            .filter(|k| !election.granted.contains(&k.id) && !election.rejected.contains(&k.id))
+            .collect();
+        for voter in open {
+            if let Some(to) = self.voter_address(voter.id)
+                && self.peers.is_ready(&to, now)
+            {
+                self.send_vote(cx, to, voter, pre_vote);
+            }
+        }
+    }
+
+    fn send_vote(&mut self, cx: &mut Cx, to: PeerAddress, voter: ReplicaKey, pre_vote: bool) {
+        let request = self.vote_request(voter, pre_vote);
+        let purpose = if pre_vote { Purpose::PreVote } else { Purpose::Vote };
+        self.send(cx, to, purpose, request);
+    }
+
     pub(crate) fn handle_vote_response(
         &mut self,
         cx: &mut Cx,
@@ -317,10 +334,10 @@ impl Raft {
             }
             _ => return self.handle_failed_call(cx, call, &Ok(PeerResponse::Vote(response))),
         };
-        self.peers.succeeded(&call.to);
-        self.suspected_leader = self.suspected_leader.filter(|id| *id != voter);
+        self.peers_mut().succeeded(&call.to);
+        *self.suspected_leader_mut() = self.suspected_leader.filter(|id| *id != voter);
         if pre_vote {
-            self.no_pre_vote.remove(&voter);
+            self.no_pre_vote_mut().remove(&voter);
         }
         let endpoints = self.endpoints_on_default_listener(
             response
@@ -346,7 +363,7 @@ impl Raft {
         }
         if partition.leader_epoch != self.epoch {
             // The voter does not know this epoch yet, or named an impossible one. Ask again.
-            return self.peers.failed(&call.to, cx.now.time);
+            return self.peers_mut().failed(&call.to, cx.now.time);
         }
         if partition.error_code != 0 {
             // For example INVALID_VOTER_KEY: another disk has that voter's id now.
@@ -364,11 +381,8 @@ impl Raft {
     }
 
     fn election(&mut self, pre_vote: bool) -> Option<&mut Election> {
-        match &mut self.role {
-            RoleState::Prospective(election) if pre_vote => Some(election),
-            RoleState::Candidate(election) if !pre_vote => Some(election),
-            _ => None,
-        }
+        let is_pre_vote = self.role() == Role::Prospective;
+        self.state_mut().filter(|_| is_pre_vote == pre_vote)
     }
 
     fn voter_unreachable(&mut self, voter: NodeId, pre_vote: bool) {
@@ -393,7 +407,7 @@ impl Raft {
 
     /// Kafka 3.9 knows no pre-vote: start the election at once.
     fn pre_vote_unsupported(&mut self, cx: &mut Cx, voter: NodeId) {
-        self.no_pre_vote.insert(voter);
+        self.no_pre_vote_mut().insert(voter);
         match &self.role {
             RoleState::Prospective(election) if election.only_suspicion => self.election_over(cx),
             RoleState::Prospective(_) => self.become_candidate(cx),
@@ -422,7 +436,7 @@ impl Raft {
                 self.become_leader(cx, granting);
             }
             Tally::Open | Tally::Lost => {
-                self.failed_elections += 1;
+                *self.failed_elections_mut() += 1;
                 if pre_vote {
                     self.election_over(cx);
                 } else {
@@ -456,13 +470,15 @@ impl Raft {
         let most = base * (1u32 << self.failed_elections.min(7));
         let most = most.min(self.config.election_backoff_max);
         let pause = self.jitter(most);
-        if let RoleState::Candidate(election) = &mut self.role {
+        if let Some(election) = self.election(false) {
             election.deadline = election.deadline.min(cx.now.time + pause);
         }
     }
+}
 
+impl Raft {
     /// A pre-vote or an election ended without a majority.
-    fn election_over(&mut self, cx: &mut Cx) {
+    pub(crate) fn election_over(&mut self, cx: &mut Cx) {
         match &self.role {
             RoleState::Candidate(_) => {
                 self.become_prospective(cx, None, ElectionReason::Again);
@@ -503,20 +519,6 @@ impl Raft {
             }
             _ => {}
         }
-    }
-
-    /// Endpoints in responses are for the listener that received the request: the default one.
-    pub(crate) fn endpoints_on_default_listener<'a>(
-        &self,
-        endpoints: impl Iterator<Item = (&'a str, u16)>,
-    ) -> Vec<Endpoint> {
-        endpoints
-            .map(|(host, port)| Endpoint {
-                name: self.config.default_listener.clone(),
-                host: host.to_owned(),
-                port,
-            })
-            .collect()
     }
 }
 

@@ -4,6 +4,7 @@
 //! A set without a working majority can never be committed, and the quorum would stop for good. So a majority of the new
 //! set first has to fetch from the leader.
 
+use crate::handler::AsLeader;
 use crate::leader::{LeaderState, voters_record};
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
@@ -111,7 +112,7 @@ impl Kind {
     }
 }
 
-impl Raft {
+impl AsLeader<'_> {
     pub(crate) fn handle_add_voter(
         &mut self,
         cx: &mut Cx,
@@ -172,7 +173,8 @@ impl Raft {
         result: Result<PeerResponse, RpcFailure>,
     ) {
         let level = self.kraft_version();
-        let RoleState::Leader(state) = &mut self.role else {
+        let listener = self.config.default_listener.clone();
+        let Some(state) = self.state_mut() else {
             return;
         };
         let Some(change) = &mut state.change else {
@@ -182,7 +184,7 @@ impl Raft {
         else {
             return;
         };
-        let asked = voter.endpoint(&self.config.default_listener);
+        let asked = voter.endpoint(&listener);
         if asked.is_none_or(|it| (&it.host, it.port) != (&call.to.host, call.to.port)) {
             // The outcome of an earlier request, for another node.
             return;
@@ -288,7 +290,7 @@ impl Raft {
     /// Counts a fetch by a voter of the new set. Called before the fetch may commit anything.
     pub(crate) fn note_fetch_for_change(&mut self, cx: &mut Cx, key: ReplicaKey) {
         let is_voter = self.voters().contains(key);
-        if let RoleState::Leader(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && let Some(change) = &mut state.change
             && change.stage == Stage::Confirming
             && (is_voter || change.new_voter() == Some(key))
@@ -296,14 +298,6 @@ impl Raft {
             *change.fetches.entry(key).or_default() += 1;
             self.append_confirmed_change(cx);
         }
-    }
-
-    /// Whether to respond to this replica's fetch at once, because its next fetch decides about a voter change.
-    pub(crate) fn awaits_next_fetch(&self, replica: Option<ReplicaKey>) -> bool {
-        let RoleState::Leader(state) = &self.role else { return false };
-        let change = state.change.as_ref().filter(|it| it.stage == Stage::Confirming);
-        let fetches = change.zip(replica).and_then(|(it, key)| it.fetches.get(&key));
-        fetches.is_some_and(|it| *it < FETCHES_OF_LIVING)
     }
 
     /// Appends a voter set and returns the record's offset.
@@ -321,7 +315,7 @@ impl Raft {
     }
 
     fn change_appended(&mut self, cx: &mut Cx, at: Offset) {
-        let RoleState::Leader(state) = &mut self.role else {
+        let Some(state) = self.state_mut() else {
             return;
         };
         let Some(change) = &mut state.change else {
@@ -381,10 +375,7 @@ impl Raft {
     }
 
     fn set_change(&mut self, change: Option<VoterChange>) -> Option<VoterChange> {
-        match &mut self.role {
-            RoleState::Leader(state) => std::mem::replace(&mut state.change, change),
-            _ => None,
-        }
+        std::mem::replace(&mut self.state_mut()?.change, change)
     }
 
     fn end_change(&mut self, cx: &mut Cx, refusal: Option<Refusal>) {
@@ -401,7 +392,7 @@ impl Raft {
     }
 
     pub(crate) fn cancel_voter_change(&mut self, token: RequestId) {
-        if let RoleState::Leader(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && let Some(change) = &mut state.change
             && change.token == Some(token)
         {
@@ -458,14 +449,6 @@ impl Raft {
         Ok(())
     }
 
-    pub(crate) fn must_lead(&self) -> Result<(), Refusal> {
-        if self.is_leader() && self.shutdown_deadline.is_none() {
-            Ok(())
-        } else {
-            Err(plain(ErrorCode::NotLeaderOrFollower))
-        }
-    }
-
     fn must_be_dynamic(&self) -> Result<(), Refusal> {
         if self.kraft_version() > 0 {
             return Ok(());
@@ -473,6 +456,24 @@ impl Raft {
         let text = "voters can be changed from kraft.version 1 on, and 0 is finalized: raise it with kafka-features, \
                     or change controller.quorum.voters on all nodes";
         Err((ErrorCode::UnsupportedVersion, text.to_owned()))
+    }
+}
+
+impl Raft {
+    /// Whether to respond to this replica's fetch at once, because its next fetch decides about a voter change.
+    pub(crate) fn awaits_next_fetch(&self, replica: Option<ReplicaKey>) -> bool {
+        let RoleState::Leader(state) = &self.role else { return false };
+        let change = state.change.as_ref().filter(|it| it.stage == Stage::Confirming);
+        let fetches = change.zip(replica).and_then(|(it, key)| it.fetches.get(&key));
+        fetches.is_some_and(|it| *it < FETCHES_OF_LIVING)
+    }
+
+    pub(crate) fn must_lead(&self) -> Result<(), Refusal> {
+        if self.is_leader() && self.shutdown_deadline.is_none() {
+            Ok(())
+        } else {
+            Err(plain(ErrorCode::NotLeaderOrFollower))
+        }
     }
 
     pub(crate) fn must_be_free_to_change(&self) -> Result<(), Refusal> {

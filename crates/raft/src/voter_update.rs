@@ -1,8 +1,9 @@
 //! A voter reports its endpoints and the kraft.version levels that it supports (UpdateRaftVoter, KIP-853).
 
+use crate::handler::AsLeader;
 use crate::pass::Pass;
 use crate::peers::{Outstanding, Purpose};
-use crate::raft::{Cx, Raft};
+use crate::raft::Cx;
 use crate::responses::respond;
 use crate::role::RoleState;
 use crate::voter_change::{api_versions_request, endpoints, voter_key};
@@ -13,7 +14,7 @@ use quorate_protocol::messages::{
 };
 use quorate_protocol::{AnyResponse, ErrorCode};
 
-impl Raft {
+impl AsLeader<'_> {
     pub(crate) fn handle_update_voter(
         &mut self,
         cx: &mut Cx,
@@ -86,7 +87,7 @@ impl Raft {
         }
         if level == 0 {
             // Not written to the log; kept for the upgrade to kraft.version 1.
-            self.reported_voters.insert(key.id, voter);
+            self.reported_voters_mut().insert(key.id, voter);
         } else if self.voters().get(key.id) != Some(&voter) {
             if !self.may_move(cx, &voter, address) {
                 return Err(ErrorCode::RequestTimedOut);
@@ -144,8 +145,8 @@ impl Raft {
             );
             return self.handle_bad_response(cx, call, &why);
         }
-        self.peers.succeeded(&call.to);
-        if let RoleState::Leader(state) = &mut self.role
+        self.peers_mut().succeeded(&call.to);
+        if let Some(state) = self.state_mut()
             && let Some(progress) = state.voters.get_mut(&id)
         {
             progress.responds_at = Some(call.to.clone());
