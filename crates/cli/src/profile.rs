@@ -3,9 +3,9 @@
 
 use crate::args::{Parsed, option};
 use crate::failure::Failure;
-use crate::output::printable;
 use crate::peers;
 use clap::Arg;
+use quorate_ops::names::printable;
 use quorate_storage::read_properties;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,6 @@
 
 use crate::args::{Parsed, json, option};
 use crate::failure::Failure;
-use crate::output::printable;
 use crate::quorum::leader::explain_delay;
 use crate::quorum::leader::quorum_of;
 use crate::quorum::observe::observe_from;
@@ -11,6 +10,7 @@ use clap::Command;
 use quorate_base::NodeId;
 use quorate_client::{DescribedQuorum, Quorum};
 use quorate_ops::health::{Health, health, is_stuck, without_leader};
+use quorate_ops::names::printable;
 use quorate_ops::{ObservedQuorum, Program};
 use quorate_protocol::features::MetadataVersion;
 use serde_json::{Value, json as object};

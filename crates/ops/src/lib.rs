@@ -1,16 +1,20 @@
 //! Decides about a running cluster from an observation: may a controller stop, what would a change do, how is a
-//! controller replaced, how does a cluster migrate. Programs collect the observation, and show the result.
+//! controller replaced, how does a cluster migrate, how is a change undone. Programs collect the observation, and show
+//! the result.
 #![forbid(unsafe_code)]
 
+pub mod changes;
 mod findings;
 pub mod hashes;
 pub mod health;
 pub mod migration;
+pub mod names;
 pub mod quorum;
 pub mod replacement;
 pub mod report;
 pub mod stop;
 pub mod stop_node;
+pub mod undo;
 pub mod what_if;
 pub mod zookeeper;
 

@@ -1,9 +1,9 @@
 //! One entry of a history: a part of the log with who asked for it, or a request that changed nothing.
 
 use super::audit::Line;
-use super::changes::Change;
-use crate::output::printable;
 use quorate_base::{Epoch, Offset};
+use quorate_ops::changes::Change;
+use quorate_ops::names::printable;
 use quorate_server::audit::line;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;

@@ -1,10 +1,10 @@
 //! Gathers the audit logs of running controllers. Each has a thread, so one that hangs does not delay the others.
 
-use crate::output::printable;
 use crate::quorum::observe::distinct_addresses;
 use crate::quorum::questions::{ask, connect};
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options, Quorum};
+use quorate_ops::names::printable;
 use quorate_ops::report::{AuditFile, AuditLines, Question};
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};

@@ -1,7 +1,6 @@
 //! `quorate history`: who changed what and when, with what was there before and after.
 
 pub mod audit;
-pub mod changes;
 pub mod entry;
 mod gather;
 pub mod sources;
@@ -321,7 +320,7 @@ impl<'a> History<'a> {
             }
             return;
         }
-        let changes = changes::changes(event);
+        let changes = quorate_ops::changes::changes(event);
         if changes.is_empty() {
             return;
         }

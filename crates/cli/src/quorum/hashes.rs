@@ -5,8 +5,8 @@ use super::observe::observe;
 use super::questions::{ask, ask_all};
 use crate::args::Parsed;
 use crate::failure::Failure;
-use crate::output::printable;
 use quorate_ops::hashes::{Agreement, Hashes};
+use quorate_ops::names::printable;
 use quorate_ops::report::Question;
 
 /// Asks each controller for the hash of its metadata, until each can be compared with the leader.

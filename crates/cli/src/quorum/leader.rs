@@ -3,9 +3,9 @@
 use crate::args::Parsed;
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::output::printable;
 use crate::shadow::arguments::Bootstrap;
 use quorate_client::{Attempts, Options, Quorum, controller_addresses};
+use quorate_ops::names::printable;
 use quorate_protocol::ErrorCode;
 use std::time::Duration;
 

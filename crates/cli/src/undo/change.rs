@@ -1,10 +1,10 @@
 //! Finds a change in the log, and the later changes of the same values.
 
-use super::plan::Plan;
 use crate::failure::Failure;
 use quorate_base::{Epoch, Offset};
 use quorate_inspect::history::read_directory;
 use quorate_metadata::{Image, LogEvent, LogEventKind};
+use quorate_ops::undo::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::path::Path;

@@ -2,19 +2,18 @@
 
 mod brokers;
 mod change;
-mod plan;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated, timeout, words};
 use crate::failure::Failure;
 use crate::history::furthest;
 use crate::history::sources::check_same_cluster;
-use crate::output::printable;
 use crate::quorum::leader::{quorum_of, refused};
 use change::{Change, Search};
 use clap::Command;
-use plan::Plan;
 use quorate_base::{Offset, utc_text};
 use quorate_client::{Connection, LiveImage};
+use quorate_ops::names::printable;
+use quorate_ops::undo::Plan;
 use quorate_protocol::{AnyRequest, AnyResponse};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;

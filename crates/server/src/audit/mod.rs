@@ -13,7 +13,6 @@ pub mod file;
 #[cfg(test)]
 mod floods;
 pub mod line;
-pub mod names;
 mod outcome;
 mod rate_limiter;
 pub mod reading;
@@ -41,7 +40,6 @@ use std::time::{Duration, Instant};
 use writer::Queue;
 
 pub use failed_logins::FailedLogin;
-pub use request_summary::quota_entity;
 
 /// How long a response waits for its line.
 const PATIENCE: Duration = Duration::from_millis(100);

@@ -1,8 +1,8 @@
 //! The result of a request: the error code of each item, and what the authorizer denied.
 
-use super::names;
-use super::request_summary::{config_resource, quota_entity};
+use super::request_summary::config_resource;
 use quorate_controller::{Operation, Resource, cluster_operation};
+use quorate_ops::names::{self, quota_entity};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, KStr};
 use serde_json::{Value, json};
 use std::cell::LazyCell;

@@ -1,7 +1,7 @@
 //! What a request asks for, in a form that can be logged: names, ids and values, but no secrets.
 
-use super::names;
 use quorate_controller::{Effect, effect};
+use quorate_ops::names::{self, quota_entity};
 use quorate_protocol::messages::*;
 use quorate_protocol::{ControllerRequest, KStr};
 use serde_json::{Value, json};
@@ -327,12 +327,6 @@ fn client_quotas(request: &AlterClientQuotasRequest, few: &Few) -> Value {
         })
     });
     json!({ "entries": entries.collect::<Vec<_>>(), "validateOnly": request.validate_only })
-}
-
-/// `user=alice,client-id=(default)`.
-pub fn quota_entity<'a>(parts: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> String {
-    let parts = parts.map(|(kind, name)| format!("{kind}={}", name.unwrap_or("(default)")));
-    parts.collect::<Vec<_>>().join(",")
 }
 
 fn scram_credentials(request: &AlterUserScramCredentialsRequest, few: &Few) -> Value {

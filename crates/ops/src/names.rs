@@ -1,4 +1,4 @@
-//! Maps Kafka's numbers in requests to the names that Kafka's tools use.
+//! Names for people: those that Kafka's tools use for the numbers in requests, and those that clients choose.
 
 use quorate_config::table;
 use quorate_controller::{Operation, Resource};
@@ -115,6 +115,26 @@ fn by_number(names: &[&str], number: i8) -> String {
 
 fn unknown(number: impl std::fmt::Display) -> String {
     format!("UNKNOWN({number})")
+}
+
+/// `user=alice,client-id=(default)`.
+pub fn quota_entity<'a>(parts: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> String {
+    let parts = parts.map(|(kind, name)| format!("{kind}={}", name.unwrap_or("(default)")));
+    parts.collect::<Vec<_>>().join(",")
+}
+
+/// With control characters escaped. Whoever fails to log in or registers chooses a name, and could erase or forge lines on the
+/// operator's terminal.
+pub fn printable(text: &str) -> String {
+    let is_harmful = |it: char| {
+        it.is_control()
+            || matches!(it, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let mut out = String::with_capacity(text.len());
+    for it in text.chars() {
+        if is_harmful(it) { out.extend(it.escape_unicode()) } else { out.push(it) }
+    }
+    out
 }
 
 #[cfg(test)]

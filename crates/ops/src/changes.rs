@@ -1,12 +1,12 @@
 //! What a moment of the log changed, thing by thing, with what was there before and after.
 
+use crate::names::{self, quota_entity};
 use quorate_base::Uuid;
 use quorate_metadata::{
     Broker, ConfigResource, ControllerRegistration, DelegationToken, Image, Listener, LogEvent,
     LogEventKind, Partition, QuotaEntity, StandardAcl, Str, Topic,
 };
 use quorate_protocol::control::Voter;
-use quorate_server::audit::{names, quota_entity};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -147,7 +147,7 @@ fn object(fields: impl Iterator<Item = (String, Value)>) -> Value {
 }
 
 /// What of two maps is not in the other with the same value.
-pub fn different<'a, V: PartialEq>(
+pub(crate) fn different<'a, V: PartialEq>(
     old: Option<&'a BTreeMap<Str, V>>,
     new: Option<&'a BTreeMap<Str, V>>,
 ) -> (BTreeMap<&'a Str, &'a V>, BTreeMap<&'a Str, &'a V>) {
@@ -164,7 +164,7 @@ fn config_key(resource: &ConfigResource) -> String {
 }
 
 /// Such as `user=alice`.
-pub fn quota_key(entity: &QuotaEntity) -> String {
+pub(crate) fn quota_key(entity: &QuotaEntity) -> String {
     let parts = entity.parts().iter();
     quota_entity(parts.map(|(kind, name)| (kind.as_str(), name.as_ref().map(Str::as_str))))
 }

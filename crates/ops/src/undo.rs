@@ -1,7 +1,7 @@
 //! Which requests restore the metadata before a change, and which parts of it nobody can restore.
 
-use crate::history::changes::{different, quota_key};
-use crate::output::printable;
+use crate::changes::{different, quota_key};
+use crate::names::{self, printable};
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Partition, StandardAcl, Str};
 use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -19,7 +19,6 @@ use quorate_protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, IncrementalAlterConfigsRequest,
 };
 use quorate_protocol::{AnyRequest, KStr};
-use quorate_server::audit::names;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
