@@ -1,6 +1,6 @@
 //! Combined nodes, with a script as the broker.
 
-use crate::support::{Answer, Running, decides, free_ports, quorate, wait_for};
+use crate::support::{Answer, Process, decides, free_ports, quorate, wait_for};
 use quorate_base::{NodeId, Uuid};
 use quorate_client::{Admin, NewTopic};
 use quorate_controller::is_replaced;
@@ -70,10 +70,10 @@ impl Combined {
         quorate(&[&["storage", "format", "-t", CLUSTER, "-c", &self.path("node")], flags].concat())
     }
 
-    fn start(&self) -> Running {
+    fn start(&self) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         command.args(["server", &self.path("node")]).env_remove("RUST_LOG").stdout(Stdio::null());
-        Running(command.stderr(File::create(self.path("log")).unwrap()).spawn().unwrap())
+        Process(command.stderr(File::create(self.path("log")).unwrap()).spawn().unwrap())
     }
 
     /// The process id of the broker with this number, from 0.

@@ -1,7 +1,7 @@
 //! The audit of three controllers and `quorate history` over it, across a failover: who changed what is
 //! found once, what was denied is found, what is secret is not.
 
-use crate::support::{Node, Running, Server, decides, free_ports, quorate};
+use crate::support::{Node, Process, Server, decides, free_ports, quorate};
 use bytes::Bytes;
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, Connection, NewTopic, Options};
@@ -311,7 +311,7 @@ fn what_happens_is_told_as_it_happens() {
         .stdout(Stdio::piped())
         .spawn()
         .expect("the binary runs");
-    let mut following = Running(following);
+    let mut following = Process(following);
     let _broker = register(&address);
     let mut lines = BufReader::new(following.0.stdout.take().expect("a pipe")).lines();
     let mut next = || -> Value {

@@ -1,7 +1,7 @@
 //! `quorate verify` with brokers that fail, producers that do harm, and operators that make mistakes.
 
 use crate::scripted_brokers::{Brokers, Fault, State};
-use crate::support::Running;
+use crate::support::Process;
 use bytes::Bytes;
 use quorate_base::Uuid;
 use quorate_client::records::Compression;
@@ -54,7 +54,7 @@ fn expect(brokers: &Brokers, args: &[&str], exit_code: i32, text: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
     let out = || file.as_file().try_clone().unwrap();
     let child = command(brokers).args(args).stdout(out()).stderr(out()).spawn().unwrap();
-    let (code, said) = (Running(child).exit_code(), fs::read_to_string(&file).unwrap());
+    let (code, said) = (Process(child).exit_code(), fs::read_to_string(&file).unwrap());
     assert!(code == Some(exit_code) && said.contains(text), "{code:?}: {said}");
 }
 

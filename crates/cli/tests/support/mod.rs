@@ -42,16 +42,16 @@ pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
 }
 
 /// A process that ends with the test, also if that fails.
-pub struct Running(pub Child);
+pub struct Process(pub Child);
 
-impl Running {
+impl Process {
     /// Waits for its end.
     pub fn exit_code(mut self) -> Option<i32> {
         wait_for("a process ends", || self.0.try_wait().unwrap()).code()
     }
 }
 
-impl Drop for Running {
+impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

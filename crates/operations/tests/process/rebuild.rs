@@ -23,6 +23,19 @@ fn cluster_to_repair() -> (Driver, Call) {
     (driver, call(Request::Rebuild { replicas: vec![wrong], returns: true }))
 }
 
+/// The repair of that cluster, when so many of its moves have ended.
+fn repair_after(moves: usize) -> Driver {
+    let (mut driver, call) = cluster_to_repair();
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(call));
+    driver.pass(MINUTE);
+    for _ in 0..moves {
+        driver.end_moves();
+        driver.pass(MINUTE);
+    }
+    driver
+}
+
 fn to(replicas: [i32; 2]) -> KafkaRequest {
     let to = replicas.map(NodeId).to_vec();
     KafkaRequest::Move(RequestedMove { partition: partition(0), to })
@@ -61,12 +74,7 @@ fn restarts_repeat_no_step() {
 /// A broker that is dead when its copy is taken away and given back would keep the wrong one.
 #[test]
 fn dead_broker_does_not_get_its_copy_back() {
-    let (mut driver, call) = cluster_to_repair();
-    driver.holds_moves = true;
-    driver.task(ClientRequest::Run(call));
-    driver.pass(MINUTE);
-    driver.end_moves();
-    driver.pass(MINUTE);
+    let mut driver = repair_after(1);
     assert_eq!(driver.sent.last(), Some(&to([1, 2])));
     driver.cluster.brokers.get_mut(&NodeId(3)).unwrap().is_alive = false;
     driver.end_moves();
@@ -110,14 +118,7 @@ fn stop_names_partitions_that_lack_a_copy() {
 #[test]
 fn good_copy_stays_if_its_broker_dies() {
     for moves in 0..3 {
-        let (mut driver, call) = cluster_to_repair();
-        driver.holds_moves = true;
-        driver.task(ClientRequest::Run(call));
-        driver.pass(MINUTE);
-        for _ in 0..moves {
-            driver.end_moves();
-            driver.pass(MINUTE);
-        }
+        let mut driver = repair_after(moves);
         driver.cluster.brokers.get_mut(&NodeId(1)).unwrap().is_alive = false;
         let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
         state.in_sync.retain(|it| *it != NodeId(1));
@@ -151,10 +152,7 @@ fn missing_copy_is_made_although_a_follower_dies() {
 
 #[test]
 fn repair_leaves_a_partition_that_has_moved() {
-    let (mut driver, call) = cluster_to_repair();
-    driver.holds_moves = true;
-    driver.task(ClientRequest::Run(call));
-    driver.pass(MINUTE);
+    let mut driver = repair_after(0);
     driver.sent.clear();
     let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
     (state.replicas, state.target) = ([3, 2].map(NodeId).to_vec(), None);
@@ -165,14 +163,7 @@ fn repair_leaves_a_partition_that_has_moved() {
 #[test]
 fn repair_leaves_a_topic_that_was_created_again() {
     for moves in 0..2 {
-        let (mut driver, call) = cluster_to_repair();
-        driver.holds_moves = true;
-        driver.task(ClientRequest::Run(call));
-        driver.pass(MINUTE);
-        for _ in 0..moves {
-            driver.end_moves();
-            driver.pass(MINUTE);
-        }
+        let mut driver = repair_after(moves);
         driver.end_moves();
         driver.sent.clear();
         driver.cluster.partitions.get_mut(&partition(0)).unwrap().topic_id = Uuid::ONE;
