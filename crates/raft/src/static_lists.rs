@@ -11,6 +11,7 @@ use crate::mutant::mutated;
 use crate::quorum::{Tally, majority_offset};
 use crate::raft::{Cx, Raft};
 use crate::role::Election;
+use crate::voter_set::BOOTSTRAP_OFFSET;
 use crate::{Action, LogLevel, RecoveredState};
 use quorate_base::{NodeId, Offset};
 use std::collections::BTreeMap;
@@ -41,7 +42,7 @@ impl StaticLists {
             // The saved list was the current one, so older lists do not count.
             Some((&from, _)) => lists.by_offset.retain(|offset, _| *offset >= from),
             None => {
-                lists.by_offset.insert(-1, saved.clone());
+                lists.by_offset.insert(BOOTSTRAP_OFFSET, saved.clone());
             }
         }
         lists
