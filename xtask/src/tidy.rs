@@ -25,7 +25,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("linearizability", &["protocol"]),
     ("verify", &["protocol"]),
     ("balancer", &["base"]),
-    ("sim", &["node-io", "linearizability"]),
+    ("sim", &["node-io", "linearizability", "allocator"]),
     ("security", &["config"]),
     ("client", &["metadata", "security"]),
     ("verify-io", &["verify", "client"]),
@@ -233,7 +233,12 @@ fn check_sources(
             check_purity(&shown, &text, breaches);
         }
         // Split the words, so that this line does not violate the rule itself.
-        for word in [concat!("#[ign", "ore"), concat!("FIX", "ME"), concat!("XX", "X:")] {
+        for word in [
+            concat!("#[ign", "ore"),
+            concat!("#[pa", "th"),
+            concat!("FIX", "ME"),
+            concat!("XX", "X:"),
+        ] {
             if text.contains(word) {
                 breaches.push(format!("{shown}: holds {word}"));
             }

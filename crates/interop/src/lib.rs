@@ -7,6 +7,7 @@
 //! The jars come from the cache that `cargo xtask fetch-kafka` fills. This crate downloads nothing.
 #![forbid(unsafe_code)]
 
+pub mod balancer;
 mod binary;
 mod cluster;
 mod documents;

@@ -2,7 +2,6 @@
 
 // Shared code.
 mod attacks;
-mod balancer;
 mod browser;
 mod damage;
 mod identities;
@@ -66,3 +65,5 @@ mod verify;
 mod verify_repair;
 mod verify_schedule;
 mod verify_under_load;
+
+use quorate_interop::balancer;

@@ -1,11 +1,8 @@
 //! A cluster of Quorate controllers and Apache Kafka brokers that exists only as resources.
 
-#[path = "../../interop/tests/balancer/mod.rs"]
-mod balancer;
-
-use balancer::record;
 use quorate_client::records::{Compression, OffsetAt, Producer};
 use quorate_client::{Admin, Brokers, NewTopic, Options};
+use quorate_interop::balancer::record;
 use quorate_interop::{DEADLINE, Failure, Process, TestResult, WorkDir, ensure, wait_for};
 use quorate_kube_tests::{Kind, KubeApi, Kubelet, Objects, PodProcesses};
 use serde_json::json;

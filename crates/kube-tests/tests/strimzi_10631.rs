@@ -1,9 +1,6 @@
 //! The race of Strimzi's issue 10631, with a real Kubernetes API, real brokers and the real balancer.
 
-#[path = "../../interop/tests/balancer/mod.rs"]
-mod balancer;
-
-use balancer::{Balancer, create_filled, moving, partitions_on};
+use quorate_interop::balancer::{Balancer, create_filled, moving, partitions_on};
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, Process, TestResult, ensure, wait_for,
 };

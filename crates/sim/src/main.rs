@@ -7,6 +7,10 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Instant;
 
+/// The C library's allocator makes a run a fifth slower.
+#[global_allocator]
+static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
+
 const USAGE: &str = "\
 usage: quorate-sim [--seeds N] [--start-seed S] [--threads N] [--verbose] [--keep-going]
                    [--mutant NAME] [--mistakes | --mistake NAME] [--storms]

@@ -8,6 +8,10 @@ use std::sync::Mutex;
 use std::thread::available_parallelism;
 use std::time::Instant;
 
+/// The C library's allocator makes a run a fifth slower.
+#[global_allocator]
+static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
+
 #[test]
 fn each_is_found() {
     let mut missed = Vec::new();

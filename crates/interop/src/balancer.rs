@@ -1,12 +1,11 @@
 //! A running `quorate balancer` with its REST API, and clients that write records while it works.
-#![allow(dead_code, reason = "each test uses a part")]
 
-use quorate_client::records::{Compression, FetchOptions, OffsetAt, Producer, TopicRecord};
-use quorate_client::{Admin, Brokers, Options, TopicPartition};
-use quorate_interop::{
+use crate::{
     Cluster, DEADLINE, Failure, Process, Signal, TestResult, ensure, free_port, quorate_binary,
     wait_for,
 };
+use quorate_client::records::{Compression, FetchOptions, OffsetAt, Producer, TopicRecord};
+use quorate_client::{Admin, Brokers, Options, TopicPartition};
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::{DescribeConfigsRequest, ListPartitionReassignmentsRequest};
 use serde_json::Value;
