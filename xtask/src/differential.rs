@@ -33,7 +33,8 @@ pub fn corpus() -> Result<(), String> {
     Ok(())
 }
 
-fn build() -> Result<Command, String> {
+/// Builds the program that compares, and the `quorate` that it starts.
+pub fn build() -> Result<Command, String> {
     real_kafka::build_release()?;
     Ok(Command::new(build_program("quorate-differential", &[])?))
 }

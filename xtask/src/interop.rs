@@ -2,7 +2,7 @@
 use crate::test_programs::{self, ALL_FILES, Job, TestProgram};
 use crate::test_task::Size;
 use crate::tools::{self, Purpose};
-use crate::{maven, real_kafka};
+use crate::{maven, real_kafka, steps};
 
 /// How many tests run at the same time. They mostly wait for timeouts, but starting a JVM uses a core for some seconds.
 const AT_ONCE: usize = 2;
@@ -68,7 +68,7 @@ pub fn ci(size: Size) -> Result<(), String> {
     if size == Size::All {
         println!("left to `cargo xtask drills`: tests named like {DRILLS_ONLY:?}");
     }
-    let jobs = jobs(|test| match size {
+    let jobs = jobs(size, |test| match size {
         Size::Quick => starts_with_any(test, &QUICK),
         Size::All => !DRILLS_ONLY.iter().any(|name| test.contains(name)),
     })?;
@@ -80,7 +80,7 @@ pub fn drills(filters: &[&str]) -> Result<(), String> {
     tools::check(Purpose::Tests, false)?;
     real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS)?;
     let is_wanted = |test: &str| filters.is_empty() || filters.iter().any(|it| test.contains(it));
-    let mut jobs = jobs(|test| starts_with_any(test, &DRILLS) && is_wanted(test))?;
+    let mut jobs = jobs(Size::All, |test| starts_with_any(test, &DRILLS) && is_wanted(test))?;
     for job in &mut jobs {
         job.command.env("QUORATE_DRILL_ROUNDS", "20");
     }
@@ -88,8 +88,14 @@ pub fn drills(filters: &[&str]) -> Result<(), String> {
 }
 
 /// A job for each chosen test. Names have the form `file::function`.
-fn jobs(is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String> {
-    let quorate = real_kafka::binary_under_test()?;
+fn jobs(size: Size, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String> {
+    let quorate = match size {
+        // Cargo builds it with the tests. Optimizing it would take a third of a quick run.
+        Size::Quick if std::env::var_os("QUORATE_BIN").is_none() => {
+            steps::target_directory()?.join("debug/quorate")
+        }
+        _ => real_kafka::binary_under_test()?,
+    };
     println!("binary under test: {}", quorate.display());
     let program = test_programs::build()?.into_iter().find(needs_kafka);
     let program = program.ok_or("cargo built no tests with Kafka")?;

@@ -1,6 +1,7 @@
 //! Tasks for developers: `cargo xtask <task>`.
 #![forbid(unsafe_code)]
 
+mod background;
 mod balancer;
 mod class_data;
 mod codegen;
@@ -90,6 +91,8 @@ fn main() -> ExitCode {
             tools::check(Purpose::Kafka, install).and_then(|()| demo::demo(rest))
         }
         ["test", rest @ ..] => test_task::test(rest, install),
+        // For `test`, which runs steps in the background.
+        ["step", name] => test_task::step(name),
         ["drills", rest @ ..] => interop::drills(rest),
         ["bench", "balancer", files @ ..] => balancer::bench(files),
         ["bench", rest @ ..] => real_kafka::bench(rest),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::time::Instant;
 
 /// The name of the program that has the files of a crate's `tests/` as its modules.
@@ -58,7 +58,14 @@ impl TestProgram {
 
 /// Builds all tests of the workspace. It is always the whole workspace, also if only some tests are run: the features of
 /// dependencies depend on the selected packages, and cargo would build the large crates again for each selection.
+///
+/// Only the first call starts cargo. A later one would wait for the builds in the background.
 pub fn build() -> Result<Vec<TestProgram>, String> {
+    static BUILT: OnceLock<Result<Vec<TestProgram>, String>> = OnceLock::new();
+    BUILT.get_or_init(build_now).clone()
+}
+
+fn build_now() -> Result<Vec<TestProgram>, String> {
     let mut build = cargo(&["test", "--quiet", "--no-run", "--workspace", "--tests"]);
     build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
     let mut found = Vec::new();
@@ -107,8 +114,11 @@ pub fn run(jobs: Vec<Job>, at_once: usize, logs: &str) -> Result<(), String> {
     let logs = steps::target_directory()?.join(logs);
     fs::create_dir_all(&logs).map_err(|e| format!("cannot create {}: {e}", logs.display()))?;
     println!("{} runs, {at_once} at a time; their output is in {}", jobs.len(), logs.display());
-    let (alone, together) = jobs.into_iter().partition(|it| it.runs_alone);
+    let (alone, together): (Vec<Job>, _) = jobs.into_iter().partition(|it| it.runs_alone);
     let mut ended = run_together(together, at_once, &logs);
+    if !alone.is_empty() {
+        crate::background::wait();
+    }
     ended.extend(run_together(alone, 1, &logs));
     ended.sort_by_key(|it| Reverse(it.seconds));
     for Ended { name, seconds, .. } in ended.iter().take(SLOWEST_SHOWN) {

@@ -4,7 +4,8 @@ use crate::steps::{cargo, run};
 use crate::test_programs::{self, Job, TestProgram};
 use crate::tools::{self, Purpose};
 use crate::{
-    codegen, demo, differential, dist, interop, maven, real_kafka, sim, suites, tidy, verify_schema,
+    background, codegen, demo, differential, dist, interop, maven, real_kafka, sim, suites, tidy,
+    verify_schema,
 };
 use std::time::Instant;
 
@@ -23,6 +24,8 @@ struct Step {
     /// Whether a quick run includes this step.
     is_quick: bool,
     needs_kafka: bool,
+    /// The step during which this one runs in the background, if both are chosen. It must not depend on time.
+    during: Option<&'static str>,
     run: fn(Size) -> Result<(), String>,
 }
 
@@ -32,6 +35,7 @@ const STEPS: &[Step] = &[
         what: "the code is formatted",
         is_quick: true,
         needs_kafka: false,
+        during: None,
         run: |_| fmt(),
     },
     Step {
@@ -39,6 +43,7 @@ const STEPS: &[Step] = &[
         what: "generated code is what the schema says",
         is_quick: true,
         needs_kafka: false,
+        during: None,
         run: |_| codegen::codegen(true),
     },
     Step {
@@ -46,6 +51,7 @@ const STEPS: &[Step] = &[
         what: "dependency direction, purity, house rules",
         is_quick: true,
         needs_kafka: false,
+        during: None,
         run: |_| tidy::tidy(),
     },
     Step {
@@ -53,27 +59,47 @@ const STEPS: &[Step] = &[
         what: "no warnings",
         is_quick: true,
         needs_kafka: false,
+        during: Some("interop"),
         run: |_| clippy(),
     },
     Step {
         name: "unit",
-        what: "all tests without Kafka",
+        what: "tests without Kafka",
         is_quick: true,
         needs_kafka: false,
-        run: |_| unit(),
+        during: None,
+        run: |_| without_kafka("unit", |file| !SEARCHES.contains(&file)),
+    },
+    Step {
+        name: "searches",
+        what: "tests without Kafka that try very many cases",
+        is_quick: true,
+        needs_kafka: false,
+        during: Some("interop"),
+        run: |_| without_kafka("searches", |file| SEARCHES.contains(&file)),
     },
     Step {
         name: "sim",
         what: "simulated quorums under faults, and known bugs are found",
         is_quick: true,
         needs_kafka: false,
+        during: Some("interop"),
         run: sim::ci,
+    },
+    Step {
+        name: "release",
+        what: "the optimized program is built",
+        is_quick: false,
+        needs_kafka: false,
+        during: Some("unit"),
+        run: |_| real_kafka::binary_under_test().map(drop),
     },
     Step {
         name: "jars",
         what: "the Kafka jars are in the cache",
         is_quick: true,
         needs_kafka: true,
+        during: None,
         run: jars,
     },
     Step {
@@ -81,6 +107,7 @@ const STEPS: &[Step] = &[
         what: "our schema is Kafka's",
         is_quick: false,
         needs_kafka: true,
+        during: None,
         run: |_| verify_schema::verify_schema(),
     },
     Step {
@@ -88,6 +115,7 @@ const STEPS: &[Step] = &[
         what: "tests with real Kafka",
         is_quick: true,
         needs_kafka: true,
+        during: None,
         run: interop::ci,
     },
     Step {
@@ -95,13 +123,23 @@ const STEPS: &[Step] = &[
         what: "a release is reproducible, and its packages install, upgrade and go",
         is_quick: false,
         needs_kafka: false,
+        during: None,
         run: |_| dist::trial::ci(),
+    },
+    Step {
+        name: "differential-build",
+        what: "the program of the next step is built",
+        is_quick: false,
+        needs_kafka: false,
+        during: Some("interop"),
+        run: |_| differential::build().map(drop),
     },
     Step {
         name: "differential",
         what: "Kafka's controller and ours, asked the same",
         is_quick: false,
         needs_kafka: true,
+        during: None,
         run: |_| differential::corpus(),
     },
     Step {
@@ -109,6 +147,7 @@ const STEPS: &[Step] = &[
         what: "some of Kafka's own tests, with our controllers",
         is_quick: false,
         needs_kafka: true,
+        during: None,
         run: |_| suites::slice(),
     },
     Step {
@@ -116,6 +155,7 @@ const STEPS: &[Step] = &[
         what: "the demo of the README",
         is_quick: false,
         needs_kafka: true,
+        during: None,
         run: |_| demo::ci(),
     },
 ];
@@ -127,7 +167,7 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
     if args == ["--list"] {
         for step in STEPS {
             let size = if step.is_quick { "" } else { " (only with --all)" };
-            println!("{:15} {}{size}", step.name, step.what);
+            println!("{:19} {}{size}", step.name, step.what);
         }
         return Ok(());
     }
@@ -146,26 +186,27 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
         tools::check(Purpose::Tests, install)?;
     }
     let start = Instant::now();
-    let (mut times, mut failures) = (Vec::new(), Vec::new());
-    for (index, step) in chosen.iter().enumerate() {
-        let (number, count) = (index + 1, chosen.len());
-        println!("[{number}/{count}] {}: {}", step.name, step.what);
+    let mut report = Report { count: chosen.len(), ..Report::default() };
+    // A quick run stops at the first failure, so it keeps its order.
+    for (step, meanwhile) in schedule(&chosen, size == Size::All && background::is_possible()) {
+        let names: Vec<&str> = meanwhile.iter().map(|it| it.name).collect();
+        report.begin(step);
+        if !names.is_empty() {
+            println!("in the background: {}", names.join(", "));
+        }
         let step_start = Instant::now();
-        let result = (step.run)(size);
-        let seconds = step_start.elapsed().as_secs();
-        times.push(format!("{} {seconds}", step.name));
-        match result {
-            Ok(()) => println!("[{number}/{count}] {} ok, {seconds} s", step.name),
-            Err(error) => {
-                let name = step.name;
-                println!("[{number}/{count}] {name} FAILED, {seconds} s: {error}");
-                failures.push(format!("step {name} failed; alone: cargo xtask test {name}"));
-                if size == Size::Quick {
-                    break;
-                }
-            }
+        let (result, ended) = background::run_during(&names, || (step.run)(size));
+        report.end(step, result, &step_start.elapsed().as_secs().to_string());
+        for (other, ended) in meanwhile.into_iter().zip(ended) {
+            report.begin(other);
+            print!("{}", ended.output);
+            report.end(other, ended.result, &format!("({})", ended.seconds));
+        }
+        if size == Size::Quick && !report.failures.is_empty() {
+            break;
         }
     }
+    let Report { times, failures, .. } = report;
     let times = format!("{} s: {}", start.elapsed().as_secs(), times.join(", "));
     if !failures.is_empty() {
         return Err(format!("{}\n{times}", failures.join("\n")));
@@ -175,6 +216,51 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
         println!("CI runs more: `cargo xtask test --all`");
     }
     Ok(())
+}
+
+/// Runs one step as CI does, and prints only its own output.
+pub fn step(name: &str) -> Result<(), String> {
+    let step = STEPS.iter().find(|it| it.name == name).ok_or(format!("no step {name:?}"))?;
+    (step.run)(Size::All)
+}
+
+/// The steps in their order, each with those that run during it.
+fn schedule<'a>(chosen: &[&'a Step], has_background: bool) -> Vec<(&'a Step, Vec<&'a Step>)> {
+    let host = |step: &Step| {
+        step.during.filter(|name| has_background && chosen.iter().any(|it| it.name == *name))
+    };
+    let with_others = |step: &'a Step| {
+        (step, chosen.iter().copied().filter(|it| host(it) == Some(step.name)).collect())
+    };
+    chosen.iter().copied().filter(|it| host(it).is_none()).map(with_others).collect()
+}
+
+/// Prints the beginning and the end of each step, and remembers how they ended.
+#[derive(Default)]
+struct Report {
+    count: usize,
+    times: Vec<String>,
+    failures: Vec<String>,
+}
+
+impl Report {
+    fn begin(&self, step: &Step) {
+        println!("[{}/{}] {}: {}", self.times.len() + 1, self.count, step.name, step.what);
+    }
+
+    /// The seconds of a step in the background are in parentheses, because they are part of another step's.
+    fn end(&mut self, step: &Step, result: Result<(), String>, seconds: &str) {
+        let (name, count) = (step.name, self.count);
+        self.times.push(format!("{name} {seconds}"));
+        let number = self.times.len();
+        match result {
+            Ok(()) => println!("[{number}/{count}] {name} ok, {seconds} s"),
+            Err(error) => {
+                println!("[{number}/{count}] {name} FAILED, {seconds} s: {error}");
+                self.failures.push(format!("step {name} failed; alone: cargo xtask test {name}"));
+            }
+        }
+    }
 }
 
 fn fmt() -> Result<(), String> {
@@ -191,22 +277,35 @@ const UNIT_TESTS_AT_ONCE: usize = 2;
 /// Files of tests that load the processors and measure how long others wait.
 const UNIT_TESTS_ALONE: [&str; 1] = ["server::handshakes"];
 
-/// The tests with Kafka are a later step, those with Kubernetes a task of their own.
-fn unit() -> Result<(), String> {
+/// Files of tests that compute for long, and pass however long that takes.
+const SEARCHES: [&str; 6] = [
+    "operations::search",
+    "sim::slice",
+    "fuzz::mutants",
+    "fuzz::replay",
+    "balancer::properties",
+    "reconciler::search",
+];
+
+/// Runs the chosen files of tests. The tests with Kafka are a later step, those with Kubernetes a task of their own.
+fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> {
     let is_unit = |it: &TestProgram| !interop::needs_kafka(it) && !it.is_in("kube-tests");
     let mut jobs = Vec::new();
     for program in test_programs::build()?.into_iter().filter(is_unit) {
         let package = program.folder.file_name().unwrap_or_default().to_string_lossy();
         for (file, tests) in program.tests_by_file()? {
+            let name = format!("{package}::{file}");
+            if !is_chosen(&name) {
+                continue;
+            }
             let mut command = program.command();
             command.args(["--quiet", "--exact"]).args(tests);
-            let name = format!("{package}::{file}");
             let runs_alone = UNIT_TESTS_ALONE.contains(&name.as_str());
             command.args(runs_alone.then_some("--test-threads=1"));
             jobs.push(Job { name, command, runs_alone });
         }
     }
-    test_programs::run(jobs, UNIT_TESTS_AT_ONCE, "unit")
+    test_programs::run(jobs, UNIT_TESTS_AT_ONCE, step)
 }
 
 /// Fetches the jars of the releases that the selected tests start.
@@ -214,5 +313,35 @@ fn jars(size: Size) -> Result<(), String> {
     match size {
         Size::Quick => real_kafka::fetch_kafka(&interop::QUICK_VERSIONS),
         Size::All => real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(chosen: &[&str], has_background: bool) -> Vec<String> {
+        let chosen: Vec<&Step> = STEPS.iter().filter(|it| chosen.contains(&it.name)).collect();
+        let joined = |(step, others): (&Step, Vec<&Step>)| {
+            others.iter().fold(step.name.to_owned(), |all, it| format!("{all}+{}", it.name))
+        };
+        schedule(&chosen, has_background).into_iter().map(joined).collect()
+    }
+
+    #[test]
+    fn every_chosen_step_runs_once() {
+        let all: Vec<&str> = STEPS.iter().map(|it| it.name).collect();
+        assert_eq!(names(&all, false), all);
+        let scheduled = names(&all, true).join("+");
+        let (mut scheduled, mut all): (Vec<&str>, _) = (scheduled.split('+').collect(), all);
+        scheduled.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(scheduled, all);
+    }
+
+    #[test]
+    fn step_needs_its_host_for_the_background() {
+        assert_eq!(names(&["unit", "sim"], true), ["unit", "sim"]);
+        assert_eq!(names(&["unit", "sim", "interop"], true), ["unit", "interop+sim"]);
     }
 }
