@@ -59,7 +59,7 @@ fn output_of(step: &str) -> Result<(String, Result<(), String>), String> {
     let log = target_directory()?.join(format!("{step}.log"));
     let fault = |e: std::io::Error| format!("cannot run it with output to {}: {e}", log.display());
     let file = File::create(&log).map_err(fault)?;
-    // This program, also after cargo has replaced its file.
+    // This program, even after cargo has replaced its file.
     let mut command = with_idle_priority(&format!("/proc/{}/exe", std::process::id()));
     command.args(["step", step]).stdin(Stdio::null());
     let status =

@@ -58,9 +58,10 @@ usage: cargo xtask TASK
   fuzz [--minutes N] [TARGET]
                           changed input for everything that reads bytes from outside: all targets
                           in turn, or one, for 10 minutes unless told otherwise
-  suites [--java] [--out DIR] [CLASS...]
+  suites [--java] [--record] [--out DIR] [CLASS...]
                           Kafka's own test classes with our controllers, or with Java's; DIR gets
-                          the reports and what the controllers say
+                          the reports and the controllers' logs; --record writes the results to
+                          docs/conformance/suites.md
   kube                    a real Kubernetes API server on 127.0.0.1 with Strimzi's resources, until Ctrl-C;
                           the first time it is built from Go modules, which takes about ten minutes
   test-kube [FILTER]...   the operator's tests with that server, Kafka's brokers and the balancer; not in CI

@@ -11,8 +11,10 @@ use crate::{maven, workspace_root};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const USAGE: &str = "usage: cargo xtask suites [--java] [--out DIR] [CLASS...]";
+const USAGE: &str = "usage: cargo xtask suites [--java] [--record] [--out DIR] [CLASS...]";
 const PAGE: &str = "docs/conformance/suites.md";
+/// The beginning of the page's line with the sums of all classes.
+const TOTALS: &str = "With Quorate's controllers,";
 const KAFKA: &str = "4.3.0";
 const ENGINE: [&str; 5] = [
     "org.junit.platform:junit-platform-console-standalone:1.13.1",
@@ -48,6 +50,8 @@ const SLICE: [&str; 2] =
 
 struct Asked {
     java: bool,
+    /// The results replace those in the page.
+    record: bool,
     out: PathBuf,
     only: Vec<String>,
 }
@@ -81,12 +85,13 @@ pub fn slice() -> Result<(), String> {
         return Ok(());
     }
     let only = SLICE.map(str::to_owned).to_vec();
-    compare(&Asked { java: false, out: output_directory(), only })
+    compare(&Asked { java: false, record: false, out: output_directory(), only })
 }
 
 fn compare(asked: &Asked) -> Result<(), String> {
     let page = workspace_root().join(PAGE);
-    let text = std::fs::read_to_string(&page).map_err(|e| format!("{}: {e}", page.display()))?;
+    let fault = |e: std::io::Error| format!("{}: {e}", page.display());
+    let mut text = std::fs::read_to_string(&page).map_err(fault)?;
     let is_asked = |it: &Class| {
         asked.only.is_empty() || asked.only.iter().any(|word| it.name.contains(word.as_str()))
     };
@@ -106,6 +111,10 @@ fn compare(asked: &Asked) -> Result<(), String> {
         for test in &ended.failed {
             println!("        fails: {test}");
         }
+        if asked.record {
+            text = with_result(&text, &class.name, asked.java, counts);
+            std::fs::write(&page, &text).map_err(fault)?;
+        }
         if !asked.java && class.passed.is_some_and(|before| passed < before) {
             worse.push(format!("{}: {passed}, see {}", class.name, out.display()));
         }
@@ -118,16 +127,18 @@ fn compare(asked: &Asked) -> Result<(), String> {
 
 fn asked(args: &[&str]) -> Result<Asked, String> {
     let (mut java, mut only, mut out) = (false, Vec::new(), output_directory());
+    let mut record = false;
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match *arg {
             "--out" => out = args.next().map(PathBuf::from).ok_or(USAGE)?,
             "--java" => java = true,
+            "--record" => record = true,
             flag if flag.starts_with('-') => return Err(USAGE.to_owned()),
             word => only.push(word.to_owned()),
         }
     }
-    Ok(Asked { java, out, only })
+    Ok(Asked { java, record, out, only })
 }
 
 fn output_directory() -> PathBuf {
@@ -230,4 +241,59 @@ fn classes(page: &str) -> Vec<Class> {
         Some(Class { name, passed })
     };
     page.lines().filter_map(row).collect()
+}
+
+/// The page with the numbers of a class's tests that pass, fail and are left out, and with new totals.
+fn with_result(page: &str, class: &str, is_of_java: bool, counts: [usize; 3]) -> String {
+    let mut totals = [0; 3];
+    let mut lines = Vec::new();
+    for line in page.lines() {
+        let mut cells: Vec<String> = line.split('|').map(str::to_owned).collect();
+        if line.starts_with("| `")
+            && let [_, name, passed, failed, left_out, of_java, ..] = &mut cells[..]
+        {
+            let is_this = name.trim().trim_matches('`') == class;
+            if is_this && is_of_java {
+                *of_java = format!(" {}, {} ", counts[0], counts[1]);
+            }
+            for ((cell, count), total) in
+                [passed, failed, left_out].into_iter().zip(counts).zip(&mut totals)
+            {
+                if is_this && !is_of_java {
+                    *cell = format!(" {count} ");
+                }
+                *total += cell.trim().parse().unwrap_or(0_usize);
+            }
+        }
+        lines.push(cells.join("|") + "\n");
+    }
+    let [passed, failed, left_out] = totals;
+    if let Some(line) = lines.iter_mut().find(|it| it.starts_with(TOTALS)) {
+        *line =
+            format!("{TOTALS} {passed} tests pass, {failed} fail, and {left_out} are left out.\n");
+    }
+    lines.concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recording_changes_one_row_and_the_totals() {
+        let page = |totals, a| {
+            format!(
+                "{TOTALS} {totals} are left out.\n| `A` | {a} | why |\n| `B` | 5 | 1 | 0 | 6, 0 |  |\n"
+            )
+        };
+        let old = page("5 tests pass, 1 fail, and 0", "– | – | – | –");
+        assert_eq!(
+            with_result(&old, "A", false, [3, 2, 1]),
+            page("8 tests pass, 3 fail, and 1", "3 | 2 | 1 | –")
+        );
+        assert_eq!(
+            with_result(&old, "A", true, [3, 2, 1]),
+            page("5 tests pass, 1 fail, and 0", "– | – | – | 3, 2")
+        );
+    }
 }

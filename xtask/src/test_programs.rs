@@ -56,7 +56,7 @@ impl TestProgram {
     }
 }
 
-/// Builds all tests of the workspace. It is always the whole workspace, also if only some tests are run: the features of
+/// Builds all tests of the workspace. It is always the whole workspace, even if only some tests are run: the features of
 /// dependencies depend on the selected packages, and cargo would build the large crates again for each selection.
 ///
 /// Only the first call starts cargo. A later one would wait for the builds in the background.
