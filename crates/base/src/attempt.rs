@@ -1,4 +1,4 @@
-//! Numbers of a quorum that is recovered from old disks, or restored from a backup.
+//! Epochs and producer ids for a quorum that is recovered from old disks, or restored from a backup.
 //!
 //! Brokers and controllers compare epochs and producer ids, so such a quorum must not use a number again that any of
 //! them has seen. Its files do not show all of these numbers. Somebody may have recovered another disk before, or

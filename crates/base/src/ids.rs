@@ -143,8 +143,8 @@ pub struct CommittedMark {
     pub voters: Vec<ReplicaKey>,
     /// The epoch of a leader that leads after a recovery, and whose log lacks committed records of this node.
     pub refused_recovery: Option<Epoch>,
-    /// The epoch of a leader of the same quorum whose log lacked committed records of this node: the quorum has lost them, also
-    /// if no leader's log shows that any more.
+    /// The epoch of a leader of the same quorum whose log lacked committed records of this node: the quorum has lost
+    /// them, even if later leaders' logs no longer show it.
     pub refused_epoch: Option<Epoch>,
     /// The log was not recovered (`quorate recover`) in a later epoch. `None` if a release without this field wrote it.
     pub last_recovery: Option<Epoch>,

@@ -1,4 +1,4 @@
-//! How urgent a log line is, and the situations that are more than a log line.
+//! Log levels, and incidents: problems that also appear in metrics and in `quorate status`.
 
 /// How urgent a log line is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,6 +1,6 @@
-//! What every crate shares and none owns: ids, time, seeded randomness, UUIDs, kinds of log lines.
+//! Types that all crates share: ids, time, seeded randomness, UUIDs, kinds of log lines.
 //!
-//! Nothing here knows of Kafka's bytes, and nothing here reads a clock: time is always handed in.
+//! Nothing here depends on Kafka's wire format, and nothing here reads a clock: time is always handed in.
 #![forbid(unsafe_code)]
 
 mod attempt;

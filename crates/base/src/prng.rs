@@ -1,4 +1,4 @@
-/// A small seeded generator (SplitMix64), stable across releases so that a seed replays for ever.
+/// A small seeded generator (SplitMix64), stable across releases so that a seed replays forever.
 #[derive(Clone, Debug)]
 pub struct Prng(u64);
 

@@ -57,8 +57,8 @@ pub struct Now {
 }
 
 impl Now {
-    /// An earlier moment by the wall clock, in milliseconds since the Unix epoch. The same moment always gives the same number, unless
-    /// the clock was set in between: then its age counts.
+    /// An earlier moment by the wall clock, in milliseconds since the Unix epoch. The result is stable unless the wall
+    /// clock was adjusted. In that case it is computed from the moment's age.
     pub fn wall_ms_of(self, earlier: Now) -> i64 {
         let age = i64::try_from(self.time.since(earlier.time).as_millis()).unwrap_or(i64::MAX);
         let by_age = self.wall_ms.saturating_sub(age);

@@ -1,5 +1,5 @@
-//! Command lines. Each command describes itself with clap; this holds what the descriptions have in common, and how
-//! the commands read what was given.
+//! Command lines. Each command describes itself with clap; this module has the shared options, and helpers that read
+//! the parsed values.
 
 use crate::failure::Failure;
 use clap::parser::ValueSource;

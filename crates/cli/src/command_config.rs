@@ -81,7 +81,7 @@ fn wrong(option: &str, problems: &[String]) -> Failure {
     Failure::usage(text)
 }
 
-/// A failure that other settings would put right.
+/// A configuration error.
 pub fn access_denied(why: impl Display) -> Failure {
     Failure::failed(format!(
         "{why}\nA client's settings (security.protocol, ssl.*, sasl.*) are given by --command-config FILE, or \

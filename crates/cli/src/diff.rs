@@ -16,8 +16,7 @@ pub fn command() -> Command {
         .about("Compare all running controllers, or two metadata states")
         .long_about(
             "Compares the metadata of two sources as of the highest offset that both have. A source is a node's log \
-             directory, a .checkpoint file, or HOST:PORT of a controller. Of a running quorum the leader's log is read, as an \
-             observer reads it. A log directory may hold records that were never committed. Secrets are compared, and not \
+             directory, a .checkpoint file, or HOST:PORT of a controller. For a running quorum, the leader's log is fetched as an observer. A log directory may hold records that were never committed. Secrets are compared, and not \
              printed.",
         )
         .args([
@@ -25,7 +24,7 @@ pub fn command() -> Command {
             bootstrap(),
             option("at", "OFFSET", "Compare as of this offset"),
             command_config(),
-            timeout("How long a running quorum may take [default: 30000]"),
+            timeout("Timeout for requests to the quorum [default: 30000]"),
             json(),
         ])
         .after_help("Exit codes: 0 the same, 1 different, 2 wrong usage, or there is nothing to compare")

@@ -1,4 +1,4 @@
-//! `quorate dump FILE...`: prints metadata log segments and snapshots, Kafka's or ours.
+//! `quorate dump FILE...`: prints metadata log segments and snapshots, written by Kafka or Quorate.
 
 mod json;
 

@@ -1,4 +1,4 @@
-//! `quorate completions` and `quorate man`: what shells and `man` know of the commands.
+//! `quorate completions` and `quorate man`: shell completions and manual pages.
 
 use crate::args::{Parsed, words};
 use crate::failure::Failure;

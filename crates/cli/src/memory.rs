@@ -1,4 +1,4 @@
-//! Where memory comes from.
+//! Sets up the memory allocator.
 
 #[global_allocator]
 static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;

@@ -17,7 +17,7 @@ pub(crate) fn write(text: Arguments<'_>) {
     }
 }
 
-/// Why not everything was printed. A reader that has left has seen enough.
+/// The output error, if any. A closed pipe is not an error.
 pub(crate) fn failure() -> Option<&'static io::Error> {
     FAILURE.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
 }

@@ -1,4 +1,4 @@
-//! `quorate recover DIR...`: a quorum that lost its majority goes on from what is left of it.
+//! `quorate recover DIR...`: rebuilds a quorum that lost its majority from the remaining directories.
 
 mod preview;
 
@@ -23,7 +23,7 @@ pub fn command() -> Command {
     Command::new("recover")
         .about("Rebuild a quorum that lost its majority")
         .long_about(
-            "For a quorum that lost the majority of its voters for good, or whose voters cannot find each other any more. \
+            "For a quorum that lost the majority of its voters permanently, or whose voters cannot find each other any more. \
              Reads the log directories of the nodes that are left, of controllers and of brokers, Kafka's or Quorate's. It \
              chooses the best log, shows what is kept and what could be lost, and contacts every known address to see \
              whether a controller is running. Nothing is written without --execute. With it, the target directory gets the \
@@ -55,9 +55,9 @@ pub fn command() -> Command {
             ),
             flag(
                 "ignore-majority",
-                "Continue although the directories are a majority, which need only be started. For old copies of disks",
+                "Continue even if the directories form a majority and could simply be started. For old copies of disks",
             ),
-            flag("accept-loss", "Accept that changes are lost which only the missing voters have"),
+            flag("accept-loss", "Accept the loss of changes that only the missing voters have"),
             option("backup-dir", "DIR", "Where the copies are made [default: next to each directory]"),
             flag("execute", "Write the changes"),
         ])

@@ -54,7 +54,7 @@ pub fn command() -> Command {
             option(
                 "cluster-id",
                 "ID",
-                "Another cluster id than that of the backup; the old brokers then refuse to start",
+                "Use a new cluster id instead of the backup's; the old brokers then refuse to start",
             ),
             option(
                 "attempt",
@@ -373,7 +373,7 @@ fn summary(restored: &RestoreResult) -> String {
         topics_back_empty,
     );
     list(
-        "{n} topic(s) deleted and created anew since: the older one is back, and empty; the newer one's \
+        "{n} topic(s) deleted and created again since: the older one is back, and empty; the newer one's \
          directories become strays",
         topics_replaced,
     );

@@ -143,7 +143,7 @@ fn what_is_missing(observed: &ObservedQuorum, id: NodeId, program: Program) -> O
     let Some(replica) = observed.replica(id) else {
         return Some(format!("node {id} is unknown to the quorum"));
     };
-    // One that is no voter need not have an address that others know.
+    // One that is not a voter need not have an address that others know.
     let is_voter = observed.voters.contains_key(&id);
     if is_voter && observed.program(id) != program {
         let found = match observed.unreachable_reason(id) {

@@ -1,4 +1,4 @@
-//! Columns for people, as Kafka's tools print them.
+//! Text tables, as Kafka's tools print them.
 
 use std::fmt::Write;
 

@@ -30,9 +30,9 @@ pub fn command() -> Command {
             option("stop", "ID,...", "These nodes stop: brokers, a controller, or a node that is both"),
             option("fence", "ID,...", "These brokers stop, one after another"),
             option("upgrade", "RELEASE", "metadata.version and the features that go with it are raised (4.4, 4.1-IV1)"),
-            option("decommission", "ID,...", "These brokers leave for good; also rack=NAME"),
+            option("decommission", "ID,...", "These brokers leave permanently; also rack=NAME"),
             option("stop-controller", "ID", "This controller stops; needs a running quorum"),
-            option("partitions", "N", "The cluster has so many partitions: estimates a controller's memory; needs no cluster"),
+            option("partitions", "N", "For a cluster with N partitions, estimate a controller's memory; needs no cluster"),
             bootstrap(),
             option("dir", "DIR", "A controller's log directory, running or not, or a backup").conflicts_with("bootstrap"),
             option(
@@ -56,7 +56,7 @@ pub fn command() -> Command {
 const QUESTIONS: [&str; 6] =
     ["stop", "fence", "upgrade", "decommission", "stop-controller", "partitions"];
 
-/// How long a running quorum may take.
+/// Timeout for requests to the quorum.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long another controller may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

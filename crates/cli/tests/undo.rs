@@ -243,7 +243,7 @@ fn change_that_cannot_be_undone_is_refused_as_a_whole() {
     refused(&world, &both, "credential of user bob was overwritten or deleted");
     refused(&world, &(end + 10_000).to_string(), "there is no change at offset");
     refused(&world, &world.created.to_string(), "topic orders was created");
-    refused(&world, "0-3", "the voters changed there");
+    refused(&world, "0-3", "this change modified the voter set");
     world.set_config("retention.ms", "6");
     refused(
         &world,

@@ -91,7 +91,10 @@ pub fn run(options: &Options) -> Result<Outcome> {
         outcome.differences += words.len();
     }
     for api in outcome.tally.never_done() {
-        println!("{}: nothing that was asked was ever done: it is not compared", api.name());
+        println!(
+            "{}: no request of this type succeeded, so its results were not compared",
+            api.name()
+        );
         outcome.differences += 1;
     }
     if options.coverage {
@@ -124,7 +127,7 @@ fn series(
         if let Some(fault) = pair.known_fault() {
             pair.tally.pass(fault);
         } else if is_first {
-            println!("starting anew, the cluster of before cannot be emptied: {failure}\n");
+            println!("starting again, the cluster of before cannot be emptied: {failure}\n");
         }
         pair.restart()?;
     }

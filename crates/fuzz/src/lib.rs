@@ -80,7 +80,7 @@ pub const TARGETS: &[Target] = &[
     },
     Target {
         name: "peers",
-        what: "answers and requests of peers that lie, to a controller of three",
+        what: "invalid requests and responses from peers, in a quorum of three",
         run: peers::answers,
         seeds: seeds::peers,
         base_bytes: 64 * MIB,

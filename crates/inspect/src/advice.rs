@@ -22,10 +22,9 @@ pub struct Text {
 }
 
 const REBUILD: &str = "if other voters hold the metadata, take this node out of the quorum, format \
-     the directory anew and add it again; if this is the only copy, `quorate recover` keeps \
+     the directory again and add the node; if this is the only copy, `quorate recover` keeps \
      everything before this place";
-const RESTORE: &str =
-    "put the missing file back from a copy; or, if other voters hold the metadata, format anew";
+const RESTORE: &str = "put the missing file back from a copy; or, if other voters hold the metadata, format the directory again";
 const NOTHING: &str = "nothing";
 const NEXT_START: &str = "nothing: the next start does it";
 const REMOVE: &str = "move it out of the directory";
@@ -51,7 +50,7 @@ impl Kind {
             Kind::Unreadable { why } => (Problem, "unreadable",
                 format!("it cannot be read: {why}"),
                 "the node would not start, and what is in there is not known",
-                "mend the permissions or the disk, and check again"),
+                "fix the permissions or the disk, and check again"),
             Kind::NotFormatted => (Problem, "not-formatted",
                 "there is no meta.properties".into(),
                 "nobody can tell which cluster and node the directory belongs to; no node starts on it",
@@ -87,15 +86,15 @@ impl Kind {
             Kind::ReservedDirectoryId { id } => (Problem, "reserved-directory-id",
                 format!("directory.id {id} is one that Kafka keeps for itself"),
                 "such ids stand for \"unknown\", \"lost\" and the like, so the directory has no identity",
-                "restore the id that stands in the voter set; for a node that is no voter, draw one with `quorate storage random-uuid`"),
+                "restore the id from the voter set; if the node is not a voter, generate one with `quorate storage random-uuid`"),
             Kind::SharedDirectoryId { id, other } => (Problem, "shared-directory-id",
                 format!("directory.id {id} is also that of {}", other.display()),
                 "one directory was copied from the other; both would vote as one replica",
-                "format one of them anew, never run both"),
+                "format one of them again, never run both"),
             Kind::NotTheVotersDirectory { found, voter } => (Problem, "not-the-voters-directory",
                 format!("directory.id is {found}, but the voter is {voter}"),
                 "the node would not vote: to the quorum it is another replica of the same id. The file was \
-                 replaced, or the node was formatted anew",
+                 replaced, or the node was formatted again",
                 "restore the old directory.id if this is the voter's own log; else remove the old voter and add this one"),
             Kind::NoMetadataLog => (Warning, "no-metadata-log",
                 "there is no __cluster_metadata-0".into(),
@@ -105,7 +104,7 @@ impl Kind {
                 format!("two directories of this node hold a metadata log: this one ({here}), and {} ({there})", first.display()),
                 "a node has one metadata log, in metadata.log.dir or else in the first of log.dirs. An empty disk put \
                  first and formatted hides the cluster's real log",
-                "do not start the node. Find out which log is the cluster's: mostly the one with more brokers and topics. Set \
+                "do not start the node. Find out which log is the cluster's: usually the one with more brokers and topics. Set \
                  metadata.log.dir to its directory. Move the other __cluster_metadata-0 out of log.dirs, and keep it"),
             Kind::DiskFull { free_bytes } => (Warning, "disk-full",
                 format!("only {} MiB of its disk are free", free_bytes >> 20),
@@ -171,7 +170,7 @@ impl Kind {
                 NEXT_START),
             Kind::EpochCheckpointBeyondLog { epoch, start, log_end } => (Warning, "epoch-checkpoint-beyond-log",
                 format!("leader-epoch-checkpoint knows epoch {epoch} from offset {start} on, but the log ends at {log_end}"),
-                "the log was longer once: its end was cut, or a segment is missing at the end",
+                "the log was longer once: it was truncated, or a segment is missing at the end",
                 "if a segment was lost, put it back before the node starts: the quorum may have counted on those records"),
             Kind::BadIndexSize { bytes, entry } => (Warning, "bad-index-size",
                 format!("the index has {bytes} bytes, no multiple of {entry}"),
@@ -197,7 +196,7 @@ impl Kind {
                 match file {
                     BatchFile::Segment => (Problem, code, what, meaning, REBUILD),
                     BatchFile::Snapshot => (Problem, code, format!("in a snapshot: {what}"), meaning,
-                        "if an older snapshot and the log from there on are whole, move this one away; else format anew"),
+                        "if an older snapshot and the log from there on are whole, move this one away; else format the directory again"),
                 }
             }
             Kind::HugeBatch { bytes } => (Problem, "huge-batch",
@@ -243,7 +242,7 @@ impl Kind {
             Kind::NoSegments { snapshot: Some(id) } => (Warning, "no-segments-behind-snapshot",
                 format!("the log has no segment; the newest snapshot has {id}"),
                 "a crash while the snapshot was installed, or the segments were removed",
-                "if the segments were removed by hand, put them back; else nothing: the log goes on behind the snapshot"),
+                "if the segments were removed by hand, put them back; otherwise do nothing: the log continues after the snapshot"),
             Kind::EmptySegment => (Problem, "empty-segment",
                 "the segment is empty, and others follow".into(),
                 "its records are missing: a segment is complete before the next one begins",
@@ -270,7 +269,7 @@ impl Kind {
                 "compare with another voter's log: `quorate diff`"),
             Kind::Unreachable { segments, bytes } => (Problem, "unreachable",
                 format!("{bytes} bytes in {segments} segment(s) lie behind the damage"),
-                "they were not looked at, and no node reads them. Java cuts its log at the damage and deletes what follows",
+                "they were not checked, and no node reads them. Kafka truncates its log at the damage and deletes what follows",
                 "copy the directory before a Java controller starts on it"),
 
             Kind::NoVoters => (Problem, "no-voters",
@@ -329,19 +328,19 @@ impl Kind {
             Kind::EmptySnapshot => (Problem, "empty-snapshot",
                 "the snapshot is empty".into(),
                 "a snapshot gets its name when it is complete: the disk lost its bytes",
-                "move it away if an older snapshot and the log from there on are whole; else format anew"),
+                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
             Kind::NoSnapshotHeader => (Problem, "no-snapshot-header",
                 "it does not start with a header record".into(),
                 "this is no snapshot, or its beginning is lost",
-                "move it away if an older snapshot and the log from there on are whole; else format anew"),
+                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
             Kind::NoSnapshotFooter => (Problem, "no-snapshot-footer",
                 "it ends without a footer record".into(),
                 "its end is lost: it does not hold everything",
-                "move it away if an older snapshot and the log from there on are whole; else format anew"),
+                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
             Kind::BehindFooter => (Problem, "behind-footer",
                 "there are batches behind the footer record".into(),
                 "two files were put together",
-                "move it away if an older snapshot and the log from there on are whole; else format anew"),
+                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
             Kind::SnapshotBatchEpoch { found, name } => (Warning, "snapshot-batch-epoch",
                 format!("a batch has epoch {found}, the file's name says {name}"),
                 "the file was renamed",
@@ -368,7 +367,7 @@ impl Kind {
                  start from it differ from those that replay",
                 "compare both with the other voters: `quorate diff`"),
             Kind::SnapshotOtherVoters { snapshot, log } => (Problem, "snapshot-of-other-voters",
-                format!("it names the voters {}, the log up to there {}", ids(snapshot), ids(log)),
+                format!("it lists the voters {}, but the log at that offset has {}", ids(snapshot), ids(log)),
                 "a node that starts from it votes in another quorum",
                 "compare with another voter's snapshot of that name"),
             Kind::SnapshotWithoutVoters => (Problem, "snapshot-without-voters",
@@ -400,16 +399,16 @@ impl Kind {
                 "remove the file if it was restored; the node then starts in the log's epoch. Start it when the others have a leader"),
             Kind::VoteForStranger { voted, voters } => (Warning, "vote-for-a-stranger",
                 format!("the vote is for {voted}, the voters are {}", ids(voters)),
-                "the candidate is no voter in what this node has of the log; normal only while voters change",
+                "the candidate is not a voter in what this node has of the log; normal only while voters change",
                 "see whether quorum-state is this node's own"),
             Kind::StrangeLeader { leader, voters } => (Warning, "strange-leader",
                 format!("the leader is {leader}, the voters are {}", ids(voters)),
-                "the leader is no voter in what this node has of the log; normal only while voters change",
+                "the leader is not a voter in this node's log; normal only while voters change",
                 "see whether quorum-state is this node's own"),
             Kind::TwoVotes { epoch, kafka, own } => (Problem, "two-votes",
                 format!("in epoch {epoch}, quorum-state has a vote for {kafka} and quorate.vote one for {own}"),
                 "a node votes once in an epoch: two copies of the directory were in use, or one file comes from a copy",
-                "find out whether the directory was restored or copied; format anew if other voters hold the metadata"),
+                "find out whether the directory was restored or copied; format the directory again if other voters hold the metadata"),
             Kind::OwnVoteIsLater { own, kafka } => (Warning, "own-vote-is-later",
                 format!("quorate.vote knows epoch {own}, quorum-state only {kafka}"),
                 "quorum-state was deleted or put back; the later one counts",
@@ -438,10 +437,9 @@ fn broken(cause: &BatchErrorKind) -> (&'static str, &'static str) {
             "the file ends inside a batch although it was complete once: its end is lost",
         ),
         BatchErrorKind::BadLength { .. } => ("bad-batch-length", "the batch's header was damaged"),
-        BatchErrorKind::BadMagic { .. } => (
-            "bad-batch-format",
-            "the batch's header was damaged, or these bytes are no batch at all",
-        ),
+        BatchErrorKind::BadMagic { .. } => {
+            ("bad-batch-format", "the batch's header was damaged, or these bytes are not a batch")
+        }
         BatchErrorKind::BadHeader { .. } => ("bad-batch-header", "the batch's header was damaged"),
         BatchErrorKind::BadCrc { .. } => (
             "bad-checksum",

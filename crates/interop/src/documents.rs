@@ -146,7 +146,7 @@ mod tests {
     const SYSTEMD: &str =
         "systemd runs in no container; tests/guide.rs runs what the unit does, as its user";
     const ENGINE: &str = "needs an engine for containers; cli/tests/container.rs tests its scripts";
-    const MUSL: &str = "builds everything anew; needs a target that the toolchain may lack";
+    const MUSL: &str = "builds everything again; needs a target that the toolchain may lack";
 
     /// Its commands contain placeholders. `migration.rs` fills them in, and reports each command that it does not run.
     const RUNBOOK: &str = "docs/guide/migrate.md";

@@ -1,4 +1,4 @@
-//! A balancer compares all replicas on a schedule, and its metrics show what it found: also after a restart, and until the
+//! A balancer compares all replicas on a schedule, and its metrics show what it found: even after a restart, and until the
 //! repair.
 
 use crate::balancer::Balancer;

@@ -1,4 +1,4 @@
-//! What a moment of the log changed, thing by thing, with what was there before and after.
+//! The changes in one batch, per resource, with old and new values.
 
 use crate::names::{self, quota_entity};
 use quorate_base::Uuid;

@@ -189,7 +189,7 @@ impl Health {
         if !report.fenced_brokers.is_empty() {
             let ids = list(&report.fenced_brokers);
             self.problems.push(format!(
-                "Brokers are fenced: {ids}. Start them, or unregister those that are gone for good"
+                "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone"
             ));
         }
         self.facts.push((

@@ -133,7 +133,7 @@ pub struct FencingReport {
     pub mode: String,
     /// The number of right guesses.
     pub right: u64,
-    /// How much earlier than the end of the session they were, in total.
+    /// Total time that the correct guesses saved, compared with the session timeout.
     pub saved_ms: u64,
     /// The number of wrong guesses.
     pub wrong: u64,

@@ -1,4 +1,4 @@
-//! What else speaks against stopping a controller, beyond its vote. Only Quorate's controllers report that.
+//! Reasons other than the majority why a controller must not stop. Only Quorate's controllers report that.
 
 use crate::health::{Reports, TimedReport};
 use crate::what_if::{TopicPartition, fence};
@@ -50,7 +50,7 @@ pub fn may_stop_broker(
     let works =
         |id| image.cluster.broker(id).is_some_and(|it| !it.fenced && !it.in_controlled_shutdown);
     if !works(broker) {
-        return Ok(format!("Its broker {broker} stops too, but does not work anyway"));
+        return Ok(format!("Its broker {broker} stops too, but is already unavailable"));
     }
     let with = format!("broker {broker} stops with controller {id}");
     if let Some(down) = own_brokers.values().copied().find(|it| !works(*it)) {

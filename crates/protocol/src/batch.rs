@@ -1,8 +1,8 @@
 //! Record batches, format v2: the unit in which the metadata log is written, fetched and checked.
 //!
 //! A batch is a 61-byte big-endian header and its records. The CRC-32C covers everything after
-//! itself, so that a leader may assign base offset and epoch without summing again. Reading is
-//! total: every length is checked against the bytes at hand before it is used, keys and values are
+//! itself, so that a leader may assign base offset and epoch without recomputing the checksum. Parsing never panics:
+//! every length is checked against the available bytes before it is used, keys and values are
 //! slices of the input, and an error names the byte where the trouble starts.
 
 mod encode;

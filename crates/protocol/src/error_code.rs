@@ -1,4 +1,4 @@
-//! Kafka's error codes, as of 4.4.0. Codes and names are the protocol's; the texts are ours, but for those that
+//! Kafka's error codes, as of 4.4.0. Codes and names are the protocol's; the messages are Quorate's, except those that
 //! controllers send: tools show them, and scripts look for them.
 
 use std::fmt;
@@ -117,7 +117,7 @@ error_codes! {
     ReassignmentInProgress = 60 "REASSIGNMENT_IN_PROGRESS" false "a reassignment of the partition is in progress",
     DelegationTokenAuthDisabled = 61 "DELEGATION_TOKEN_AUTH_DISABLED" false "delegation tokens are not enabled",
     DelegationTokenNotFound = 62 "DELEGATION_TOKEN_NOT_FOUND" false "the delegation token does not exist",
-    DelegationTokenOwnerMismatch = 63 "DELEGATION_TOKEN_OWNER_MISMATCH" false "the principal is no owner or renewer of the delegation token",
+    DelegationTokenOwnerMismatch = 63 "DELEGATION_TOKEN_OWNER_MISMATCH" false "the principal is not an owner or renewer of the delegation token",
     DelegationTokenRequestNotAllowed = 64 "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED" false "delegation tokens cannot be requested on this connection",
     DelegationTokenAuthorizationFailed = 65 "DELEGATION_TOKEN_AUTHORIZATION_FAILED" false "not authorized for the delegation token",
     DelegationTokenExpired = 66 "DELEGATION_TOKEN_EXPIRED" false "the delegation token has expired",

@@ -1,4 +1,4 @@
-//! Feature levels: what a cluster has switched on, and what each level lets records say.
+//! Feature levels: what a cluster has switched on, and which records and fields each level allows.
 //!
 //! `metadata.version` (KIP-778, KIP-1022) governs which records may be written; the other features govern
 //! single abilities. The tables are those of Kafka 4.4.0, checked against its own tables.

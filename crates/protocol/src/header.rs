@@ -1,4 +1,4 @@
-//! What stands before the body of a request or response: the header, whose version follows from the API's.
+//! Request and response headers. The API version determines the header version.
 
 use crate::messages::{RequestHeader, ResponseHeader};
 use crate::wire::{Message, Reader, WireError, Writer};

@@ -1,4 +1,4 @@
-//! Kafka's bytes, typed: messages generated from our own schema, record batches, control records, metadata records,
+//! Kafka's wire format as Rust types: messages generated from our own schema, record batches, control records, metadata records,
 //! errors, feature levels.
 //!
 //! The messages' layout is that of Apache Kafka (Apache-2.0). Their Rust code under `generated` comes from the text

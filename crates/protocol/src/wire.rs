@@ -1,7 +1,7 @@
 //! The encodings under all messages: numbers, strings, arrays, tagged fields.
 //!
-//! Reading is total: any bytes give a value or a [`WireError`], and nothing is allocated that the bytes
-//! received do not pay for. What is accepted and refused follows Kafka's own serialisers, except that text
+//! Parsing never panics: any input gives a value or a [`WireError`]. Allocations are bounded by the input size. What is
+//! accepted and refused follows Kafka's own serialisers, except that text
 //! must be UTF-8 (Kafka replaces what is not).
 
 mod error;

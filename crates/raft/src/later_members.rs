@@ -1,5 +1,6 @@
-//! The only voter by its own log may run on an old copy of its disk: its quorum has other voters by now. With its epochs, they
-//! would never elect a leader, and brokers would follow a log that lacks their changes.
+//! A node whose log lists it as the sole voter may be running on an old copy of its disk. The real quorum may have more
+//! voters by now. Its rising epochs would keep those voters from electing a leader, and brokers would follow a log that
+//! lacks their changes.
 //!
 //! Those voters call this replica by the id of its directory. But any client can read that id in a DescribeQuorum response, so
 //! such a call is only a reason to ask the configured controllers. This replica gives up leadership once one of them counts it

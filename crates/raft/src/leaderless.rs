@@ -190,7 +190,7 @@ impl Raft {
         let missing =
             ids(&[None, Some(LastResponse::Silent), Some(LastResponse::ConnectionRefused)]);
         if !missing.is_empty() {
-            // Needed also if enough of the others respond: the missing nodes may have records that these lack.
+            // Needed even if enough of the others respond: the missing nodes may have records that these lack.
             return format!(
                 "Start the nodes {missing:?}, and look at their logs. If the controllers have new addresses, see \"The \
                  addresses have changed\" in docs/guide/recover.md"

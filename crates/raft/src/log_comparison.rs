@@ -478,7 +478,7 @@ impl AsFollower<'_> {
             state.leader_is_known_voter = true;
             state.fetch_deadline = deadline;
             if begins_again && state.snapshot_offered {
-                // Nothing shows that its log continues this one. A leader with a snapshot never shows its first batch, also if
+                // Nothing shows that its log continues this one. A leader with a snapshot never shows its first batch, even if
                 // it still has it.
                 state.leader_log = LeaderLog::AgreesUntil(start);
             }

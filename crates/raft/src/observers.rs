@@ -1,7 +1,7 @@
 //! The observers of a leader: brokers, and controllers that are not voters.
 //!
 //! Senders choose their ids freely, so the number of observers in memory is limited. A new one takes the place of the one
-//! that has been silent for longest. Real observers fetch at least every 500 ms, so made-up ones make room for them.
+//! that has been silent for longest. Real observers fetch at least every 500 ms, so fake observers are evicted first.
 
 use crate::leader::Progress;
 use quorate_base::{NodeId, ReplicaKey, Time};

@@ -7,7 +7,7 @@
 //! leader that resigns shows the pass to the voter.
 //!
 //! Kafka's voters ignore the pass. Their fetches count once BeginQuorumEpoch was accepted at their address, until that
-//! address is out of reach. This stops a process that fetches for a dead voter, but not one that fetches for a living one.
+//! address is out of reach. This stops a process that fetches for a dead voter, but not one that impersonates a running voter.
 
 use crate::handler::AsLeader;
 use crate::raft::Cx;

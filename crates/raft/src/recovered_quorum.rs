@@ -5,8 +5,8 @@
 //! alone proves nothing: any process that reaches the port can raise the epoch of a quorum.
 //!
 //! So each replica keeps the last epoch in which its log may have been recovered, next to the committed offset. Before it
-//! follows a leader across a wide gap, it asks for the leader's value. Kafka's leaders do not know one; there the gap has
-//! to be enough.
+//! follows a leader across a wide gap, it asks for the leader's value. Kafka's leaders do not know one; with them, a
+//! wide gap counts as a recovery.
 
 use crate::Action;
 use crate::handler::AsFollower;

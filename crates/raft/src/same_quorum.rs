@@ -5,8 +5,8 @@
 //! here. So Quorate's leaders add them in a tagged field for replicas that request it. The replicas save them with the
 //! committed offset. Responses of Kafka's leaders lack the field; there the node ids have to be enough.
 //!
-//! In a dynamic quorum, the field also contains the voters that were removed. One that was away then has to recognise
-//! its quorum, although few of the voters that it knows are left.
+//! In a dynamic quorum, the field also contains the voters that were removed. A voter that was offline during its
+//! removal must still recognize its quorum, although few of the voters that it knows are left.
 
 use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;

@@ -1,7 +1,7 @@
 //! A leader's changes of the voter set (KIP-853). There is one at a time. It takes effect when appended, and the next
 //! one has to wait until it is committed.
 //!
-//! A set without a working majority can never be committed, and the quorum would stop for good. So a majority of the new
+//! A set without a working majority can never be committed, and the quorum would stop permanently. So a majority of the new
 //! set first has to fetch from the leader.
 
 use crate::handler::AsLeader;

@@ -89,7 +89,7 @@ fn recovered_quorum_does_not_replace_committed_records() {
     }
 }
 
-/// What it has learned holds for its own log from then on, also after a restart.
+/// What it has learned holds for its own log from then on, even after a restart.
 #[test]
 fn follower_remembers_the_recovery() {
     let mut one = restarted(Some(0));

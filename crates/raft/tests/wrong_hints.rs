@@ -192,7 +192,7 @@ fn address_in_request_does_not_replace_that_of_voter() {
     setup().start().0.follow_moved(NodeId(3), 5, "elsewhere");
 }
 
-/// It is no voter that this replica knows, so the known voters are asked who leads.
+/// It is not a voter that this replica knows, so the known voters are asked who leads.
 #[test]
 fn unknown_leader_is_not_called_where_a_request_says() {
     let setup = Setup { dynamic: true, state: Some(epoch(4)), ..Setup::default() };

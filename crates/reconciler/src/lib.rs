@@ -6,8 +6,9 @@
 //!
 //! # How to drive it
 //!
-//! A driver reads everything that [`Observed`] contains, calls [`plan`], and executes the [`Change`]s in their order. After the first
-//! failure it drops the rest, unless only something new could not be created. Then it begins again. It begins again also if an object changes, and after a pause.
+//! A driver reads everything that [`Observed`] contains, calls [`plan`], and executes the [`Change`]s in their order.
+//! After a failure it skips the remaining changes, unless the failed change only created a new object. Then it begins
+//! again. It begins again even if an object changes, and after a pause.
 //!
 //! Two rules make this safe, whenever the driver crashes:
 //!

@@ -1,4 +1,4 @@
-//! How a `KafkaRebalance` gets from a spec to its end.
+//! The life cycle of a `KafkaRebalance`.
 
 use crate::commands;
 use crate::mutant::mutated;

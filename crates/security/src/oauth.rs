@@ -151,7 +151,7 @@ impl TokenSource {
         self.usable(self.token.wait(HTTP_TIMEOUT))
     }
 
-    /// The value of a claim in the newest token, also if that has expired.
+    /// The value of a claim in the newest token, even if that has expired.
     pub fn claim(&self, name: &str) -> Option<String> {
         jwt::claimed(self.token.current().ok()?.text.reveal(), name)
     }

@@ -70,7 +70,7 @@ pub fn broker_access(image: &Image, listener: Option<&str>) -> Result<BrokerAcce
         usable.take(SERVERS_MAX).map(|it| format!("{}:{}", it.host, it.port)).collect();
     if servers.is_empty() {
         return Err(format!(
-            "no running broker has a listener {name} with {}, as other brokers have. If they are gone for good, remove them: \
+            "no running broker has a listener {name} with {}, as other brokers have. If they are permanently gone, remove them: \
              kafka-cluster.sh unregister",
             protocol.name()
         ));

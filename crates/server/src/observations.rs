@@ -1,6 +1,6 @@
 //! What a controller has observed, kept across its restarts: the newest incidents, and the results of fast fencing.
 //!
-//! The file is only advice. A controller starts without it, and one thread writes it, for which no other waits.
+//! The file is optional. A separate thread writes it, and no other thread waits for that one.
 
 use crate::http::state::HttpState;
 use quorate_base::Uuid;
@@ -26,7 +26,7 @@ const LAST_WRITE: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Observations {
-    /// A directory that was formatted again, or copied for another node, begins anew. Else guesses would count twice.
+    /// A directory that was formatted again, or copied for another node, starts from zero. Otherwise guesses would count twice.
     directory_id: String,
     pub fast_fencing: FencingReport,
     pub incidents: Vec<ReportedIncident>,

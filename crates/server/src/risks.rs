@@ -1,4 +1,5 @@
-//! Finds what works today, and will fail after a restart or in a few weeks. The server looks when it starts and then
+//! Finds settings and credentials that work now, but will fail after a restart or within a few weeks. The server looks
+//! when it starts and then
 //! regularly, and `quorate migrate plan` looks before a node is replaced.
 
 use crate::driver::meter::CoreView;

@@ -340,7 +340,7 @@ fn health_and_status_follow_the_view() {
     assert_eq!(http.get("/safe-to-stop?node=3").0, 200);
     assert_eq!(
         http.get("/safe-to-stop?node=4"),
-        (503, "4 is no voter; those are 1, 2, 3\n".to_owned())
+        (503, "4 is not a voter; the voters are 1, 2, 3\n".to_owned())
     );
     assert_eq!(http.get("/safe-to-stop?node=x").0, 400);
     assert_eq!(status["waits_for"]["what"], "the leader is silent");

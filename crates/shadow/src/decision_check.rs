@@ -160,7 +160,7 @@ impl DecisionChecker {
                     // The log does not show whether the shutdown was clean, so try both.
                     let decide: &[Decision] =
                         &[broker_changes::on_clean_restart, broker_changes::on_unclean_shutdown];
-                    let what = format!("broker {} registered anew", it.broker_id);
+                    let what = format!("broker {} registered again", it.broker_id);
                     self.closed(
                         image,
                         offset,

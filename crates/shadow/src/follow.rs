@@ -307,7 +307,7 @@ fn oldest_usable(mirror: &Mirror) -> Result<Option<OffsetAndEpoch>, ShadowError>
     oldest.map(Some).ok_or_else(|| {
         ShadowError::NotInCopy(format!(
             "the copy's log starts at offset {start} and no snapshot reaches there; remove the directory \
-             and begin anew"
+             and begin again"
         ))
     })
 }

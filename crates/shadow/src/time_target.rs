@@ -1,8 +1,8 @@
 //! Finds the end of the log at a given time.
 //!
 //! The times in a log come from the clocks of its leaders, which may be wrong for a while. So the first later record is not
-//! always the end, and neither is the last earlier one. The end is where the fewest records have to have a wrong time: the
-//! times of all others rise, from before the given time to after it.
+//! always the end, and neither is the last earlier one. This module picks the offset that assumes the fewest wrong
+//! timestamps. All other timestamps must increase, and cross the given time at that offset.
 
 use crate::ShadowError;
 use quorate_base::Offset;

@@ -1,4 +1,4 @@
-//! A process's view of its disk: it can die within any operation, and a mutant can make syncs lie.
+//! A process's view of its disk: it can die within any operation, and an injected bug can report a sync that did not happen.
 
 use quorate_base::Prng;
 use quorate_storage::{Disk, DiskFile, DiskLock, MemDisk, StorageError};
@@ -52,7 +52,7 @@ impl SimDisk {
         self.fate.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One more operation that changes something, or the last.
+    /// Counts one write operation. The process may crash during it.
     fn live(&self) -> io::Result<()> {
         let mut fate = self.fate();
         let crash = fate.crash_per_op;

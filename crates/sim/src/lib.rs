@@ -1,10 +1,10 @@
-//! The deterministic simulator: whole quorums of the [`quorate_node::Node`] that ships, over the storage
-//! code that ships, in one thread, with simulated clock, network and disks. Everything comes from one
+//! The deterministic simulator: whole quorums with the production [`quorate_node::Node`] and storage code, in one
+//! thread, with simulated clock, network and disks. Everything comes from one
 //! seed; the same seed gives the same run.
 //!
 //! A run has two phases. In the first, faults: crashes between any two actions and within disk
 //! operations, lost and torn writes, partitions, slow and lost messages, pauses, clock jumps, changes of
-//! the voter set, snapshots. Then everything heals, and within bounded time everybody must be answered.
+//! the voter set, snapshots. Then all faults end, and every client must get a response within a time limit.
 //! [`invariants`] are checked after every event of both.
 #![forbid(unsafe_code)]
 

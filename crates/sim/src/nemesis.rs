@@ -325,7 +325,7 @@ impl World {
                 ..Default::default()
             })
         } else {
-            // One without pre-vote that does not learn of its removal stands for ever, in epochs that
+            // One without pre-vote that does not learn of its removal stands forever, in epochs that
             // the leader never hears of, with whoever it takes for a voter: so it is with Kafka's.
             if voters.len() < 2 || self.options.without_pre_vote.contains(&subject) {
                 return;

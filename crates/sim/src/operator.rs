@@ -1,7 +1,7 @@
 //! An operator who makes mistakes: the wrong format for a lost disk, removed files, old copies, addresses and
-//! lists of voters that are wrong. What is wrong is put right when a run heals, as the documentation says.
+//! lists of voters that are wrong. In the recovery phase, the operator fixes each mistake as the guide describes.
 //!
-//! One disk at most loses what it held, as the quorum must bear that, and only where every voter holds data:
+//! At most one disk loses its data, and only after every voter has data. The quorum must tolerate that:
 //! then nothing that was acknowledged may be lost, whatever the mistake.
 
 mod disks;

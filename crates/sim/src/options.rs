@@ -1,4 +1,4 @@
-//! What one seed stands for: every option is drawn from it, the probabilities of faults included, so
+//! The options of a run. All are derived from its seed, the probabilities of faults included, so
 //! that some seeds are all crashes and others all partitions (swarm testing).
 
 use crate::mutant::Mutant;
@@ -29,7 +29,7 @@ pub struct Options {
     pub voters: Voters,
     /// How many voters there are at first: 1 to 7.
     pub voter_count: i32,
-    /// Controllers that are no voters at first.
+    /// Controllers that are not voters at first.
     pub observer_count: i32,
     /// Model brokers.
     pub broker_count: i32,
@@ -67,7 +67,7 @@ pub struct Options {
     pub drift_ppm: u64,
     /// `quorate.fast.failover`.
     pub fast_failover: bool,
-    /// `controller.quorum.auto.join.enable` on nodes that are no voters at first.
+    /// `controller.quorum.auto.join.enable` on nodes that are not voters at first.
     pub auto_join: bool,
     /// Bytes of log between snapshots.
     pub snapshot_bytes: u64,

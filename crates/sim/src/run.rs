@@ -1,4 +1,4 @@
-//! One run from its options: trouble, then healing, then everybody must be answered.
+//! One run: inject faults, end them, then check that every client gets a response.
 
 use crate::Options;
 use crate::trace::{COLUMNS, Trace};

@@ -1,4 +1,4 @@
-//! The story of a run: a hash over all of it, and its last lines for whoever has to read it.
+//! The trace of a run: a hash of all events, and the last lines for debugging.
 
 use quorate_base::{NodeId, Time};
 use std::collections::VecDeque;

@@ -89,7 +89,7 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, 
     })
 }
 
-/// Replaces a file's content durably: readers see the old or the new content, also after a crash.
+/// Replaces a file's content durably: readers see the old or the new content, even after a crash.
 pub(crate) fn replace_file(
     disk: &dyn Disk,
     path: &Path,

@@ -83,7 +83,7 @@ pub fn open_node_dir(
     now_ms: i64,
 ) -> Result<NodeDir, StorageError> {
     let root = &config.root;
-    // Before any error that asks the operator to format a directory: formatting would hide the log for good.
+    // Before any error that asks the operator to format a directory: formatting would hide the log permanently.
     check_only_metadata_log(disk.as_ref(), root, &config.other_roots)?;
     let mut metas = load_metas(disk.as_ref(), config)?;
     let lock = disk.lock(&root.join(LOCK))?;

@@ -227,7 +227,7 @@ fn damage_in_the_middle_stops_opening() {
     }
 }
 
-/// A reader panicked, or returned nothing for ever.
+/// A reader panicked, or returned nothing forever.
 #[test]
 fn damage_under_a_running_reader_is_an_error() {
     for longer_by in [1u32, 20_000, 1 << 30] {

@@ -147,7 +147,7 @@ impl Journal {
     }
 
     /// A run has come to the last partition. If it could not compare everything, one more run may try the rest. After that the
-    /// next one begins anew: a partition that can never be compared must not keep all others from being read again.
+    /// next one begins again: a partition that can never be compared must not keep all others from being read again.
     pub fn finish(mut self, is_complete: bool) -> Result<(), JournalError> {
         if !is_complete && !self.has_ended {
             return writeln!(self.file, "{ENDED}")

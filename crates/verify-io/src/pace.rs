@@ -44,7 +44,7 @@ impl Pace {
         }
     }
 
-    /// After so many bytes were read: waits until the next ones may be. `share` is the compared part of this partition.
+    /// Records the bytes read, and sleeps as the rate limit requires. `share` is the compared part of this partition.
     pub fn read(&mut self, bytes: usize, share: f64) {
         let wait = self.count(bytes, self.started.elapsed());
         if self.reported.elapsed() >= REPORT_INTERVAL {

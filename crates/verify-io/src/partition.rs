@@ -1,4 +1,4 @@
-//! Compares the replicas of one partition, and looks again before it believes in a difference.
+//! Compares the replicas of one partition, and rechecks each difference before it reports it.
 
 use crate::journal::Journal;
 use crate::pace::Pace;

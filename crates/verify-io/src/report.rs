@@ -101,7 +101,7 @@ fn effect(it: &Difference, leader: Option<NodeId>) -> String {
     let seen = match it.kind() {
         Kind::Missing if has(Held::NoTombstone) => "miss that these keys were deleted",
         Kind::Missing if has(Held::NoMarker) => {
-            "of committed records may wait for ever, skip committed ones or get aborted ones"
+            "of committed records may wait forever, skip committed ones or get aborted ones"
         }
         Kind::Damaged => "fail at this offset",
         Kind::Missing => "miss these records without an error",

@@ -1,4 +1,4 @@
-//! Reads the replicas of one partition, and decides what it means if one fails: to wait, to go on without it, or damage.
+//! Reads the replicas of one partition, and handles read failures: retry, skip the replica, or report damage.
 
 use crate::partition::Checker;
 use crate::replicas::{FETCH_BYTES, Fetched, Responses};

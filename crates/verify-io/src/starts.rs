@@ -1,4 +1,4 @@
-//! Tells a replica that has lost its oldest segments from one whose retention has deleted them.
+//! Decides whether a replica's oldest segments were lost, or deleted by retention.
 
 use crate::now_ms;
 use crate::run::{Extent, Run};

@@ -49,7 +49,7 @@ pub struct Outcome {
 #[derive(Clone, Debug)]
 pub struct Comparer {
     logs: BTreeMap<NodeId, Log>,
-    /// Offsets below are compared or left out, also if a batch reaches back there.
+    /// Offsets below are compared or left out, even if a batch reaches back there.
     from: Offset,
     end: Offset,
     /// The end before it was extended. Records that are missing above it may have been replaced since.
@@ -146,7 +146,7 @@ impl Comparer {
         self.compare();
     }
 
-    /// The replica has no records from the offset that is wanted up to, but without, this one.
+    /// The replica has no records from the requested offset up to this one (exclusive).
     pub fn nothing_before(&mut self, replica: NodeId, offset: Offset) {
         if let Some(log) = self.logs.get_mut(&replica) {
             log.next = log.next.max(offset.min(self.end));

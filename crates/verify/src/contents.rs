@@ -88,7 +88,7 @@ pub(crate) fn entries(batch: &Batch, read: ReadRecords) -> Result<Vec<(Offset, E
 fn entry(batch: &Batch, record: &Record) -> Entry {
     let header = &batch.header;
     let is_control = batch.is_control();
-    // Compaction writes batches anew, and the differences between their records' times mean nothing then.
+    // Compaction writes batches again, and the differences between their records' times mean nothing then.
     let has_append_time = header.attributes & LOG_APPEND_TIME_BIT != 0;
     let time = if has_append_time { header.max_timestamp } else { record.timestamp };
     let producer = (header.producer_id, header.producer_epoch);

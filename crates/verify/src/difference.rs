@@ -19,7 +19,7 @@ pub enum Held {
     Compacted,
     /// No tombstone, although it cannot have expired.
     NoTombstone,
-    /// No end of a transaction, although it cannot have expired.
+    /// A transaction marker is missing, and cannot have expired.
     NoMarker,
     /// Bytes that are not what was written, with the reason.
     Damaged(String),

@@ -1,5 +1,6 @@
-//! Tombstones and transaction markers that a replica of a compacted topic lacks. They expire at another time on each broker, so
-//! most of them are no loss. But a cleaner first removes what they end: the older values of the key, or the records of the
+//! Tombstones and transaction markers that a replica of a compacted topic lacks. They expire at another time on each
+//! broker, so a missing one is usually normal. But the cleaner removes one only after the records that it covers: the
+//! older values of the key, or the records of the
 //! transaction. And it keeps them for `delete.retention.ms`.
 
 use crate::comparer::{Comparer, Outcome};

@@ -4,8 +4,8 @@
 //! size takes a few megabytes. Replicas copy whole batches, so usually two headers with the same checksum are enough. Only
 //! where they differ, the records are read.
 //!
-//! What differs in healthy clusters is no difference here. The caller compares from the highest log start to the lowest high
-//! watermark, and says whether the topic is compacted ([`Cleanup`]).
+//! Differences that also occur in healthy clusters are not reported. The caller chooses the range of offsets, which ends at the
+//! lowest high watermark, and says whether the topic is compacted ([`Cleanup`]).
 #![forbid(unsafe_code)]
 
 mod comparer;

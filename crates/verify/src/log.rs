@@ -132,7 +132,7 @@ impl Log {
         }
     }
 
-    /// The rest of a response is no batch. Brokers cut the last one, but never the first.
+    /// The rest of a response is not a batch. Brokers cut the last one, but never the first.
     fn unparsed(&mut self, rest: &[u8], error: &BatchErrorKind, is_first: bool) {
         let is_short =
             matches!(error, BatchErrorKind::Truncated { .. }) || old_format::is_claimed(rest);
@@ -145,7 +145,7 @@ impl Log {
             self.cut = header.map(|it| (self.next, it));
         } else if old_format::is_claimed(rest) {
             self.damaged(
-                "the bytes there are no batch, and no older message with the right checksum"
+                "the bytes there are neither a batch nor a valid message in an older format"
                     .to_owned(),
             );
         } else {

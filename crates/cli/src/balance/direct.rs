@@ -15,7 +15,7 @@ use quorate_server::driver::clock::wall_ms;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A balancer begins earlier, also if it has to take over from another one.
+/// A balancer begins earlier, even if it has to take over from another one.
 const BEGIN_TIME: Duration = Duration::from_secs(30);
 
 /// The operations of a cluster.

@@ -36,16 +36,15 @@ pub fn command() -> Command {
             option(
                 "out",
                 "FILE",
-                "The plan, one line per partition that changes: A topic partition leader,followers. The cluster keeps its \
-                 limits after each line, so you may stop anywhere",
+                "The plan, one line per partition that changes: A topic partition leader,followers. The cluster stays within its limits after each line, so you can stop at any line",
             )
             .short('o'),
             option("html", "FILE", "A page with the load of each broker before and after the plan"),
             option("exclude", "TOPIC,...", "Topics that stay as they are"),
             max_data(),
             option("band", "PERCENT", "How far brokers may be from their fair share [default: 10]"),
-            flag("leader-in-evenly", "Share leader network-in as Cruise Control does: evenly, also between unequal brokers"),
-            option("seed", "N", "Another search [default: 1]"),
+            flag("leader-in-evenly", "Give all brokers equal producer traffic, whatever their capacity, as Cruise Control does"),
+            option("seed", "N", "Random seed of the search [default: 1]"),
         ])
         .after_help(
             "The cluster's file has one row per line, with tabs between:\n  \
@@ -67,7 +66,7 @@ pub fn command() -> Command {
             option("file", "FILE", "Read the cluster from this file, as `plan` does").short('f'),
         ]);
     let run = Command::new("run")
-        .about("Let a running balancer do it, and show the progress")
+        .about("Execute a plan on a running balancer, and show the progress")
         .args(requests())
         .args(balancer())
         .args([
@@ -77,7 +76,7 @@ pub fn command() -> Command {
             flag("no-wait", "Return as soon as the balancer has accepted the request"),
         ]);
     Command::new("balance")
-        .about("Find better places for a cluster's replicas, and move them")
+        .about("Plan and run replica reassignments")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommands([
@@ -95,7 +94,7 @@ pub fn command() -> Command {
 /// What to plan or to do.
 fn requests() -> [Arg; 9] {
     [
-        option("add", "ID,...", "Fill these brokers; no other gets anything"),
+        option("add", "ID,...", "Move replicas only to these brokers"),
         option("remove", "ID,...", "Empty these brokers; only their replicas move"),
         option("demote", "ID,...", "Move all leaders away from these brokers; no data moves"),
         option(
@@ -104,7 +103,7 @@ fn requests() -> [Arg; 9] {
             "Empty these log directories onto other disks of the same broker",
         ),
         flag("fix-offline", "Give replicas on dead brokers and disks a new place"),
-        option("replication", "TOPIC=N,...", "Another replication factor"),
+        option("replication", "TOPIC=N,...", "Change the replication factor of these topics"),
         flag("preferred-leaders", "Let the first replica of each partition lead"),
         flag("balance-disks", "Fill the disks of each broker equally"),
         option(

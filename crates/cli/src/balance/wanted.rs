@@ -1,4 +1,4 @@
-//! What the command line asks for.
+//! Converts command-line options to a balancer request.
 
 use crate::args::Parsed;
 use crate::failure::Failure;

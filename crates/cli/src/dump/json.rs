@@ -1,4 +1,4 @@
-//! JSON out of the one generic view that every record has, its derived `Debug`.
+//! Converts a record to JSON by parsing its derived `Debug` output.
 //!
 //! Structs become objects with Kafka's field names (camel case), `Some(x)` is `x`, `None` is null,
 //! bytes are base64, UUIDs (22 bare characters) are texts. Unknown tagged fields appear only where

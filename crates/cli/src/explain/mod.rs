@@ -25,7 +25,7 @@ pub fn command() -> Command {
         .long_about(
             "Names the event that caused the leader, the ISR and the reassignment of each partition, with its time and \
              offset, and what would bring back an offline partition. Nothing is changed. A log begins with its oldest \
-             snapshot; of what was before, only the result is known.",
+             snapshot; earlier events are unknown.",
         )
         .args([
             words(
@@ -39,8 +39,7 @@ pub fn command() -> Command {
             repeated(
                 "dir",
                 "DIR",
-                "A controller's log directory, of Kafka or Quorate. It mostly reaches further back than a running quorum. The \
-                 log that reaches furthest is read, and the audit logs of all",
+                "A controller's log directory, of Kafka or Quorate. It usually has older history than a running quorum. With several directories, the newest metadata log and all audit logs are read",
             ),
             repeated("audit", "PATH", "More audit logs, which name the users: a directory, or a file"),
             option(
@@ -50,7 +49,7 @@ pub fn command() -> Command {
             )
             .short('c'),
             command_config(),
-            timeout("How long a running quorum may take [default: 30000]"),
+            timeout("Timeout for requests to the quorum [default: 30000]"),
             json(),
         ])
         .after_help("Exit codes: 0 done, 1 failed, or there is no such partition, 2 wrong usage")

@@ -173,7 +173,7 @@ fn trimmed(text: &str) -> String {
     text.lines().map(|line| format!("{}\n", line.trim_end())).collect()
 }
 
-/// Everything for programs.
+/// The full result as JSON.
 pub fn json(told: &LoadedHistory, all: &[Explanation]) -> Value {
     json!({
         "asOf": { "offset": told.end.offset, "epoch": told.end.epoch },

@@ -1,4 +1,4 @@
-//! A log read to its end for what it tells.
+//! Reads a whole log to collect the events for `explain`.
 
 use crate::failure::Failure;
 use crate::history::audit::Audits;
@@ -20,7 +20,7 @@ pub struct Source {
     pub directories: Vec<PathBuf>,
     /// Where audits are.
     pub audits: Vec<PathBuf>,
-    /// How long the quorum may take.
+    /// Timeout for requests to the quorum.
     pub timeout: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! The audits of the controllers, read from their files while they may be written to.
+//! Reads the controllers' audit logs, which may still be growing.
 
 use super::entry::kind_of;
 use super::gather::Gathered;

@@ -44,12 +44,12 @@ pub struct Filter {
     pub api: Option<String>,
     /// Kinds of things that changed.
     pub kinds: Vec<String>,
-    /// Only what was refused or denied, also in part.
+    /// Only requests that were fully or partly refused.
     pub refused: bool,
 }
 
 impl Filter {
-    /// The entry without what is not wanted of it; nothing if nothing is left.
+    /// The entry after filtering, or `None` if it is empty.
     pub fn apply(&self, mut entry: Entry) -> Option<Entry> {
         let too_early = self.since_ms.is_some_and(|since| entry.time_ms < since);
         let too_late = self.until_ms.is_some_and(|until| entry.time_ms > until);

@@ -33,10 +33,9 @@ pub fn command() -> Command {
         .about("Show who changed what, with the values before and after")
         .long_about(
             "Shows the changes of a cluster's metadata in order, each with the values before and after, and who requested \
-             it; also requests that were refused. The changes come from the metadata log: of several directories, from the one \
-             whose log reaches furthest. The users come from the audit logs of Quorate's controllers. With only an address, those of \
+             it; also requests that were refused. The changes come from the metadata log. With several directories, the one with the newest records is used. The users come from the audit logs of Quorate's controllers. With only an address, those of \
              all running controllers are gathered. Else name all directories: each holds what its node decided. A log begins \
-             with a snapshot; of the time before, only the requests in the audit logs are known. \
+             with a snapshot; for earlier times, only audit log entries are shown. \
              A log directory may hold records that were never committed. Secrets are not shown.",
         )
         .args([
@@ -58,11 +57,11 @@ pub fn command() -> Command {
                 "acl, broker, client quota, config, controller, delegation token, feature, kraft.version, leader, partition, \
                  producer ids, scram, topic or voters",
             ),
-            flag("refused", "Only what was refused or denied, also in part"),
+            flag("refused", "Only requests that were fully or partly refused"),
             option("last", "N", "Only the last N"),
             flag("follow", "Continue with new changes; needs HOST:PORT").short('f'),
             command_config(),
-            timeout("How long a running quorum may take [default: 30000]"),
+            timeout("Timeout for requests to the quorum [default: 30000]"),
             flag("json", "Print one JSON object per line"),
         ])
         .after_help("Exit codes: 0 done, 1 failed, or the log is damaged after what was shown, 2 wrong usage")
@@ -85,7 +84,7 @@ const KINDS: [&str; 14] = [
     "voters",
 ];
 
-/// The kinds of changes that mostly a user requests.
+/// The kinds of changes that a user usually requests.
 const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
 
 /// How many incomplete lines of the audit are named.
@@ -296,7 +295,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Takes what is in the log, unless nothing changed.
+    /// Adds a batch from the log, unless it changed nothing.
     fn take(&mut self, event: &LogEvent) {
         if let LogEventKind::Snapshot(_) = event.kind {
             self.began = Some(event.time_ms);
@@ -307,7 +306,7 @@ impl<'a> History<'a> {
                     event.first
                 );
             } else {
-                // The audit logs mostly reach further back than the metadata log.
+                // The audit logs usually reach further back than the metadata log.
                 for (records, line) in self.audits.take_before(event.first) {
                     self.keep(Entry {
                         hidden: 0,
@@ -378,7 +377,7 @@ impl<'a> History<'a> {
         {
             eprintln!(
                 "the metadata log begins at {}; of older changes, only the requests in the audit logs are known. The log in a \
-                 controller's directory mostly reaches further back, and has the values before each change",
+                 controller's directory usually reaches further back, and has the values before each change",
                 line::time(began_ms)
             );
         }

@@ -1,4 +1,4 @@
-//! Moments on the command line and in lines: UTC, to the millisecond.
+//! Timestamps in arguments and in output: UTC, to the millisecond.
 
 use crate::shadow::arguments::duration;
 
@@ -49,7 +49,7 @@ pub fn parse_utc(text: &str) -> Option<i64> {
     Some(seconds * 1000 + fraction_ms)
 }
 
-/// Up to so many digits and nothing else.
+/// Parses a number with a limited count of digits.
 fn number(text: &str, digits_max: usize) -> Option<i64> {
     let well_formed = (1..=digits_max).contains(&text.len());
     let well_formed = well_formed && text.bytes().all(|it| it.is_ascii_digit());

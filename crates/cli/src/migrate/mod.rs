@@ -1,5 +1,4 @@
-//! `quorate migrate`: what replacing the controllers of a running quorum would do, and whether it is safe. It only
-//! looks; every change is the operator's.
+//! `quorate migrate`: what replacing the controllers of a running quorum would do, and whether it is safe. It changes nothing.
 
 mod directories;
 mod plan;
@@ -26,8 +25,7 @@ pub fn command() -> Command {
                     repeated(
                         "config",
                         "FILE",
-                        "server.properties of a node to replace. Its directory is checked too if it is on this machine. A file \
-                         whose node.id is not a voter's is a node to add [default: what the running nodes report]",
+                        "server.properties of a node to replace. Its directory is checked too if it is on this machine. If its node.id is not a voter, the plan adds it as a new node [default: what the running nodes report]",
                     )
                     .short('c'),
                     command_config(),
@@ -37,7 +35,7 @@ pub fn command() -> Command {
                         "Accept that a quorum of one or two voters has no leader meanwhile",
                     ),
                     json(),
-                    timeout("How long the quorum may take [default: 30000]"),
+                    timeout("Timeout for requests to the quorum [default: 30000]"),
                 ])
                 .after_help(
                     "Exit codes: 0 ready, 1 failed, 2 wrong usage, 3 something must be corrected first",

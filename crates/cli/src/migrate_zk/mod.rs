@@ -41,7 +41,7 @@ pub fn command() -> Command {
                 .arg(option(
                     "until",
                     "PHASE",
-                    "End when this phase is reached and nothing speaks against the next step: notStarted, waitingForBrokers, \
+                    "End when this phase is reached and the next step is safe: notStarted, waitingForBrokers, \
                      dualWrite or finished [default: finished]",
                 ))
                 .after_help("Exit codes: 0 the phase is reached, 1 failed, 2 wrong usage"),
@@ -65,7 +65,7 @@ fn cluster() -> [Arg; 5] {
              [default: the quorum that the brokers' settings name]",
         ),
         command_config(),
-        timeout("How long each part of the cluster may take [default: 30000]"),
+        timeout("Timeout for each of ZooKeeper, the brokers and the quorum [default: 30000]"),
     ]
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Runs the command; ends when the migration has reached the phase of `--until`, and nothing speaks against the next step.
+/// Runs the command; ends when the migration has reached the phase of `--until`, and the next step is safe.
 pub fn run(args: &Parsed) -> Result<(), Failure> {
     let until = match args.value("until") {
         None => Phase::Finished,

@@ -93,7 +93,7 @@ pub fn command() -> Command {
                     option(
                         "cluster-id",
                         "ID",
-                        "The cluster's id: confirms that a directory of another cluster is to be set aside",
+                        "The cluster's id: required to move aside a directory that belongs to another cluster",
                     ),
                     dry_run(),
                 ]),
@@ -118,11 +118,11 @@ pub fn connection() -> [Arg; 4] {
         option(
             "config",
             "FILE",
-            "Properties file of the controller in question; it also says how to connect, unless --command-config does",
+            "The controller's properties file; it also says how to connect, unless --command-config does",
         )
         .short('c'),
         command_config(),
-        timeout("How long the quorum may take [default: 30000; 600000 where the command waits for a node]"),
+        timeout("Timeout for requests to the quorum [default: 30000; 600000 where the command waits for a node]"),
     ]
     .map(|it| it.global(true))
 }

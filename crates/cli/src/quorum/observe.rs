@@ -21,7 +21,7 @@ const STATIC_FILE: i8 = 4;
 const DEFAULT: i8 = 5;
 /// A controller that works fetches more often than this.
 const FETCHES_WITHIN: Duration = Duration::from_secs(2);
-/// How long a controller that does not fetch has to accept a connection. Mostly it is frozen, or its machine is off.
+/// How long a controller that does not fetch has to accept a connection. Usually it is frozen, or its machine is off.
 const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
 /// Why nothing is known about a controller, although its address responds.
 const OTHER_NODE: &str = "a node with another id has its address now";

@@ -1,4 +1,4 @@
-//! Asks Quorate's controllers what Kafka has no request for ([`quorate_ops::report`]).
+//! Sends Quorate-specific queries to controllers ([`quorate_ops::report`]).
 
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};

@@ -31,7 +31,7 @@ pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> 
         return None;
     }
     let mut accepted = None;
-    // Release after release: mostly the first one is refused, and one question was enough.
+    // Release after release: usually the first one is refused, and one question was enough.
     let mut next = MetadataVersion::from_level(current.newest_of_release().level() + 1);
     while let Some(newest) = next.map(MetadataVersion::newest_of_release) {
         if newest.level() > supported || !matches!(accepts(described, newest), Ok(true)) {

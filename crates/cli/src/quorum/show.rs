@@ -69,7 +69,7 @@ fn other_quorums(quorum: &Quorum, described: &mut DescribedQuorum) -> String {
 /// minutes more.
 const SILENCE_MS: i64 = 2_500;
 
-/// Observers that have a voter's id and another directory: mostly a new disk that is not a voter yet.
+/// Observers that have a voter's id and another directory: usually a new disk that is not a voter yet.
 fn strangers(quorum: &PartitionData) -> String {
     let mut text = String::new();
     let leader = quorum.current_voters.iter().find(|it| it.replica_id == quorum.leader_id);

@@ -1,5 +1,5 @@
 //! `quorate quorum transfer-leader`: a controller of the operator's choice leads. Kafka has no request
-//! for it; a leader of ours takes one that it does not advertise.
+//! for it; Quorate's leader accepts an unadvertised request.
 
 use super::leader::{quorum_of, refused};
 use super::word_id;

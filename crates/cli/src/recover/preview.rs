@@ -1,4 +1,4 @@
-//! What `quorate recover` says before and after.
+//! The preview and the final report of `quorate recover`.
 
 use quorate_base::{NodeId, UtcDate};
 use quorate_inspect::recover::{NewVoters, Plan, ProbeResult, RecoveryResult};
@@ -202,7 +202,7 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
         writeln!(
             out,
             "  A broker that knew more than this log stops or waits with a message about truncation: stop it, \
-             remove its __cluster_metadata-0, start it; it reads the metadata anew."
+             remove its __cluster_metadata-0, start it; it reads the metadata again."
         )?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! What the commands beside a running quorum have in common: addresses, durations, waiting.
+//! Shared options of commands that follow a running quorum: addresses, durations, waiting.
 
 use crate::args::Parsed;
 use crate::command_config::{access_denied, client_options};

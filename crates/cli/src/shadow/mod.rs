@@ -48,7 +48,7 @@ pub fn command() -> Command {
                 "HOST:PORT",
                 "Also compare the metadata hash with that of a Quorate node (its quorate.http.listener)",
             ),
-            flag("check-decisions", "Also decide recorded changes again, and list where Kafka decided otherwise"),
+            flag("check-decisions", "Also recompute the recorded partition changes, and list those where Kafka's result differs"),
             option(
                 "config",
                 "FILE",
@@ -65,7 +65,7 @@ pub fn command() -> Command {
             option("cluster-id", "ID", "Needed only with controllers older than Kafka 3.7"),
         ])
         .after_help(
-            "Exit codes: 0 no divergence, 1 divergence, or nothing could be followed, 2 wrong usage, 3 the quorum has lost \
+            "Exit codes: 0 no divergence, 1 divergence, or the quorum could not be read, 2 wrong usage, 3 the quorum has lost \
              committed records, or --bootstrap names several quorums",
         )
 }

@@ -1,4 +1,4 @@
-//! What the shadow tells others: verdict, evidence, cost.
+//! The report of `quorate shadow`: result, differences and resource use.
 
 use super::second_node::{self, SecondNode};
 use crate::failure::Failure;

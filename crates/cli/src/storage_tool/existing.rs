@@ -1,5 +1,5 @@
 //! A directory with first voters begins a new quorum. If the cluster has one already, that is a mistake which
-//! can cost all metadata: mostly a lost disk that is formatted like the first one.
+//! can cost all metadata: usually a replacement disk that is formatted with the original command.
 //!
 //! A static quorum has no such directories. If other controllers of it are running, the new disk may replace a lost one.
 

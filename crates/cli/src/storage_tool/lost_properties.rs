@@ -1,4 +1,4 @@
-//! A directory with a metadata log that has lost its `meta.properties`: what the file has to say.
+//! A directory with a metadata log that has lost its `meta.properties`: the values that the file must contain.
 
 use crate::failure::Failure;
 use quorate_config::StorageConfig;

@@ -46,7 +46,7 @@ pub fn command() -> Command {
                         "The first voters of a dynamic quorum; the same list for all of them",
                     )
                     .short('I'),
-                    flag("no-initial-controllers", "The voters are elsewhere; this node joins or follows them")
+                    flag("no-initial-controllers", "Format without voters; this node joins an existing quorum")
                         .short('N'),
                     release(
                         "Feature levels of this Kafka release (4.3, 3.9-IV0, ...); older brokers cannot join [default: \

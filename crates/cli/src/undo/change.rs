@@ -152,7 +152,7 @@ impl<'a> Search<'a> {
         }
         if self.voters {
             return Err(Failure::failed(
-                "the voters changed there: quorate quorum add-controller and remove-controller change them again",
+                "this change modified the voter set; undo it with quorate quorum add-controller or remove-controller",
             ));
         }
         self.found.ok_or_else(|| {

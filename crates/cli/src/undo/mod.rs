@@ -33,10 +33,10 @@ pub fn command() -> Command {
             words("OFFSET", "The offset of the change, or FIRST-LAST").required(true).num_args(1),
             bootstrap(),
             flag("execute", "Do it"),
-            option("topic", "NAME", "Only what was changed of this topic, as history selects it").conflicts_with("all"),
+            option("topic", "NAME", "Undo only changes to this topic (like history --topic)").conflicts_with("all"),
             flag("all", "Everything, if the offsets change several topics, brokers or users"),
-            flag("without-broker", "Do not have a broker check settings of brokers first"),
-            flag("despite-later-changes", "Also if later changes have left a value as this change set it"),
+            flag("without-broker", "Skip the validation of broker settings by a broker"),
+            flag("despite-later-changes", "Undo even if the value was changed later and then changed back"),
             repeated(
                 "directory",
                 "DIR",
@@ -44,7 +44,7 @@ pub fn command() -> Command {
                  what its newest snapshot does not contain",
             ),
             command_config(),
-            timeout("How long the quorum may take [default: 30000]"),
+            timeout("Timeout for requests to the quorum [default: 30000]"),
         ])
         .after_help("Exit codes: 0 done, or shown, 1 failed, or the change cannot be undone, 2 wrong usage")
 }

@@ -51,10 +51,10 @@ pub fn command() -> Command {
             option(
                 "resume",
                 "FILE",
-                "Remember there what is compared. An interrupted comparison continues with the same file and options",
+                "Save the progress in FILE. An interrupted comparison continues with the same file and options",
             ),
             json(),
-            flag("repair", "Show how the balancer would make bad copies again from good ones")
+            flag("repair", "Show how the balancer would rebuild bad replicas from good ones")
                 .conflicts_with_all(["json", "sample", "since", "resume"]),
             flag("execute", "Repair them. A balancer must be running").requires("repair"),
             flag("move-back", "New copies move from the spare broker back to the old one")

@@ -41,7 +41,7 @@ pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// A process that ends with the test, also if that fails.
+/// A process that ends with the test, even if that fails.
 pub struct Process(pub Child);
 
 impl Process {

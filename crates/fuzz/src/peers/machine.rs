@@ -205,7 +205,7 @@ impl NodeUnderTest {
         let mut at_once = 0;
         while let Some((due, why)) = self.node.next_timeout().filter(|(due, _)| *due <= end) {
             at_once = if due > self.now.time { 0 } else { at_once + 1 };
-            assert!(at_once < TIMEOUTS_AT_ONCE_MAX, "for ever without a pause: {why}");
+            assert!(at_once < TIMEOUTS_AT_ONCE_MAX, "forever without a pause: {why}");
             self.advance(due.max(self.now.time).since(self.now.time));
             self.step(Event::Timeout);
             self.rest();

@@ -31,7 +31,7 @@ pub enum Answer {
     AccessDenied(String),
     /// A controller of this cluster without a leader.
     KnowsNoLeader(String),
-    /// Something accepts connections, and does not respond: mostly a controller that is frozen.
+    /// Something accepts connections, and does not respond: usually a controller that is frozen.
     Silent(String),
     /// Another kind of node: of another cluster, or a broker.
     NotThisQuorum(String),

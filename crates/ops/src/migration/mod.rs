@@ -267,8 +267,7 @@ fn check_running(observed: &ObservedQuorum, old: &[NodeId], findings: &mut Findi
         findings.add(
             Note,
             &subject,
-            "judged by what it shows of its settings; secrets are not among them. Give its file by \
-             --config to have file and directory checked",
+            "only the settings that the running node reports were checked, without secrets. Pass --config to check its file and directory too",
         );
     }
 }

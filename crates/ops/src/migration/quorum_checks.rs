@@ -35,7 +35,7 @@ pub(super) fn check(
             Warning,
             QUORUM,
             format!(
-                "the clock of leader {} and this machine's are {} ms apart: mend that first, \
+                "the clock of leader {} and this machine's are {} ms apart: fix that first, \
                  times in records and the expiry of delegation tokens follow the leader's",
                 observed.leader_id,
                 ahead.abs()
@@ -103,7 +103,7 @@ fn check_health(observed: &ObservedQuorum, findings: &mut Findings) {
             &format!("node {id}"),
             format!(
                 "it has not caught up with leader {} (last: {ago}, {behind} records behind): \
-                 mend it first, no other controller can be spared meanwhile",
+                 fix it first, no other controller can be spared meanwhile",
                 observed.leader_id
             ),
         );

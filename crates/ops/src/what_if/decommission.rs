@@ -1,4 +1,4 @@
-//! Brokers that go for good: where their replicas could go, and which have nowhere to go.
+//! Decommissioning brokers: where their replicas could go, and which have nowhere to go.
 
 use super::{InvalidQuestion, TopicPartition, check_registered, named};
 use quorate_base::{NodeId, Uuid};
@@ -38,7 +38,7 @@ pub struct Decommission {
     pub brokers: Vec<NodeId>,
     /// Reassignments that empty them.
     pub moves: Vec<Move>,
-    /// Partitions that stand against it.
+    /// Partitions that block the change.
     pub unplaceable: Vec<UnplaceablePartition>,
     /// Partitions whose whole ISR goes: they must be moved while it lives.
     pub only_in_sync_there: Vec<TopicPartition>,
@@ -70,7 +70,7 @@ pub fn brokers_named(image: &Image, what: &str) -> Result<Vec<NodeId>, InvalidQu
             let racks: BTreeSet<&str> =
                 image.cluster.brokers().filter_map(|it| it.rack.as_deref()).collect();
             return Err(InvalidQuestion(format!(
-                "no broker stands in rack {rack:?}; there are {racks:?}"
+                "no broker is in rack {rack:?}; there are {racks:?}"
             )));
         }
         return Ok(of_rack);

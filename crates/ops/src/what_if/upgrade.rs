@@ -1,4 +1,4 @@
-//! Another `metadata.version`, with the feature levels that go with it: who cannot live with them.
+//! Another `metadata.version`, with the feature levels that go with it: which nodes do not support them.
 
 use super::InvalidQuestion;
 use quorate_base::{NodeId, Now, Prng};

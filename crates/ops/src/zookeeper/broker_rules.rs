@@ -1,4 +1,4 @@
-//! Rules about the brokers' settings, and those of the controllers to come.
+//! Rules about the brokers' settings, and those of the future controllers.
 
 use super::{BrokerSettings, KraftQuorum, Observation, Phase, value};
 use crate::findings::Severity::{Note, Refusal, Warning};

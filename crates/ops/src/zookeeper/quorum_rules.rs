@@ -51,7 +51,7 @@ pub(super) fn controllers_without_flag(it: &Observation<'_>, findings: &mut Find
         return;
     }
     let text = format!(
-        "controller(s) {} run without {FLAG}. The first of them that leads ends the migration for good, and brokers in \
+        "controller(s) {} run without {FLAG}. The first of them that leads ends the migration permanently, and brokers in \
          ZooKeeper mode then serve old metadata. Restart them with {FLAG}=true, followers first",
         list(&without)
     );
@@ -157,7 +157,7 @@ pub(super) fn metadata_without_place_in_zookeeper(it: &Observation<'_>, findings
     if !all.is_empty() {
         let text = format!(
             "ZooKeeper cannot store {}. From its next election on, the controller writes no settings, quotas and ACLs to \
-             ZooKeeper, and tells brokers in ZooKeeper mode nothing. Delete them until the migration has ended",
+             ZooKeeper, and sends no updates to brokers in ZooKeeper mode. Delete them now, and create them again after the migration",
             listed(&all)
         );
         findings.add(Refusal, QUORUM, text);

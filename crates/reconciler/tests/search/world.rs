@@ -76,7 +76,7 @@ pub enum Fault {
     RepeatedCommand,
     /// Brokers were removed after the user had cancelled that.
     RemovedAfterCancel,
-    /// The operator waits for ever, or ends in a wrong state.
+    /// The operator waits forever, or ends in a wrong state.
     Stuck,
 }
 

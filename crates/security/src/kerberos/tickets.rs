@@ -138,7 +138,7 @@ fn seconds_left(ticket: &Credential) -> i64 {
     ticket.ends - unix_time(SystemTime::now()).0
 }
 
-/// Logs in anew each time, because no ticket lasts longer than the one that granted it.
+/// Logs in again each time, because no ticket lasts longer than the one that granted it.
 fn fetch(settings: &KerberosSettings, refused: &RefusedKey, host: &str) -> Fetched<Credential> {
     let service =
         settings.service_name.as_deref().ok_or("sasl.kerberos.service.name is missing")?;

@@ -87,7 +87,7 @@ impl AuditFiles {
         let inode = fs::metadata(&path).ok().map(|it| it.ino());
         if self.current.take_if(|it| Some(it.inode) != inode).is_some() {
             tracing::warn!(
-                "somebody has moved or deleted {}, so history lacks the users of its changes. A new file begins. Quorate deletes \
+                "somebody has moved or deleted {}, so quorate history cannot show who made the changes in it. A new file begins. Quorate deletes \
                  old files itself",
                 path.display()
             );

@@ -1,4 +1,4 @@
-//! Tests with masses of refused requests: they must not slow down others, or push changes out of the files.
+//! Tests with floods of refused requests: they must not slow down others, or push changes out of the files.
 
 use super::tests::{create_topics, created, desk};
 use super::*;

@@ -1,7 +1,8 @@
 //! The broker's files and processes.
 //!
 //! A broker never runs on without its supervisor, and never twice. The kernel sends it SIGTERM when the supervisor ends. It
-//! may take long to stop, or hang. So its standard input is a certain empty file, by which the next supervisor finds it. A
+//! may take long to stop, or hang. So its standard input is a marker file. The next supervisor looks for the process
+//! that has this file open. A
 //! saved process id could belong to another process by then.
 
 use crate::child;

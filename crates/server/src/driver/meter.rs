@@ -248,7 +248,7 @@ impl Meter {
     fn log_missing_vote(&mut self, view: &QuorumView, now: Time) {
         let Some(missing) = &view.quorum.missing_vote else {
             if self.missing_vote_logged.take().is_some() {
-                tracing::info!("the quorum does not miss this node's vote any more");
+                tracing::info!("the quorum no longer lacks this node's vote");
             }
             return;
         };

@@ -226,11 +226,11 @@ pub fn is_safe_to_stop(view: &CoreView, node: NodeId, node_id: NodeId, now: Now)
     let voter = quorum.voters.iter().find(|it| it.key.id == node);
     if voter.is_none() && node != node_id {
         let ids: Vec<String> = quorum.voters.iter().map(|it| it.key.id.to_string()).collect();
-        return verdict(None, format!("{node} is no voter; those are {}", ids.join(", ")));
+        return verdict(None, format!("{node} is not a voter; the voters are {}", ids.join(", ")));
     }
     let Some(voters) = voter_health(view, node_id, now) else {
         if voter.is_none() && quorum.leader.is_some() {
-            return verdict(Some(true), "this node is no voter".to_owned());
+            return verdict(Some(true), "this node is not a voter".to_owned());
         }
         let leader = quorum.leader.and_then(|id| quorum.voters.iter().find(|it| it.key.id == id));
         let why = match leader {
@@ -246,7 +246,7 @@ pub fn is_safe_to_stop(view: &CoreView, node: NodeId, node_id: NodeId, now: Now)
     let in_step = voters.iter().filter(|it| it.is_caught_up).count();
     let majority = quorate_ops::majority(voters.len());
     let Some(one) = voters.iter().find(|it| it.key.id == node) else {
-        let why = "this node leads but is no voter any more".to_owned();
+        let why = "this node leads but is not a voter any more".to_owned();
         return verdict(Some(failures_tolerated(&voters, &quorum.other_lists) >= 0), why);
     };
     let without = in_step - usize::from(one.is_caught_up);

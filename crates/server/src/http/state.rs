@@ -152,7 +152,7 @@ impl HttpState {
         match self.risks.get().filter(|_| has_peers).and_then(|it| it.denied(&self.image())) {
             None => Ok(()),
             Some((user, _)) => Err(format!(
-                "its authorizer denies {user}, as which controllers call each other. Add that user to super.users before you restart \
+                "its authorizer denies {user}, the principal that controllers use with each other. Add that user to super.users before you restart \
                  another controller"
             )),
         }

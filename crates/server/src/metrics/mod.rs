@@ -32,7 +32,7 @@ pub fn page(sample: &Sample, dialects: &[Dialect]) -> Page {
         }
         let values = (metric.source)(sample);
         if metric.is_own() {
-            // These have the same name in each dialect, and also if no dialect is configured.
+            // These have the same name in each dialect, and even if no dialect is configured.
             dialect::put(Dialect::Reporter, metric, &values, &mut page);
             continue;
         }

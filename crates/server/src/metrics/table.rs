@@ -245,7 +245,7 @@ pub static METRICS: &[Metric] = &[
 
     row(EVENTS, "EventQueueTimeMs", Timer, "Milliseconds that events waited for the core thread; quantiles over the last one to two minutes.", |s| distribution(s, &s.telemetry.core.queue)),
     row(EVENTS, "EventQueueProcessingTimeMs", Timer, "Milliseconds that the core thread took for an event; quantiles over the last one to two minutes.", |s| distribution(s, &s.telemetry.core.step)),
-    row(EVENTS, "AvgIdleRatio", Gauge, "Share of time that the core thread had nothing to do, over the last half to whole minute (KIP-1190).", idle_ratio),
+    row(EVENTS, "AvgIdleRatio", Gauge, "Share of time that the core thread had nothing to do, over the last 30 to 60 seconds (KIP-1190).", idle_ratio),
     row(STATS, "UncleanLeaderElectionsPerSec", Meter, "Partitions that got a leader from outside their ISR and their eligible replicas, and may have lost data.", |s| number(s.telemetry.unclean_elections.get() as f64)),
     row(STATS, "ElectionFromEligibleLeaderReplicasPerSec", Meter, "Partitions that got a leader from their eligible leader replicas (KIP-966).", |s| number(s.telemetry.elr_elections.get() as f64)),
 
@@ -261,9 +261,9 @@ pub static METRICS: &[Metric] = &[
     row(RAFT, "number-of-voters", Attribute, "Voters.", |s| of_view(s, |it| it.node.quorum.voters.len() as f64)),
     row(RAFT, "number-of-observers", Attribute, "Replicas that fetch without being voters, brokers among them; on the leader only.", |s| maybe_of_view(s, |it| it.node.quorum.voter_change.map(|_| it.node.quorum.observers.len() as f64))),
     row(RAFT, "uncommitted-voter-change", Attribute, "1 while a change of the voters is under way; on the leader only.", |s| maybe_of_view(s, |it| it.node.quorum.voter_change.map(|it| f64::from(u8::from(it))))),
-    row(RAFT, "commit-latency-avg", Attribute, "Milliseconds from append to commit, average over the last half to whole minute; on the leader.", |s| average_ms(s, &s.telemetry.core.commit_micros)),
+    row(RAFT, "commit-latency-avg", Attribute, "Milliseconds from append to commit, average over the last 30 to 60 seconds; on the leader.", |s| average_ms(s, &s.telemetry.core.commit_micros)),
     row(RAFT, "commit-latency-max", Attribute, "The longest of them.", |s| max_ms(s, &s.telemetry.core.commit_micros)),
-    row(RAFT, "election-latency-avg", Attribute, "Milliseconds from standing for election until there was a leader, average over the last half to whole minute.", |s| average_ms(s, &s.telemetry.core.election_micros)),
+    row(RAFT, "election-latency-avg", Attribute, "Milliseconds from standing for election until there was a leader, average over the last 30 to 60 seconds.", |s| average_ms(s, &s.telemetry.core.election_micros)),
     row(RAFT, "election-latency-max", Attribute, "The longest of them.", |s| max_ms(s, &s.telemetry.core.election_micros)),
     row(RAFT, "fetch-records-rate", Attribute, "Records a second fetched from the leader.", |s| number(s.telemetry.core.fetched_records.per_second(s.uptime))),
     row(RAFT, "append-records-rate", Attribute, "Records a second appended as the leader.", |s| number(s.telemetry.core.appended_records.per_second(s.uptime))),
@@ -278,7 +278,7 @@ pub static METRICS: &[Metric] = &[
     row(CHANNEL, "outgoing-byte-total", Attribute, "Bytes to other controllers, in requests.", |s| number(s.telemetry.peers.bytes_out.total() as f64)),
     row(CHANNEL, "request-rate", Attribute, "Requests a second to other controllers.", |s| number(s.telemetry.peers.requests.per_second(s.uptime))),
     row(CHANNEL, "request-total", Attribute, "Requests to other controllers.", |s| number(s.telemetry.peers.requests.total() as f64)),
-    row(CHANNEL, "request-size-avg", Attribute, "Bytes of a request, average over the last half to whole minute.", |s| number(s.telemetry.peers.bytes_out.average(s.uptime).unwrap_or(f64::NAN))),
+    row(CHANNEL, "request-size-avg", Attribute, "Bytes of a request, average over the last 30 to 60 seconds.", |s| number(s.telemetry.peers.bytes_out.average(s.uptime).unwrap_or(f64::NAN))),
     row(CHANNEL, "request-size-max", Attribute, "Bytes of the largest of them.", |s| number(s.telemetry.peers.bytes_out.max(s.uptime).map_or(f64::NAN, |it| it as f64))),
     row(CHANNEL, "response-rate", Attribute, "Answers a second from other controllers.", |s| number(s.telemetry.peers.responses.per_second(s.uptime))),
     row(CHANNEL, "response-total", Attribute, "Answers from other controllers.", |s| number(s.telemetry.peers.responses.total() as f64)),
@@ -299,7 +299,7 @@ pub static METRICS: &[Metric] = &[
 
     row(REQUESTS, "RequestsPerSec", Meter, "Requests from outside.", requests),
     row(REQUESTS, "ErrorsPerSec", Meter, "Answers by error code, NONE included; an answer with several codes counts once for each.", errors),
-    row(REQUESTS, "TotalTimeMs", Timer, "Milliseconds from a request's last byte to its answer's, waits asked for by fetches included.", |s| by_api(s, |it| &it.total)),
+    row(REQUESTS, "TotalTimeMs", Timer, "Milliseconds from the end of a request to the end of its response, including fetch wait time.", |s| by_api(s, |it| &it.total)),
     row(REQUESTS, "RequestQueueTimeMs", Timer, "Milliseconds that requests waited for the core thread.", |s| by_api(s, |it| &it.queue)),
     row(REQUESTS, "LocalTimeMs", Timer, "Milliseconds that requests took in the core thread.", |s| by_api(s, |it| &it.local)),
     row(REQUEST_CHANNEL, "RequestQueueSize", Gauge, "Requests that wait for the core thread.", |s| count(s.waiting_requests)),

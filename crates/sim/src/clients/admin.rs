@@ -1,4 +1,4 @@
-//! An administrator: one request at a time, each with an oracle's expectation.
+//! A simulated administrator. It sends one request at a time, and the oracle checks each response.
 
 use super::oracle::{Oracle, Topic, user};
 use crate::trace::who;

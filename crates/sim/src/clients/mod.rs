@@ -1,4 +1,4 @@
-//! Those who use the quorum: brokers, administrators, and racers, as models.
+//! Simulated clients of the quorum: brokers, administrators and racing clients.
 
 mod admin;
 mod broker;

@@ -1,4 +1,4 @@
-//! Clients that race for the same topics (`quorate-linearizability`), and what they were told, by name.
+//! Clients that race for the same topics (`quorate-linearizability`), and their responses, by topic name.
 
 use crate::trace::who;
 use crate::world::{SimEvent, World};

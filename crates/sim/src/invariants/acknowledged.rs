@@ -1,7 +1,7 @@
 //! Nothing is acknowledged before it is committed, so nothing acknowledged is lost; and in one epoch one
 //! controller alone acknowledges.
 //!
-//! Source: `AckedValueNotLost` (kip_853) TLA+; design §5 ("active"). What clients believe afterwards is
+//! Source: `AckedValueNotLost` (kip_853) TLA+; ARCHITECTURE.md, "The path of a write". What clients believe afterwards is
 //! checked by the clients' own oracle (`clients/admin.rs`).
 
 use quorate_base::{Epoch, NodeId, Uuid};

@@ -1,5 +1,4 @@
-//! Committed never lost: a record that was committed once is in every later leader's log, and every
-//! node that calls its offset committed has the same record there, and nobody who has it cuts it off.
+//! A committed record is never lost. Every later leader has it, all nodes agree on it, and no node truncates it.
 //!
 //! Source: State Machine Safety (Raft §5.4.3); `NoLogDivergence` of the kip_853 TLA+ module;
 //! `AckedValueNotLost` (kip_853); `ConsistentCommittedData` of Kafka's RaftEventSimulationTest; `MetadataLogMatching` for brokers.

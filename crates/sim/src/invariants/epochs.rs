@@ -1,4 +1,4 @@
-//! Epochs only grow, on each node and over its restarts.
+//! A node's epoch never decreases, even across restarts.
 //!
 //! Source: Raft §5.1; `MonotonicEpoch` of RaftEventSimulationTest, here over crashes too.
 

@@ -2,7 +2,7 @@
 //! and nothing below it is ever cut off.
 //!
 //! Source: Raft §5.3, §5.4.2; `MajorityReachedHighWatermark` and `MonotonicHighWatermark` of
-//! RaftEventSimulationTest, here for what is *synced*, as the persistence rules of this project want.
+//! RaftEventSimulationTest, here for what is *synced*, as Quorate's durability rules require.
 
 use super::shadow::Shadow;
 use crate::world::Host;

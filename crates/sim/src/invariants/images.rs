@@ -1,7 +1,7 @@
 //! Images are equal at equal offsets: each node's committed image has the content that the committed
 //! log says, wherever it came from: replay, the controller's own drafts, or a snapshot.
 //!
-//! Source: design §4 and §8; State Machine Safety (Raft §5.4.3).
+//! Source: State Machine Safety (Raft §5.4.3).
 
 use super::shadow::Entry;
 use quorate_base::{NodeId, Offset};

@@ -2,8 +2,7 @@
 //! knows that a record was committed never deletes it, though no leader has it any more, and says so.
 //!
 //! That can only happen where an operator put an older disk back, and the quorum then elected a leader without
-//! what that disk had. From then on there is no one committed log to hold anything against, so of all
-//! invariants only this one is left in the run.
+//! what that disk had. After that, there is no single committed log to compare with, so only this invariant is checked.
 //!
 //! The same holds after two mistakes that no rule of Raft survives: a copy of a voter's directory runs next to the
 //! original, and a voter is recovered alone while the others work. There, no node cuts off what its own file says is

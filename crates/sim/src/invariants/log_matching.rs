@@ -1,5 +1,5 @@
-//! Log matching: a batch is named by its first offset and its epoch. Two logs that hold a batch of one
-//! name hold the same bytes there, and the same before it.
+//! Log matching: a batch is identified by its first offset and its epoch. If two logs have the same batch, they are
+//! identical up to its end.
 //!
 //! Source: Log Matching (Raft §5.3); `LogMatching` (kip_996) TLA+. By induction over what each append
 //! follows, equal names mean equal logs up to there.

@@ -1,7 +1,7 @@
-//! What must hold whatever happens: one file each, with its source. All of it is judged from outside,
-//! from what nodes say, answer and have on disk, never by asking a node whether it is right.
+//! What must hold whatever happens: one file each, with its source. The checks use only the nodes' messages and disks.
+//! They never rely on a node's own checks.
 //!
-//! A breach panics with a message; the run catches that and prints how to see it again.
+//! A violation panics. The run catches the panic and prints the command that reproduces it.
 
 mod acknowledged;
 mod committed;
@@ -266,7 +266,7 @@ impl Invariants {
         }
     }
 
-    /// A cut of the log is carried out.
+    /// The log is truncated.
     pub fn cut(&mut self, id: NodeId, end: Offset) {
         if self.last_copy.is_some() {
             return;

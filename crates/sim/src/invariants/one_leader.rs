@@ -1,5 +1,4 @@
-//! One leader per epoch, over views: two nodes (followers, observers and brokers too) that are in one
-//! epoch never hold different leaders.
+//! One leader per epoch: all nodes in an epoch, including observers and brokers, agree on the leader.
 //!
 //! Source: Election Safety (Raft §5.2); `ElectionSafety` (kip_996) and `NeverTwoLeadersInSameEpoch`
 //! (kip_853) TLA+; `SingleLeader` of RaftEventSimulationTest.

@@ -1,4 +1,4 @@
-//! Partitions are lawful: the ISR and the ELR are replicas and do not overlap, the leader is in the
+//! Partitions are valid: the ISR and the ELR are replicas and do not overlap, the leader is in the
 //! ISR, leader and partition epochs only grow, the ELR is empty while the ISR is large enough, and a
 //! fenced broker is in no ISR, unless it is the last in it and leads nothing.
 //!

@@ -2,8 +2,8 @@
 //! its own machines.
 //!
 //! An operator's mistake can make a second quorum: a lost disk formatted as a quorum of its own, or another
-//! cluster with the same id. Which quorum a machine belongs to is a matter of its disk: a new one belongs to
-//! nobody until it takes its first records. Source: the identity faults, `docs/internals/non-obvious.md`.
+//! cluster with the same id. A machine's disk determines its quorum. A new disk has none until it receives records.
+//! Source: the identity faults, `docs/internals/non-obvious.md`.
 
 use super::Invariants;
 use super::shadow::Entry;

@@ -1,4 +1,4 @@
-//! What a node's log should hold, kept beside it.
+//! The expected content of a node's log.
 
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey};

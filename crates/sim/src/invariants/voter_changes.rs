@@ -1,5 +1,4 @@
-//! The voter set changes by one voter at a time, so that majorities overlap, and not before the change
-//! before it is committed.
+//! The voter set changes by one voter at a time, so that majorities overlap, and only after the previous change is committed.
 //!
 //! Source: Raft dissertation §4.1 and Ongaro's correction of 2015; KIP-853 "Reconfiguration";
 //! reconfiguration preconditions of the kip_853 TLA+ module.

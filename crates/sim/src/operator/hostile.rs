@@ -1,4 +1,4 @@
-//! A hostile machine that reaches the port of the controllers. It names any epochs, stands for election, claims that somebody
+//! A hostile machine that reaches the port of the controllers. It names any epochs, starts elections, claims that somebody
 //! leads or resigns, and fetches in the name of voters, as if they had all records.
 
 use crate::options::pick;

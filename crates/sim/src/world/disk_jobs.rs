@@ -1,5 +1,5 @@
 //! What the server's disk thread and snapshot thread do, through the code that they share
-//! (`quorate_node_io`): here it takes simulated time, and may fail or be the process's last.
+//! (`quorate_node_io`): here it takes simulated time, and may fail or crash the process.
 
 use super::host::{Host, SnapshotWork, Unfilled};
 use super::{ProcessEvent, ROOT, World};

@@ -52,7 +52,7 @@ pub struct Host {
     pub is_mistaken: bool,
     /// The machine is switched off until then.
     pub off_until: Option<Time>,
-    /// The machine is switched off for good.
+    /// The machine is switched off permanently.
     pub is_gone: bool,
     /// The quorum of the machine that sent the last part of a snapshot, as it was then.
     pub downloads_from: Option<usize>,

@@ -1,4 +1,4 @@
-//! Everything that exists in a run, and the loop that moves it.
+//! The state of a run, and its event loop.
 
 mod actions;
 mod boot;

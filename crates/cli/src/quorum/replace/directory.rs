@@ -167,7 +167,7 @@ pub fn refused(why: impl std::fmt::Display) -> Failure {
     Failure { message: format!("refused, nothing was changed: {why}"), exit_code: 3 }
 }
 
-/// Why a node with this log would refuse the leader for ever, if that has only a snapshot of the part to compare
+/// Why a node with this log would refuse the leader forever, if that has only a snapshot of the part to compare
 /// (docs/decisions/0007-logs-are-compared.md). `None`: it follows.
 pub fn why_never_follows(found: &Inspection, view: &ObservedQuorum) -> Option<&'static str> {
     if found.committed_end() == 0 {

@@ -2,8 +2,8 @@
 //! quorum of its own, becomes a voter again.
 //!
 //! The old voter is removed only when the new one has everything and can take its place at once. So the
-//! quorum never needs more of the remaining voters than it does with the dead one. Each step is decided
-//! anew from what the leader says, so the command can be repeated after any interruption.
+//! quorum never needs more of the remaining voters than it does with the dead one. Each step depends only on the
+//! leader's current state, so the command can be repeated after any interruption.
 
 mod directory;
 
@@ -40,7 +40,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 enum Preparation {
     /// It is formatted as it should be.
     Keep,
-    /// It is formatted anew; what it holds is set aside first.
+    /// It is formatted again; what it holds is set aside first.
     Format { why: String },
 }
 
@@ -161,7 +161,7 @@ fn find(
             return Err(refused(format!(
                 "no controller reported a leader:\n{}\nUnless a line above is about access or a version, the quorum \
                  has no majority. If a majority of the voters still has its disks, start those controllers and run this \
-                 again. If the majority is lost for good, `quorate recover` makes the rest work again \
+                 again. If the majority is permanently lost, `quorate recover` makes the rest work again \
                  (docs/guide/recover.md)",
                 silent.join("\n")
             )));
@@ -233,7 +233,7 @@ fn prepare(
             return Err(refused(format!(
                 "{dir} belongs to cluster {found}, the running quorum to {wanted}. If the directory was \
                  formatted with a wrong cluster id, add --cluster-id {wanted}: it is then set aside and \
-                 formatted anew"
+                 formatted again"
             )));
         }
         return format(&format!("belongs to cluster {found}"));
@@ -353,7 +353,7 @@ fn await_majority(id: NodeId, view: &ObservedQuorum, quorum: &Quorum) -> Result<
         if since.elapsed() >= patience {
             return Err(refused(format!(
                 "the voters {:?} have not caught up either, so the quorum has no majority without node \
-                 {id}. Start them, or wait, and run this again. If they are lost for good, see `quorate \
+                 {id}. Start them, or wait, and run this again. If they are permanently lost, see `quorate \
                  recover` (docs/guide/recover.md)",
                 without.behind
             )));

@@ -1,4 +1,4 @@
-//! What it costs that a client finds its new topic at the broker that created it.
+//! Measures the cost of delaying a forwarded response until the broker has the change.
 //!
 //! Quorate delays the response to a forwarded change until the broker has fetched it, and a moment longer. A broker forwards one request at a
 //! time, so with many clients the delays add up.

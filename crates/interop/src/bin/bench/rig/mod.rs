@@ -1,4 +1,4 @@
-//! The test stand of the scenarios: real controller processes, with simulated brokers and clients around them.
+//! The test setup of the scenarios: real controller processes, with simulated brokers and clients around them.
 
 mod brokers;
 mod bulk;

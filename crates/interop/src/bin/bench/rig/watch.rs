@@ -38,7 +38,7 @@ pub struct Watch {
     is_over: AtomicBool,
 }
 
-/// Locks a mutex, also if another thread has panicked.
+/// Locks a mutex, even if another thread has panicked.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
