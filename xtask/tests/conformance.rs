@@ -40,6 +40,11 @@ fn every_test_named_for_verify_exists() {
 }
 
 #[test]
+fn every_test_named_for_quality_exists() {
+    check("quality.md", 8);
+}
+
+#[test]
 fn every_fault_has_one_row_with_its_tests() {
     let text = check("faults.md", 40);
     let mut found = BTreeSet::new();
