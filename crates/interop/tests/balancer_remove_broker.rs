@@ -44,15 +44,14 @@ fn removal_stays_completed_when_its_broker_is_gone() -> TestResult<()> {
     let throttles = throttles(&cluster, &[1, 2, 3, 4])?;
     ensure!(throttles.is_empty(), "throttles are left: {throttles:?}");
     // A plan directly after much data has moved.
-    let plan = wait_for("the balancer has a plan", DEADLINE, || {
+    // A fast machine gets here before the second sample of the load.
+    wait_for("a plan states for how long the load was measured", DEADLINE, || {
         let plan = balancer.request("POST rebalance?json=true&dryrun=true")?;
         ensure!(plan.status == 200 && plan.body["summary"].is_object(), "{plan:?}");
-        Ok(plan.body["summary"]["notes"].to_string())
+        let notes = plan.body["summary"]["notes"].to_string();
+        ensure!(notes.contains("The load was measured"), "{notes}");
+        Ok(())
     })?;
-    ensure!(
-        plan.contains("The load was measured"),
-        "the plan does not state its confidence: {plan}"
-    );
     let records = traffic.finish(&cluster)?;
     ensure!(records > 100, "only {records} records were written meanwhile");
 
