@@ -18,7 +18,9 @@ use quorate_protocol::messages::alter_partition_request::{BrokerState, Partition
 use quorate_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionRequest, ElectLeadersRequest,
 };
-use quorate_protocol::records::{BrokerRegistrationChangeRecord, RemoveTopicRecord};
+use quorate_protocol::records::{
+    BrokerRegistrationChangeRecord, PartitionChangeRecord, RemoveTopicRecord,
+};
 use quorate_protocol::{KStr, MetadataRecord};
 use std::collections::BTreeMap;
 
@@ -502,6 +504,26 @@ fn causes_match_kafkas_events() {
     for kind in ["Fenced", "Returned", "ShutDown", "Unregistered", "Restarted"] {
         assert!(agreed.get(kind).is_some_and(|it| *it > 5), "{kind} in {agreed:?}");
     }
+}
+
+#[test]
+fn unfencing_is_not_blamed_for_the_next_brokers_departure() {
+    let mut told = Told::new(plain(), Scope::Topic(Str::from("foo")));
+    let topic_id = told.desk.image.topics.by_name("foo").expect("it exists").id;
+    let change = PartitionChangeRecord { topic_id, partition_id: 0, ..Default::default() };
+    told.apply(PartitionChangeRecord { leader: -1, ..change.clone() });
+    told.apply(BrokerRegistrationChangeRecord {
+        broker_id: 4,
+        broker_epoch: told.desk.image.cluster.broker(NodeId(4)).expect("it is registered").epoch,
+        fenced: -1,
+        ..Default::default()
+    });
+    told.apply(PartitionChangeRecord { isr: Some(vec![1, 3]), ..change });
+    told.fence(2);
+    assert_eq!(
+        told.chronicle.past(topic_id, 0).left_isr[&NodeId(2)].cause,
+        Cause::Fenced(NodeId(2))
+    );
 }
 
 #[test]

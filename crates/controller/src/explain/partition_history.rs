@@ -238,7 +238,8 @@ impl PartitionHistory {
         let opened_by = self.opened_by.as_ref().filter(|cause| match cause {
             // In a large cluster, the elections for several brokers are mixed.
             Cause::Returned(_) => {
-                change.before.leader().is_none() && !is_large(self.replayer.latest())
+                let elects = change.before.leader().is_none() && change.after.leader().is_some();
+                elects && !is_large(self.replayer.latest())
             }
             Cause::ShutDown(broker) => change.takes_out(*broker),
             _ => false,
