@@ -4,6 +4,7 @@ use crate::support::running::{Running, alone};
 use crate::support::{quorate, wait_for};
 use quorate_client::{Admin, NewTopic};
 use quorate_protocol::messages::UnregisterBrokerRequest;
+use std::time::{Duration, Instant};
 
 /// Sessions do not end, because nobody sends heartbeats while topics are created.
 fn controller() -> Running {
@@ -41,4 +42,20 @@ fn request_that_waited_keeps_its_user() {
         history.lines().find(|it| it.contains("UnregisterBroker by User:")).map(str::to_owned)
     });
     assert!(line.contains("offset"), "{line}");
+}
+
+#[test]
+fn pause_of_the_controller_does_not_count_for_sessions() {
+    let (session, pause) = (Duration::from_secs(6), Duration::from_secs(3));
+    let running = alone(&[&format!("broker.session.timeout.ms={}", session.as_millis())]);
+    let mut broker = running.broker(11, 9092);
+    let last_heartbeat = Instant::now();
+    assert!(!broker.heartbeat().unwrap().is_fenced);
+    running.server.signal("STOP");
+    // The pause is the fault.
+    std::thread::sleep(pause);
+    running.server.signal("CONT");
+    running.status_with("Brokers are fenced: 11");
+    let took = last_heartbeat.elapsed();
+    assert!(took > session + pause * 2 / 3, "fenced after {took:?}");
 }

@@ -4,7 +4,7 @@ use crate::leaving::{Departure, Leaving};
 use crate::pace::Work;
 use crate::{RequestContext, RequestId};
 use quorate_base::{NodeId, Offset, Time};
-use quorate_metadata::Position;
+use quorate_metadata::{Position, Topics};
 use quorate_protocol::ControllerRequest;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -12,16 +12,18 @@ use std::sync::Arc;
 
 /// The most steps whose records are not committed yet. Some are written while the next is decided. More would only use
 /// memory, and every response would wait for them.
-const STEPS_IN_FLIGHT_MAX: usize = 4;
+pub const STEPS_IN_FLIGHT_MAX: usize = 4;
 /// The most events that wait for one broker. The broker itself sends one at a time, and again after a timeout.
 const WAITING_MAX: usize = 8;
 
-/// The most requests that wait for the end of the elections.
-const AFTER_ELECTIONS_MAX: usize = 64;
+/// The most requests that wait for all earlier jobs.
+const HELD_MAX: usize = 64;
 
 /// Work that has been asked for, with its progress.
 #[derive(Debug)]
 pub(crate) struct Job {
+    /// Later jobs have higher numbers.
+    number: u64,
     pub(crate) work: Work,
     /// The partitions that it has yet to look at. Topics that are created later need no change, and could keep it from ending.
     pub(crate) remaining: Range<Position>,
@@ -33,6 +35,25 @@ pub(crate) struct Job {
     /// Number of its partition changes, and of the unclean elections among them.
     pub(crate) changed: usize,
     pub(crate) unclean: u64,
+}
+
+impl Job {
+    /// The broker that leaves in steps, if this is such a job.
+    fn leaving_in_steps(&self) -> Option<NodeId> {
+        match self.work {
+            Work::Depart(broker, _) if !self.is_whole => Some(broker),
+            _ => None,
+        }
+    }
+}
+
+/// How many steps of large decisions the active controller has made in its term.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct StepCount {
+    /// All of them.
+    pub made: u64,
+    /// Those that wrote records.
+    pub written: u64,
 }
 
 /// A request with its id.
@@ -62,17 +83,19 @@ pub(crate) struct Backlog {
     jobs: VecDeque<Job>,
     /// The events of a broker are decided in their order. The first one has a job.
     waiting: BTreeMap<NodeId, VecDeque<Waiting>>,
-    /// Requests that would clear ELRs, which the unfinished elections still need.
-    after_elections: Vec<Request>,
+    next_number: u64,
+    /// Requests that would clear ELRs, which unfinished jobs still need. Each waits for the jobs below its number.
+    held: VecDeque<(u64, Request)>,
     leaving: Arc<Leaving>,
     /// Where the records of the last steps end.
     step_ends: VecDeque<Offset>,
+    pub(crate) steps: StepCount,
 }
 
 impl Backlog {
     pub(crate) fn size(&self) -> BacklogSize {
         let waiting_events =
-            self.waiting.values().map(VecDeque::len).sum::<usize>() + self.after_elections.len();
+            self.waiting.values().map(VecDeque::len).sum::<usize>() + self.held.len();
         BacklogSize { decisions: self.jobs.len(), waiting_events }
     }
 
@@ -98,7 +121,9 @@ impl Backlog {
             Work::Turn(_) => {}
         }
         let remaining = Position::default()..end;
+        self.next_number += 1;
         self.jobs.push_back(Job {
+            number: self.next_number - 1,
             work,
             remaining,
             is_whole,
@@ -113,12 +138,31 @@ impl Backlog {
     /// Whether a step can be made now.
     pub(crate) fn is_due(&self, committed: Offset) -> bool {
         let in_flight = self.step_ends.iter().filter(|end| **end > committed).count();
-        !self.jobs.is_empty() && in_flight < STEPS_IN_FLIGHT_MAX
+        (!self.jobs.is_empty() || !self.held.is_empty()) && in_flight < STEPS_IN_FLIGHT_MAX
     }
 
     /// Removes the job whose turn it is.
     pub(crate) fn take_job(&mut self) -> Option<Job> {
-        self.jobs.pop_front()
+        self.jobs.pop_front().inspect(|_| self.steps.made += 1)
+    }
+
+    /// Whether so many brokers leave at this job's position that one walk through all partitions is quicker than a walk for
+    /// each. Such a walk looks at no more than twice as many partitions as theirs would.
+    pub(crate) fn is_crowded(&self, job: &Job, topics: &Topics) -> bool {
+        let Some(own) = job.leaving_in_steps() else { return false };
+        let beside = self.jobs.iter().filter(|it| it.remaining.start == job.remaining.start);
+        let others: usize =
+            beside.filter_map(Job::leaving_in_steps).map(|it| topics.count_on_broker(it)).sum();
+        others > 0 && 2 * (others + topics.count_on_broker(own)) >= topics.partition_count()
+    }
+
+    /// All partitions in this range have got all departures, so other jobs need not look at them.
+    pub(crate) fn skip(&mut self, done: Range<Position>) {
+        for job in &mut self.jobs {
+            if job.leaving_in_steps().is_some() && done.contains(&job.remaining.start) {
+                job.remaining.start = done.end;
+            }
+        }
     }
 
     /// The job needs another step, after all other jobs.
@@ -132,6 +176,7 @@ impl Backlog {
             self.step_ends.pop_front();
         }
         self.step_ends.push_back(end);
+        self.steps.written += 1;
     }
 
     /// Whether an event of this broker waits, so that the next one has to wait too.
@@ -166,28 +211,28 @@ impl Backlog {
         }
     }
 
-    /// Whether partitions still wait for a broker that has returned.
-    pub(crate) fn is_electing(&self) -> bool {
-        self.jobs.iter().any(|it| it.work == Work::Elect)
+    pub(crate) fn has_jobs(&self) -> bool {
+        !self.jobs.is_empty()
     }
 
-    /// Keeps a request until the elections are over. Returns it if too many wait.
-    pub(crate) fn wait_for_elections(&mut self, request: Request) -> Option<Request> {
-        if self.after_elections.len() >= AFTER_ELECTIONS_MAX {
+    /// Keeps a request until all current jobs have ended. Later ones do not delay it. Returns it if too many wait.
+    pub(crate) fn hold(&mut self, request: Request) -> Option<Request> {
+        if self.held.len() >= HELD_MAX {
             return Some(request);
         }
-        self.after_elections.push(request);
+        self.held.push_back((self.next_number, request));
         None
     }
 
-    /// The elections are over. Returns the requests that waited for that.
-    pub(crate) fn release_after_elections(&mut self) -> Vec<Request> {
-        std::mem::take(&mut self.after_elections)
+    /// Removes the oldest request that was held, if the jobs before it have ended.
+    pub(crate) fn take_held(&mut self) -> Option<Request> {
+        let is_free = |(number, _): &mut (u64, _)| self.jobs.iter().all(|it| it.number >= *number);
+        self.held.pop_front_if(is_free).map(|(_, request)| request)
     }
 
     /// Forgets a request whose client has left, unless its job has begun. A late heartbeat would unfence a dead broker.
     pub(crate) fn cancel(&mut self, token: RequestId) {
-        self.after_elections.retain(|it| it.0 != token);
+        self.held.retain(|(_, it)| it.0 != token);
         let is_it = |it: &Waiting| matches!(it, Waiting::Request(request) if request.0 == token);
         for events in self.waiting.values_mut() {
             if let Some(at @ 1..) = events.iter().position(is_it) {
@@ -198,7 +243,7 @@ impl Backlog {
 
     /// All events that wait.
     pub(crate) fn into_waiting(self) -> impl Iterator<Item = Waiting> {
-        let requests = self.after_elections.into_iter().map(Waiting::Request);
+        let requests = self.held.into_iter().map(|(_, it)| Waiting::Request(it));
         self.waiting.into_values().flatten().chain(requests)
     }
 }

@@ -60,7 +60,7 @@ impl<'a> ClusterView<'a> {
 
     /// True if all replicas of the broker are leaving their ISRs, in steps.
     pub(crate) fn is_leaving(&self, broker: NodeId) -> bool {
-        self.departures(broker).any(|it| !matches!(it, Departure::Directories(_)))
+        self.departures(broker).any(Departure::is_of_whole_broker)
     }
 
     /// The image.

@@ -1,10 +1,11 @@
+mod append;
 mod internal;
 mod steps;
 
 use crate::access::{Access, refusal};
 use crate::activation::activate;
 use crate::apis::{Handler, client_timeout, effect, handler};
-use crate::backlog::{Backlog, BacklogSize, Waiting};
+use crate::backlog::{Backlog, BacklogSize, StepCount, Waiting};
 use crate::contained::contained;
 use crate::decide::controllers::{needs_registration, own_registration};
 use crate::decide::refused_registration::RefusedBrokers;
@@ -22,10 +23,10 @@ use crate::{
     ControllerConfig, Draft, Env, Heartbeats, RaftView, ReadView, RequestContext, RequestId,
     TokenSecrets,
 };
-use crate::{MAX_RECORDS_PER_USER_OP, Unwritable, dispatch, is_read, operator_log};
+use crate::{MAX_RECORDS_PER_USER_OP, Unwritable, dispatch, is_read};
 use quorate_base::{Epoch, Incident, LogLevel, NodeId, Now, Offset, Prng, Time};
 use quorate_config::FastFencing;
-use quorate_metadata::{Image, Replayer};
+use quorate_metadata::Image;
 use quorate_protocol::messages::UpdateFeaturesResponse;
 use quorate_protocol::records::NoOpRecord;
 use quorate_protocol::{
@@ -33,6 +34,10 @@ use quorate_protocol::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// With this many uncommitted records, users' requests are refused until the other voters have caught up. Each request
+/// waits for its commit, but a client can leave and send the next one.
+pub const UNCOMMITTED_RECORDS_MAX: Offset = 25 * MAX_RECORDS_PER_USER_OP as Offset;
 
 /// The controller as a state machine: it takes events and returns actions, without a clock or disk.
 pub struct Controller {
@@ -134,6 +139,11 @@ impl Controller {
         self.backlog.size()
     }
 
+    /// How many steps it has made.
+    pub fn steps(&self) -> StepCount {
+        self.backlog.steps
+    }
+
     /// The value of `quorate.fast.fencing` that is in effect.
     pub fn fast_fencing(&self) -> FastFencing {
         fast_fencing(self.config.settings.fast_fencing, self.config.node_id, self.committed())
@@ -217,6 +227,7 @@ impl Controller {
             Event::BrokerProcessDead { broker, epoch, silent_since } => {
                 self.on_broker_process_dead(step, broker, epoch, silent_since)
             }
+            Event::WasPaused { length } => self.heartbeats.extend_all(length, now.time),
             Event::HeartbeatsQueued { since } => self.on_heartbeats_queued(now.time, since),
             Event::Timeout => self.on_timeout(step),
         }
@@ -246,6 +257,9 @@ impl Controller {
             Ok(None) if client_timeout(&request).is_some_and(|patience| waited >= patience) => {
                 self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
             }
+            Ok(None) if self.is_far_ahead(step) && !effect(&request).is_of_broker() => {
+                self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
+            }
             Ok(None) => {
                 self.note_signs_of_life(step, &context, &request);
                 self.decide_in_order(step, token, context, request)
@@ -254,6 +268,11 @@ impl Controller {
                 self.fail(step, token, version, &request, ErrorCode::UnknownServerError, &why)
             }
         }
+    }
+
+    fn is_far_ahead(&self, step: &Step<'_>) -> bool {
+        let uncommitted = step.next_offset - self.timeline.committed_offset();
+        self.is_active() && uncommitted >= UNCOMMITTED_RECORDS_MAX
     }
 
     /// Responds to a valid request that cannot be carried out. Its draft is dropped.
@@ -314,8 +333,8 @@ impl Controller {
             };
             return self.fail(step, token, version, &request, error, why);
         }
-        if self.must_wait_for_elections(&request, &draft) {
-            return self.wait_for_elections(step, Box::new((token, context, request)));
+        if self.must_wait_for_jobs(&request, &draft) {
+            return self.wait_for_jobs(step, Box::new((token, context, request)));
         }
         // A user's request is done completely or not at all, so it has to fit into one append.
         let is_whole = draft.is_empty()
@@ -508,68 +527,9 @@ impl Controller {
         draft.pace = Pace::new(self.config.partitions_per_step, self.backlog.leaving());
         draft
     }
-
-    /// Appends a decision in as many batches as needed, each with the state at its end.
-    fn append(&mut self, step: &mut Step<'_>, mut draft: Draft) {
-        for work in std::mem::take(&mut draft.pace.work) {
-            self.add_work(step, &draft, work);
-        }
-        if draft.is_empty() {
-            return;
-        }
-        if let Some(Unwritable { why, .. }) = draft.unwritable_record() {
-            let message = format!("dropped a decision, and wrote nothing of it: {why}");
-            return step.log(LogLevel::Error, message);
-        }
-        if !draft.pace.has_reported_unclean
-            && let Some(line) =
-                operator_log::unclean_elections(self.timeline.latest().latest(), draft.image())
-        {
-            self.unclean.insert(draft.next_offset(), line);
-        }
-        let mut finished = draft.finish();
-        let records = std::mem::take(&mut finished.records);
-        operator_log::log_changes(&records, |level, message| step.log(level, message));
-        self.periodic.appended(step.now.time, &self.config);
-        let fits = |records: &[(MetadataRecord, i16)]| {
-            fitting(records, self.config.max_records_per_batch, BYTES_PER_APPEND_MAX)
-        };
-        if fits(&records) == records.len() {
-            return step.append(&mut self.timeline, records, finished.state);
-        }
-        let (mut done, mut rest) = (0, records.into_iter());
-        while rest.len() > 0 {
-            let fits = fits(rest.as_slice());
-            let records: Vec<_> = rest.by_ref().take(fits).collect();
-            done += fits;
-            if rest.len() == 0 {
-                return step.append(&mut self.timeline, records, finished.state);
-            }
-            let state = finished.kept_at(done).cloned().unwrap_or_else(|| {
-                // The size limit ended this append. That is rare, so the records are applied once more.
-                let mut state = self.timeline.latest().clone();
-                for (record, _) in &records {
-                    state.apply(record).expect("the draft applied the same record");
-                }
-                state
-            });
-            step.append(&mut self.timeline, records, state);
-        }
-    }
 }
 
 impl Step<'_> {
-    fn append(
-        &mut self,
-        timeline: &mut Timeline,
-        records: Vec<(MetadataRecord, i16)>,
-        state: Replayer,
-    ) {
-        timeline.append(self.next_offset, records.len(), state);
-        self.next_offset += records.len() as Offset;
-        self.actions.push(Action::Append { records });
-    }
-
     fn respond(&mut self, token: RequestId, response: AnyResponse) {
         self.actions.push(Action::Respond { token, response });
     }

@@ -4,6 +4,7 @@ use crate::{RequestContext, RequestId};
 use quorate_base::{Epoch, LogLevel, NodeId, Offset, OffsetAndEpoch, Time};
 use quorate_metadata::Image;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, MetadataRecord};
+use std::time::Duration;
 
 /// An input from the node.
 #[derive(Debug)]
@@ -76,6 +77,12 @@ pub enum Event {
         epoch: i64,
         /// When it was last seen. A later heartbeat shows that it is alive.
         silent_since: Time,
+    },
+    /// This process could not handle any event for that long: it was suspended, or waited for its disk. Brokers could not
+    /// reach it, so that time does not count for their sessions. Comes before the next other event.
+    WasPaused {
+        /// The time since the driver last ran.
+        length: Duration,
     },
     /// Heartbeats have arrived, but are not handled yet. Comes right before [`Event::Timeout`].
     HeartbeatsQueued {

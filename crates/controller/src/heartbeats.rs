@@ -106,6 +106,12 @@ impl Heartbeats {
         self.by_age.insert((*last, (broker, epoch)));
     }
 
+    /// Makes every session longer by this time, but no longer than one that begins now.
+    pub(crate) fn extend_all(&mut self, by: Duration, now: Time) {
+        self.contacts.values_mut().for_each(|it| *it = now.min(*it + by));
+        self.by_age = self.contacts.iter().map(|(key, at)| (*at, *key)).collect();
+    }
+
     /// The broker waits for the controller, so it is not fenced until [`Heartbeats::resume`].
     pub(crate) fn pause(&mut self, broker: NodeId) {
         self.paused.insert(broker);

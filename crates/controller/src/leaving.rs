@@ -20,6 +20,11 @@ pub(crate) enum Departure {
 }
 
 impl Departure {
+    /// Whether the broker itself leaves, and not only some of its replicas.
+    pub(crate) fn is_of_whole_broker(&self) -> bool {
+        !matches!(self, Departure::Directories(_))
+    }
+
     /// Whether the broker's replica of this partition is among those that leave.
     pub(crate) fn includes(&self, broker: NodeId, partition: &Partition) -> bool {
         match self {

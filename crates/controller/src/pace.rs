@@ -14,7 +14,7 @@ use crate::leaving::{Departure, Leaving};
 use quorate_base::NodeId;
 use std::sync::Arc;
 
-/// How many partitions a step looks at. That takes a few milliseconds, and other requests may wait for several steps.
+/// How many partitions a step looks at. It also ends after this many changes. That takes a few milliseconds, and other requests may wait for several steps.
 pub const PARTITIONS_PER_STEP: usize = crate::MAX_RECORDS_PER_BATCH / STEPS_PER_BATCH;
 /// An event of up to this many steps is decided as a whole, because Kafka writes it as one batch.
 const STEPS_PER_BATCH: usize = 4;

@@ -4,11 +4,13 @@ use crate::large::{self, BROKERS, directories, heartbeat, some_event, topic_id};
 use crate::world::{SESSION, Wants, World, error};
 use quorate_base::{NodeId, Prng};
 use quorate_controller::explain::{Cause, LogPosition, PartitionHistory, Scope};
-use quorate_controller::{Event, MAX_RECORDS_PER_BATCH, PARTITIONS_PER_STEP};
+use quorate_controller::{
+    Event, MAX_RECORDS_PER_BATCH, PARTITIONS_PER_STEP, UNCOMMITTED_RECORDS_MAX,
+};
 use quorate_metadata::{Image, Partition, PartitionState};
 use quorate_protocol::messages::*;
 use quorate_protocol::records::ConfigRecord;
-use quorate_protocol::{ControllerRequest, ErrorCode};
+use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, MetadataRecord};
 use std::time::Duration;
 
 const STEP: usize = 8;
@@ -124,9 +126,51 @@ fn new_topics_keep_no_departure_from_ending() {
     assert!(is_fenced(&world, 1));
 }
 
+/// A request that clears the ELRs of one topic, or of all.
+fn set_min_isr(topic: Option<&'static str>, value: &'static str) -> ControllerRequest {
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let configs = vec![AlterableConfig {
+        name: "min.insync.replicas".into(),
+        value: Some(value.into()),
+        ..Default::default()
+    }];
+    let resources = vec![AlterConfigsResource {
+        resource_type: if topic.is_some() { 2 } else { 4 },
+        resource_name: topic.unwrap_or_default().into(),
+        configs,
+        ..Default::default()
+    }];
+    IncrementalAlterConfigsRequest { resources, ..Default::default() }.into()
+}
+
+#[test]
+fn elr_is_not_cleared_before_a_departure_that_needs_it() {
+    let images = [usize::MAX, STEP].map(|step| {
+        let mut world = large::world(&image(), step);
+        world.send(BrokerHeartbeatRequest { want_shut_down: true, ..heartbeat(&world, 1) }.into());
+        world.ask(set_min_isr(None, "3"));
+        assert!(world.written().contains(&"ClearElrRecord"));
+        world.controller.committed().clone()
+    });
+    assert_eq!(images[0].diff(&images[1]).partitions().next(), None);
+}
+
+#[test]
+fn later_departures_do_not_delay_a_change_of_min_isr() {
+    let mut world = large::world(&image(), STEP);
+    world.send(want_fence(&world, 1));
+    let change = world.send(set_min_isr(None, "3"));
+    (0..8).for_each(|_| next_step(&mut world));
+    assert!(!world.answers.contains_key(&change));
+    world.send(want_fence(&world, 2));
+    while !world.answers.contains_key(&change) {
+        next_step(&mut world);
+    }
+    assert!(is_fenced(&world, 1) && !is_fenced(&world, 2));
+}
+
 #[test]
 fn elr_is_not_cleared_before_its_election() {
-    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let mut world = large::world(&image(), STEP);
     for id in 1..=BROKERS {
         world.ask(want_fence(&world, id));
@@ -134,18 +178,7 @@ fn elr_is_not_cleared_before_its_election() {
     for id in 1..=BROKERS {
         world.send(heartbeat(&world, id).into());
     }
-    let configs = vec![AlterableConfig {
-        name: "min.insync.replicas".into(),
-        value: Some("1".into()),
-        ..Default::default()
-    }];
-    let resources = vec![AlterConfigsResource {
-        resource_type: 2,
-        resource_name: "t39".into(),
-        configs,
-        ..Default::default()
-    }];
-    world.ask(IncrementalAlterConfigsRequest { resources, ..Default::default() }.into());
+    world.ask(set_min_isr(Some("t39"), "1"));
     assert!(world.written().contains(&"ClearElrRecord"));
     assert_eq!(world.controller.committed().topics.count_without_leader(), 0);
 }
@@ -190,6 +223,61 @@ fn event_of_one_batch_waits_its_turn_and_is_one_batch() {
 }
 
 #[test]
+fn brokers_that_leave_together_share_one_walk() {
+    let image = image();
+    let (mut whole, mut world) = (large::world(&image, usize::MAX), large::world(&image, STEP));
+    for id in 1..=BROKERS {
+        whole.ask(want_fence(&whole, id));
+        world.send(want_fence(&world, id));
+    }
+    world.take_records();
+    let (mut topics, before) = (Vec::new(), world.controller.steps().made);
+    while !(1..=BROKERS).all(|it| is_fenced(&world, it)) {
+        next_step(&mut world);
+        let records = world.take_records();
+        // The last partition of a step gets all its changes.
+        assert!(records.len() < STEP + 3, "{} records in one step", records.len());
+        topics.extend(records.iter().filter_map(|(it, _)| match it {
+            MetadataRecord::PartitionChange(change) => Some(change.topic_id),
+            _ => None,
+        }));
+    }
+    assert!(topics.is_sorted(), "a topic was visited twice");
+    let steps = world.controller.steps().made - before;
+    assert!(steps as usize <= topics.len() / STEP + BROKERS as usize + 1, "{steps} steps");
+    let diff = whole.controller.committed().diff(world.controller.committed());
+    assert_eq!(diff.partitions().next(), None);
+}
+
+#[test]
+fn election_for_all_topics_is_limited() {
+    let mut world = large::world(&large::image(13_000, false, &mut Prng::new(1)), usize::MAX);
+    let elect = || ElectLeadersRequest { topic_partitions: None, ..Default::default() }.into();
+    let error = |response| match response {
+        AnyResponse::ElectLeaders(it) => it.error_code,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(error(world.ask(elect())), ErrorCode::None.code());
+    (1..=BROKERS).for_each(|it| drop(world.ask(want_fence(&world, it))));
+    assert_eq!(error(world.ask(elect())), ErrorCode::PolicyViolation.code());
+}
+
+#[test]
+fn users_wait_while_too_much_is_uncommitted() {
+    let mut world = large::world(&image(), STEP);
+    // The log has grown, and no other voter has followed.
+    world.end += UNCOMMITTED_RECORDS_MAX;
+    let user = world.send(large::reassign(0, 0, vec![1]));
+    let Some(AnyResponse::AlterPartitionReassignments(response)) = world.answers.remove(&user)
+    else {
+        panic!("the request waits")
+    };
+    assert_eq!(response.error_code, ErrorCode::RequestTimedOut.code());
+    world.send(want_fence(&world, 1));
+    assert_eq!(world.controller.backlog().waiting_events, 1, "a broker is still served");
+}
+
+#[test]
 fn steps_wait_for_their_commit() {
     let mut world = large::world(&image(), STEP);
     world.take_records();
@@ -217,6 +305,19 @@ fn waiting_broker_keeps_its_session() {
     next_step(&mut world);
     world.settle();
     assert!(!is_fenced(&world, 1));
+}
+
+#[test]
+fn sessions_do_not_run_while_the_controller_is_paused() {
+    let mut world = World::active(30);
+    world.bring_up(1);
+    world.wait(SESSION / 2 + 3 * SESSION);
+    world.step(Event::WasPaused { length: 3 * SESSION });
+    next_step(&mut world);
+    assert!(!is_fenced(&world, 1));
+    world.wait(SESSION / 2);
+    next_step(&mut world);
+    assert!(is_fenced(&world, 1), "only the pause is left out");
 }
 
 #[test]

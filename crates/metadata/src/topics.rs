@@ -94,6 +94,11 @@ impl Topics {
         self.by_name.values().filter_map(|id| self.by_id(*id))
     }
 
+    /// The names of all topics, in order. Quicker than [`Topics::iter_by_name`].
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.by_name.iter().map(|(name, _)| name.as_str())
+    }
+
     /// The topics from `first` on, by name, for paged responses.
     pub fn iter_by_name_from(&self, first: &str) -> impl Iterator<Item = &Topic> {
         self.by_name.range(Str::from(first)..).filter_map(|(_, id)| self.by_id(*id))
@@ -170,11 +175,6 @@ impl Topics {
     /// Number of partitions without a leader, O(1).
     pub fn count_without_leader(&self) -> usize {
         self.leaderless.len()
-    }
-
-    /// Every partition that is not led by its first replica, including those without a leader.
-    pub fn without_preferred_leader(&self) -> impl Iterator<Item = (Uuid, i32)> {
-        self.without_preferred_leader.iter().map(|key| self.named(key))
     }
 
     /// Number of partitions not led by their first replica, O(1).

@@ -144,13 +144,13 @@ fn assert_indices(image: &Image) {
         assert_walk(&named, |from| topics.naming(NodeId(broker), from));
         assert!(topics.count_naming_at_most(NodeId(broker)) >= named.len());
     }
+    assert_walk(&scan(&|_| true), |from| topics.all(from));
     let leaderless = scan(&|it| it.leader().is_none());
     assert_eq!(topics.without_leader().collect::<BTreeSet<_>>(), leaderless);
     assert_eq!(topics.count_without_leader(), leaderless.len());
     assert_walk(&leaderless, |from| topics.leaderless(from));
     let not_preferred = scan(&|it| it.leader() != Some(it.preferred()));
     assert_walk(&not_preferred, |from| topics.not_preferred(from));
-    assert_eq!(topics.without_preferred_leader().collect::<BTreeSet<_>>(), not_preferred);
     assert_eq!(topics.count_not_preferred(), not_preferred.len());
     let reassigning = scan(&|it| !it.adding().is_empty() || !it.removing().is_empty());
     assert_eq!(topics.reassigning().collect::<BTreeSet<_>>(), reassigning);

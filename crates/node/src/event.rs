@@ -6,6 +6,7 @@ use quorate_controller::RequestContext;
 use quorate_metadata::Image;
 use quorate_protocol::{AnyResponse, ControllerRequest};
 use quorate_raft::{RpcFailure, VoterSet};
+use std::time::Duration;
 
 /// Identifies an incoming request; never reused while the process runs.
 pub type RequestId = u64;
@@ -98,6 +99,12 @@ pub enum Event {
     },
     /// Retention deleted snapshots.
     SnapshotsDeleted { ids: Vec<OffsetAndEpoch> },
+    /// This process could not handle any event for that long: it was suspended, or waited for its disk. Brokers could not
+    /// reach it, so that time does not count for their sessions. Comes before the next other event.
+    WasPaused {
+        /// The time since the driver last ran.
+        length: Duration,
+    },
     /// Heartbeats of brokers wait in the driver's queue. Comes right before [`Event::Timeout`], so that their brokers are not
     /// fenced.
     HeartbeatsQueued {

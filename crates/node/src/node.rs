@@ -189,6 +189,9 @@ impl Node {
                     self.step_raft(now, RaftEvent::SnapshotDeleted { id });
                 }
             }
+            Event::WasPaused { length } => {
+                self.step_controller(now, ControllerEvent::WasPaused { length })
+            }
             Event::HeartbeatsQueued { since } => {
                 self.step_controller(now, ControllerEvent::HeartbeatsQueued { since })
             }
@@ -245,6 +248,11 @@ impl Node {
     /// True once all records are applied that were committed when this node started.
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up
+    }
+
+    /// How many steps of large decisions it has made as the active controller of this epoch.
+    pub fn steps(&self) -> quorate_controller::StepCount {
+        self.controller.steps()
     }
 
     /// Raft's state, read-only.

@@ -6,7 +6,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 use tracing::level_filters::LevelFilter;
@@ -30,7 +30,13 @@ enum Message {
 #[derive(Clone)]
 struct Lines {
     queue: SyncSender<Message>,
-    dropped: Arc<AtomicU64>,
+    counts: Arc<Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    waiting: AtomicUsize,
+    dropped: AtomicU64,
 }
 
 /// Starts logging at `level`, or as the environment variable RUST_LOG says (`level` or `target=level`, separated by
@@ -60,13 +66,18 @@ pub fn finish() {
     }
 }
 
+/// How many lines wait, and the limit.
+pub fn queue_level() -> (usize, usize) {
+    (LINES.get().map_or(0, |it| it.counts.waiting.load(Relaxed)), LINES_MAX)
+}
+
 impl Lines {
     /// Starts the thread.
     fn write_to(to: impl Write + Send + 'static, lines_max: usize) -> io::Result<Lines> {
         let (queue, waiting) = sync_channel(lines_max);
-        let dropped = Arc::new(AtomicU64::new(0));
-        let lines = Lines { queue, dropped: dropped.clone() };
-        let work = move || write_all(to, &waiting, &dropped);
+        let counts = Arc::new(Counts::default());
+        let lines = Lines { queue, counts: counts.clone() };
+        let work = move || write_all(to, &waiting, &counts);
         std::thread::Builder::new().name("quorate-log".to_owned()).spawn(work)?;
         Ok(lines)
     }
@@ -88,8 +99,10 @@ impl Lines {
 /// The subscriber writes one whole line per call.
 impl Write for Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.counts.waiting.fetch_add(1, Relaxed);
         if self.queue.try_send(Message::Line(line.to_vec())).is_err() {
-            self.dropped.fetch_add(1, Relaxed);
+            self.counts.waiting.fetch_sub(1, Relaxed);
+            self.counts.dropped.fetch_add(1, Relaxed);
         }
         Ok(line.len())
     }
@@ -99,17 +112,20 @@ impl Write for Lines {
     }
 }
 
-fn write_all(mut to: impl Write, waiting: &Receiver<Message>, dropped: &AtomicU64) {
+fn write_all(mut to: impl Write, waiting: &Receiver<Message>, counts: &Counts) {
     for message in waiting {
         match message {
-            // If standard error is closed, there is no place to report that.
-            Message::Line(line) => drop(to.write_all(&line)),
+            Message::Line(line) => {
+                counts.waiting.fetch_sub(1, Relaxed);
+                // If standard error is closed, there is no place to report that.
+                let _ = to.write_all(&line);
+            }
             Message::Flush(done) => {
                 let _ = to.flush();
                 let _ = done.send(());
             }
         }
-        match dropped.swap(0, Relaxed) {
+        match counts.dropped.swap(0, Relaxed) {
             0 => {}
             lines => {
                 let _ = writeln!(

@@ -357,6 +357,7 @@ impl Server {
             },
             wall_ms,
             prng: Prng::new(prng.next_u64()),
+            telemetry: telemetry.clone(),
         })?;
         let peers = Peers::new(
             runtimes.peers.handle().clone(),
@@ -386,7 +387,7 @@ impl Server {
             telemetry: telemetry.clone(),
             published,
             reads,
-            retired: RetiredImages::start()?,
+            retired: RetiredImages::start(telemetry.clone())?,
         };
         let quotas = ConnectionQuotas::with_dynamic_config(
             &config.network,

@@ -2,7 +2,7 @@
 
 use super::{Controller, Step};
 use crate::backlog::{Job, Request, Waiting};
-use crate::decide::broker_changes::continue_work;
+use crate::decide::broker_changes::{continue_departures, continue_elections};
 use crate::decide::brokers::fence_silent_broker;
 use crate::decide::catch_up::catch_up_for;
 use crate::event::Action;
@@ -12,6 +12,17 @@ use crate::{Draft, Env, LogLevel, RequestContext, RequestId};
 use quorate_base::NodeId;
 use quorate_metadata::Position;
 use quorate_protocol::{ControllerRequest, ErrorCode, MetadataRecord};
+use std::ops::Range;
+
+/// How a step has ended for its job.
+enum Progress {
+    /// The job is in the backlog again.
+    Continues,
+    /// No partition remains. The draft has the records that belong into one batch with the broker's record.
+    Done(Box<Draft>),
+    /// The step has failed, and would fail again.
+    Failed,
+}
 
 impl Controller {
     /// Decides a request, unless an earlier event of its broker is not finished.
@@ -64,24 +75,20 @@ impl Controller {
         true
     }
 
-    /// Whether a decision would clear ELRs from which leaders have yet to be elected. Their brokers are already unfenced, so
-    /// nothing would elect them later.
-    pub(super) fn must_wait_for_elections(
-        &self,
-        request: &ControllerRequest,
-        draft: &Draft,
-    ) -> bool {
+    /// Whether a decision would clear ELRs from which unfinished jobs may have to elect leaders. Those events came first.
+    pub(super) fn must_wait_for_jobs(&self, request: &ControllerRequest, draft: &Draft) -> bool {
         let clears = |(it, _): &(MetadataRecord, i16)| {
             matches!(it, MetadataRecord::ClearElr(_) | MetadataRecord::FeatureLevel(_))
         };
         // A new topic has no ELR.
         !matches!(request, ControllerRequest::CreateTopics(_))
+            && self.backlog.has_jobs()
+            && !draft.pace.has_turn
             && draft.records().iter().any(clears)
-            && self.backlog.is_electing()
     }
 
-    pub(super) fn wait_for_elections(&mut self, step: &mut Step<'_>, request: Request) {
-        let refused = self.backlog.wait_for_elections(request).map(Waiting::Request);
+    pub(super) fn wait_for_jobs(&mut self, step: &mut Step<'_>, request: Request) {
+        let refused = self.backlog.hold(request).map(Waiting::Request);
         self.refuse_waiting(step, refused, ErrorCode::RequestTimedOut);
     }
 
@@ -124,28 +131,84 @@ impl Controller {
         if !self.backlog.is_due(self.timeline.committed_offset()) {
             return;
         }
+        if let Some(held) = self.backlog.take_held() {
+            let ((token, context, request), mut draft) = (*held, self.draft(step));
+            draft.pace.has_turn = true;
+            step.actions.push(Action::Resume { token });
+            return self.decide(step, draft, token, context, request);
+        }
         let Some(job) = self.backlog.take_job() else { return };
         let begin = step.next_offset;
-        match job.work {
+        match job.work.clone() {
             Work::Turn(broker) => self.resume(step, self.draft(step), broker, None),
-            _ => self.continue_job(step, job),
+            Work::Depart(broker, departure) => self.step_departure(step, job, broker, departure),
+            Work::Elect => drop(self.advance(step, job, continue_elections)),
         }
         if step.next_offset > begin {
             self.backlog.wrote(step.next_offset);
         }
     }
 
-    fn continue_job(&mut self, step: &mut Step<'_>, mut job: Job) {
+    fn step_departure(
+        &mut self,
+        step: &mut Step<'_>,
+        job: Job,
+        broker: NodeId,
+        departure: Departure,
+    ) {
+        let for_all = self.backlog.is_crowded(&job, &self.timeline.latest().latest().topics);
+        let mut done = job.remaining.clone();
+        let progress = self.advance(step, job, |env, draft, remaining, size| {
+            let only = (!for_all).then_some(broker);
+            continue_departures(env, draft, only, remaining, size).inspect(|it| done.end = *it)
+        });
+        if for_all && !matches!(progress, Progress::Failed) {
+            self.backlog.skip(done);
+        }
+        match (progress, departure) {
+            (Progress::Continues, _) => {}
+            (Progress::Done(draft), Departure::ShutDown) => {
+                self.backlog.end_shutdown(broker);
+                self.heartbeats.extend_controlled_shutdown(broker, draft.next_offset() - 1);
+                self.append(step, *draft);
+            }
+            (Progress::Done(mut draft), departure) => {
+                self.backlog.end(broker, &departure);
+                draft.pace.leaving = self.backlog.leaving();
+                self.resume(step, *draft, broker, Some(departure));
+            }
+            (Progress::Failed, Departure::ShutDown) => self.backlog.end_shutdown(broker),
+            (Progress::Failed, departure) => {
+                self.backlog.end(broker, &departure);
+                self.heartbeats.resume(broker);
+                self.add_work(step, &self.draft(step), Work::Elect);
+                let events = self.backlog.release(broker);
+                self.refuse_waiting(step, events, ErrorCode::UnknownServerError);
+            }
+        }
+    }
+
+    /// Makes one step of a job. `walk` changes some of the remaining partitions, and returns where the next step begins.
+    fn advance(
+        &mut self,
+        step: &mut Step<'_>,
+        mut job: Job,
+        walk: impl FnOnce(&Env<'_>, &mut Draft, Range<Position>, usize) -> Option<Position>,
+    ) -> Progress {
         let (mut draft, mut rest) = (self.draft(step), None);
         let elections = draft.image().topics.elections();
         // Partitions may have been added to the broker since the job began.
         let size = if job.is_whole { draft.pace.whole_max() } else { draft.pace.step };
         draft.pace.has_reported_unclean = job.unclean > 0;
         let draft = self.draft_internally(step, draft, "large decision", |env, draft| {
-            rest = continue_work(env, draft, &job.work, job.remaining.clone(), size);
+            rest = walk(env, draft, job.remaining.clone(), size);
         });
-        let Some(mut draft) = draft.filter(|it| it.unwritable_record().is_none()) else {
-            return self.give_up(step, job);
+        let Some(draft) = draft.filter(|it| it.unwritable_record().is_none()) else {
+            let subject = subject(&job.work);
+            let line =
+                format!("stopped {subject}, because a step failed. This is a bug in Quorate");
+            step.log(LogLevel::Error, line);
+            return Progress::Failed;
         };
         job.changed += draft.len();
         job.unclean += draft.image().topics.elections().since(elections).unclean;
@@ -153,29 +216,15 @@ impl Controller {
         if let Some(next) = rest.or_else(again) {
             job.remaining.start = next;
             self.append(step, draft);
-            return self.backlog.continue_later(job);
+            self.backlog.continue_later(job);
+            return Progress::Continues;
         }
-        if !job.is_whole {
-            self.append(step, draft);
-            draft = self.draft(step);
-            report_end(step, &job);
+        if job.is_whole {
+            return Progress::Done(Box::new(draft));
         }
-        match job.work {
-            Work::Depart(broker, Departure::ShutDown) => {
-                self.backlog.end_shutdown(broker);
-                self.heartbeats.extend_controlled_shutdown(broker, draft.next_offset() - 1);
-                self.append(step, draft);
-            }
-            Work::Depart(broker, departure) => {
-                self.backlog.end(broker, &departure);
-                draft.pace.leaving = self.backlog.leaving();
-                self.resume(step, draft, broker, Some(departure));
-            }
-            Work::Elect | Work::Turn(_) => {
-                let requests = self.backlog.release_after_elections();
-                requests.into_iter().for_each(|it| self.decide_again(step, it));
-            }
-        }
+        self.append(step, draft);
+        report_end(step, &job);
+        Progress::Done(Box::new(self.draft(step)))
     }
 
     fn decide_again(&mut self, step: &mut Step<'_>, waited: Request) {
@@ -193,8 +242,7 @@ impl Controller {
         departed: Option<Departure>,
     ) {
         self.heartbeats.resume(broker);
-        let was_excluded =
-            departed.as_ref().is_some_and(|it| !matches!(it, Departure::Directories(_)));
+        let was_excluded = departed.as_ref().is_some_and(Departure::is_of_whole_broker);
         let mut events = self.backlog.release(broker).into_iter();
         draft.pace.has_turn = true;
         draft.pace.departed = departed.map(|it| (broker, it));
@@ -230,26 +278,6 @@ impl Controller {
         if fenced.is_err() {
             self.wait(broker, Waiting::Silence);
         }
-    }
-
-    /// A step has failed, and would fail again. The events that wait for it fail too.
-    fn give_up(&mut self, step: &mut Step<'_>, job: Job) {
-        let subject = subject(&job.work);
-        let message = format!("stopped {subject}, because a step failed. This is a bug in Quorate");
-        step.log(LogLevel::Error, message);
-        let events = match job.work {
-            Work::Depart(broker, Departure::ShutDown) => return self.backlog.end_shutdown(broker),
-            Work::Depart(broker, departure) => {
-                self.backlog.end(broker, &departure);
-                self.heartbeats.resume(broker);
-                self.add_work(step, &self.draft(step), Work::Elect);
-                self.backlog.release(broker)
-            }
-            Work::Elect | Work::Turn(_) => {
-                self.backlog.release_after_elections().into_iter().map(Waiting::Request).collect()
-            }
-        };
-        self.refuse_waiting(step, events, ErrorCode::UnknownServerError);
     }
 
     pub(super) fn refuse_waiting(

@@ -5,7 +5,8 @@
 //! registration afterwards: after a restart ([`on_unclean_shutdown`], [`on_clean_restart`]) the RegisterBroker record
 //! of the new incarnation, and after [`on_directories_offline`] the remaining directories.
 //!
-//! If the partitions are too many for one step, [`continue_work`] changes them. See [`crate::pace`].
+//! If the partitions are too many for one step, [`continue_departures`] and [`continue_elections`] change them.
+//! See [`crate::pace`].
 
 use crate::cluster_view::{ClusterView, ElectionConfigCache, TopicElectionConfig, push_all};
 use crate::decide::catch_up::catch_up;
@@ -129,34 +130,47 @@ fn depart(env: &Env<'_>, draft: &mut Draft, broker: NodeId, departure: &Departur
     }
 }
 
-/// Makes one step of work: looks at up to `step` of the remaining partitions. Returns where the next step begins; `None` if the
-/// work is done.
-pub(crate) fn continue_work(
+/// Makes one step of the unfinished departures, in the remaining partitions of `broker`, or in those of all brokers. It
+/// ends after `step` partitions or changes. Returns where the next step begins; `None` if no partition remains.
+pub(crate) fn continue_departures(
     env: &Env<'_>,
     draft: &mut Draft,
-    work: &Work,
+    broker: Option<NodeId>,
     remaining: Range<Position>,
     step: usize,
 ) -> Option<Position> {
     let view = draft.view(env.config);
     let topics = &view.image().topics;
-    let remains = |it: &Found<'_>| it.position < remaining.end;
-    let (changes, next) = match work {
-        Work::Depart(broker, _) => {
-            let mut named = topics.naming(*broker, remaining.start).take_while(remains);
-            let (mut rules, mut changes) = (ElectionConfigCache::new(&view), Vec::new());
-            for found @ Found { topic, index, partition, .. } in named.by_ref().take(step) {
-                catch_up(&view, || rules.rules_of(&found), (topic, index, partition), &mut changes);
-            }
-            (changes, named.next().map(|it| it.position))
-        }
-        Work::Elect => {
-            let mut leaderless = topics.leaderless(remaining.start).take_while(remains);
-            let changes = elect(&view, None, leaderless.by_ref().take(step));
-            (changes, leaderless.next().map(|it| it.position))
-        }
-        Work::Turn(_) => return None,
+    let partitions: Box<dyn Iterator<Item = Found<'_>>> = match broker {
+        Some(broker) => Box::new(topics.naming(broker, remaining.start)),
+        None => Box::new(topics.all(remaining.start)),
     };
+    let (mut rules, mut changes, mut next) = (ElectionConfigCache::new(&view), Vec::new(), None);
+    for (seen, found) in partitions.take_while(|it| it.position < remaining.end).enumerate() {
+        if seen.max(changes.len()) >= step {
+            next = Some(found.position);
+            break;
+        }
+        let known = (found.topic, found.index, found.partition);
+        catch_up(&view, || rules.rules_of(&found), known, &mut changes);
+    }
+    push_all(draft, changes);
+    next
+}
+
+/// Like [`continue_departures`], but elects leaders for partitions without one.
+pub(crate) fn continue_elections(
+    env: &Env<'_>,
+    draft: &mut Draft,
+    remaining: Range<Position>,
+    step: usize,
+) -> Option<Position> {
+    let view = draft.view(env.config);
+    let leaderless = view.image().topics.leaderless(remaining.start);
+    let mut leaderless = leaderless.take_while(|it| it.position < remaining.end);
+    let changes = elect(&view, None, leaderless.by_ref().take(step));
+    let next = leaderless.next().map(|it| it.position);
+    drop(leaderless);
     push_all(draft, changes);
     next
 }

@@ -6,16 +6,19 @@ use crate::decide::refusal::{ApiError, code_and_text};
 use crate::partition_change::{Election, PartitionChange};
 use crate::{ControllerConfig, Draft, Env, MAX_RECORDS_PER_USER_OP, RequestContext};
 use quorate_base::Uuid;
-use quorate_metadata::{Image, Partition, Topic};
+use quorate_metadata::{Found, Image, Partition, Position, Topic};
 use quorate_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use quorate_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use quorate_protocol::records::PartitionChangeRecord;
 use quorate_protocol::{ErrorCode, KStr};
+use std::collections::BTreeMap;
 
 /// `ElectionType` 0: the preferred replica, if it is in sync.
 const PREFERRED: i8 = 0;
 /// `ElectionType` 1: any live replica, even out of sync, if there is no leader.
 const UNCLEAN: i8 = 1;
+/// The most partitions that a request for all topics looks at. Each has a result, also if it cannot get a leader.
+const NEEDY_MAX: usize = 5 * MAX_RECORDS_PER_USER_OP;
 
 /// Elects leaders for the given partitions. If the request names none, it elects them for all partitions that need it,
 /// and the response contains only those.
@@ -91,21 +94,38 @@ fn elect_needed(
 ) -> Result<Vec<ReplicaElectionResult>, ApiError> {
     let (image, leaving) = (draft.image().clone(), draft.pace.leaving.clone());
     let view = ClusterView::new(&image, config).without(&leaving);
-    let mut results = Vec::new();
-    for topic in image.topics.iter_by_name() {
-        let mut partitions = Vec::new();
-        for (index, partition) in image.topics.partitions(topic.id) {
-            let outcome = decide(&view, topic, partition, index, election);
-            match &outcome {
-                Err(refusal) if refusal.error == ErrorCode::ElectionNotNeeded => continue,
-                Err(_) => {}
-                Ok(record) => push_within(draft, limit, record)?,
-            }
-            partitions.push(result(index, &outcome));
+    let (topics, start) = (&image.topics, Position::default());
+    let (count, needy): (_, Box<dyn Iterator<Item = Found<'_>>>) = match election {
+        Election::Preferred => {
+            (topics.count_not_preferred(), Box::new(topics.not_preferred(start)))
         }
-        // Kafka also returns topics without any such partition.
+        _ => (topics.count_without_leader(), Box::new(topics.leaderless(start))),
+    };
+    if count > NEEDY_MAX {
+        let why = format!(
+            "{count} partitions need this election; the limit for one request is {NEEDY_MAX}. Name the partitions, in \
+             several requests."
+        );
+        return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+    }
+    let mut by_topic: BTreeMap<&str, Vec<Found<'_>>> = BTreeMap::new();
+    needy.for_each(|it| by_topic.entry(it.name).or_default().push(it));
+    let mut results = Vec::with_capacity(topics.topic_count());
+    // Kafka also returns topics without any such partition.
+    for name in topics.names() {
+        let mut partitions = Vec::new();
+        if let Some(needy) = by_topic.first_entry().filter(|it| *it.key() == name) {
+            let topic = topics.by_name(name).expect("it has partitions");
+            for Found { index, partition, .. } in needy.remove() {
+                let outcome = decide(&view, topic, partition, index, election);
+                if let Ok(record) = &outcome {
+                    push_within(draft, limit, record)?;
+                }
+                partitions.push(result(index, &outcome));
+            }
+        }
         results.push(ReplicaElectionResult {
-            topic: KStr::from(topic.name.as_str()),
+            topic: KStr::from(name),
             partition_result: partitions,
             ..Default::default()
         });

@@ -148,7 +148,7 @@ impl World {
     /// Commits everything, and makes all steps of large decisions.
     pub fn settle(&mut self) {
         self.commit();
-        while self.controller.backlog().decisions > 0 {
+        while self.controller.backlog() != Default::default() {
             self.step(Event::Timeout);
             self.commit();
         }

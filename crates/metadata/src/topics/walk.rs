@@ -43,6 +43,11 @@ impl Topics {
             .filter(move |it| is_held(it.partition, broker) || it.partition.elr().contains(&broker))
     }
 
+    /// All partitions.
+    pub fn all(&self, from: Position) -> impl Iterator<Item = Found<'_>> {
+        self.found(self.partitions.range(from.0..).map(|(key, _)| key))
+    }
+
     /// The position after all partitions, and before those of topics that are created later.
     pub fn end(&self) -> Position {
         Position(Key { topic: self.next_number, partition: 0 })

@@ -10,7 +10,7 @@ use super::rate_limiter::{Cause, DenialKey, Limits, RateLimiter, Suppressed};
 use crate::telemetry::AuditStats;
 use quorate_base::NodeId;
 use serde_json::json;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -18,8 +18,6 @@ use tokio::sync::oneshot;
 
 /// Maximum number of queued lines.
 const LINES_MAX: usize = 4096;
-/// Maximum size of all queued lines.
-const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Approximate size of one write.
 const WRITE_BYTES: usize = 1024 * 1024;
 /// How often counts are logged and files are synced.
@@ -46,7 +44,6 @@ pub(super) struct Shared {
     pub(super) changes: Mutex<ChangeLimiter>,
     pub(super) strangers: Mutex<RateLimiter<FailedLogin>>,
     pub(super) stats: Arc<AuditStats>,
-    waiting_bytes: AtomicUsize,
     /// Lost lines that are not logged yet.
     lost: AtomicU64,
 }
@@ -74,7 +71,6 @@ impl Queue {
             changes: Mutex::new(ChangeLimiter::new(Allowance::of_changes(total))),
             strangers: Mutex::new(RateLimiter::new(failed_logins::LIMITS, allowance())),
             stats,
-            waiting_bytes: AtomicUsize::new(0),
             lost: AtomicU64::new(0),
         });
         let (sender, receiver) = sync_channel(lines_max);
@@ -98,15 +94,17 @@ impl Queue {
     pub(super) fn put(&self, bytes: Vec<u8>) -> Option<oneshot::Receiver<()>> {
         let size = bytes.len();
         let (written, done) = oneshot::channel();
-        let waiting = &self.shared.waiting_bytes;
-        let fits = waiting.fetch_add(size, Relaxed).saturating_add(size) <= BYTES_MAX;
+        let waiting = &self.shared.stats.waiting_bytes;
+        let fits = waiting.try_add(size);
         let sent = fits.then(|| self.sender.try_send(Message::Line { bytes, written }));
         match sent {
             Some(Ok(())) => return Some(done),
             Some(Err(TrySendError::Disconnected(_))) => self.shared.lose(1, "ended"),
             Some(Err(TrySendError::Full(_))) | None => self.shared.lose(1, "queue"),
         }
-        waiting.fetch_sub(size, Relaxed);
+        if fits {
+            waiting.take(size);
+        }
         None
     }
 
@@ -160,7 +158,7 @@ impl Writer {
                 }
             }
             if lines > 0 {
-                self.shared.waiting_bytes.fetch_sub(bytes.len(), Relaxed);
+                self.shared.stats.waiting_bytes.take(bytes.len());
                 self.write(&bytes, lines);
                 drop(waiting);
             }
@@ -318,7 +316,7 @@ mod tests {
         let files = AuditFiles::new(limits(home.path()));
         let queue = Queue::start_with(files, NodeId(7), stats.clone(), 4).unwrap();
         // Does not fit, even if the thread takes lines at the same time.
-        let huge = vec![b' '; BYTES_MAX + 1];
+        let huge = vec![b' '; stats.waiting_bytes.get().1 + 1];
         assert!(queue.put(huge).is_none());
         let put = (0..10_000).filter(|_| queue.put(b"{\"n\":3}\n".to_vec()).is_some()).count();
         let lost = 10_001 - put as u64;

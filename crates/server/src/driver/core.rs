@@ -13,7 +13,7 @@ use super::votes::{VoteThread, VotesGone};
 use crate::net::frame::FrameMemory;
 use crate::net::peer::Peers;
 use crate::telemetry::Telemetry;
-use quorate_base::{Epoch, Incident, Offset, RESTORE_EPOCH_MARGIN, Time};
+use quorate_base::{Epoch, Incident, Now, Offset, RESTORE_EPOCH_MARGIN, Time};
 use quorate_controller::ReadView;
 use quorate_metadata::Image;
 use quorate_node::{Action, Event, LogLevel, Node, NodeConfig, Recovered, RequestId};
@@ -25,6 +25,9 @@ use tokio::sync::{oneshot, watch};
 
 /// How long a node that must stop tries to transfer its leadership first.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+
+/// The core thread runs twice a second. After this long without that, the node learns that it was paused.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
 
 /// The longest time for which inputs go before a timeout that is due.
 const INPUTS_FIRST_MAX: Duration = Duration::from_millis(50);
@@ -94,8 +97,9 @@ pub fn run(config: NodeConfig, recovered: Recovered, tools: CoreTools) -> NodeEx
     let node = Node::new(config, recovered, tools.clock.now(), &mut actions);
     let meter = Meter::new(tools.telemetry.clone(), tools.views.clone());
     let (replies, writings) = (HashMap::new(), PendingWrites::default());
+    let (ending, last_run) = (None, tools.clock.time());
     let mut core =
-        Core { node, tools, replies, writings, ending: None, meter, was_caught_up: false };
+        Core { node, tools, replies, writings, ending, meter, was_caught_up: false, last_run };
     let ended = core.execute(&mut actions);
     let end = ended.unwrap_or_else(|| core.run_loop(&mut actions));
     core.tools.disk.close();
@@ -119,6 +123,8 @@ struct Core {
     meter: Meter,
     /// Whether the image has caught up since this process started. Only later changes are counted in metrics.
     was_caught_up: bool,
+    /// The last result of [`Core::now`].
+    last_run: Time,
 }
 
 /// The node is transferring its leadership. It stops at this deadline, even if the transfer fails.
@@ -150,6 +156,10 @@ impl Core {
                 None
             };
             let woke = Instant::now();
+            self.now(actions);
+            if let Some(end) = self.execute(actions) {
+                return end;
+            }
             self.tools.retired.take_back(woke);
             let now = self.tools.clock.time_at(woke);
             self.meter.loop_started(now, &self.node);
@@ -162,7 +172,7 @@ impl Core {
                     .telemetry
                     .incidents
                     .report(Incident::Election, "resigns, because its disk hangs");
-                self.node.step(self.tools.clock.now(), Event::TransferLeader { to: None }, actions);
+                self.step(Event::TransferLeader { to: None }, actions);
                 if let Some(end) = self.execute(actions) {
                     return end;
                 }
@@ -198,14 +208,13 @@ impl Core {
                         continue;
                     }
                     if let Some(arrived) = self.tools.inbox.oldest_heartbeat() {
-                        let event = Event::HeartbeatsQueued { since: arrived };
-                        self.node.step(self.tools.clock.now(), event, actions);
+                        self.step(Event::HeartbeatsQueued { since: arrived }, actions);
                     }
                     Event::Timeout
                 }
             };
             let taken = self.meter.event_started(&event, waited, now);
-            self.node.step(self.tools.clock.now(), event, actions);
+            self.step(event, actions);
             if let Some(end) = self.execute(actions) {
                 return end;
             }
@@ -215,6 +224,21 @@ impl Core {
                 inputs_until = Instant::now() + woke.elapsed().min(INPUTS_FIRST_MAX);
             }
         }
+    }
+
+    fn step(&mut self, event: Event, actions: &mut Vec<Action>) {
+        let now = self.now(actions);
+        self.node.step(now, event, actions);
+    }
+
+    /// Reads the clock, and tells the node if much time has passed since the last reading.
+    fn now(&mut self, actions: &mut Vec<Action>) -> Now {
+        let now = self.tools.clock.now();
+        let length = now.time.since(std::mem::replace(&mut self.last_run, now.time));
+        if length >= PAUSE_MIN {
+            self.node.step(now, Event::WasPaused { length }, actions);
+        }
+        now
     }
 
     /// How late a timeout is.
@@ -267,7 +291,7 @@ impl Core {
                     if leads {
                         self.writings.appended(&batch);
                     }
-                    self.tools.disk.append(batch);
+                    self.tools.disk.append(batch, VIEW_INTERVAL, self.meter.waits_for_disk());
                 }
                 Action::TruncateLog { to } => {
                     self.meter.truncated(to.offset);

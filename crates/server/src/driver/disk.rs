@@ -45,11 +45,21 @@ enum Job {
 pub struct DiskThread {
     jobs: Sender<Job>,
     generation: Arc<AtomicU64>,
+    telemetry: Arc<Telemetry>,
 }
 
 /// The disk thread has ended. It has already reported the reason to the core thread.
 #[derive(Debug)]
 pub struct DiskThreadStopped;
+
+/// If the thread ends, the core thread must not keep waiting for room in its queue.
+struct EndOfQueue<'a>(&'a Telemetry);
+
+impl Drop for EndOfQueue<'_> {
+    fn drop(&mut self) {
+        self.0.queues.log_bytes.close();
+    }
+}
 
 impl DiskThread {
     /// Starts the thread. It ends with [`DiskThread::close`], or after a failure, which it reports.
@@ -60,9 +70,11 @@ impl DiskThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<(DiskThread, JoinHandle<()>)> {
         let (jobs, queue) = channel();
+        let handle = DiskThread { jobs, generation: Arc::default(), telemetry: telemetry.clone() };
         let thread =
             std::thread::Builder::new().name("quorate-disk".to_owned()).spawn(move || {
                 let _guard = FailIfPanicking { core: core.clone(), thread: "disk" };
+                let _no_waiting = EndOfQueue(&telemetry);
                 if let Err(error) = run(log, &committed, &queue, &core, &telemetry) {
                     core.fail(
                         format!("the metadata log cannot be written: {error}"),
@@ -70,11 +82,13 @@ impl DiskThread {
                     );
                 }
             })?;
-        Ok((DiskThread { jobs, generation: Arc::default() }, thread))
+        Ok((handle, thread))
     }
 
-    /// Queues an append; `Event::Persisted` follows once it is synced.
-    pub fn append(&self, batch: LogAppend) {
+    /// Queues an append; `Event::Persisted` follows once it is synced. If too many bytes wait for the disk, this waits too,
+    /// and calls `waiting` every `step`.
+    pub fn append(&self, batch: LogAppend, step: Duration, waiting: impl FnMut()) {
+        self.telemetry.queues.log_bytes.add(batch.bytes.len(), step, waiting);
         // If the disk thread has ended, the core thread already knows it and stops.
         let _ = self.jobs.send(Job::Append(batch));
     }
@@ -213,6 +227,7 @@ fn append_all(
     let before = telemetry.clock.time();
     let persisted = quorate_node_io::sync(log, written)?;
     let after = telemetry.clock.time();
+    telemetry.queues.log_bytes.take(bytes);
     telemetry.fsync.record(since_start(after), after.since(before));
     core.tell(persisted);
     Ok(next)

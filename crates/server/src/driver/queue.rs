@@ -151,6 +151,9 @@ impl Permits {
 pub struct WaitingRequests(Permits);
 
 impl WaitingRequests {
+    /// The limit for both lanes together.
+    pub const MAX: usize = 2 * QUEUED_REQUESTS_MAX;
+
     /// The current number.
     pub fn count(&self) -> usize {
         let lanes = [&self.0.quorum, &self.0.clients];

@@ -1,14 +1,13 @@
 //! A thread that frees old images, because that takes as long as building them, and returns free memory to the system.
 
+use crate::telemetry::Telemetry;
 use quorate_allocator::{Release, release};
 use quorate_base::Offset;
 use quorate_controller::ReadView;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
-/// The most images that wait. Each keeps the partitions that have changed since.
-const WAITING_MAX: usize = 32;
 /// How often free memory is released.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -17,21 +16,25 @@ const BUSY_RECORDS: Offset = 10_000;
 
 /// The core thread's handle. The thread ends when this is dropped.
 pub struct RetiredImages {
-    queue: SyncSender<Arc<ReadView>>,
+    queue: Sender<Arc<ReadView>>,
+    telemetry: Arc<Telemetry>,
     released: Instant,
 }
 
 impl RetiredImages {
     /// Starts the thread.
-    pub fn start() -> std::io::Result<RetiredImages> {
-        let (queue, waiting) = sync_channel(WAITING_MAX);
-        std::thread::Builder::new().name("quorate-drop".to_owned()).spawn(move || run(&waiting))?;
-        Ok(RetiredImages { queue, released: Instant::now() })
+    pub fn start(telemetry: Arc<Telemetry>) -> std::io::Result<RetiredImages> {
+        let (queue, waiting) = channel();
+        let handle =
+            RetiredImages { queue, telemetry: telemetry.clone(), released: Instant::now() };
+        let work = move || run(&waiting, &telemetry);
+        std::thread::Builder::new().name("quorate-drop".to_owned()).spawn(work)?;
+        Ok(handle)
     }
 
     /// Frees a view on the other thread. False if its queue is full, so that the caller's thread had to do it.
     pub fn retire(&self, view: Arc<ReadView>) -> bool {
-        self.queue.try_send(view).is_ok()
+        self.telemetry.queues.old_images.try_add(1) && self.queue.send(view).is_ok()
     }
 
     /// The core thread calls this regularly. Only it can take back the blocks that it allocated and the other thread freed.
@@ -43,13 +46,16 @@ impl RetiredImages {
     }
 }
 
-fn run(waiting: &Receiver<Arc<ReadView>>) {
+fn run(waiting: &Receiver<Arc<ReadView>>, telemetry: &Telemetry) {
     let mut offset = 0;
     loop {
         let (before, next_release) = (offset, Instant::now() + RELEASE_INTERVAL);
         while let Some(left) = next_release.checked_duration_since(Instant::now()) {
             match waiting.recv_timeout(left) {
-                Ok(view) => offset = view.offset,
+                Ok(view) => {
+                    offset = view.offset;
+                    telemetry.queues.old_images.take(1);
+                }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }

@@ -3,52 +3,19 @@
 
 use super::disk::DiskThread;
 use super::queue::{CoreQueue, FailIfPanicking};
+use crate::telemetry::Telemetry;
 use bytes::Bytes;
 use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_node::{Event, SnapshotJob};
 use quorate_node_io::{InstallError, LoadedSnapshot, SnapshotManager};
 use quorate_storage::{Retention, Snapshots};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// How often retention is applied, in addition to after each snapshot.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Maximum number of bytes of the leader's snapshot that wait for the disk. The network may be faster than the disk,
-/// and the disk may hang.
-const DOWNLOADED_MAX: usize = 32 * 1024 * 1024;
-
-/// Bytes that wait for the disk.
-#[derive(Default)]
-struct Backlog {
-    bytes: Mutex<usize>,
-    written: Condvar,
-}
-
-impl Backlog {
-    /// Adds bytes; waits until there is room for them. Calls `waiting` every `step` until then.
-    fn add(&self, bytes: usize, step: Duration, mut waiting: impl FnMut()) {
-        let mut held = self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
-        while *held > 0 && *held + bytes > DOWNLOADED_MAX {
-            let (again, late) =
-                self.written.wait_timeout(held, step).unwrap_or_else(PoisonError::into_inner);
-            held = again;
-            if late.timed_out() {
-                waiting();
-            }
-        }
-        *held += bytes;
-    }
-
-    fn take(&self, bytes: usize) {
-        let mut held = self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
-        *held = held.saturating_sub(bytes);
-        drop(held);
-        self.written.notify_all();
-    }
-}
 
 /// Jobs for the thread, executed in order.
 enum Job {
@@ -75,7 +42,7 @@ enum Job {
 #[derive(Clone)]
 pub struct SnapshotThread {
     jobs: Sender<Job>,
-    backlog: Arc<Backlog>,
+    telemetry: Arc<Telemetry>,
 }
 
 /// What the snapshot thread uses.
@@ -92,6 +59,8 @@ pub struct SnapshotTools {
     pub wall_ms: fn() -> i64,
     /// Random names for partial files.
     pub prng: Prng,
+    /// Has the level of the queue.
+    pub telemetry: Arc<Telemetry>,
 }
 
 impl SnapshotThread {
@@ -99,16 +68,15 @@ impl SnapshotThread {
     pub fn start(tools: SnapshotTools) -> std::io::Result<(SnapshotThread, JoinHandle<()>)> {
         let (jobs, queue) = channel();
         let guard = FailIfPanicking { core: tools.core.clone(), thread: "snapshot" };
-        let SnapshotTools { snapshots, disk, core, retention, wall_ms, prng } = tools;
+        let SnapshotTools { snapshots, disk, core, retention, wall_ms, prng, telemetry } = tools;
         let desk = SnapshotManager::new(snapshots, prng, wall_ms());
-        let backlog = Arc::new(Backlog::default());
-        let worker = Worker { desk, disk, core, retention, wall_ms, backlog: backlog.clone() };
+        let worker = Worker { desk, disk, core, retention, wall_ms, telemetry: telemetry.clone() };
         let thread =
             std::thread::Builder::new().name("quorate-snapshot".to_owned()).spawn(move || {
                 let _guard = guard;
                 worker.run(&queue);
             })?;
-        Ok((SnapshotThread { jobs, backlog }, thread))
+        Ok((SnapshotThread { jobs, telemetry }, thread))
     }
 
     /// Writes a snapshot. `Event::SnapshotWritten` or `SnapshotFailed` follows.
@@ -126,7 +94,7 @@ impl SnapshotThread {
         step: Duration,
         waiting: impl FnMut(),
     ) {
-        self.backlog.add(bytes.len(), step, waiting);
+        self.telemetry.queues.snapshot_bytes.add(bytes.len(), step, waiting);
         self.send(Job::Download { id, position, bytes });
     }
 
@@ -162,14 +130,13 @@ struct Worker {
     core: CoreQueue,
     retention: Retention,
     wall_ms: fn() -> i64,
-    backlog: Arc<Backlog>,
+    telemetry: Arc<Telemetry>,
 }
 
 /// If this thread ends, no other thread may keep waiting for it.
 impl Drop for Worker {
     fn drop(&mut self) {
-        *self.backlog.bytes.lock().unwrap_or_else(PoisonError::into_inner) = 0;
-        self.backlog.written.notify_all();
+        self.telemetry.queues.snapshot_bytes.close();
     }
 }
 
@@ -185,7 +152,7 @@ impl Worker {
                 }
                 Ok(Job::Download { id, position, bytes }) => {
                     let received = self.desk.receive(id, position, &bytes);
-                    self.backlog.take(bytes.len());
+                    self.telemetry.queues.snapshot_bytes.take(bytes.len());
                     if !received {
                         tracing::warn!(%id, position, "dropped a snapshot chunk: the start of the snapshot was \
                              never received");
@@ -249,27 +216,5 @@ impl Worker {
         for event in retained.into_events() {
             self.core.tell(event);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parts_of_a_snapshot_wait_for_the_disk() {
-        let backlog = Arc::new(Backlog::default());
-        backlog.add(DOWNLOADED_MAX + 1, Duration::ZERO, || panic!("the first never waits"));
-        let disk = backlog.clone();
-        let mut waited = 0;
-        backlog.add(1, Duration::from_millis(1), || {
-            waited += 1;
-            if waited == 3 {
-                let disk = disk.clone();
-                std::thread::spawn(move || disk.take(DOWNLOADED_MAX + 1));
-            }
-        });
-        assert!(waited >= 3, "waited {waited} times");
-        assert_eq!(*backlog.bytes.lock().unwrap(), 1);
     }
 }

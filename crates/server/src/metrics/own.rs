@@ -5,9 +5,11 @@ use super::table::{
     Metric, Row, Shape, Values, count, idle_ratio, maybe, maybe_of_view, number, of_view,
 };
 use super::text::Kind;
+use crate::driver::queue::WaitingRequests;
 use crate::http::health::VoterHealth;
 use crate::telemetry::{EventKind, Histogram};
 use quorate_base::{Incident, NodeId};
+use quorate_controller::UNCOMMITTED_RECORDS_MAX;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -80,6 +82,23 @@ fn guesses(s: &Sample) -> Values {
     by_label("result", [("right", s.fencing.right), ("wrong", s.fencing.wrong)].into())
 }
 
+/// One number of each queue; `pick` gets what waits, and the limit.
+fn by_queue(s: &Sample, pick: fn((usize, usize)) -> usize) -> Values {
+    let uncommitted = s.view.as_ref().map(|it| it.node.status).filter(|it| it.active);
+    let uncommitted = uncommitted.map_or(0, |it| it.log_end - it.high_watermark.unwrap_or(0));
+    let queues = &s.telemetry.queues;
+    let levels = [
+        ("requests", (s.waiting_requests, WaitingRequests::MAX)),
+        ("uncommitted_records", (uncommitted as usize, UNCOMMITTED_RECORDS_MAX as usize)),
+        ("log_bytes", queues.log_bytes.get()),
+        ("snapshot_bytes", queues.snapshot_bytes.get()),
+        ("old_images", queues.old_images.get()),
+        ("audit_bytes", s.telemetry.audit.waiting_bytes.get()),
+        ("stderr_lines", crate::logging::queue_level()),
+    ];
+    by_label("queue", levels.map(|(name, level)| (name, pick(level) as u64)).into())
+}
+
 fn yes(flag: bool) -> f64 {
     f64::from(u8::from(flag))
 }
@@ -103,6 +122,8 @@ pub static METRICS: &[Metric] = &[
     row("quorate_commit_seconds", Kind::Histogram, "Time from deciding to append until a majority has synced it; on the leader.", |s| histogram(s, &s.telemetry.core.commit)),
     row("quorate_event_queue_seconds", Kind::Histogram, "Time that events waited for the core thread, by kind; for timeouts, how late they were.", |s| by_kind(s, |s, kind| s.telemetry.core.queue_of(kind))),
     row("quorate_event_processing_seconds", Kind::Histogram, "Time that the core thread took for an event, by kind.", |s| by_kind(s, |s, kind| s.telemetry.core.step_of(kind))),
+    row("quorate_queue_size", Gauge, "What waits, by queue: `requests` for the core thread, `uncommitted_records` of the leader, `log_bytes`, `snapshot_bytes` and `audit_bytes` for the disk, `old_images` to be freed, `stderr_lines` of the log.", |s| by_queue(s, |(size, _)| size)),
+    row("quorate_queue_limit", Gauge, "The limit of that queue. At the limit, requests and writes wait, users' changes get REQUEST_TIMED_OUT, and lines are dropped and counted.", |s| by_queue(s, |(_, limit)| limit)),
     row("quorate_backlog_decisions", Gauge, "Large decisions about brokers that are made in steps, or wait for their turn. At most two for each broker, and one for elections.", |s| of_view(s, |it| it.node.backlog.decisions as f64)),
     row("quorate_backlog_waiting_events", Gauge, "Requests and ended sessions of brokers that wait for such a decision. At most eight for each broker.", |s| of_view(s, |it| it.node.backlog.waiting_events as f64)),
     row("quorate_images_freed_by_core_total", Counter, "Old images that the core thread freed itself, because the queue of the thread for that was full.", |s| number(s.telemetry.core.images_freed.get() as f64)),

@@ -3,10 +3,12 @@
 
 mod histogram;
 mod incidents;
+mod queues;
 mod requests;
 
 pub use histogram::{Distribution, Histogram, Recent};
 pub use incidents::{Incidents, REPORT_AGAIN};
+pub use queues::{QueueLevel, Queues};
 pub use requests::{ApiStats, RequestStats};
 
 use crate::driver::clock::Clock;
@@ -70,6 +72,8 @@ pub struct Telemetry {
     pub core: CoreStats,
     /// Time of an append and sync, measured by the disk thread.
     pub fsync: Histogram,
+    /// What waits for the core thread's helpers.
+    pub queues: Queues,
     /// Client requests, by API.
     pub requests: RequestStats,
     /// Client connections.
@@ -100,6 +104,7 @@ impl Telemetry {
             clock,
             core: CoreStats::default(),
             fsync: Histogram::default(),
+            queues: Queues::default(),
             requests: RequestStats::default(),
             connections: ConnectionStats::default(),
             peers: PeerStats::default(),
@@ -179,7 +184,9 @@ impl EventKind {
             | Event::BrokerProcessDead { .. } => EventKind::Peer,
             Event::Persisted { .. } => EventKind::Persisted,
             Event::LogRead { .. } => EventKind::LogRead,
-            Event::HeartbeatsQueued { .. } | Event::Timeout => EventKind::Timeout,
+            Event::WasPaused { .. } | Event::HeartbeatsQueued { .. } | Event::Timeout => {
+                EventKind::Timeout
+            }
             Event::TransferLeader { .. } | Event::Shutdown => EventKind::Order,
             _ => EventKind::Snapshot,
         }
@@ -383,6 +390,8 @@ impl CertificateStats {
 pub struct AuditStats {
     /// Written lines.
     pub lines: Counter,
+    /// Bytes of lines that wait for the disk.
+    pub waiting_bytes: QueueLevel<{ 32 << 20 }>,
     /// Whether the last write has failed.
     pub is_failing: AtomicBool,
     /// Lost lines, by reason.
