@@ -3,7 +3,7 @@
 use crate::options::Voters;
 use crate::trace::who;
 use crate::world::{OPERATOR, PORT, SimEvent, World, cluster_id, host_name};
-use quorate_base::{NodeId, Prng};
+use quorate_base::{NodeId, Prng, Time};
 use quorate_node::Event;
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::add_raft_voter_request::Listener;
@@ -92,12 +92,14 @@ pub struct Nemesis {
     prng: Prng,
     next_rpc: u64,
     disk_is_lost: bool,
+    /// When a leader was last asked to hand over. It may wait for its successor until after the faults have ended.
+    pub last_transfer: Time,
 }
 
 impl Nemesis {
     /// One that has not struck yet.
     pub fn new(prng: Prng) -> Nemesis {
-        Nemesis { prng, next_rpc: 1, disk_is_lost: false }
+        Nemesis { prng, next_rpc: 1, disk_is_lost: false, last_transfer: Time::ZERO }
     }
 }
 
@@ -198,6 +200,8 @@ impl World {
             }
             Fault::Transfer => {
                 let to = self.nemesis.prng.chance(1, 2).then(|| self.anyone());
+                self.nemesis.last_transfer = self.now;
+                self.note(&who(victim), &format!("is asked to hand leadership to {to:?}"));
                 self.step_unless_frozen(victim, Event::TransferLeader { to });
             }
             Fault::Terminate => self.step_unless_frozen(victim, Event::Shutdown),

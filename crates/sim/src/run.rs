@@ -138,7 +138,8 @@ fn settle(world: &mut World) {
         if world.invariants.cluster_mut().last_copy().is_some() {
             return;
         }
-        let is_early = !world.options.mistakes.is_empty() && world.now < healed + UNDER_WAY;
+        let is_early = !world.options.mistakes.is_empty() && world.now < healed + UNDER_WAY
+            || world.now < world.nemesis.last_transfer + UNDER_WAY;
         match unsettled(world, &before, &mut goal, healed) {
             None if is_early => {}
             None => break,

@@ -15,10 +15,12 @@ mod one_leader;
 mod partitions;
 mod quorums;
 mod shadow;
+mod steps;
 mod voter_changes;
 mod votes;
 
 pub use quorums::Quorums;
+pub use steps::nobody_waits_long;
 
 use crate::world::Host;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};

@@ -300,6 +300,7 @@ impl World {
             timer: None,
             timer_generation: 0,
             replies: BTreeMap::new(),
+            most_partitions: 0,
             next_token: 1,
             queued: VecDeque::new(),
             disk_busy: false,

@@ -4,7 +4,7 @@ use super::CallId;
 use crate::disk::SimDisk;
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset, OffsetAndEpoch, Time, Uuid};
-use quorate_controller::ReadView;
+use quorate_controller::{Handler, ReadView, StepCount};
 use quorate_metadata::Image;
 use quorate_node::{LogAppend, Node, RequestId, SnapshotJob, Status};
 use quorate_node_io::{DiskRead, LogSource, SnapshotManager, VoteFiles};
@@ -102,6 +102,8 @@ pub struct Process {
     pub timer_generation: u64,
     /// Who waits for which answer.
     pub replies: BTreeMap<RequestId, Reply>,
+    /// The most partitions that its metadata has had. Counted only in storms.
+    pub most_partitions: usize,
     pub next_token: RequestId,
     /// Appends that the disk thread has not written yet.
     pub queued: VecDeque<LogAppend>,
@@ -131,6 +133,9 @@ pub struct Reply {
     pub call: CallId,
     pub api: ApiKey,
     pub version: i16,
+    pub handler: Handler,
+    /// The steps of large decisions that were made before the request arrived.
+    pub steps_before: StepCount,
 }
 
 /// Work of the snapshot thread.

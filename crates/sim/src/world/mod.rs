@@ -11,7 +11,7 @@ pub use host::{Down, Host, Process, Setup};
 pub use network::{CallId, Network, cluster_id, host_name};
 
 use crate::clients::{Admin, Broker, Race};
-use crate::invariants::Quorums;
+use crate::invariants::{Quorums, nobody_waits_long};
 use crate::nemesis::Nemesis;
 use crate::operator::{Mistake, Operator};
 use crate::trace::{Trace, who};
@@ -314,6 +314,13 @@ impl World {
             process.node.step(local, event, &mut actions);
         }
         self.carry_out(id, actions, &what);
+        if let Some(step) = self.options.storm_step
+            && let Some(process) = self.process(id)
+        {
+            let partitions = process.node.committed().topics.partition_count();
+            process.most_partitions = process.most_partitions.max(partitions);
+            nobody_waits_long(&self.hosts[&id], step, self.brokers.len());
+        }
     }
 
     /// Checks what a step did, then does what it asks for.
@@ -414,6 +421,7 @@ fn describe(event: &Event) -> String {
         Event::LogRead { from, .. } => format!("log read from {from}"),
         Event::LogStartMoved { start } => format!("log starts at {start}"),
         Event::SnapshotsDeleted { ids } => format!("{} snapshots deleted", ids.len()),
+        Event::WasPaused { length } => format!("was paused for {length:?}"),
         Event::HeartbeatsQueued { .. } => "heartbeats wait".to_owned(),
         Event::Timeout => "timeout".to_owned(),
         Event::TransferLeader { to } => format!("told to hand leadership to {to:?}"),

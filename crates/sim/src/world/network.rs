@@ -7,7 +7,7 @@ use crate::Options;
 use crate::trace::who;
 use bytes::Bytes;
 use quorate_base::{NodeId, Prng};
-use quorate_controller::{RequestContext, is_read};
+use quorate_controller::{RequestContext, handler, is_read};
 use quorate_node::{Event, RpcFailure};
 use quorate_protocol::messages::VoteRequest;
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ControllerRequest};
@@ -197,15 +197,17 @@ impl World {
         let request = ControllerRequest::try_from(request).expect("controllers serve it");
         let context = RequestContext { received_at: local, ..RequestContext::internal(version) };
         let process = self.process(to).expect("checked");
+        let (handler, steps_before) = (handler(&request), process.node.steps());
+        let reply = Reply { call, api, version, handler, steps_before };
         if let Some((view, _)) = process.view.as_ref().filter(|_| is_read(&request)) {
             // As in the server, the node's own thread is not needed for this.
             let response = view.respond(&context, &request, |bug| panic!("{bug}"));
             self.invariants.of(to).answered(to, &self.hosts, &response);
-            return self.reply(to, Reply { call, api, version }, &response);
+            return self.reply(to, reply, &response);
         }
         let token = process.next_token;
         process.next_token += 1;
-        process.replies.insert(token, Reply { call, api, version });
+        process.replies.insert(token, reply);
         let quorum = self.invariants.quorum_of(to);
         if let Some(entry) = self.network.calls.get_mut(&call) {
             entry.token = Some(token);
