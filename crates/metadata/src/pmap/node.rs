@@ -55,7 +55,10 @@ fn cut<T>(list: &mut Vec<T>, inserted_at: usize) -> Vec<T> {
         false => list.len() / 2,
     };
     let upper = list.split_off(at);
-    list.shrink_to_fit();
+    // `shrink_to_fit` would keep the larger block of the allocator, which is a sixth more for a leaf of partitions.
+    let mut lower = Vec::with_capacity(at);
+    lower.append(list);
+    *list = lower;
     upper
 }
 

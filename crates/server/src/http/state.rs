@@ -38,6 +38,8 @@ const HASH_INTERVAL: Duration = Duration::from_secs(60);
 const HASH_SHARE: u32 = 100;
 /// Pause between two checks of the log directory.
 const FILES_PAUSE: Duration = Duration::from_secs(10);
+/// An image that is this many records behind keeps a lot of memory.
+const STORM_RECORDS: Offset = 100_000;
 /// Pause between two comparisons of images.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
 /// After a long comparison, the pause is this many times as long. Decisions need the processors more.
@@ -318,7 +320,7 @@ impl HttpState {
         let mut published = self.published.clone();
         let mut last = published.borrow_and_update().image.clone();
         while published.changed().await.is_ok() {
-            let newer = published.borrow_and_update().image.clone();
+            let PublishedImage { image: newer, offset } = published.borrow_and_update().clone();
             let (state, begin) = (self.clone(), self.now().time);
             // Comparing the images, and freeing the older one, can take long.
             let compared = tokio::task::spawn_blocking(move || {
@@ -332,7 +334,22 @@ impl HttpState {
             let Ok(newer) = compared.await else { return };
             last = newer;
             self.note_snapshot();
-            tokio::time::sleep(FOLLOW_PAUSE.max(self.now().time.since(begin) * FOLLOW_SHARE)).await;
+            self.pause_following(offset, self.now().time.since(begin) * FOLLOW_SHARE).await;
+        }
+    }
+
+    /// Waits that long, or until a storm has ended. The image at `offset` then has a second copy of many partitions, and is freed only
+    /// by the next comparison.
+    async fn pause_following(&self, offset: Offset, longest: Duration) {
+        let (begin, mut before) = (self.now().time, offset);
+        loop {
+            tokio::time::sleep(FOLLOW_PAUSE).await;
+            let now = self.published.borrow().offset;
+            let storm_is_over = now - offset >= STORM_RECORDS && now - before < STORM_RECORDS / 100;
+            if storm_is_over || self.now().time.since(begin) >= longest {
+                return;
+            }
+            before = now;
         }
     }
 
