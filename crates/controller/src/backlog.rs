@@ -211,6 +211,11 @@ impl Backlog {
         }
     }
 
+    /// Whether partitions still wait for a broker that has returned.
+    pub(crate) fn is_electing(&self) -> bool {
+        self.jobs.iter().any(|it| it.work == Work::Elect)
+    }
+
     pub(crate) fn has_jobs(&self) -> bool {
         !self.jobs.is_empty()
     }

@@ -9,7 +9,7 @@ use quorate_controller::{
 };
 use quorate_metadata::{Image, Partition, PartitionState};
 use quorate_protocol::messages::*;
-use quorate_protocol::records::ConfigRecord;
+use quorate_protocol::records::{ConfigRecord, PartitionRecord};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, MetadataRecord};
 use std::time::Duration;
 
@@ -181,6 +181,49 @@ fn elr_is_not_cleared_before_its_election() {
     world.ask(set_min_isr(Some("t39"), "1"));
     assert!(world.written().contains(&"ClearElrRecord"));
     assert_eq!(world.controller.committed().topics.count_without_leader(), 0);
+}
+
+#[test]
+fn reassignment_is_not_cancelled_before_an_earlier_election() {
+    let mut world = large::world(&image(), STEP);
+    (1..=BROKERS).for_each(|it| drop(world.ask(want_fence(&world, it))));
+    let mut image = world.controller.committed().clone();
+    let (topic_id, name) = (topic_id(39), "unclean.leader.election.enable".into());
+    let unclean = ConfigRecord {
+        resource_type: 2,
+        resource_name: "t39".into(),
+        name,
+        value: Some("true".into()),
+        ..Default::default()
+    };
+    let leaders = [usize::MAX, STEP].map(|step| {
+        // Only broker 2 has all records.
+        let moving = PartitionRecord {
+            topic_id,
+            partition_id: 3,
+            replicas: vec![1, 2, 3],
+            adding_replicas: vec![3],
+            eligible_leader_replicas: Some(vec![2]),
+            leader: -1,
+            ..Default::default()
+        };
+        image.apply(&moving.into()).expect("applies");
+        image.apply(&unclean.clone().into()).expect("applies");
+        let mut world = large::world(&image, step);
+        world.send(heartbeat(&world, 2).into());
+        world.send(heartbeat(&world, 1).into());
+        let ControllerRequest::AlterPartitionReassignments(mut cancel) =
+            large::reassign(39, 3, vec![])
+        else {
+            unreachable!("it is a reassignment")
+        };
+        cancel.topics[0].partitions[0].replicas = None;
+        world.ask(cancel.into());
+        let partition = world.controller.committed().topics.partition(topic_id, 3).expect("exists");
+        assert!(!partition.is_reassigning());
+        partition.leader()
+    });
+    assert_eq!(leaders, [Some(NodeId(2)); 2]);
 }
 
 #[test]

@@ -53,17 +53,19 @@ impl Controller {
         }
     }
 
-    /// Applies the unfinished departures to the partitions of a request. False if that has failed.
+    /// Applies the unfinished departures and elections to the partitions of a request. False if that has failed.
     fn catch_up(
         &mut self,
         step: &mut Step<'_>,
         token: RequestId,
         request: &ControllerRequest,
     ) -> bool {
-        if self.backlog.leaving().is_empty() {
+        let is_electing = self.backlog.is_electing();
+        if self.backlog.leaving().is_empty() && !is_electing {
             return true;
         }
-        let run = |env: &mut Env<'_>, draft: &mut Draft| catch_up_for(env, draft, request);
+        let run =
+            |env: &mut Env<'_>, draft: &mut Draft| catch_up_for(env, draft, request, is_electing);
         let Some(draft) = self.draft_internally(step, self.draft(step), "large decision", run)
         else {
             return false;

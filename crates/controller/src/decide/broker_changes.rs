@@ -331,17 +331,25 @@ fn elect<'a>(
     returned: Option<NodeId>,
     leaderless: impl Iterator<Item = Found<'a>>,
 ) -> Vec<PartitionChangeRecord> {
-    let (mut rules, who) = (ElectionConfigCache::new(view), BrokerOverride::as_unfenced(returned));
-    let mut changes = Vec::new();
+    let (mut rules, mut changes) = (ElectionConfigCache::new(view), Vec::new());
     for found @ Found { topic, index, .. } in leaderless {
         let rules = rules.rules_of(&found);
         let partition = catch_up(view, || rules, (topic, index, found.partition), &mut changes);
-        // In a large outage, most partitions wait for other brokers.
-        if partition.leader().is_none() && may_change(view, rules, &partition, returned) {
-            changes.extend(change(view, rules, who, (topic, index, &partition)));
-        }
+        changes.extend(first_leader(view, rules, returned, (topic, index, &partition)));
     }
     changes
+}
+
+/// The election for one partition, if it has no leader.
+pub(crate) fn first_leader(
+    view: &ClusterView<'_>,
+    rules: TopicElectionConfig,
+    returned: Option<NodeId>,
+    known @ (_, _, partition): Known<'_>,
+) -> Option<PartitionChangeRecord> {
+    // In a large outage, most partitions wait for other brokers.
+    let is_needed = partition.leader().is_none() && may_change(view, rules, partition, returned);
+    is_needed.then(|| change(view, rules, BrokerOverride::as_unfenced(returned), known))?
 }
 
 /// False if an election certainly changes nothing for a partition without a leader.

@@ -1,7 +1,7 @@
 //! Applies the unfinished departures of brokers to one partition, so that it is as if each had been one decision.
 
 use crate::cluster_view::{ClusterView, ElectionConfigCache, TopicElectionConfig, push_all};
-use crate::decide::broker_changes::{Known, departure_change};
+use crate::decide::broker_changes::{Known, departure_change, first_leader};
 use crate::leaving::{Departure, Rank};
 use crate::request_size::REPORTED_MAX;
 use crate::{Draft, Env};
@@ -63,13 +63,27 @@ pub(crate) fn is_behind(
     !changes.is_empty()
 }
 
-/// Lets the partitions catch up that a request may change.
-pub(crate) fn catch_up_for(env: &Env<'_>, draft: &mut Draft, request: &ControllerRequest) {
+/// Lets the partitions catch up that a request may change. With `is_electing`, they also get their unfinished election.
+pub(crate) fn catch_up_for(
+    env: &Env<'_>,
+    draft: &mut Draft,
+    request: &ControllerRequest,
+    is_electing: bool,
+) {
     let view = draft.view(env.config);
     let (mut rules, mut changes) = (ElectionConfigCache::new(&view), Vec::new());
     for (topic, index) in named_partitions(view.image(), request) {
         if let Some(partition) = view.image().topics.partition(topic, index) {
-            catch_up(&view, || rules.rules(topic), (topic, index, partition), &mut changes);
+            let partition =
+                catch_up(&view, || rules.rules(topic), (topic, index, partition), &mut changes);
+            if is_electing {
+                changes.extend(first_leader(
+                    &view,
+                    rules.rules(topic),
+                    None,
+                    (topic, index, &partition),
+                ));
+            }
         }
     }
     push_all(draft, changes);
