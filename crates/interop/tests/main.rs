@@ -60,6 +60,7 @@ mod setting_values;
 mod shadow;
 mod snapshot_install;
 mod static_to_dynamic;
+mod storm;
 mod tool_transcripts;
 mod verify;
 mod verify_repair;
