@@ -5,7 +5,7 @@ mod preview;
 use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::peers;
+use crate::{lockout, peers, stale_brokers};
 use clap::Command;
 use quorate_base::{Attempt, NodeId, UtcDate};
 use quorate_client::Options;
@@ -57,6 +57,7 @@ pub fn command() -> Command {
                 "ignore-majority",
                 "Continue although the directories are a majority, which need only be started. For old copies of disks",
             ),
+            stale_brokers::option(),
             flag("accept-loss", "Accept that changes are lost which only the missing voters have"),
             option("backup-dir", "DIR", "Where the copies are made [default: next to each directory]"),
             flag("execute", "Write the changes"),
@@ -71,8 +72,21 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let request = request(parsed)?;
     let plan = plan(&request)?;
     crate::combined::check_recovery(&request, &plan)?;
+    let kept = plan.source().inspection.log.image.as_ref().map(|it| &it.image);
+    kept.map_or(Ok(()), |it| stale_brokers::check(&plan.stale_brokers, it))?;
+    if plan.may_lose.is_empty() {
+        parsed.refuse(
+            &["stale-brokers"],
+            "if nothing is lost: the log knows which brokers are in sync",
+        )?;
+    }
     let probed = ask(parsed, &plan, &request)?;
     out!("{}", preview::text(&plan, &probed));
+    let remedy = "Recover one voter alone, and set this user's password with kafka-configs.sh before you add others";
+    let file = parsed.value("config").map(Path::new);
+    if let Some(why) = file.zip(kept).and_then(|(file, it)| lockout::find(file, it, remedy)) {
+        outln!("WARNING: {why}");
+    }
     let against = refusals(parsed, &plan, &probed);
     let unaccepted = !plan.may_lose.is_empty() && !parsed.has("accept-loss");
     if !against.is_empty() {
@@ -121,7 +135,8 @@ fn request(parsed: &Parsed) -> Result<Request, Failure> {
     let target = parsed.value("target").map(PathBuf::from);
     let ignore_majority = parsed.has("ignore-majority");
     let (voters, attempt) = (voters.transpose()?, Attempt::at(wall_ms()));
-    Ok(Request { directories, target, voters, endpoints, ignore_majority, attempt })
+    let stale_brokers = stale_brokers::parse(parsed)?;
+    Ok(Request { directories, target, voters, endpoints, ignore_majority, stale_brokers, attempt })
 }
 
 fn endpoint(text: &str) -> Result<EndpointChange, Failure> {

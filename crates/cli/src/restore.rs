@@ -1,20 +1,24 @@
 //! `quorate restore`: create a new quorum from a backup.
 
-use crate::args::{Parsed, command_config, flag, option};
+mod running_brokers;
+mod summary;
+
+use crate::args::{Parsed, command_config, flag, option, repeated};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::history::time_argument::parse_utc;
-use crate::peers;
 use crate::shadow::arguments::{fresh_uuid, seed, wall_ms};
-use crate::storage_tool::initial_voters;
+use crate::storage_tool::{initial_voters, scram};
+use crate::{lockout, peers, stale_brokers};
 use clap::Command;
 use quorate_base::{Attempt, NodeId, Offset, Prng, ReplicaKey, utc_text};
 use quorate_client::Options;
 use quorate_config::StorageConfig;
 use quorate_inspect::recover::{Answer, probe};
 use quorate_inspect::{InspectOptions, inspect};
+use quorate_metadata::Image;
 use quorate_protocol::control::{Voter, VoterEndpoint};
-use quorate_shadow::restore::{Consequences, CounterMargins, RestoreResult, Target, find};
+use quorate_shadow::restore::{Corrections, CounterMargins, RestoreResult, Target, find};
 use quorate_shadow::{Backup, ClockFault};
 use quorate_storage::{
     CommittedStore, Disk, ElectionState, FileDisk, FormatSpec, InitialVoters, METADATA_DIR,
@@ -62,19 +66,23 @@ pub fn command() -> Command {
                 "The number of this attempt, the same for all controllers and higher than that of an earlier one: the time in \
                  seconds since 1970 [default: now]",
             ),
+            stale_brokers::option(),
+            repeated(
+                "add-scram",
+                "MECHANISM=[name=NAME,password=PASSWORD]",
+                "A SCRAM user who must be able to log in, and had another password or none at that time",
+            ),
             command_config(),
-            flag("no-probe", "Contact no controller: you know that none of this cluster is running"),
+            flag("no-probe", "Contact no controller or broker: you know that none of this cluster is running"),
             flag("dry-run", "Only show what would be restored, and what brokers will notice"),
         ])
         .after_help(
             "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused: a controller of the cluster is running, the backup is \
-             incomplete, or a directory is in use or formatted already",
+             incomplete, the controllers would refuse each other, or a directory is in use or formatted already",
         )
 }
 
 const KRAFT_VERSION: i16 = 1;
-/// Names shown of a kind.
-const NAMED: usize = 20;
 
 /// Runs `quorate restore`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
@@ -82,10 +90,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let target = target(parsed)?;
     let backup = Backup::open(Path::new(from))?;
     let attempt = attempt(parsed)?;
-    let restored =
-        find(&backup, target)?.restore(CounterMargins::of(attempt)).ok_or_else(|| {
-            Failure::failed("the epoch in the backup is too close to the largest possible one")
-        })?;
+    let point = find(&backup, target)?;
+    let corrections = corrections(parsed, attempt, point.newest())?;
+    let restored = point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
+        Failure::failed("the epoch in the backup is too close to the largest possible one")
+    })?;
     if matches!(target, Target::TimeMs(_)) && restored.target == restored.backup_end {
         outln!(
             "WARNING: the backup holds nothing after --time, so all of it is restored, and no change is undone. \
@@ -93,13 +102,16 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             utc_text(wall_ms())
         );
     }
-    out!("{}", summary(&restored));
+    out!("{}", summary::text(&restored));
     if let Some(fault) = &restored.clock_fault {
         outln!("\n{}", clock_warning(fault, restored.target.offset));
     }
     if parsed.has("dry-run") {
+        if let Some(why) = parsed.value("config").and_then(|it| locked_out(it, &restored)) {
+            outln!("\nWARNING: {why}");
+        }
         // Only what writes needs these.
-        for option in ["config", "cluster-id", "command-config", "no-probe"] {
+        for option in ["cluster-id", "command-config", "no-probe"] {
             parsed.has(option);
         }
         outln!("\nnothing was written");
@@ -123,15 +135,58 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }]),
         other => other,
     };
+    if let Some(why) = locked_out(file, &restored) {
+        let is_alone = match &voters {
+            InitialVoters::Explicit(all) => all.len() == 1,
+            _ => config.static_voters.len() == 1,
+        };
+        if !is_alone {
+            let message = format!("refused, nothing was written: {why}");
+            return Err(Failure { message, exit_code: 3 });
+        }
+        outln!("\nWARNING: no second controller could join: {why}");
+    }
     write(&restored, &config, &cluster_id, voters)?;
     outln!(
-        "\nrestored into {}; start a controller with {file}. Restore every controller with --offset {} --attempt {}: if \
-         they differ, the one that was restored last is elected, and the others copy its metadata",
+        "\nrestored into {}; start a controller with {file}. Restore every controller from the same backup (it ends at offset \
+         {}), with --offset {} --attempt {} and otherwise the same arguments. If they differ, any of their states may be elected",
         config.metadata_dir.display(),
+        restored.backup_end.offset,
         restored.target.offset,
         attempt.number()
     );
+    if !parsed.has("no-probe") {
+        running_brokers::warn(&restored.image);
+    }
     Ok(())
+}
+
+fn corrections(parsed: &Parsed, attempt: Attempt, newest: &Image) -> Result<Corrections, Failure> {
+    let mut credentials = Vec::new();
+    // All controllers must write the same bytes. A salt is no secret: it only has to be new.
+    let mut prng = Prng::new(attempt.number().unsigned_abs());
+    let mut arguments: Vec<&str> = parsed.values("add-scram").collect();
+    arguments.sort_unstable();
+    for argument in arguments {
+        if !newest.metadata_version().supports_scram() {
+            return Err(Failure::usage("--add-scram needs metadata.version 3.5-IV2 or later"));
+        }
+        let salt = |salt: &mut [u8]| {
+            salt.fill_with(|| prng.next_u64().to_le_bytes()[0]);
+            Ok(())
+        };
+        credentials.push(scram::credential(argument, salt).map_err(Failure::usage)?);
+    }
+    let stale_brokers = stale_brokers::parse(parsed)?;
+    stale_brokers::check(&stale_brokers, newest)?;
+    Ok(Corrections { stale_brokers, credentials })
+}
+
+/// Why the restored controllers would refuse each other, and the way out.
+fn locked_out(file: &str, restored: &RestoreResult) -> Option<String> {
+    let remedy = "Add --add-scram with this user and password. Give the same ones to all controllers, also to those that are \
+                  restored already";
+    lockout::find(Path::new(file), &restored.image, remedy)
 }
 
 /// Names the offsets to use instead, if the log does not show for certain where `--time` is.
@@ -296,9 +351,9 @@ fn write(
     let ms = restored.timestamp_ms;
     let snapshots = Snapshots::new(disk.clone(), &metadata);
     let mut writer = snapshots.create(restored.id, ms, ms, &snapshot_voters, &mut prng)?;
-    for (record, record_version) in &restored.records {
+    for (record, record_version) in restored.image.to_records() {
         let value = record
-            .encode_framed(*record_version)
+            .encode_framed(record_version)
             .map_err(|error| Failure::failed(format!("{}: {error}", record.name())))?;
         writer.append(value)?;
     }
@@ -330,70 +385,4 @@ fn refused(why: String) -> Failure {
          brokers alone, also on a combined node"
     );
     Failure { message, exit_code: 3 }
-}
-
-fn summary(restored: &RestoreResult) -> String {
-    let Consequences {
-        topics_back_empty,
-        topics_gone,
-        partitions_gone,
-        topics_replaced,
-        settings_changed,
-        other_changes,
-        brokers,
-        topics,
-        partitions,
-    } = &restored.consequences;
-    let mut out = format!(
-        "metadata as of {} (last record at {}), out of a backup up to {}\n\
-         {topics} topics with {partitions} partitions, {} records\n\
-         written as a snapshot at {}: behind anything that brokers and old controllers have seen\n\n",
-        restored.target,
-        utc_text(restored.timestamp_ms),
-        restored.backup_end,
-        restored.records.len(),
-        restored.id
-    );
-    out += "STOP ALL BROKERS before the restored quorum starts: one that runs on would delete the data of \
-            topics that it no longer finds.\n\nwhat brokers and clients will notice\n";
-    let mut list = |what: &str, names: &[String]| {
-        if !names.is_empty() {
-            let shown = names.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-            let more = if names.len() > NAMED { ", ..." } else { "" };
-            out += &format!("* {}: {shown}{more}\n", what.replace("{n}", &names.len().to_string()));
-        }
-    };
-    list(
-        "{n} topic(s) created since are gone; brokers set their partitions' directories aside as strays \
-         (named ...-stray) when they start",
-        topics_gone,
-    );
-    list(
-        "{n} topic(s) deleted since are back, and empty: brokers have deleted their data",
-        topics_back_empty,
-    );
-    list(
-        "{n} topic(s) deleted and created anew since: the older one is back, and empty; the newer one's \
-         directories become strays",
-        topics_replaced,
-    );
-    list("{n} topic(s) had partitions added since, which are gone", partitions_gone);
-    if settings_changed + other_changes > 0 {
-        out += &format!(
-            "* {settings_changed} resource(s) go back to other settings; {other_changes} ACLs, \
-             credentials, quotas and tokens go back\n"
-        );
-    }
-    out += &format!(
-        "* brokers {brokers:?} are registered and fenced: each registers with a new epoch when it starts, and is \
-         unfenced\n\
-         * all partitions are without a leader until a member of their last known ISR is back; leader epochs \
-         are raised, so consumers and followers see a new leader and cut nothing that was acknowledged to \
-         that ISR\n\
-         * producer ids start behind those in use; transactions and idempotent producers go on\n\
-         * feature levels are those of the backup's end: they never go down\n\
-         * old controllers must not start again: their cluster id and voters may look alike, but their log \
-         is another\n"
-    );
-    out
 }

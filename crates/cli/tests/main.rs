@@ -15,6 +15,7 @@ mod dump;
 mod explain;
 mod first_day;
 mod fsck;
+mod going_back;
 mod history;
 mod hostile_requests;
 mod http;

@@ -92,6 +92,10 @@ impl Kind {
                 format!("directory.id {id} is also that of {}", other.display()),
                 "one directory was copied from the other; both would vote as one replica",
                 "format one of them anew, never run both"),
+            Kind::OtherNodesDirectory { named, owner } => (Problem, "other-nodes-directory",
+                format!("it names node {named}, but this is the directory of node {owner}"),
+                "node.id was edited. The votes and records here are those of the other node, so no controller starts on it",
+                "write the former node.id again, and give the directory back to that node. If it is only a copy, run `quorate quorum replace-controller` here"),
             Kind::NotTheVotersDirectory { found, voter } => (Problem, "not-the-voters-directory",
                 format!("directory.id is {found}, but the voter is {voter}"),
                 "the node would not vote: to the quorum it is another replica of the same id. The file was \

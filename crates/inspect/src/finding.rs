@@ -129,6 +129,8 @@ pub enum Kind {
     ReservedDirectoryId { id: String },
     /// Two directories have the same id.
     SharedDirectoryId { id: String, other: PathBuf },
+    /// `node.id` in `meta.properties` was changed: the directory belongs to `owner`.
+    OtherNodesDirectory { named: NodeId, owner: NodeId },
     /// The node is a voter, but with another directory id.
     NotTheVotersDirectory { found: String, voter: ReplicaKey },
     /// None of the directories contains the metadata log.

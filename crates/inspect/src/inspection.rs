@@ -77,6 +77,17 @@ pub struct Inspection {
 }
 
 impl Inspection {
+    /// The node that this directory belongs to according to its vote or its voters, if `meta.properties` names another one.
+    pub fn other_owner(&self) -> Option<NodeId> {
+        let meta = self.meta()?;
+        let keys = self.log.voters.iter().flat_map(|it| &it.voters).map(|it| it.key);
+        let same =
+            keys.filter(|it| it.directory_id.is_some() && it.directory_id == meta.directory_id);
+        let listed: Vec<NodeId> = same.map(|it| it.id).collect();
+        let listed = listed.first().copied().filter(|_| !listed.contains(&meta.node_id));
+        self.vote.owner.filter(|it| *it != meta.node_id).or(listed)
+    }
+
     /// The level of the most serious finding.
     pub fn worst(&self) -> Option<Severity> {
         self.findings.iter().map(Finding::severity).max()
@@ -354,7 +365,10 @@ fn read_log(
     auxiliary_files::check_epochs(dir, &inspection.log, findings);
     auxiliary_files::check_indexes(&sorted, &inspection.log, findings);
     vote::check(root, dir, &inspection.vote, &inspection.log, findings);
-    if let (Some(meta), Some(voters)) = (inspection.meta(), &inspection.log.voters) {
+    if let (Some(meta), Some(owner)) = (inspection.meta(), inspection.other_owner()) {
+        let kind = Kind::OtherNodesDirectory { named: meta.node_id, owner };
+        findings.push(Finding { place: Location::of(root.join(META_PROPERTIES)), kind });
+    } else if let (Some(meta), Some(voters)) = (inspection.meta(), &inspection.log.voters) {
         let own = voters.voters.iter().find(|voter| voter.key.id == meta.node_id);
         if let Some(voter) = own.map(|voter| voter.key)
             && voter.directory_id.is_some()

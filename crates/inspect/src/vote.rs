@@ -5,7 +5,9 @@ use crate::finding::{Finding, Kind, Location};
 use crate::log::LogState;
 use crate::voters::voter_ids;
 use quorate_base::{NodeId, ReplicaKey};
-use quorate_storage::{ElectionState, QUORUM_STATE, VOTE, parse_quorum_state, parse_vote};
+use quorate_storage::{
+    ElectionState, QUORUM_STATE, VOTE, parse_quorum_state, parse_vote, vote_owner,
+};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +18,8 @@ pub struct VoteState {
     pub kafka: Option<(ElectionState, i32)>,
     /// `quorate.vote`.
     pub own: Option<ElectionState>,
+    /// The node that wrote `quorate.vote`, if the file names it.
+    pub owner: Option<NodeId>,
 }
 
 impl VoteState {
@@ -55,6 +59,7 @@ pub(crate) fn read(root: &Path, dir: Option<&Path>, findings: &mut Vec<Finding>)
     }
     let path = root.join(VOTE);
     if let Some(text) = text(&path, findings) {
+        state.owner = vote_owner(&text);
         match parse_vote(&text) {
             Ok(election) => state.own = Some(election),
             Err(why) => {

@@ -324,6 +324,7 @@ const OTHER_DAMAGES: &[Damage] = &[
     ("zookeeper-era", PROBLEM, |c| c.meta(|_| "version=0\nbroker.id=1\ncluster.id=x\n".to_owned())),
     ("reserved-directory-id", PROBLEM, |c| c.meta(|text| replace_line(&text, "directory.id", "AAAAAAAAAAAAAAAAAAAAAg"))),
     ("not-the-voters-directory", PROBLEM, |c| c.meta(|text| replace_line(&text, "directory.id", "wAAAAAAAQACAAAAAAAAAAg"))),
+    ("other-nodes-directory", PROBLEM, |c| c.meta(|text| replace_line(&text, "node.id", "2"))),
     ("foreign-cluster", PROBLEM, |c| c.meta(|text| replace_line(&text, "cluster.id", "AnotherClusterEntirely"))),
     ("foreign-node", PROBLEM, |c| c.meta(|text| replace_line(&text, "node.id", "77"))),
     ("unreadable", PROBLEM, |c| {

@@ -402,6 +402,12 @@ fn what_makes_no_sense_is_refused() {
     let stray = EndpointChange { id: NodeId(9), name: None, host: "h".into(), port: 1 };
     let stray = Request { endpoints: vec![stray], ..one.clone() };
     assert!(wrong(&stray).contains("node 9"));
+    // Somebody swapped two disks, and edited the file to get past the error.
+    let edited = Golden::new(KILLED[1]);
+    let meta = edited.root.join("meta.properties");
+    let text = fs::read_to_string(&meta).expect("readable").replace("node.id=2", "node.id=3");
+    fs::write(&meta, text).expect("can be written");
+    assert!(wrong(&request(&[&golden[0], &edited])).contains("Write node.id=2 there again"));
     let broker = Golden::new("4.3.0/broker-11");
     assert!(wrong(&request(&[&broker])).contains("--target"));
     let empty = Golden::new(KILLED[0]);

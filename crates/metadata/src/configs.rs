@@ -62,6 +62,11 @@ pub fn may_hold_secret(name: &str) -> bool {
         .any(|part| lower.contains(part))
 }
 
+/// Whether another value of this setting can make brokers delete records, according to its name.
+pub fn may_delete_records(name: &str) -> bool {
+    name.contains("retention.") || name.starts_with("remote.") || name.ends_with("cleanup.policy")
+}
+
 /// A resource that has a configuration.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConfigResource {

@@ -24,6 +24,7 @@ mod producer_ids;
 mod replayer;
 mod scram;
 mod snapshot_stream;
+mod stale;
 mod tags;
 mod text;
 mod topics;
@@ -32,7 +33,9 @@ mod zk_migration;
 pub use acls::{Acls, Patterns, StandardAcl};
 pub use client_quotas::{ClientQuotas, QuotaEntity};
 pub use cluster::{Broker, Cluster, ControllerRegistration, Listener};
-pub use configs::{ConfigResource, ConfigResourceKind, Configs, may_hold_secret};
+pub use configs::{
+    ConfigResource, ConfigResourceKind, Configs, may_delete_records, may_hold_secret,
+};
 pub use delegation_tokens::{DelegationToken, DelegationTokens};
 pub use diff::ImageDiff;
 pub use elections::Elections;

@@ -34,6 +34,11 @@ pub enum Event {
         /// The peer's response, or why there is none.
         result: Result<AnyResponse, RpcFailure>,
     },
+    /// The last `PersistElectionState` is done. Only a hint: deadlines grow if disks are slow.
+    ElectionStateSaved {
+        /// How long it took.
+        took: std::time::Duration,
+    },
     /// A connection to a peer was reset or refused, so its process is probably gone.
     PeerDown {
         /// The peer.

@@ -143,6 +143,9 @@ impl Node {
                     self.on_peer_response(now, rpc, result);
                 }
             }
+            Event::ElectionStateSaved { took } => {
+                self.step_raft(now, RaftEvent::ElectionStateSaved { took })
+            }
             Event::PeerDown { node } => self.step_raft(now, RaftEvent::PeerDown { node }),
             Event::BrokerProcessDead { broker, epoch, silent_since } => {
                 let event = ControllerEvent::BrokerProcessDead { broker, epoch, silent_since };

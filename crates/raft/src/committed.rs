@@ -132,8 +132,9 @@ impl Raft {
             && !owners.contains(&local.id)
         {
             let message = format!(
-                "this directory belongs to node {owner}, and this is node {}: the directory was copied, and node.id was changed. Both \
-                 nodes would count as one disk. Give this node a directory of its own: run `quorate quorum replace-controller` here",
+                "this directory belongs to node {owner}, and this is node {}: node.id in meta.properties was changed. If disks were \
+                 swapped, write node.id={owner} there again, and give each disk back to its node. If this is a copy, both nodes would \
+                 count as one disk: run `quorate quorum replace-controller` here",
                 local.id
             );
             self.stop(cx, message);

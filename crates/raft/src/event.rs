@@ -91,6 +91,11 @@ pub enum Event {
         /// Its id.
         id: OffsetAndEpoch,
     },
+    /// The last `PersistElectionState` is done. Only a hint: deadlines grow if disks are slow.
+    ElectionStateSaved {
+        /// How long it took.
+        took: std::time::Duration,
+    },
     /// A connection to that node was reset or refused, so its process is probably gone. Only a hint.
     PeerDown {
         /// The node.

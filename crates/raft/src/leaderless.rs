@@ -1,6 +1,6 @@
 //! Log lines for the operator while there is no leader: since when, how each other controller responds, and what to do.
 
-use crate::log_comparison::AFTER_RECOVERY;
+use crate::log_comparison::{AFTER_RECOVERY, LAST_COPY};
 use crate::outcome::error_of;
 use crate::peers::Outstanding;
 use crate::raft::{Cx, Raft};
@@ -150,11 +150,11 @@ impl Raft {
             } else {
                 texts.join("; ")
             },
-            self.advice(&heard)
+            self.advice(now, &heard)
         ))
     }
 
-    fn advice(&self, heard: &[(PeerAddress, Option<LastResponse>)]) -> String {
+    fn advice(&self, now: Time, heard: &[(PeerAddress, Option<LastResponse>)]) -> String {
         let ids = |wanted: &[Option<LastResponse>]| -> Vec<NodeId> {
             let found = heard.iter().filter(|(_, response)| wanted.contains(response));
             found.filter_map(|(place, _)| place.node).collect()
@@ -184,6 +184,14 @@ impl Raft {
                 "This node does not follow a quorum that was recovered without it. {AFTER_RECOVERY}"
             );
         }
+        let refused = self.refused_logs.iter().filter(|(_, until)| now < **until);
+        let refused: Vec<NodeId> = refused.map(|(id, _)| *id).collect();
+        if !refused.is_empty() {
+            return format!(
+                "This node has refused to follow the nodes {refused:?}: their logs may lack records that it has. If they are right, \
+                 run `quorate quorum replace-controller` on this node. {LAST_COPY}"
+            );
+        }
         if self.voters().is_empty() {
             return "Start the controllers of the quorum, and check controller.quorum.bootstrap.servers".to_owned();
         }
@@ -194,6 +202,12 @@ impl Raft {
             return format!(
                 "Start the nodes {missing:?}, and look at their logs. If the controllers have new addresses, see \"The \
                  addresses have changed\" in docs/guide/recover.md"
+            );
+        }
+        if let Some(took) = self.slow_disks.slow_save {
+            return format!(
+                "This node's disk is slow, and so are elections: it took {} ms to save a vote",
+                took.as_millis()
             );
         }
         "All of them respond: their logs show why there is no leader".to_owned()

@@ -39,6 +39,7 @@ mod resignation;
 mod responses;
 mod role;
 mod same_quorum;
+mod slow_disks;
 mod snapshot;
 mod static_lists;
 mod transfer;

@@ -24,6 +24,10 @@ pub(crate) const AFTER_RECOVERY: &str = "If that quorum is the right one, run `q
      node. If it was recovered by mistake, stop its controllers and the nodes that do not follow, and run `quorate recover` \
      with the directories of these nodes: see \"A recovery was a mistake\" in docs/guide/recover.md";
 
+/// What an operator can do with a node whose log has records that the leader lacks.
+pub(crate) const LAST_COPY: &str = "If this node is right, its log may be the last copy: see \"Old copies of disks were put back\" \
+     in docs/guide/recover.md";
+
 /// What a follower knows about its leader's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LeaderLog {
@@ -306,8 +310,8 @@ impl Raft {
             self.refuse_log(cx);
             return Err(format!(
                 "its log is not a copy of this node's log: at offset {} and epoch {} it has another record. Two quorums have \
-                 the same cluster id, or a directory was formatted again. Nothing was truncated or copied. Find out which log \
-                 is the right one, then run `quorate quorum replace-controller` on the node with the wrong one",
+                 the same cluster id, a directory was formatted again, or old copies of disks were put back. Nothing was \
+                 truncated or copied. If the leader is right, run `quorate quorum replace-controller` on this node. {LAST_COPY}",
                 local.base_offset, local.epoch
             ));
         }
@@ -360,7 +364,7 @@ impl Raft {
             "its log agrees with this node's log only up to offset {until}, but records up to {} are committed here. \
              That leader has lost data, or the quorum was recovered without this node. This node keeps its log. If the \
              leader is right, run `quorate quorum replace-controller` on this node; that deletes its records from \
-             {until} on",
+             {until} on. {LAST_COPY}",
             self.committed_floor()
         )
     }

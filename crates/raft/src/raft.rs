@@ -93,6 +93,7 @@ pub struct Raft {
     pub(crate) refused_leader: Option<(NodeId, Epoch, Time)>,
     /// How the other controllers respond while there is no leader.
     pub(crate) leaderless: crate::leaderless::Leaderless,
+    pub(crate) slow_disks: crate::slow_disks::SlowDisks,
     /// The metadata holds topics, so this log has priority over that of a quorum that was formatted by mistake.
     pub(crate) has_topics: bool,
     pub(crate) partition_count: usize,
@@ -194,6 +195,7 @@ impl Raft {
             leaderless: crate::leaderless::Leaderless::default(),
             clock: crate::clock_difference::ClockDifference::default(),
             lone_voter: LoneVoter::default(),
+            slow_disks: crate::slow_disks::SlowDisks::default(),
             has_topics: recovered.has_topics,
             partition_count: 0,
             log,
@@ -242,6 +244,7 @@ impl Raft {
                 );
                 self.log.add_snapshot(id);
             }
+            Event::ElectionStateSaved { took } => self.election_state_saved(now.time, took),
             Event::SnapshotDeleted { id } => self.log.remove_snapshot(id),
             Event::LogStartMoved { start } => {
                 self.log.move_start(start);

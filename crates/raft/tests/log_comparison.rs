@@ -577,3 +577,15 @@ fn copied_directory_with_other_node_id_is_rejected() {
         assert_eq!(stops, is_refused, "{actions:?}");
     }
 }
+
+/// `quorate status` shows this line, and not the warnings about single responses.
+#[test]
+fn node_with_last_copy_says_why_it_has_no_leader() {
+    let mut one = restarted(Some(at(10, 4)));
+    let (rpc, _) = one.follow(2, 6);
+    let diverging_epoch = EpochEndOffset { epoch: 1, end_offset: 3, ..Default::default() };
+    one.respond_to_fetch(rpc, PartitionData { diverging_epoch, ..from(NodeId(2), 6) });
+    let said: String = (0..150).map(|_| format!("{:?}", one.timeout())).collect();
+    let (_, why) = said.split_once("has known no leader").expect("a report");
+    assert!(why.contains("refused to follow the nodes [2]") && why.contains("last copy"), "{why}");
+}

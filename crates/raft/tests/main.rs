@@ -37,6 +37,7 @@ mod reported_voters;
 mod same_quorum;
 mod simulated_failures;
 mod single_voter;
+mod slow_disks;
 mod snapshot_pause;
 mod static_lists;
 mod transcripts;

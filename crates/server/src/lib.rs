@@ -19,3 +19,5 @@ pub mod risks;
 pub mod run;
 mod runtimes;
 pub mod telemetry;
+
+pub use node_config::own_login;

@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Real files. Their syncs block while the disk hangs.
+/// Real files. Their syncs block while the disk hangs, and then take some more time.
 #[derive(Clone, Debug, Default)]
-struct HangingDisk(Arc<(Mutex<bool>, Condvar)>);
+struct HangingDisk(Arc<(Mutex<bool>, Condvar)>, Duration);
 
 impl HangingDisk {
     fn hang(&self, hangs: bool) {
@@ -29,6 +29,7 @@ impl HangingDisk {
     fn wait(&self) {
         let hangs = self.0.0.lock().unwrap();
         drop(self.0.1.wait_while(hangs, |hangs| *hangs).unwrap());
+        std::thread::sleep(self.1);
     }
 
     fn file(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
@@ -148,14 +149,14 @@ fn wait_for<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
 }
 
 /// Starts three voters in this process. They run until it ends.
-fn start(home: &Path) -> Vec<Voter> {
+fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
     let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let voters: Vec<String> =
         (0..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let voters = voters.join(",");
     let start = |(id, port): (i32, &u16)| {
         let (dir, file) = (home.join(id.to_string()), home.join(format!("{id}.properties")));
-        let (disk, http) = (HangingDisk::default(), free_port());
+        let (disk, http) = (HangingDisk(Arc::default(), sync_takes), free_port());
         let text = format!(
             "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://127.0.0.1:{port}\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n\
@@ -173,9 +174,9 @@ fn start(home: &Path) -> Vec<Voter> {
             ignore_formatted: false,
             replaces_disk: false,
         };
-        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        format(&shared, &spec, 1_800_000_000_000, &mut Prng::new(id as u64))
-            .expect("an empty disk");
+        let (fast, shared): (Arc<dyn Disk>, Arc<dyn Disk>) =
+            (Arc::new(FileDisk), Arc::new(disk.clone()));
+        format(&fast, &spec, 1_800_000_000_000, &mut Prng::new(id as u64)).expect("an empty disk");
         std::thread::spawn(move || run_on(shared, &file, &[]));
         Voter { disk, port: *port, http }
     };
@@ -185,7 +186,7 @@ fn start(home: &Path) -> Vec<Voter> {
 #[test]
 fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path());
+    let voters = start(home.path(), Duration::ZERO);
     let old = wait_for("all know a leader", || {
         let known: Vec<usize> = voters.iter().filter_map(Voter::leader).collect();
         (known.len() == 3 && known.iter().all(|it| *it == known[0])).then(|| known[0])
@@ -216,4 +217,13 @@ fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
     wait_for("it follows the new leader", || {
         (voters[old].leader() == Some(new) && voters[old].get("/readyz")?.0 == 200).then_some(())
     });
+}
+
+/// One save of a vote takes longer than an election may take by the configuration.
+#[test]
+fn voters_with_slow_disks_elect_a_leader() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start(home.path(), Duration::from_millis(300));
+    let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|(code, _)| code == 200);
+    wait_for("a controller is ready", || voters.iter().any(is_ready).then_some(()));
 }

@@ -6,7 +6,8 @@
 //!
 //! * feature levels, which never go down.
 //! * the ISR of each partition. With an old ISR, a replica without acknowledged records could become the leader.
-//! * broker registrations, all fenced.
+//! * broker registrations. All are fenced, and the partitions are changed as fencing changes them.
+//! * the topics that brokers create for themselves.
 //!
 //! These numbers are raised:
 //!
@@ -15,15 +16,17 @@
 //! * leader epochs, so that no broker considers a partition's new leader outdated.
 //! * producer ids, so that none is allocated twice.
 
+mod consequences;
+mod image;
+
+pub use consequences::Consequences;
+
 use crate::time_target::end_at;
 use crate::{Backup, ClockFault, Replica, ShadowError, load_snapshot};
-use quorate_base::{Attempt, Epoch, NodeId, Offset, OffsetAndEpoch};
-use quorate_metadata::{Image, PartitionState, Str};
-use quorate_protocol::MetadataRecord;
-use quorate_protocol::features::record_version;
-use quorate_protocol::records::ProducerIdsRecord;
+use quorate_base::{Attempt, Epoch, NodeId, Offset, OffsetAndEpoch, Prng};
+use quorate_metadata::Image;
+use quorate_protocol::records::UserScramCredentialRecord;
 use quorate_storage::BOOTSTRAP_SNAPSHOT_ID;
-use std::collections::BTreeSet;
 
 /// The point in time to restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,6 +69,27 @@ impl CounterMargins {
     }
 }
 
+/// What the operator knows, and the backup does not.
+#[derive(Clone, Debug, Default)]
+pub struct Corrections {
+    /// Brokers that are gone, have a new disk, or fell behind after the end of the backup.
+    pub stale_brokers: Vec<NodeId>,
+    /// Credentials that replace those of the target. Their mechanisms must be valid.
+    pub credentials: Vec<UserScramCredentialRecord>,
+}
+
+impl Corrections {
+    /// Zero for none, and almost certainly another number for other ones. It becomes public, so no password is part of it.
+    fn number(&self) -> Offset {
+        let mix = |hash: u64, byte: &u8| Prng::new(hash ^ u64::from(*byte)).next_u64();
+        let brokers = self.stale_brokers.iter().map(|it| format!("broker {it}"));
+        let users =
+            self.credentials.iter().map(|it| format!("{} {}", it.mechanism, it.name.as_str()));
+        let hashes = brokers.chain(users).map(|it| it.as_bytes().iter().fold(0, mix));
+        (hashes.fold(0, u64::wrapping_add) % 1_000_000) as Offset
+    }
+}
+
 /// The restored metadata, and its consequences.
 #[derive(Clone, Debug)]
 pub struct RestoreResult {
@@ -79,33 +103,10 @@ pub struct RestoreResult {
     pub timestamp_ms: i64,
     /// The times around the target go backwards, so other targets are possible.
     pub clock_fault: Option<ClockFault>,
-    /// The records of the snapshot, each with its version.
-    pub records: Vec<(MetadataRecord, i16)>,
+    /// The content of the snapshot.
+    pub image: Image,
     /// The consequences for brokers and clients.
     pub consequences: Consequences,
-}
-
-/// The consequences of a restore for brokers and clients.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Consequences {
-    /// Topics that were deleted after the target. They return without data, because brokers have deleted it.
-    pub topics_back_empty: Vec<String>,
-    /// Topics that were created after the target. They are removed, and brokers rename their directories to `-stray`.
-    pub topics_gone: Vec<String>,
-    /// Partitions that were added after the target. They are removed.
-    pub partitions_gone: Vec<String>,
-    /// Topics that were deleted and created again with the same name. The older topic returns without data.
-    pub topics_replaced: Vec<String>,
-    /// The number of resources whose settings change back.
-    pub settings_changed: usize,
-    /// The number of ACLs, credentials, quotas and tokens that change back.
-    pub other_changes: usize,
-    /// Brokers that must be restarted to register again.
-    pub brokers: Vec<NodeId>,
-    /// The number of restored topics.
-    pub topics: usize,
-    /// The number of restored partitions.
-    pub partitions: usize,
 }
 
 /// The states at the target and at the backup's end.
@@ -173,183 +174,49 @@ pub fn find(backup: &Backup, target: Target) -> Result<RestorePoint, ShadowError
 }
 
 impl RestorePoint {
+    /// The metadata at the end of the backup.
+    pub fn newest(&self) -> &Image {
+        self.newest.image()
+    }
+
     /// Builds the new state. `None` if the quorum has no epochs left.
-    pub fn restore(&self, margins: CounterMargins) -> Option<RestoreResult> {
+    pub fn restore(
+        &self,
+        margins: CounterMargins,
+        corrections: &Corrections,
+    ) -> Option<RestoreResult> {
         let (then, now) = (self.target.image(), self.newest.image());
         let (target, backup_end) = (self.target.end(), self.newest.end());
+        let restored = image::build(then, now, margins, corrections);
         Some(RestoreResult {
-            id: snapshot_id(target, backup_end, margins)?,
+            id: snapshot_id(target, backup_end, margins, corrections)?,
             target,
             backup_end,
             clock_fault: self.clock_fault,
             timestamp_ms: self.target.timestamp_ms(),
-            records: records(then, now, margins),
-            consequences: consequences(then, now),
+            consequences: consequences::of(&restored, now),
+            image: restored.image,
         })
     }
 }
 
 /// The id of the new snapshot. Controllers treat two snapshots with the same id as the same, so the id depends on
-/// everything that determines the content: the attempt, the target, and the end of the backup, because each machine may
-/// have a different backup. A newer backup has a higher offset, and after that a newer target. So controllers that were
-/// restored differently agree on the newest snapshot.
+/// everything that determines the content: the attempt, the target, the corrections, and the end of the backup, because
+/// each machine may have a different backup. With the same arguments, a newer backup has a higher offset, so its log is
+/// never replaced by that of an older one.
 fn snapshot_id(
     target: OffsetAndEpoch,
     backup_end: OffsetAndEpoch,
     margins: CounterMargins,
+    corrections: &Corrections,
 ) -> Option<OffsetAndEpoch> {
-    let since_target = (backup_end.offset - target.offset).min(margins.offsets / 2);
-    // Limited, so that offsets do not double with each restore.
-    let of_backup = backup_end.offset % 1_000_000 * 1_000;
+    // A backup never reaches back beyond a restore, so offsets do not double with each one.
+    let since_target = backup_end.offset - target.offset;
     Some(OffsetAndEpoch {
-        offset: backup_end.offset + margins.offsets - since_target + of_backup,
+        offset: backup_end.offset + margins.offsets + since_target + corrections.number(),
         epoch: margins.attempt.epoch(backup_end.epoch, margins.epochs)?,
     })
 }
 
-fn records(then: &Image, now: &Image, margins: CounterMargins) -> Vec<(MetadataRecord, i16)> {
-    let version = now.metadata_version();
-    let mut out = Vec::new();
-    let mut push = |record: MetadataRecord| {
-        let record_version = record_version(&record, version);
-        out.push((record, record_version));
-    };
-    // Feature levels and registrations come from the end of the backup. They are first, as in every snapshot.
-    for (record, _) in now.to_records() {
-        match record {
-            MetadataRecord::FeatureLevel(_) => push(record),
-            MetadataRecord::RegisterBroker(mut broker) => {
-                broker.fenced = true;
-                broker.in_controlled_shutdown = false;
-                push(MetadataRecord::RegisterBroker(broker));
-            }
-            // Controllers register themselves when they start.
-            _ => {}
-        }
-    }
-    let supports_tokens = version.supports_delegation_tokens();
-    for (record, _) in then.to_records() {
-        match record {
-            MetadataRecord::FeatureLevel(_)
-            | MetadataRecord::RegisterBroker(_)
-            | MetadataRecord::RegisterController(_)
-            | MetadataRecord::ProducerIds(_) => {}
-            MetadataRecord::DelegationToken(_) if !supports_tokens => {}
-            MetadataRecord::Partition(partition) => {
-                let key = (partition.topic_id, partition.partition_id);
-                let old = then.topics.partition(key.0, key.1).expect("it is in this image");
-                let state = now.topics.partition(key.0, key.1).unwrap_or(old).to_state();
-                let state = raised(state, old.leader_epoch(), old.partition_epoch(), margins);
-                let raised = quorate_metadata::Partition::new(state);
-                let raised = raised.expect("replicas and directories are as they were");
-                push(raised.to_record(key.0, key.1, version));
-            }
-            other => push(other),
-        }
-    }
-    let next = now.producer_ids.next_producer_id().max(then.producer_ids.next_producer_id());
-    if let Some(next) = next {
-        push(MetadataRecord::ProducerIds(ProducerIdsRecord {
-            broker_id: -1,
-            broker_epoch: -1,
-            next_producer_id: next
-                .saturating_add(margins.producer_ids)
-                .max(margins.attempt.producer_id()),
-            ..Default::default()
-        }));
-    }
-    out
-}
-
-/// Removes the leader, because all brokers are fenced, and raises the epochs above all that a broker can have seen.
-fn raised(
-    mut state: PartitionState,
-    leader_epoch: i32,
-    partition_epoch: i32,
-    margins: CounterMargins,
-) -> PartitionState {
-    state.leader = None;
-    let raised = |one: i32, other: i32| {
-        let above = one.max(other).saturating_add(margins.leader_epochs);
-        above.max(margins.attempt.leader_epoch())
-    };
-    state.leader_epoch = raised(state.leader_epoch, leader_epoch);
-    state.partition_epoch = raised(state.partition_epoch, partition_epoch);
-    state
-}
-
-fn consequences(then: &Image, now: &Image) -> Consequences {
-    let mut out = Consequences {
-        topics: then.topics.topic_count(),
-        partitions: then.topics.partition_count(),
-        brokers: now.cluster.brokers().map(|it| it.id).collect(),
-        ..Consequences::default()
-    };
-    let mut replaced: BTreeSet<Str> = BTreeSet::new();
-    for topic in then.topics.iter_by_name() {
-        match now.topics.by_name(&topic.name) {
-            Some(other) if other.id == topic.id => {
-                if other.partition_count > topic.partition_count {
-                    let (from, to) = (topic.partition_count, other.partition_count - 1);
-                    out.partitions_gone
-                        .push(format!("{}-{from} to {}-{to}", topic.name, topic.name));
-                }
-            }
-            Some(_) => {
-                replaced.insert(topic.name.clone());
-                out.topics_replaced.push(topic.name.to_string());
-            }
-            None => out.topics_back_empty.push(topic.name.to_string()),
-        }
-    }
-    let gone = now.topics.iter_by_name().filter(|it| then.topics.by_id(it.id).is_none());
-    out.topics_gone =
-        gone.filter(|it| !replaced.contains(&it.name)).map(|it| it.name.to_string()).collect();
-    let diff = then.diff(now);
-    out.settings_changed = diff.configs().count();
-    out.other_changes = diff.acls().count()
-        + diff.scram().count()
-        + diff.client_quotas().count()
-        + diff.delegation_tokens().count();
-    out
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::compare::QuorumFacts;
-    use quorate_protocol::records::RegisterBrokerRecord;
-
-    fn replica(image: &Image, offset: Offset) -> Replica {
-        let end = OffsetAndEpoch { offset, epoch: 3 };
-        Replica::at(image.clone(), end, QuorumFacts::default(), 1_700_000_000_000)
-    }
-
-    /// Each machine may have a different backup, made at another time. All are restored to the same offset.
-    #[test]
-    fn snapshots_with_different_content_have_different_ids() {
-        let restored_at = |target: Replica, newest: Replica, seconds: i64| {
-            let point = RestorePoint { target, newest, clock_fault: None };
-            let margins = CounterMargins::of(Attempt::from_number(seconds));
-            point.restore(margins).expect("there are epochs left")
-        };
-        let then = Image::empty();
-        let mut now = then.clone();
-        now.apply(&RegisterBrokerRecord { broker_id: 7, ..Default::default() }.into())
-            .expect("applies");
-        let restore = |target: Replica, newest: Replica| restored_at(target, newest, 1_800_000_000);
-        let first = restore(replica(&then, 12), replica(&then, 16));
-        let second = restore(replica(&then, 12), replica(&now, 23));
-        assert_ne!(first.records, second.records);
-        assert!(first.id.offset < second.id.offset, "{} and {}", first.id, second.id);
-        let later_target = restore(replica(&then, 13), replica(&then, 16));
-        assert!(first.id.offset < later_target.id.offset);
-        // The first attempt restored too much.
-        let second_attempt = restored_at(replica(&then, 12), replica(&then, 16), 1_800_000_001);
-        assert!(later_target.id < second_attempt.id, "{} {}", later_target.id, second_attempt.id);
-        let margin = quorate_base::RESTORE_OFFSET_MARGIN;
-        assert!(
-            [&first, &second].iter().all(|it| it.id.offset > it.backup_end.offset + margin / 2)
-        );
-    }
-}
+mod tests;

@@ -133,7 +133,8 @@ pub enum StorageError {
     },
     /// The directory belongs to another node.
     #[error(
-        "{} belongs to node {found}, but node.id is {expected}; check log.dirs and node.id",
+        "{} belongs to node {found}, but node.id is {expected}; check log.dirs and node.id. If disks were swapped, give each \
+         one back to its node. Do not edit meta.properties: the votes and the log in it are those of node {found}",
         dir.display()
     )]
     WrongNode {
@@ -144,12 +145,12 @@ pub enum StorageError {
         /// The node id in `meta.properties`.
         found: NodeId,
     },
-    /// A copy of another node's directory, with an edited `meta.properties`.
+    /// Another node's directory, or a copy of it, with an edited `meta.properties`.
     #[error(
-        "{} is a copy of the directory of node {voter}, which has voted here, but its meta.properties names node \
-         {node_id}. Nothing was changed. Node {node_id} may have acknowledged records that this copy lacks, and they would \
-         be lost. Move the directory away. If node {node_id} has lost its disk, run `quorate quorum replace-controller \
-         --config FILE`", dir.display()
+        "{} is the directory of node {voter}, which has voted here, but its meta.properties names node {node_id}. Nothing was \
+         changed. Node {node_id} may have acknowledged records that this directory lacks. If disks were swapped, write \
+         node.id={voter} into that file again, and give each disk back to its node: nothing is lost then. If this is a copy, and \
+         node {node_id} has lost its disk, run `quorate quorum replace-controller --config FILE`", dir.display()
     )]
     CopyOfNode {
         /// The directory.

@@ -63,5 +63,5 @@ pub use snapshot_reader::SnapshotReader;
 pub use snapshot_writer::{SnapshotBatches, SnapshotWriter};
 pub use vote::{
     ElectionState, QUORUM_STATE, QuorumStateVersion, VOTE, VoteStore, parse_quorum_state,
-    parse_vote, quorum_state_text,
+    parse_vote, quorum_state_text, vote_owner,
 };

@@ -253,7 +253,8 @@ fn vote_text(state: &ElectionState, node_id: Option<NodeId>) -> String {
 }
 
 /// The node that wrote this `quorate.vote`, if it says so.
-fn vote_owner(text: &str) -> Option<NodeId> {
+/// The node that wrote this text of `quorate.vote`, if the text names it.
+pub fn vote_owner(text: &str) -> Option<NodeId> {
     int(&serde_json::from_str(text).ok()?, "nodeId").ok().map(NodeId)
 }
 

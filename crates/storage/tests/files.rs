@@ -199,6 +199,8 @@ fn copy_of_another_nodes_directory_is_rejected() {
         matches!(error, StorageError::CopyOfNode { node_id: NodeId(3), voter: NodeId(1), .. }),
         "{error}"
     );
+    // It may be the original, and moving two swapped disks away would cost the majority.
+    assert!(error.to_string().contains("write node.id=1 into that file again"), "{error}");
     assert_eq!(error.exit_code(), 3);
 }
 

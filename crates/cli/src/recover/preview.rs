@@ -138,8 +138,30 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
              partitions raised to {} or more, producer ids from {} on",
             raise.partitions, raise.lowest_epoch, raise.next_producer_id
         )?;
+        write_stale(out, plan)?;
     }
     Ok(())
+}
+
+fn write_stale(out: &mut String, plan: &Plan) -> std::fmt::Result {
+    let stale = &plan.stale_brokers;
+    let Some(kept) = &plan.source().inspection.log.image else { return Ok(()) };
+    if stale.is_empty() {
+        return writeln!(
+            out,
+            "  leaders and in-sync replicas stay as in the kept log. If a broker fell behind or lost its disk after its end, name it \
+             with --stale-brokers: it could lead, and the others would delete what it lacks"
+        );
+    }
+    writeln!(out, "  the brokers {stale:?} leave the in-sync replicas")?;
+    let topics = &kept.image.topics;
+    let without_copy = topics.iter_by_name().flat_map(|topic| {
+        let found =
+            topics.partitions(topic.id).filter(|(_, it)| !it.to_state().remove_stale(stale));
+        found.map(|(index, _)| format!("{}-{index}", topic.name))
+    });
+    let without_copy: Vec<String> = without_copy.collect();
+    write!(out, "{}", crate::stale_brokers::without_copy(&without_copy))
 }
 
 /// An old copy of a disk shows here.
@@ -231,7 +253,7 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
     let mut steps = Vec::new();
     if voters.iter().any(|it| quorate_config::combined::broker_id(it.key.id).is_some()) {
         steps.push(
-            "Combined nodes start their brokers at once, and the wrong order of brokers can lose records. Run `quorate split-config` \
+            "Combined nodes start their brokers at once, and a stale broker can lose records. Run `quorate split-config` \
              there, and start only the controllers for now. A broker's copy of the metadata log may be the longest: it should be \
              among the directories of this command.".to_owned(),
         );

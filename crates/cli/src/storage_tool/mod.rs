@@ -4,7 +4,7 @@ mod existing;
 mod format;
 mod levels;
 mod lost_properties;
-mod scram;
+pub mod scram;
 
 pub use format::{format_to_join, initial_voters};
 

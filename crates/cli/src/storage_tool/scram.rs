@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use hmac::digest::KeyInit;
 use hmac::{Hmac, Mac};
+use quorate_metadata::{ScramCredential, ScramMechanism};
 use quorate_protocol::records::UserScramCredentialRecord;
 use sha2::{Digest, Sha256, Sha512};
 
@@ -145,6 +146,21 @@ pub fn credential(
         iterations: i32::try_from(iterations).expect("bounded above"),
         ..Default::default()
     })
+}
+
+/// Whether this password logs in with that credential.
+pub fn is_password(
+    mechanism: ScramMechanism,
+    password: &str,
+    credential: &ScramCredential,
+) -> bool {
+    let mechanism = match mechanism {
+        ScramMechanism::Sha256 => Mechanism::Sha256,
+        ScramMechanism::Sha512 => Mechanism::Sha512,
+    };
+    let iterations = u32::try_from(credential.iterations).unwrap_or(0).min(*ITERATIONS.end());
+    let salted = mechanism.salted_password(password, &credential.salt, iterations);
+    mechanism.hash(&mechanism.hmac(&salted, &[b"Client Key"])) == credential.stored_key
 }
 
 /// `key=value` separated by commas; a value may stand in double quotes and then hold commas.

@@ -3,7 +3,9 @@
 use crate::history::changes::{different, quota_key};
 use crate::output::printable;
 use quorate_base::{NodeId, Uuid};
-use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Partition, StandardAcl, Str};
+use quorate_metadata::{
+    ConfigResource, ConfigResourceKind, Image, Partition, StandardAcl, Str, may_delete_records,
+};
 use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -296,11 +298,7 @@ impl Plan {
             let maps = (it.old, it.new, images.now.configs.get(resource));
             let restored =
                 self.entries(maps, |name| format!("{name} of {}", resource_name(resource)), shown);
-            self.changes_retention |= restored.iter().any(|(name, _)| {
-                name.contains("retention.")
-                    || name.starts_with("remote.")
-                    || name.ends_with("cleanup.policy")
-            });
+            self.changes_retention |= restored.iter().any(|(name, _)| may_delete_records(name));
             self.changes_durability |= restored.iter().any(|(name, _)| {
                 ["unclean.leader.election.enable", "min.insync.replicas"].contains(&name.as_str())
             });

@@ -6,7 +6,7 @@
 //! brokers would take one producer's records for duplicates of another's, and drop them.
 
 use bytes::Bytes;
-use quorate_base::Attempt;
+use quorate_base::{Attempt, NodeId};
 use quorate_metadata::{Image, Partition, PartitionState};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::features::record_version;
@@ -45,6 +45,7 @@ impl CounterBumps {
 pub(super) fn raise(
     image: &Image,
     bumps: CounterBumps,
+    stale_brokers: &[NodeId],
     in_transaction: bool,
 ) -> (Vec<Bytes>, Image) {
     let version = image.metadata_version();
@@ -64,7 +65,9 @@ pub(super) fn raise(
     };
     for topic in image.topics.iter_by_name() {
         for (index, partition) in image.topics.partitions(topic.id) {
-            let raised = Partition::new(raised(partition.to_state(), bumps.lowest_epoch));
+            let mut state = partition.to_state();
+            state.remove_stale(stale_brokers);
+            let raised = Partition::new(raised(state, bumps.lowest_epoch));
             let raised = raised.expect("replicas and directories are as they were");
             push(raised.to_record(topic.id, index, version));
         }

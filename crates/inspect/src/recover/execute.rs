@@ -185,7 +185,8 @@ impl Continuation {
         let in_transaction =
             kept.findings.iter().any(|it| matches!(it.kind, Kind::OpenTransaction { .. }));
         let raised = kept.log.image.as_ref().zip(plan.raise());
-        let raised = raised.map(|(it, bumps)| raise(&it.image, bumps, in_transaction));
+        let raised =
+            raised.map(|(it, bumps)| raise(&it.image, bumps, &plan.stale_brokers, in_transaction));
         let mut end = plan.end.offset;
         let mut batches = vec![encode_control_batch(end, plan.epoch, now_ms, &control)];
         end += control.len() as Offset;

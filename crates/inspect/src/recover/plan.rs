@@ -39,6 +39,8 @@ pub struct Request {
     pub endpoints: Vec<EndpointChange>,
     /// Continue even if the directories are a majority. They may be older copies of the voters' disks.
     pub ignore_majority: bool,
+    /// Brokers that lack records, although the kept log may count them as in sync.
+    pub stale_brokers: Vec<NodeId>,
     /// This attempt. Its numbers are higher than those of earlier ones.
     pub attempt: Attempt,
 }
@@ -133,6 +135,8 @@ pub struct Plan {
     pub epoch: Epoch,
     /// See [`Request::attempt`].
     pub attempt: Attempt,
+    /// See [`Request::stale_brokers`].
+    pub stale_brokers: Vec<NodeId>,
     /// The end of the kept log.
     pub end: OffsetAndEpoch,
     /// The parts of the kept directory that are left out because they are damaged.
@@ -233,6 +237,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
         old_addresses: addresses(kept),
         epoch: new_epoch(&candidates, request.attempt)?,
         attempt: request.attempt,
+        stale_brokers: request.stale_brokers.clone(),
         end: kept.log_end(),
         skipped_files: skipped_files(kept),
         undoes,
@@ -267,6 +272,14 @@ fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
                 first.cluster_id,
                 directory.display(),
                 meta.cluster_id
+            )));
+        }
+        if let Some(owner) = found.other_owner() {
+            return Err(PlanError::Wrong(format!(
+                "{} is the directory of node {owner}, but its meta.properties names node {}. Write node.id={owner} there again. If \
+                 disks were swapped, give each one back to its node and start them: nothing has to be recovered",
+                directory.display(),
+                meta.node_id
             )));
         }
         let key = ReplicaKey { id: meta.node_id, directory_id: meta.directory_id };

@@ -245,12 +245,13 @@ impl Core {
 
     /// Executes actions in order. Stops at the first one that ends the node.
     fn execute(&mut self, actions: &mut Vec<Action>) -> Option<NodeExit> {
+        let mut save_took = None;
         for action in actions.drain(..) {
             match action {
                 Action::PersistElectionState(state) => {
-                    let waiting = self.meter.waits_for_disk();
+                    let (waiting, began) = (self.meter.waits_for_disk(), Instant::now());
                     match self.tools.votes.save(state, VIEW_INTERVAL, waiting) {
-                        Ok(Ok(())) => {}
+                        Ok(Ok(())) => save_took = Some(began.elapsed()),
                         Ok(Err(error)) => {
                             tracing::error!(
                                 "stopping: cannot save the epoch and vote to disk: {error}"
@@ -328,7 +329,10 @@ impl Core {
                 }
             }
         }
-        None
+        // Before any timeout, because deadlines may have passed during the save.
+        let saved = Event::ElectionStateSaved { took: save_took? };
+        self.node.step(self.tools.clock.now(), saved, actions);
+        self.execute(actions)
     }
 
     /// Sends the response, unless the client has disconnected.

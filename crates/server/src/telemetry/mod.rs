@@ -177,7 +177,7 @@ impl EventKind {
             Event::PeerAnswered { .. }
             | Event::PeerDown { .. }
             | Event::BrokerProcessDead { .. } => EventKind::Peer,
-            Event::Persisted { .. } => EventKind::Persisted,
+            Event::Persisted { .. } | Event::ElectionStateSaved { .. } => EventKind::Persisted,
             Event::LogRead { .. } => EventKind::LogRead,
             Event::HeartbeatsQueued { .. } | Event::Timeout => EventKind::Timeout,
             Event::TransferLeader { .. } | Event::Shutdown => EventKind::Order,

@@ -223,7 +223,7 @@ fn prepare(
     let Some(meta) = &local.meta else { return format("is not formatted") };
     if meta.node_id != id {
         return Err(refused(format!(
-            "{dir} belongs to node {}, but node.id is {id}; check log.dirs and node.id",
+            "{dir} belongs to node {}, but node.id is {id}; check log.dirs and node.id. Do not edit meta.properties",
             meta.node_id
         )));
     }
@@ -244,6 +244,9 @@ fn prepare(
     let is_known = !view.is_static() && view.voters.values().any(is_known);
     let keep = || Ok((!is_known).then_some(Preparation::Keep));
     let Some(found) = &local.log else { return keep() };
+    if let Some(owner) = found.other_owner() {
+        return format(&format!("is the directory of node {owner}, or a copy of it"));
+    }
     if found.log_end().offset < found.committed_end() {
         return format(&format!(
             "is damaged: its log can be read up to offset {}, but records up to {} are committed",

@@ -1,0 +1,115 @@
+//! What `quorate restore` says about the restored state.
+
+use crate::stale_brokers;
+use quorate_base::utc_text;
+use quorate_shadow::restore::{Consequences, RestoreResult};
+
+/// Names shown of a kind.
+const NAMED: usize = 20;
+
+/// What is restored, what brokers and clients will notice, and what can lose records.
+pub fn text(restored: &RestoreResult) -> String {
+    let it = &restored.consequences;
+    let mut out = format!(
+        "metadata as of {} (last record at {}), out of a backup up to {}\n\
+         {} topics with {} partitions\n\
+         written as a snapshot at {}: behind anything that brokers and old controllers have seen\n\n",
+        restored.target,
+        utc_text(restored.timestamp_ms),
+        restored.backup_end,
+        it.topics,
+        it.partitions,
+        restored.id
+    );
+    out += "STOP ALL BROKERS before the restored quorum starts: one that runs on would delete the data of \
+            topics that it no longer finds.\n\nwhat brokers and clients will notice\n";
+    out += &changes(it);
+    let waits_for = match restored.image.features.elr_enabled() {
+        true => {
+            "an in-sync replica is back that had shut down cleanly, or until all of them are back. With \
+                 min.insync.replicas=1, it waits for the broker that led it last"
+        }
+        false => "the broker that led it last is back",
+    };
+    out += &format!(
+        "* brokers {:?} are registered and fenced: each registers with a new epoch when it starts, and is \
+         unfenced\n\
+         * a partition has no leader until {waits_for}. If a broker is gone or has a new disk, name it with --stale-brokers\n\
+         * leader epochs are raised, so consumers and followers see a new leader\n\
+         * producer ids start behind those in use; transactions and idempotent producers go on\n\
+         * feature levels are those of the backup's end: they never go down\n\
+         * old controllers must not start again: their cluster id and voters may look alike, but their log \
+         is another\n",
+        it.brokers
+    );
+    out + &warnings(it)
+}
+
+fn changes(it: &Consequences) -> String {
+    let lists = [
+        (
+            "topic(s) created since are gone; brokers set their partitions' directories aside as strays (named ...-stray) when \
+             they start",
+            &it.topics_gone,
+        ),
+        (
+            "topic(s) deleted since are back, and empty: brokers have deleted their data",
+            &it.topics_back_empty,
+        ),
+        (
+            "topic(s) deleted and created anew since: the older one is back, and empty; the newer one's directories become strays",
+            &it.topics_replaced,
+        ),
+        ("topic(s) had partitions added since, which are gone", &it.partitions_gone),
+        (
+            "setting(s) of brokers go back; a broker does not start if they name a file or password that was replaced",
+            &it.broker_settings,
+        ),
+        ("other setting(s) go back", &it.other_settings),
+        (
+            "user(s) created since cannot log in; keep those of brokers and administrators with --add-scram",
+            &it.users_gone,
+        ),
+        ("user(s) get an earlier password back, or that of --add-scram", &it.passwords_changed),
+        ("user(s) deleted since can log in again", &it.users_back),
+        (
+            "principal(s) get their earlier ACLs back; brokers need ClusterAction",
+            &it.principals_changed,
+        ),
+    ];
+    let mut out = String::new();
+    for (what, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
+        let shown = names[..names.len().min(NAMED)].join(", ");
+        let more = if names.len() > NAMED { ", ..." } else { "" };
+        out += &format!("* {} {what}: {shown}{more}\n", names.len());
+    }
+    let counts = [
+        (it.tokens_back, "delegation token(s) removed since are valid again, until they expire"),
+        (it.other_changes, "quota(s) and token(s) go back"),
+    ];
+    for (count, what) in counts.into_iter().filter(|(count, _)| *count > 0) {
+        out += &format!("* {count} {what}\n");
+    }
+    out
+}
+
+fn warnings(it: &Consequences) -> String {
+    let mut out = stale_brokers::without_copy(&it.partitions_without_copy);
+    if !it.running_brokers.is_empty() {
+        out += &format!(
+            "WARNING: the brokers {:?} were running at the end of the backup. If one fell behind after that, or stopped while others \
+             accepted records, it may lead, and the others delete what it lacks. Name it with --stale-brokers. If the old quorum still \
+             works, stop the brokers and continue the backup first\n",
+            it.running_brokers
+        );
+    }
+    if !it.deleting_settings.is_empty() {
+        // All are shown: each one may cost records.
+        out += &format!(
+            "WARNING: with these settings, brokers may DELETE RECORDS as soon as they start. To keep a newer value, start the \
+             controllers, and set it with kafka-configs.sh --bootstrap-controller before you start a broker:\n  {}\n",
+            it.deleting_settings.join("\n  ")
+        );
+    }
+    out
+}

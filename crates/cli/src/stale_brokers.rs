@@ -1,0 +1,49 @@
+//! `--stale-brokers` of `restore` and `recover`: brokers that the metadata counts as in sync, and that are not.
+
+use crate::args::{Parsed, repeated};
+use crate::failure::Failure;
+use clap::Arg;
+use quorate_base::NodeId;
+use quorate_metadata::Image;
+use std::collections::BTreeSet;
+
+/// How many partitions are shown.
+const NAMED: usize = 20;
+
+/// Describes the option.
+pub fn option() -> Arg {
+    repeated(
+        "stale-brokers",
+        "ID,...",
+        "Brokers that are gone, have a new disk, or fell behind after the last record: other in-sync replicas lead instead",
+    )
+}
+
+/// The ids, in ascending order.
+pub fn parse(parsed: &Parsed) -> Result<Vec<NodeId>, Failure> {
+    let ids = parsed.values("stale-brokers").flat_map(|list| list.split(','));
+    let ids: Option<BTreeSet<NodeId>> = ids.map(|id| id.trim().parse().ok()).collect();
+    ids.map(Vec::from_iter).ok_or_else(|| Failure::usage("--stale-brokers takes broker ids: 11,12"))
+}
+
+/// A mistyped id would leave the stale broker in sync.
+pub fn check(ids: &[NodeId], image: &Image) -> Result<(), Failure> {
+    let Some(id) = image.unknown_broker(ids) else { return Ok(()) };
+    let known: Vec<NodeId> = image.cluster.brokers().map(|it| it.id).collect();
+    Err(Failure::usage(format!("--stale-brokers: the metadata has no broker {id}, only {known:?}")))
+}
+
+/// A line about the partitions that still depend on a stale broker. Empty if there are none.
+pub fn without_copy(partitions: &[String]) -> String {
+    if partitions.is_empty() {
+        return String::new();
+    }
+    format!(
+        "WARNING: only stale or removed brokers are known to be in sync for {} partition(s): {}{}. Such a broker leads them if it \
+         starts, and the others delete what it lacks. Before you start it, elect other leaders with kafka-leader-election.sh \
+         --election-type unclean\n",
+        partitions.len(),
+        partitions[..partitions.len().min(NAMED)].join(", "),
+        if partitions.len() > NAMED { ", ..." } else { "" }
+    )
+}

@@ -1,0 +1,155 @@
+//! `restore` and `recover` start from older metadata. The controllers' files and the brokers' disks are not older.
+
+use crate::support::running::{self, AUTHORIZER, Running};
+use crate::support::three::three;
+use crate::support::{Answer, DEADLINE, Node, free_ports, http_get, quorate, wait_for};
+use quorate_base::{NodeId, Uuid};
+use quorate_client::{LiveImage, LiveOptions, Options};
+use quorate_testkit::{SimulatedBroker, free_port};
+use std::fs;
+use std::net::TcpListener;
+
+fn await_ready(running: &Running) {
+    wait_for("it is ready", || {
+        http_get(running.http, "/readyz", DEADLINE).filter(|it| it.0 == 200)
+    });
+}
+
+fn backup(running: &Running) -> String {
+    let to = running.node.dir().with_file_name("backup").display().to_string();
+    says(quorate(&["backup", "-b", &running.address, "--to", &to, "--once"]), 0, "");
+    to
+}
+
+#[track_caller]
+fn says(answer: Answer, exit_code: i32, text: &str) {
+    let has_text = answer.out.contains(text) || answer.err.contains(text);
+    assert!(answer.exit_code == exit_code && has_text, "not {exit_code} and {text:?}: {answer:?}");
+}
+
+#[test]
+fn restore_does_not_lock_the_controllers_out() {
+    let format = ["--standalone", "--add-scram", "SCRAM-SHA-256=[name=first,password=old]"];
+    let old = running::start(Node::dynamic(1), &format, free_port(), &[]);
+    await_ready(&old);
+    let from = backup(&old);
+    let _files = old.stop();
+
+    let ports = free_ports(2);
+    let voters = format!("1@127.0.0.1:{},2@127.0.0.1:{}", ports[0], ports[1]);
+    let controller = |id, user: &str, more: &str| {
+        let node = Node::voter(id, &voters);
+        let settings = format!(
+            "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
+             sasl.mechanism.controller.protocol=SCRAM-SHA-256\nlistener.name.controller.scram-sha-256.sasl.jaas.config=\
+             org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{user}\" password=\"new\";\n{more}\n"
+        );
+        fs::write(node.file(), fs::read_to_string(node.file()).unwrap() + &settings).unwrap();
+        node
+    };
+    let restore = |node: &Node, more: &[&str]| {
+        let all = [
+            "restore",
+            "--from",
+            &from,
+            "-c",
+            &node.file(),
+            "--attempt",
+            "1790000000",
+            "--no-probe",
+        ];
+        quorate(&[&all[..], more].concat())
+    };
+    let add = ["--add-scram", "SCRAM-SHA-256=[name=second,password=new]"];
+    says(restore(&controller(1, "first", ""), &[]), 3, "has another password");
+    says(restore(&controller(1, "second", AUTHORIZER), &add), 3, "Add User:second to super.users");
+    let nodes = [1, 2].map(|id| controller(id, "second", ""));
+    says(restore(&nodes[0], &["--dry-run"]), 0, "has no credential");
+    says(restore(&nodes[0], &[]), 3, "--add-scram");
+    assert!(!nodes[0].dir().exists());
+
+    let snapshots = nodes.each_ref().map(|node| {
+        says(restore(node, &add), 0, "restored into");
+        let files = fs::read_dir(node.dir().join("__cluster_metadata-0")).unwrap();
+        let mut files = files.map(|it| it.unwrap().path());
+        fs::read(files.find(|it| it.extension().is_some_and(|it| it == "checkpoint")).unwrap())
+            .unwrap()
+    });
+    assert_eq!(snapshots[0], snapshots[1]);
+    let start = |(node, port)| running::spawn(node, format!("127.0.0.1:{port}"));
+    let quorum: Vec<Running> = nodes.into_iter().zip(ports).map(start).collect();
+    quorum.iter().for_each(await_ready);
+}
+
+/// Broker 11 leads at the end of the log, and falls behind after it. It returns first, then the other one.
+#[test]
+fn stale_broker_does_not_lead_after_restore_or_recovery() {
+    for is_restore in [true, false] {
+        let old = running::alone(&["broker.session.timeout.ms=600000"]);
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let _brokers = [old.broker(11, port), old.broker(12, port)];
+        old.create("t", &[11, 12]);
+        let (from, address) = (backup(&old), old.address.clone());
+        let (node, _) = old.stop();
+        let (file, dir) = (node.file(), node.dir().display().to_string());
+        let restore = ["restore", "--from", &from, "-c", &file, "--standalone"];
+        let recover = ["recover", &dir, "--ignore-majority", "--accept-loss", "--execute"];
+        let command = if is_restore { &restore[..] } else { &recover[..] };
+        let run = |stale| quorate(&[command, &["--stale-brokers", stale]].concat());
+        if is_restore {
+            fs::remove_dir_all(node.dir()).unwrap();
+        }
+        says(run("13"), 2, "has no broker 13");
+        says(
+            run("11"),
+            0,
+            if is_restore {
+                "seem to be running: 11 at"
+            } else {
+                "[11] leave the in-sync replicas"
+            },
+        );
+
+        // The sessions of a recovered quorum must end before the brokers can register.
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("=600000", "=2000")).unwrap();
+        let new = running::spawn(node, address);
+        await_ready(&new);
+        let mut brokers = [11, 12].map(|id| {
+            let (start, disk) =
+                (Uuid::from_u128(2_000 + id as u128), Uuid::from_u128(1_000 + id as u128));
+            wait_for("it registers", || {
+                SimulatedBroker::register(&new.address, "cluster-A", id, start, disk).ok()
+            })
+        });
+        let mut live =
+            LiveImage::new(LiveOptions::anonymous(vec![new.address.clone()], Options::default()));
+        let leader = wait_for("the partition has a leader", || {
+            brokers.iter_mut().for_each(|it| drop(it.heartbeat()));
+            live.catch_up(DEADLINE).ok()?;
+            let topics = &live.image().topics;
+            topics.partition(topics.by_name("t")?.id, 0)?.leader()
+        });
+        assert_eq!(leader, NodeId(12));
+    }
+}
+
+/// The server refuses such a directory, and names this command.
+#[test]
+fn copy_with_edited_node_id_is_replaced() {
+    let controllers = three("quorate.audit.min.free.bytes=0");
+    let _servers = [controllers[0].start(), controllers[1].start()];
+    let last = controllers[2].start();
+    controllers.iter().for_each(|it| it.await_ready());
+    last.signal("TERM");
+    last.end();
+    // This is what differs in a copy of node 2's directory, once `meta.properties` is edited.
+    let (node, vote) = (&controllers[2].node, controllers[2].node.dir().join("quorate.vote"));
+    fs::write(&vote, fs::read_to_string(&vote).unwrap().replace("\"nodeId\":3", "\"nodeId\":2"))
+        .unwrap();
+    // The other two may be electing a leader.
+    let replace = ["quorum", "replace-controller", "-c", &node.file(), "--dry-run"];
+    let answer =
+        wait_for("it finds the quorum", || Some(quorate(&replace)).filter(|it| it.exit_code == 0));
+    says(answer, 0, "is the directory of node 2");
+}

@@ -1,0 +1,61 @@
+//! Elections on slow disks. The candidate and each voter save their state before they continue, and so do the new leader and
+//! its followers. If that takes longer than the configured timeouts, every election would fail, so deadlines grow with it.
+
+use crate::raft::Raft;
+use crate::role::RoleState;
+use quorate_base::{Offset, Time};
+use std::time::Duration;
+
+/// The longest extension of a deadline.
+const EXTRA_MAX: Duration = Duration::from_secs(30);
+/// A voter saves twice before it responds. The third time is a margin.
+const SAVES_PER_RESPONSE: u32 = 3;
+/// So many elections may fail for other reasons, such as split votes.
+const USUAL_ELECTIONS: u32 = 2;
+
+/// What this replica knows about the speed of the voters' disks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SlowDisks {
+    /// How long the last save took, if that was slow.
+    pub slow_save: Option<Duration>,
+    /// The elections that this replica has started since the high watermark was `committed`.
+    elections: u32,
+    committed: Option<Offset>,
+}
+
+impl Raft {
+    /// The deadline of the current role was set before the save, and the other voters may be as slow. A replica with a fast
+    /// disk only notices that its elections lead to no commit.
+    pub(crate) fn election_state_saved(&mut self, now: Time, took: Duration) {
+        let (election, fetch) = (self.config.election_timeout, self.config.fetch_timeout);
+        let disks = &mut self.slow_disks;
+        disks.slow_save = Some(took).filter(|it| *it > election / 4);
+        if std::mem::replace(&mut disks.committed, self.high_watermark) != self.high_watermark {
+            disks.elections = 0;
+        }
+        let failed = match self.role {
+            RoleState::Candidate(_) => {
+                disks.elections = disks.elections.saturating_add(1);
+                disks.elections.saturating_sub(USUAL_ELECTIONS)
+            }
+            RoleState::Leader(_) => disks.elections.saturating_sub(USUAL_ELECTIONS),
+            _ => 0,
+        };
+        let for_others = election.saturating_mul((1 << failed.min(16)) - 1);
+        let for_own = disks.slow_save.unwrap_or_default().saturating_mul(SAVES_PER_RESPONSE);
+        let extra = for_own.max(for_others).min(EXTRA_MAX);
+        if extra.is_zero() {
+            return;
+        }
+        // Candidates must also be further apart than a save takes.
+        let end_of_election = now + self.election_timeout() + extra + self.jitter(extra);
+        let (deadline, at_least) = match &mut self.role {
+            RoleState::Unattached(state) => (&mut state.election_deadline, end_of_election),
+            RoleState::Candidate(state) => (&mut state.deadline, end_of_election),
+            RoleState::Follower(state) => (&mut state.fetch_deadline, now + fetch + extra),
+            RoleState::Leader(state) => (&mut state.check_quorum_at, now + fetch * 2 + extra),
+            RoleState::Prospective(_) | RoleState::Resigned(_) => return,
+        };
+        *deadline = at_least.max(*deadline);
+    }
+}
