@@ -58,12 +58,26 @@ impl AsyncConnection {
         request: &AnyRequest,
         timeout: Duration,
     ) -> Result<AnyResponse, ClientError> {
+        self.send_and_watch(request, timeout, || ()).await
+    }
+
+    /// Like [`AsyncConnection::send`]. Calls `arriving` whenever bytes have arrived, and the response is not complete yet.
+    pub async fn send_and_watch(
+        &mut self,
+        request: &AnyRequest,
+        timeout: Duration,
+        mut arriving: impl FnMut(),
+    ) -> Result<AnyResponse, ClientError> {
         self.session.set_request_timeout(timeout);
         self.session.send(request, None, Instant::now())?;
         self.flush().await?;
+        let mut has_begun = false;
         loop {
             if let Some(response) = self.session.take_response() {
                 return response;
+            }
+            if std::mem::replace(&mut has_begun, true) {
+                arriving();
             }
             self.receive().await?;
         }

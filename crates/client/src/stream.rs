@@ -22,20 +22,13 @@ impl Stream {
     /// [`GREETING_TIMEOUT`].
     pub fn dial(address: &str, options: &Options) -> Result<TcpStream, ClientError> {
         let fault = |source| ClientError::Connect { address: address.to_owned(), source };
-        let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
         let greeting = options.request_timeout.min(GREETING_TIMEOUT);
-        for resolved in look_up(address, greeting).map_err(fault)? {
-            match TcpStream::connect_timeout(&resolved, options.connect_timeout) {
-                Ok(socket) => {
-                    socket.set_nodelay(true).map_err(fault)?;
-                    socket.set_read_timeout(Some(greeting)).map_err(fault)?;
-                    socket.set_write_timeout(Some(greeting)).map_err(fault)?;
-                    return Ok(socket);
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(fault(last))
+        let addresses = look_up(address, greeting).map_err(fault)?;
+        let socket = connect_to_any(&addresses, options.connect_timeout).map_err(fault)?;
+        socket.set_nodelay(true).map_err(fault)?;
+        socket.set_read_timeout(Some(greeting)).map_err(fault)?;
+        socket.set_write_timeout(Some(greeting)).map_err(fault)?;
+        Ok(socket)
     }
 
     /// Does the TLS handshake. The certificate must be for the name in `address`.
@@ -102,6 +95,36 @@ impl Read for Stream {
             Stream::Tls(stream) => stream.read(buffer),
         }
     }
+}
+
+/// How long a host's address may be silent before the next one is tried as well.
+pub const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+
+/// The first connection that is accepted. An address that drops all packets must not use up the caller's time.
+fn connect_to_any(addresses: &[SocketAddr], timeout: Duration) -> io::Result<TcpStream> {
+    if let [only] = addresses {
+        return TcpStream::connect_timeout(only, timeout);
+    }
+    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    let (ended, results) = channel();
+    for address in addresses.iter().copied() {
+        let ended = ended.clone();
+        std::thread::Builder::new()
+            .spawn(move || ended.send(TcpStream::connect_timeout(&address, timeout)).is_ok())?;
+        match results.recv_timeout(NEXT_ADDRESS_AFTER) {
+            Ok(Ok(socket)) => return Ok(socket),
+            Ok(Err(error)) => last = error,
+            Err(_) => {}
+        }
+    }
+    drop(ended);
+    for result in results {
+        match result {
+            Ok(socket) => return Ok(socket),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
 }
 
 /// The addresses of `host:port`. A DNS lookup cannot be canceled, so it runs on a separate thread, which may be

@@ -382,3 +382,27 @@ fn number_of_added_and_moved_replicas_is_limited() {
     };
     assert_eq!([501, 50].map(&mut reassign), ["POLICY_VIOLATION", "NONE"]);
 }
+
+/// Each value is parsed, also if nothing is written.
+#[test]
+fn settings_of_new_topics_are_limited() {
+    let config = create_topics_request::CreatableTopicConfig {
+        name: "retention.ms".into(),
+        value: Some(",".repeat(32_000).into()),
+        ..Default::default()
+    };
+    let topic = |it| CreatableTopic {
+        name: format!("t{it}").into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs: vec![config.clone()],
+        ..Default::default()
+    };
+    for (count, error) in [(2, "INVALID_CONFIG"), (140, "POLICY_VIOLATION")] {
+        let topics = (0..count).map(topic).collect();
+        let request = CreateTopicsRequest { topics, validate_only: true, ..Default::default() };
+        let (response, _) =
+            Desk::at(30).decide(|env, draft, context| create_topics(env, draft, context, &request));
+        assert_eq!(name(response.topics[0].error_code), error);
+    }
+}

@@ -146,6 +146,9 @@ impl Node {
             Event::ElectionStateSaved { took } => {
                 self.step_raft(now, RaftEvent::ElectionStateSaved { took })
             }
+            Event::ResponseArriving { rpc } => {
+                self.step_raft(now, RaftEvent::ResponseArriving { rpc: quorate_raft::RpcId(rpc) })
+            }
             Event::PeerDown { node } => self.step_raft(now, RaftEvent::PeerDown { node }),
             Event::BrokerProcessDead { broker, epoch, silent_since } => {
                 let event = ControllerEvent::BrokerProcessDead { broker, epoch, silent_since };

@@ -91,6 +91,11 @@ pub enum Event {
         /// Its id.
         id: OffsetAndEpoch,
     },
+    /// A part of a large response has arrived. Only a hint: the peer is alive.
+    ResponseArriving {
+        /// The request.
+        rpc: RpcId,
+    },
     /// The last `PersistElectionState` is done. Only a hint: deadlines grow if disks are slow.
     ElectionStateSaved {
         /// How long it took.

@@ -157,7 +157,8 @@ impl Raft {
         self.poll_resignation(cx);
         let now = cx.now.time;
         let overdue = self.fetch_overdue_at().is_some_and(|at| at <= now);
-        let held = self.peers.outstanding(Purpose::Fetch).map(|(_, fetch)| now.since(fetch.sent));
+        let held =
+            self.peers.outstanding(Purpose::Fetch).map(|(_, fetch)| now.since(fetch.silent_since));
         let may_stand = self.can_start_election();
         let is_voter = self.can_be_elected();
         let RoleState::Follower(state) = &mut self.role else {
@@ -232,7 +233,7 @@ impl Raft {
         let (_, fetch) = self.peers.outstanding(Purpose::Fetch)?;
         // The leader answered all followers' parked fetches at the same moment, so their next fetches are equally old.
         let turn = fetch.to.node.map_or(Duration::ZERO, |leader| self.election_stagger(leader));
-        Some((fetch.sent + self.patience(OVERDUE) + turn).max(self.no_suspicion_until))
+        Some((fetch.silent_since + self.patience(OVERDUE) + turn).max(self.no_suspicion_until))
     }
 
     /// How long a fetch may take. In a large cluster, the leader can be busy for a second with one failed broker. Its successor would
@@ -246,7 +247,7 @@ impl Raft {
     /// Whether the leader has responded to this follower and is not suspected.
     pub(crate) fn has_live_leader(&self, state: &Follower, now: Time) -> bool {
         let fetch = self.peers.outstanding(Purpose::Fetch);
-        let late = fetch.is_some_and(|(_, fetch)| fetch.sent + self.patience(LATE) <= now);
+        let late = fetch.is_some_and(|(_, fetch)| fetch.silent_since + self.patience(LATE) <= now);
         state.has_fetched && !(self.config.fast_failover && (late || state.suspect_at.is_some()))
     }
 

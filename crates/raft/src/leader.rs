@@ -265,6 +265,7 @@ impl Raft {
         assert!(self.is_leader(), "only the leader appends");
         assert_eq!(batch.epoch, self.epoch, "a batch has the leader's epoch");
         assert!(!batch.is_control, "control batches are written by raft");
+        self.allow_time_for_batch(cx.now.time, batch.bytes.len());
         self.append(cx, batch);
         self.wake_voters(cx);
     }
@@ -397,7 +398,7 @@ impl Raft {
         let is_majority = self.is_majority(|id| me == Some(id) || in_touch.contains(&id));
         if let RoleState::Leader(state) = &mut self.role {
             if is_majority {
-                state.check_quorum_at = cx.now.time + period;
+                state.check_quorum_at = state.check_quorum_at.max(cx.now.time + period);
             } else {
                 state.fetched = in_touch;
             }

@@ -40,6 +40,7 @@ mod responses;
 mod role;
 mod same_quorum;
 mod slow_disks;
+mod slow_links;
 mod snapshot;
 mod static_lists;
 mod transfer;

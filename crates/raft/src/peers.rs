@@ -69,6 +69,8 @@ pub(crate) struct Outstanding {
     pub to: PeerAddress,
     pub purpose: Purpose,
     pub sent: Time,
+    /// When it was sent, or when a part of the response last arrived.
+    pub silent_since: Time,
     /// The driver should have reported a timeout long before this time.
     pub forget_at: Time,
 }
@@ -161,8 +163,21 @@ impl Peers {
         peer.in_flight = Some(rpc);
         peer.backoff_until = None;
         let forget_at = now + timeout + timeout;
-        self.outstanding.insert(rpc, Outstanding { to, purpose, sent: now, forget_at });
+        self.outstanding
+            .insert(rpc, Outstanding { to, purpose, sent: now, silent_since: now, forget_at });
         rpc
+    }
+
+    /// A part of the response has arrived, and the driver waits for `timeout` again. `None` if the request was forgotten.
+    pub fn note_progress(
+        &mut self,
+        rpc: RpcId,
+        now: Time,
+        timeout: Duration,
+    ) -> Option<&Outstanding> {
+        let call = self.outstanding.get_mut(&rpc)?;
+        (call.silent_since, call.forget_at) = (now, now + timeout + timeout);
+        Some(call)
     }
 
     /// Removes a request that has an outcome; `None` if it was forgotten before.

@@ -245,6 +245,7 @@ impl Raft {
                 self.log.add_snapshot(id);
             }
             Event::ElectionStateSaved { took } => self.election_state_saved(now.time, took),
+            Event::ResponseArriving { rpc } => self.response_is_arriving(now.time, rpc),
             Event::SnapshotDeleted { id } => self.log.remove_snapshot(id),
             Event::LogStartMoved { start } => {
                 self.log.move_start(start);

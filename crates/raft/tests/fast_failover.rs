@@ -230,3 +230,31 @@ fn resignation_counts_in_any_order_of_its_signs() {
     between.step(Event::PeerDown { node: NodeId(2) });
     assert_eq!((between.raft.role(), between.raft.epoch()), (Role::Candidate, 6));
 }
+
+#[test]
+fn follower_waits_while_a_response_is_arriving() {
+    let (mut follower, rpc) = following();
+    for _ in 0..100 {
+        follower.ms += 100;
+        follower.step(Event::ResponseArriving { rpc });
+        assert_eq!(follower.raft.role(), Role::Follower);
+    }
+    assert!(!follower.vote(pre_vote(3, 5)).0.vote_granted);
+    let last_byte = follower.ms;
+    follower.until(Role::Prospective);
+    assert!((800..900).contains(&(follower.ms - last_byte)), "{} ms", follower.ms - last_byte);
+}
+
+#[test]
+fn leader_waits_for_followers_after_a_large_batch() {
+    for (records, waits_ms) in [(1, 0..3_100), (500_000, 8_000..20_000)] {
+        let mut leader = replica(epoch(4));
+        leader.lead();
+        let (start, end) = (leader.ms, leader.raft.log_end().offset);
+        leader.synced();
+        leader.append(records);
+        leader.fetched(2, end);
+        leader.until(Role::Resigned);
+        assert!(waits_ms.contains(&(leader.ms - start)), "{} ms", leader.ms - start);
+    }
+}

@@ -10,7 +10,8 @@ use quorate_server::driver::clock::Clock;
 use quorate_server::driver::queue::{CoreInbox, Input};
 use quorate_server::net::peer::Peers;
 use quorate_server::telemetry::Telemetry;
-use std::net::{SocketAddr, TcpListener};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
@@ -176,4 +177,64 @@ fn a_request_that_the_peer_cannot_be_asked_is_an_unsupported_version() {
     sender.expect_failure(1, RpcFailure::UnsupportedVersion);
     sender.send(2, context.address, AnyRequest::CreateTopics(CreateTopicsRequest::default()));
     sender.expect_answer(2);
+}
+
+/// The response takes twice as long as the timeout.
+#[test]
+fn response_that_keeps_arriving_is_waited_for() {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    let (context, sender) = (TestEdge::start(limits()), sender());
+    let (proxy, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), context.address);
+    let port = proxy.local_addr().unwrap().port();
+    std::thread::spawn(move || -> std::io::Result<()> {
+        let (mut client, mut server) = (proxy.accept()?.0, TcpStream::connect(target)?);
+        let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        client.set_nodelay(true)?;
+        // The versions, and then the vote.
+        for takes in [Duration::ZERO, TIMEOUT * 2] {
+            let mut frame = vec![0; 4];
+            server.read_exact(&mut frame)?;
+            frame.resize(4 + u32::from_be_bytes(frame[..].try_into().unwrap()) as usize, 0);
+            server.read_exact(&mut frame[4..])?;
+            for byte in &frame {
+                client.write_all(&[*byte])?;
+                std::thread::sleep(takes / frame.len() as u32);
+            }
+        }
+        Ok(())
+    });
+    let to = PeerAddress { node: Some(NodeId(2)), host: "127.0.0.1".to_owned(), port };
+    sender.peers.send(1, to, vote(), TIMEOUT);
+    assert!(matches!(sender.next(), Event::ResponseArriving { rpc: 1 }));
+    let mut events = std::iter::repeat_with(|| sender.next());
+    let last = events.find(|it| !matches!(it, Event::ResponseArriving { .. }));
+    assert!(matches!(last, Some(Event::PeerAnswered { result: Ok(_), .. })), "{last:?}");
+}
+
+/// Each new connection needs longer than a request may take.
+#[test]
+fn connection_outlives_the_request_that_opened_it() {
+    const TIMEOUT: Duration = Duration::from_millis(300);
+    let (context, sender) = (TestEdge::start(limits()), sender());
+    let (proxy, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), context.address);
+    let port = proxy.local_addr().unwrap().port();
+    let forward = move |mut client: TcpStream| {
+        std::thread::sleep(TIMEOUT * 2);
+        let mut server = TcpStream::connect(target)?;
+        let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        std::io::copy(&mut server, &mut client)
+    };
+    std::thread::spawn(move || {
+        for client in proxy.incoming().flatten() {
+            std::thread::spawn(move || forward(client));
+        }
+    });
+    let to = PeerAddress { node: Some(NodeId(2)), host: "127.0.0.1".to_owned(), port };
+    let is_answered = |rpc| {
+        sender.peers.send(rpc, to.clone(), vote(), TIMEOUT);
+        matches!(sender.next(), Event::PeerAnswered { result: Ok(_), .. })
+    };
+    assert!((0..100).any(is_answered));
 }

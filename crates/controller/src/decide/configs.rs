@@ -128,7 +128,7 @@ enum RequestedChange<'a> {
 
 /// The values of the resources that one request may change, in bytes. Each value is parsed and checked again, and a list of 30,000
 /// bytes is edited entry by entry.
-const VALUE_BYTES_MAX: usize = 4 << 20;
+pub(crate) const VALUE_BYTES_MAX: usize = 4 << 20;
 
 impl RequestedChange<'_> {
     /// The bytes of all names and values that have to be read.

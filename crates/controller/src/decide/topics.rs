@@ -30,7 +30,8 @@ const FIRST_VERSION_WITH_DELETION_DISABLED: i16 = 3;
 
 /// Creates topics, each completely or not at all.
 ///
-/// Errors: POLICY_VIOLATION for more than 10,000 partitions or records, or 100,000 replicas, in one request. For a topic, in this order:
+/// Errors: POLICY_VIOLATION for more than 10,000 partitions or records, 100,000 replicas, or 4 MiB of settings in one request.
+/// For a topic, in this order:
 /// INVALID_REQUEST (named twice, or the metadata log's name), TOPIC_AUTHORIZATION_FAILED, TOPIC_ALREADY_EXISTS,
 /// INVALID_TOPIC_EXCEPTION, INVALID_CONFIG, and for its partitions INVALID_REQUEST, INVALID_REPLICA_ASSIGNMENT,
 /// INVALID_REPLICATION_FACTOR, INVALID_PARTITIONS, and POLICY_VIOLATION if a rule of this cluster forbids the topic.
@@ -64,6 +65,13 @@ pub fn create_topics_within(
     }
     if replicas > MAX_REPLICAS_PER_REQUEST {
         return refuse_all(request, &new_partitions::too_many("replicas"));
+    }
+    let settings = wanted.iter().flat_map(|it| &it.configs);
+    let bytes: usize =
+        settings.map(|it| it.name.len() + it.value.as_deref().map_or(0, str::len)).sum();
+    if bytes > super::configs::VALUE_BYTES_MAX {
+        let why = "The configurations in this request have more than 4 MiB in total. Send several requests.";
+        return refuse_all(request, &ApiError::new(ErrorCode::PolicyViolation, why));
     }
 
     let before = draft.checkpoint();

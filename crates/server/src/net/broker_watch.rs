@@ -222,14 +222,7 @@ fn listeners(
 
 /// The address of this listener, if it accepts a connection.
 async fn find(names: &Resolver, (host, port): &Listener) -> io::Result<SocketAddr> {
-    let mut last = io::Error::from(ErrorKind::NotFound);
-    for address in names.addresses(host, *port).await? {
-        match TcpStream::connect(address).await {
-            Ok(_) => return Ok(address),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+    Ok(super::dial::dial(names.addresses(host, *port).await?).await?.1)
 }
 
 async fn all_refuse(accepting: &[SocketAddr], places: &Semaphore) -> bool {

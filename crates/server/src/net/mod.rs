@@ -7,6 +7,7 @@ pub mod connection;
 pub mod connection_quotas;
 pub mod credentials;
 pub mod crowd;
+mod dial;
 pub mod envelope;
 pub mod frame;
 mod host_names;

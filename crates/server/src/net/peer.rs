@@ -4,6 +4,7 @@
 //! wait behind a parked fetch. Idle connections are reused. Each new connection resolves the name again, on separate
 //! threads.
 
+use super::dial::dial;
 use super::resolver::Resolver;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
@@ -17,9 +18,10 @@ use quorate_security::outgoing::ClientSecurity;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::sync::{Notify, oneshot};
 
 /// Maximum number of idle connections kept per address.
 const IDLE_PER_PEER_MAX: usize = 3;
@@ -27,6 +29,12 @@ const IDLE_PER_PEER_MAX: usize = 3;
 /// batch. `socket.request.max.bytes` limits only incoming requests: with a low limit, a follower could otherwise not
 /// follow any leader.
 const RESPONSE_BYTES_MAX: usize = 4 * MAX_BATCH_BYTES;
+/// How long a response may take while its bytes keep arriving.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(30);
+/// How long the TLS handshake and the login may take.
+const LOGIN_TIME_MAX: Duration = Duration::from_secs(10);
+/// How often the core thread is told that a response is arriving.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of concurrent DNS lookups. It is higher than the number of voters.
 const LOOK_UPS_MAX: usize = 32;
 /// Logins may fail for this long without a report. After a start, the first token or ticket is still on its way.
@@ -212,11 +220,7 @@ impl Peers {
         self.shared.runtime.spawn(async move {
             let clock = shared.telemetry.clock;
             let sent = clock.time();
-            let work = shared.exchange(&to, &request, timeout);
-            let outcome = match tokio::time::timeout(timeout, work).await {
-                Ok(outcome) => outcome,
-                Err(late) => Err(Failed::new(RpcFailure::Timeout, late)),
-            };
+            let outcome = shared.exchange_until_silent(rpc, &to, &request, timeout).await;
             let counts = &shared.telemetry.peers;
             match &outcome {
                 Ok(_) => {
@@ -279,17 +283,49 @@ impl Shared {
         let _ = std::thread::Builder::new().name("quorate-diagnosis".to_owned()).spawn(explain);
     }
 
-    async fn exchange(
-        &self,
+    /// The timeout counts from the last bytes of the response: a large batch may need longer on a slow network. The core
+    /// thread learns that they arrive.
+    async fn exchange_until_silent(
+        self: &Arc<Self>,
+        rpc: RpcId,
         to: &PeerAddress,
         request: &AnyRequest,
         timeout: Duration,
     ) -> Result<AnyResponse, Failed> {
+        let (progress, mut reported) = (Notify::new(), Instant::now());
+        let arriving = || {
+            if reported.elapsed() >= PROGRESS_INTERVAL {
+                reported = Instant::now();
+                self.core.tell(Event::ResponseArriving { rpc });
+                progress.notify_one();
+            }
+        };
+        let silence = async {
+            loop {
+                if let Err(late) = tokio::time::timeout(timeout, progress.notified()).await {
+                    return Failed::new(RpcFailure::Timeout, late);
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            outcome = self.exchange(to, request, timeout.max(RESPONSE_TIME_MAX), arriving) => outcome,
+            failed = silence => Err(failed),
+        }
+    }
+
+    async fn exchange(
+        self: &Arc<Self>,
+        to: &PeerAddress,
+        request: &AnyRequest,
+        timeout: Duration,
+        arriving: impl FnMut(),
+    ) -> Result<AnyResponse, Failed> {
         let mut peer = match self.take_free(to) {
             Some(peer) => peer,
-            None => self.connect(to).await?,
+            None => self.connect_beyond_request(to).await?,
         };
-        let response = peer.connection.send(request, timeout).await?;
+        let response = peer.connection.send_and_watch(request, timeout, arriving).await?;
         peer.count_traffic();
         self.give_back(to, peer);
         if is_denied(&response) {
@@ -335,6 +371,21 @@ impl Shared {
         });
     }
 
+    /// A login over a long distance may take longer than the request that needs it. Then the next request gets the connection.
+    async fn connect_beyond_request(self: &Arc<Self>, to: &PeerAddress) -> Result<Peer, Failed> {
+        let (shared, to) = (self.clone(), to.clone());
+        let (made, wait) = oneshot::channel();
+        self.runtime.spawn(async move {
+            let limit = shared.options.connect_timeout + LOGIN_TIME_MAX;
+            let peer = tokio::time::timeout(limit, shared.connect(&to)).await;
+            let peer = peer.unwrap_or_else(|late| Err(Failed::new(RpcFailure::Timeout, late)));
+            if let Err(Ok(peer)) = made.send(peer) {
+                shared.give_back(&to, peer);
+            }
+        });
+        wait.await.unwrap_or_else(|gone| Err(Failed::new(RpcFailure::Timeout, gone)))
+    }
+
     async fn connect(&self, to: &PeerAddress) -> Result<Peer, Failed> {
         self.drop_closed();
         let address = HostPort { host: &to.host, port: to.port }.to_string();
@@ -359,17 +410,9 @@ impl Shared {
 
     /// Tries each current address of the host name.
     async fn dial(&self, to: &PeerAddress) -> io::Result<TcpStream> {
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        for address in self.names.addresses(&to.host, to.port).await? {
-            match TcpStream::connect(address).await {
-                Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    return Ok(stream);
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        let (stream, _) = dial(self.names.addresses(&to.host, to.port).await?).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
     }
 }
 

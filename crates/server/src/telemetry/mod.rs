@@ -175,6 +175,7 @@ impl EventKind {
             Event::Request { .. } => EventKind::Request,
             Event::Cancelled { .. } => EventKind::Cancelled,
             Event::PeerAnswered { .. }
+            | Event::ResponseArriving { .. }
             | Event::PeerDown { .. }
             | Event::BrokerProcessDead { .. } => EventKind::Peer,
             Event::Persisted { .. } | Event::ElectionStateSaved { .. } => EventKind::Persisted,

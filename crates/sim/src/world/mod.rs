@@ -407,6 +407,7 @@ fn describe(event: &Event) -> String {
         Event::PeerDown { node } => format!("c{node}'s process seems gone"),
         Event::BrokerProcessDead { broker, .. } => format!("b{broker}'s process seems gone"),
         Event::ElectionStateSaved { took } => format!("saved its vote in {took:?}"),
+        Event::ResponseArriving { rpc } => format!("the response to {rpc} is arriving"),
         Event::Persisted { end } => format!("persisted to {end}"),
         Event::SnapshotWritten { id, .. } => format!("snapshot at {id} is written"),
         Event::SnapshotFailed { id, why } => format!("snapshot at {id} failed: {why}"),

@@ -1,0 +1,38 @@
+//! Large batches on slow networks. A batch cannot be split, and a follower sends no fetch while it receives one. If that took
+//! longer than the timeouts, the leader would be replaced, and the client would send the same request to the next one.
+
+use crate::RpcId;
+use crate::raft::Raft;
+use crate::role::RoleState;
+use quorate_base::Time;
+use std::time::Duration;
+
+/// Smaller batches need no more time than any other response to a fetch.
+const LARGE_BATCH_BYTES: usize = 1024 * 1024;
+/// How long the leader waits for each megabyte. Its link is shared by all controllers and brokers.
+const TIME_PER_MEGABYTE: Duration = Duration::from_secs(2);
+
+impl Raft {
+    /// A peer whose response is arriving is alive.
+    pub(crate) fn response_is_arriving(&mut self, now: Time, rpc: RpcId) {
+        let Some(call) = self.peers.note_progress(rpc, now, self.config.request_timeout) else {
+            return;
+        };
+        if let RoleState::Follower(state) = &mut self.role
+            && call.to.node == Some(state.leader)
+        {
+            state.fetch_deadline = state.fetch_deadline.max(now + self.config.fetch_timeout);
+        }
+    }
+
+    /// The leader cannot see how far a follower is with a batch, so it does not resign for a while.
+    pub(crate) fn allow_time_for_batch(&mut self, now: Time, bytes: usize) {
+        let megabytes = u32::try_from(bytes / LARGE_BATCH_BYTES).unwrap_or(u32::MAX);
+        if let RoleState::Leader(state) = &mut self.role
+            && megabytes > 0
+        {
+            let at = now + self.config.fetch_timeout + TIME_PER_MEGABYTE * megabytes;
+            state.check_quorum_at = state.check_quorum_at.max(at);
+        }
+    }
+}

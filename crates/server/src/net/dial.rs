@@ -1,0 +1,65 @@
+//! Connects to a host with several addresses. One of them may drop all packets: a filtered IPv6 address, or an old record.
+
+use quorate_client::NEXT_ADDRESS_AFTER;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+/// The first connection that is accepted, with its address. The caller sets the timeout.
+pub(super) async fn dial(addresses: Vec<SocketAddr>) -> io::Result<(TcpStream, SocketAddr)> {
+    first_success(addresses, |it| async move { Ok((TcpStream::connect(it).await?, it)) }).await
+}
+
+/// Starts the next attempt when one has failed, or has taken [`NEXT_ADDRESS_AFTER`]. Earlier ones continue.
+async fn first_success<A, T: Send + 'static, F>(
+    addresses: Vec<A>,
+    attempt: impl Fn(A) -> F,
+) -> io::Result<T>
+where
+    F: Future<Output = io::Result<T>> + Send + 'static,
+{
+    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    let (mut waiting, mut running) = (addresses.into_iter(), JoinSet::new());
+    loop {
+        if let Some(address) = waiting.next() {
+            running.spawn(attempt(address));
+        }
+        let ended = match waiting.len() {
+            0 => Ok(running.join_next().await),
+            _ => tokio::time::timeout(NEXT_ADDRESS_AFTER, running.join_next()).await,
+        };
+        match ended {
+            Ok(Some(Ok(Ok(found)))) => return Ok(found),
+            Ok(Some(Ok(Err(error)))) => last = error,
+            Ok(Some(Err(error))) => last = io::Error::other(error),
+            Ok(None) => return Err(last),
+            Err(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    /// Each address responds after so many milliseconds, and accepts or refuses.
+    async fn winner(addresses: &[(u64, bool)]) -> io::Result<u64> {
+        let attempt = |(ms, accepts): (u64, bool)| async move {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+            if accepts { Ok(ms) } else { Err(ErrorKind::ConnectionRefused.into()) }
+        };
+        tokio::time::timeout(Duration::from_secs(2), first_success(addresses.to_vec(), attempt))
+            .await?
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_address_does_not_hide_the_next() {
+        assert_eq!(winner(&[(60_000, true), (5, false), (7, true)]).await.unwrap(), 7);
+        assert_eq!(winner(&[(900, true), (5, false)]).await.unwrap(), 900);
+        let refused = winner(&[(1, false), (400, false)]).await.unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+        assert_eq!(winner(&[]).await.unwrap_err().kind(), ErrorKind::NotFound);
+    }
+}
