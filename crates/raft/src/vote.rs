@@ -156,6 +156,12 @@ impl Raft {
                 state.suspect_at = state.suspect_at.map(|at| at.min(soon));
             }
             RoleState::Unattached(state) if !pre_vote => {
+                // That candidate may win with the votes of others. An election at once would replace it.
+                let later = soon + self.config.election_timeout / 2;
+                state.election_deadline = state.election_deadline.min(later);
+            }
+            // It has lost, and asks again.
+            RoleState::Unattached(state) if self.voted.is_none() => {
                 state.election_deadline = state.election_deadline.min(soon);
             }
             RoleState::Prospective(election) if pre_vote => {

@@ -175,6 +175,8 @@ fn voter_with_longer_log_starts_election_soon() {
     let mut refuser = replica(epoch(4));
     assert!(!refuser.vote(Ask { log: at(9, 4), ..vote(3, 6) }).0.vote_granted);
     assert_eq!((refuser.raft.role(), refuser.raft.epoch()), (Role::Unattached, 6));
+    // The candidate has lost.
+    assert!(!refuser.vote(Ask { log: at(9, 4), ..pre_vote(3, 6) }).0.vote_granted);
     let refused_at = refuser.ms;
     refuser.until(Role::Prospective);
     assert!(refuser.ms - refused_at <= 21, "after {} ms", refuser.ms - refused_at);
@@ -257,4 +259,14 @@ fn leader_waits_for_followers_after_a_large_batch() {
         leader.until(Role::Resigned);
         assert!(waits_ms.contains(&(leader.ms - start)), "{} ms", leader.ms - start);
     }
+}
+
+/// The candidate may win without this vote. Its log is longer then, and it would overthrow this voter in the same way.
+#[test]
+fn voter_with_longer_log_lets_a_candidate_finish() {
+    let mut one = replica(epoch(4));
+    let asked = one.ms;
+    assert!(!one.vote(Ask { log: at(9, 4), ..vote(2, 6) }).0.vote_granted);
+    one.until(Role::Prospective);
+    assert!((500..1_000).contains(&(one.ms - asked)), "{} ms", one.ms - asked);
 }
