@@ -175,6 +175,8 @@ fn voter_with_longer_log_starts_election_soon() {
     let mut refuser = replica(epoch(4));
     assert!(!refuser.vote(Ask { log: at(9, 4), ..vote(3, 6) }).0.vote_granted);
     assert_eq!((refuser.raft.role(), refuser.raft.epoch()), (Role::Unattached, 6));
+    // The candidate has lost.
+    assert!(!refuser.vote(Ask { log: at(9, 4), ..pre_vote(3, 6) }).0.vote_granted);
     let refused_at = refuser.ms;
     refuser.until(Role::Prospective);
     assert!(refuser.ms - refused_at <= 21, "after {} ms", refuser.ms - refused_at);
@@ -229,4 +231,42 @@ fn resignation_counts_in_any_order_of_its_signs() {
     assert_eq!(between.raft.role(), Role::Follower);
     between.step(Event::PeerDown { node: NodeId(2) });
     assert_eq!((between.raft.role(), between.raft.epoch()), (Role::Candidate, 6));
+}
+
+#[test]
+fn follower_waits_while_a_response_is_arriving() {
+    let (mut follower, rpc) = following();
+    for _ in 0..100 {
+        follower.ms += 100;
+        follower.step(Event::ResponseArriving { rpc });
+        assert_eq!(follower.raft.role(), Role::Follower);
+    }
+    assert!(!follower.vote(pre_vote(3, 5)).0.vote_granted);
+    let last_byte = follower.ms;
+    follower.until(Role::Prospective);
+    assert!((800..900).contains(&(follower.ms - last_byte)), "{} ms", follower.ms - last_byte);
+}
+
+#[test]
+fn leader_waits_for_followers_after_a_large_batch() {
+    for (records, waits_ms) in [(1, 0..3_100), (500_000, 8_000..20_000)] {
+        let mut leader = replica(epoch(4));
+        leader.lead();
+        let (start, end) = (leader.ms, leader.raft.log_end().offset);
+        leader.synced();
+        leader.append(records);
+        leader.fetched(2, end);
+        leader.until(Role::Resigned);
+        assert!(waits_ms.contains(&(leader.ms - start)), "{} ms", leader.ms - start);
+    }
+}
+
+/// The candidate may win without this vote. Its log is longer then, and it would overthrow this voter in the same way.
+#[test]
+fn voter_with_longer_log_lets_a_candidate_finish() {
+    let mut one = replica(epoch(4));
+    let asked = one.ms;
+    assert!(!one.vote(Ask { log: at(9, 4), ..vote(2, 6) }).0.vote_granted);
+    one.until(Role::Prospective);
+    assert!((500..1_000).contains(&(one.ms - asked)), "{} ms", one.ms - asked);
 }
