@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Approximately how much of the end of the log is kept in memory for followers and brokers.
-const TAIL_MAX_BYTES: usize = 16 * 1024 * 1024;
+const TAIL_MAX_BYTES: usize = 8 * 1024 * 1024;
 /// The only feature that raft stores in its own records.
 const KRAFT_VERSION: (&str, (i16, i16)) = ("kraft.version", (0, 1));
 
