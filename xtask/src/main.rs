@@ -1,6 +1,7 @@
 //! Tasks for developers: `cargo xtask <task>`.
 #![forbid(unsafe_code)]
 
+mod background;
 mod balancer;
 mod class_data;
 mod codegen;
@@ -57,9 +58,10 @@ usage: cargo xtask TASK
   fuzz [--minutes N] [TARGET]
                           changed input for everything that reads bytes from outside: all targets
                           in turn, or one, for 10 minutes unless told otherwise
-  suites [--java] [--out DIR] [CLASS...]
+  suites [--java] [--record] [--out DIR] [CLASS...]
                           Kafka's own test classes with our controllers, or with Java's; DIR gets
-                          the reports and what the controllers say
+                          the reports and the controllers' logs; --record writes the results to
+                          docs/conformance/suites.md
   kube                    a real Kubernetes API server on 127.0.0.1 with Strimzi's resources, until Ctrl-C;
                           the first time it is built from Go modules, which takes about ten minutes
   test-kube [FILTER]...   the operator's tests with that server, Kafka's brokers and the balancer; not in CI
@@ -90,6 +92,8 @@ fn main() -> ExitCode {
             tools::check(Purpose::Kafka, install).and_then(|()| demo::demo(rest))
         }
         ["test", rest @ ..] => test_task::test(rest, install),
+        // For `test`, which runs steps in the background.
+        ["step", name] => test_task::step(name),
         ["drills", rest @ ..] => interop::drills(rest),
         ["bench", "balancer", files @ ..] => balancer::bench(files),
         ["bench", rest @ ..] => real_kafka::bench(rest),

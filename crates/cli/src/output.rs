@@ -17,7 +17,7 @@ pub(crate) fn write(text: Arguments<'_>) {
     }
 }
 
-/// Why not everything was printed. A reader that has left has seen enough.
+/// The output error, if any. A closed pipe is not an error.
 pub(crate) fn failure() -> Option<&'static io::Error> {
     FAILURE.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
 }
@@ -34,18 +34,4 @@ macro_rules! outln {
 /// `print!` that does not panic.
 macro_rules! out {
     ($($text:tt)*) => { crate::output::write(format_args!($($text)*)) };
-}
-
-/// With control characters escaped. Whoever fails to log in or registers chooses a name, and could erase or forge lines on the
-/// operator's terminal.
-pub fn printable(text: &str) -> String {
-    let is_harmful = |it: char| {
-        it.is_control()
-            || matches!(it, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    let mut out = String::with_capacity(text.len());
-    for it in text.chars() {
-        if is_harmful(it) { out.extend(it.escape_unicode()) } else { out.push(it) }
-    }
-    out
 }

@@ -1,4 +1,4 @@
-//! Columns for people, as Kafka's tools print them.
+//! Text tables, as Kafka's tools print them.
 
 /// Each row on a line of its own, cells filled up to the widest of their column.
 pub fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String {

@@ -2,7 +2,6 @@
 
 // Shared code.
 mod attacks;
-mod balancer;
 mod browser;
 mod damage;
 mod identities;
@@ -61,8 +60,11 @@ mod setting_values;
 mod shadow;
 mod snapshot_install;
 mod static_to_dynamic;
+mod storm;
 mod tool_transcripts;
 mod verify;
 mod verify_repair;
 mod verify_schedule;
 mod verify_under_load;
+
+use quorate_interop::balancer;

@@ -6,6 +6,7 @@ use quorate_controller::RequestContext;
 use quorate_metadata::Image;
 use quorate_protocol::{AnyResponse, ControllerRequest};
 use quorate_raft::{RpcFailure, VoterSet};
+use std::time::Duration;
 
 /// Identifies an incoming request; never reused while the process runs.
 pub type RequestId = u64;
@@ -33,6 +34,16 @@ pub enum Event {
         rpc: RpcId,
         /// The peer's response, or why there is none.
         result: Result<AnyResponse, RpcFailure>,
+    },
+    /// A part of a large response has arrived. Only a hint: the peer is alive.
+    ResponseArriving {
+        /// The request.
+        rpc: RpcId,
+    },
+    /// The last `PersistElectionState` is done. Only a hint: deadlines grow if disks are slow.
+    ElectionStateSaved {
+        /// How long it took.
+        took: std::time::Duration,
     },
     /// A connection to a peer was reset or refused, so its process is probably gone.
     PeerDown {
@@ -98,6 +109,12 @@ pub enum Event {
     },
     /// Retention deleted snapshots.
     SnapshotsDeleted { ids: Vec<OffsetAndEpoch> },
+    /// This process could not handle any event for that long: it was suspended, or waited for its disk. Brokers could not
+    /// reach it, so that time does not count for their sessions. Comes before the next other event.
+    WasPaused {
+        /// The time since the driver last ran.
+        length: Duration,
+    },
     /// Heartbeats of brokers wait in the driver's queue. Comes right before [`Event::Timeout`], so that their brokers are not
     /// fenced.
     HeartbeatsQueued {

@@ -143,6 +143,12 @@ impl Node {
                     self.on_peer_response(now, rpc, result);
                 }
             }
+            Event::ElectionStateSaved { took } => {
+                self.step_raft(now, RaftEvent::ElectionStateSaved { took })
+            }
+            Event::ResponseArriving { rpc } => {
+                self.step_raft(now, RaftEvent::ResponseArriving { rpc: quorate_raft::RpcId(rpc) })
+            }
             Event::PeerDown { node } => self.step_raft(now, RaftEvent::PeerDown { node }),
             Event::BrokerProcessDead { broker, epoch, silent_since } => {
                 let event = ControllerEvent::BrokerProcessDead { broker, epoch, silent_since };
@@ -188,6 +194,9 @@ impl Node {
                 for id in ids {
                     self.step_raft(now, RaftEvent::SnapshotDeleted { id });
                 }
+            }
+            Event::WasPaused { length } => {
+                self.step_controller(now, ControllerEvent::WasPaused { length })
             }
             Event::HeartbeatsQueued { since } => {
                 self.step_controller(now, ControllerEvent::HeartbeatsQueued { since })
@@ -245,6 +254,11 @@ impl Node {
     /// True once all records are applied that were committed when this node started.
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up
+    }
+
+    /// How many steps of large decisions it has made as the active controller of this epoch.
+    pub fn steps(&self) -> quorate_controller::StepCount {
+        self.controller.steps()
     }
 
     /// Raft's state, read-only.

@@ -1,11 +1,12 @@
 //! Finding a leader, following it, and suspecting it.
 
 use crate::election_reason::ElectionReason;
+use crate::handler::{AsFollower, AsUnattached};
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::responses::TOPIC;
 use crate::role::{Follower, RoleState};
-use crate::{Action, LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
+use crate::{LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
 use quorate_protocol::UnknownTags;
@@ -26,7 +27,7 @@ const LATE: Duration = Duration::from_millis(650);
 /// The longest steps of a leader change each partition of a broker, and this is the time for one of them.
 const STEP_PER_PARTITION: Duration = Duration::from_micros(4);
 
-impl Raft {
+impl AsUnattached<'_> {
     pub(crate) fn poll_unattached(&mut self, cx: &mut Cx) {
         let RoleState::Unattached(state) = &self.role else {
             return;
@@ -47,7 +48,7 @@ impl Raft {
         if due && !self.is_voter() {
             self.forget_epoch();
             let again = cx.now.time + self.election_timeout();
-            if let RoleState::Unattached(state) = &mut self.role {
+            if let Some(state) = self.state_mut() {
                 state.election_deadline = again;
             }
             self.announce(cx);
@@ -61,7 +62,7 @@ impl Raft {
             if let Some(to) = places.get(at)
                 && self.peers.is_ready(to, cx.now.time)
             {
-                self.discovery_turn = at + 1;
+                *self.discovery_turn_mut() = at + 1;
                 // Anonymous: a fetch under this replica's id is an acknowledgement, and it is not known yet whether the
                 // other node has the same log.
                 let request = self.fetch_request(Duration::ZERO, false);
@@ -70,7 +71,9 @@ impl Raft {
             }
         }
     }
+}
 
+impl Raft {
     /// True for a voter that is neither replacing its log nor shutting down.
     pub(crate) fn can_start_election(&self) -> bool {
         self.can_be_elected() && self.installing.is_none() && self.shutdown_deadline.is_none()
@@ -153,14 +156,73 @@ impl Raft {
         }
     }
 
+    /// When the outstanding fetch becomes a reason to suspect the leader.
+    fn fetch_overdue_at(&self) -> Option<Time> {
+        if !self.can_suspect_leader() {
+            return None;
+        }
+        let (_, fetch) = self.peers.outstanding(Purpose::Fetch)?;
+        // The leader answered all followers' parked fetches at the same moment, so their next fetches are equally old.
+        let turn = fetch.to.node.map_or(Duration::ZERO, |leader| self.election_stagger(leader));
+        Some((fetch.silent_since + self.patience(OVERDUE) + turn).max(self.no_suspicion_until))
+    }
+
+    /// How long a fetch may take. In a large cluster, the leader can be busy for a second with one failed broker. Its successor would
+    /// have to begin again, and nobody would ever finish.
+    fn patience(&self, usual: Duration) -> Duration {
+        let partitions = u32::try_from(self.partition_count).unwrap_or(u32::MAX);
+        let longest = self.config.fetch_timeout * 3 / 4;
+        usual.max((usual + STEP_PER_PARTITION * partitions).min(longest))
+    }
+
+    /// Whether the leader has responded to this follower and is not suspected.
+    pub(crate) fn has_live_leader(&self, state: &Follower, now: Time) -> bool {
+        let fetch = self.peers.outstanding(Purpose::Fetch);
+        let late = fetch.is_some_and(|(_, fetch)| fetch.silent_since + self.patience(LATE) <= now);
+        state.has_fetched && !(self.config.fast_failover && (late || state.suspect_at.is_some()))
+    }
+
+    /// Without a leader, the voters start their pre-votes one after the other, in the order of their ids, so that they
+    /// do not split the votes.
+    pub(crate) fn election_stagger(&self, leader: NodeId) -> Duration {
+        let me = self.config.node_id;
+        let rank = self.voters().iter().filter(|v| v.key.id != leader && v.key.id < me).count();
+        self.stagger_interval() * u32::try_from(rank).unwrap_or(u32::MAX)
+    }
+
+    pub(crate) fn stagger_interval(&self) -> Duration {
+        self.config.retry_backoff.max(Duration::from_millis(10))
+    }
+
+    /// Fast suspicion needs pre-votes that all voters understand: a real vote would disturb the leader.
+    pub(crate) fn can_suspect_leader(&self) -> bool {
+        self.config.fast_failover && self.no_pre_vote.is_empty() && self.can_start_election()
+    }
+
+    pub(crate) fn follower_timeout(&self, state: &Follower) -> Option<(Time, &'static str)> {
+        if self.installing.is_some() {
+            return None;
+        }
+        let lost = (state.fetch_deadline, "the fetch timeout is over");
+        let may_stand = self.can_start_election();
+        let suspect =
+            state.suspect_at.filter(|_| may_stand).map(|at| (at, "ask whether the leader is gone"));
+        let overdue = self.fetch_overdue_at().map(|at| (at, "check that the leader has responded"));
+        let lost = (may_stand || !self.can_be_elected()).then_some(lost);
+        [lost, suspect, overdue].into_iter().flatten().min()
+    }
+}
+
+impl AsFollower<'_> {
     pub(crate) fn poll_follower(&mut self, cx: &mut Cx) {
         self.poll_resignation(cx);
         let now = cx.now.time;
         let overdue = self.fetch_overdue_at().is_some_and(|at| at <= now);
-        let held = self.peers.outstanding(Purpose::Fetch).map(|(_, fetch)| now.since(fetch.sent));
+        let held =
+            self.peers.outstanding(Purpose::Fetch).map(|(_, fetch)| now.since(fetch.silent_since));
         let may_stand = self.can_start_election();
         let is_voter = self.can_be_elected();
-        let RoleState::Follower(state) = &mut self.role else {
+        let RoleState::Follower(state) = &self.role else {
             return;
         };
         let suspected = state.suspect_at.is_some_and(|at| at <= now);
@@ -183,12 +245,8 @@ impl Raft {
             } else {
                 ElectionReason::LeaderSilent(leader, silent)
             };
-            self.become_prospective(cx, (!resigned).then_some(leader), reason);
-            self.suspected_leader = Some(leader);
-            if let RoleState::Prospective(election) = &mut self.role {
-                election.only_suspicion = !lost && !resigned;
-                election.fetch_deadline = election.only_suspicion.then_some(fetch_deadline);
-            }
+            let lost_at = (!lost && !resigned).then_some(fetch_deadline);
+            self.suspect_leader(cx, leader, reason, lost_at);
             return self.poll(cx);
         }
         if !is_voter && lost && self.installing.is_none() {
@@ -224,62 +282,6 @@ impl Raft {
         }
     }
 
-    /// When the outstanding fetch becomes a reason to suspect the leader.
-    fn fetch_overdue_at(&self) -> Option<Time> {
-        if !self.can_suspect_leader() {
-            return None;
-        }
-        let (_, fetch) = self.peers.outstanding(Purpose::Fetch)?;
-        // The leader answered all followers' parked fetches at the same moment, so their next fetches are equally old.
-        let turn = fetch.to.node.map_or(Duration::ZERO, |leader| self.election_stagger(leader));
-        Some((fetch.sent + self.patience(OVERDUE) + turn).max(self.no_suspicion_until))
-    }
-
-    /// How long a fetch may take. In a large cluster, the leader can be busy for a second with one failed broker. Its successor would
-    /// have to begin again, and nobody would ever finish.
-    fn patience(&self, usual: Duration) -> Duration {
-        let partitions = u32::try_from(self.partition_count).unwrap_or(u32::MAX);
-        let longest = self.config.fetch_timeout * 3 / 4;
-        usual.max((usual + STEP_PER_PARTITION * partitions).min(longest))
-    }
-
-    /// Whether the leader has responded to this follower and is not suspected.
-    pub(crate) fn has_live_leader(&self, state: &Follower, now: Time) -> bool {
-        let fetch = self.peers.outstanding(Purpose::Fetch);
-        let late = fetch.is_some_and(|(_, fetch)| fetch.sent + self.patience(LATE) <= now);
-        state.has_fetched && !(self.config.fast_failover && (late || state.suspect_at.is_some()))
-    }
-
-    /// Without a leader, the voters start their pre-votes one after the other, in the order of their ids, so that they
-    /// do not split the votes.
-    pub(crate) fn election_stagger(&self, leader: NodeId) -> Duration {
-        let me = self.config.node_id;
-        let rank = self.voters().iter().filter(|v| v.key.id != leader && v.key.id < me).count();
-        self.stagger_interval() * u32::try_from(rank).unwrap_or(u32::MAX)
-    }
-
-    pub(crate) fn stagger_interval(&self) -> Duration {
-        self.config.retry_backoff.max(Duration::from_millis(10))
-    }
-
-    /// Fast suspicion needs pre-votes that all voters understand: a real vote would disturb the leader.
-    pub(crate) fn can_suspect_leader(&self) -> bool {
-        self.config.fast_failover && self.no_pre_vote.is_empty() && self.can_start_election()
-    }
-
-    pub(crate) fn follower_timeout(&self, state: &Follower) -> Option<(Time, &'static str)> {
-        if self.installing.is_some() {
-            return None;
-        }
-        let lost = (state.fetch_deadline, "the fetch timeout is over");
-        let may_stand = self.can_start_election();
-        let suspect =
-            state.suspect_at.filter(|_| may_stand).map(|at| (at, "ask whether the leader is gone"));
-        let overdue = self.fetch_overdue_at().map(|at| (at, "check that the leader has responded"));
-        let lost = (may_stand || !self.can_be_elected()).then_some(lost);
-        [lost, suspect, overdue].into_iter().flatten().min()
-    }
-
     /// The leader's process is probably gone: ask the other voters soon.
     pub(crate) fn peer_down(&mut self, cx: &mut Cx, node: NodeId) {
         self.was_out_of_reach(Some(node));
@@ -289,7 +291,7 @@ impl Raft {
         }
         let pause = self.election_stagger(node) + self.jitter(self.stagger_interval() / 2);
         let at = (cx.now.time + pause).max(self.no_suspicion_until);
-        if let RoleState::Follower(state) = &mut self.role
+        if let Some(state) = self.state_mut()
             && state.leader == node
         {
             state.suspect_at = Some(state.suspect_at.map_or(at, |old| old.min(at)));
@@ -298,7 +300,7 @@ impl Raft {
 
     /// A call to the leader failed, and no other node is known to lead.
     pub(crate) fn leader_call_failed(&mut self, cx: &mut Cx, call: &Outstanding) {
-        self.peers.failed(&call.to, cx.now.time);
+        self.peers_mut().failed(&call.to, cx.now.time);
         self.was_out_of_reach(call.to.node);
     }
 
@@ -338,8 +340,8 @@ impl Raft {
         if partition.error_code != 0 {
             return self.handle_error_code(cx, call, partition.error_code);
         }
-        let RoleState::Follower(state) = &mut self.role else {
-            return self.peers.failed(&call.to, cx.now.time);
+        let Some(state) = self.state_mut() else {
+            return self.peers_mut().failed(&call.to, cx.now.time);
         };
         if call.to.node != Some(state.leader) {
             return;
@@ -348,13 +350,14 @@ impl Raft {
         state.suspect_at = None;
         let leader = state.leader;
         self.leader_leads(call.sent);
-        self.passes.note_recognized(leader, self.epoch, &partition.unknown_tags);
+        let epoch = self.epoch;
+        self.passes_mut().note_recognized(leader, epoch, &partition.unknown_tags);
         match self.apply_fetch_response(cx, partition) {
             Ok(is_followed) => {
                 if is_followed {
                     self.note_successful_fetch(cx, partition.high_watermark);
                 }
-                self.peers.succeeded(&call.to);
+                self.peers_mut().succeeded(&call.to);
             }
             // The fetch timeout keeps running: no follower can use a leader whose responses are always invalid, for
             // example one that has lost data.
@@ -386,10 +389,11 @@ impl Raft {
     }
 
     fn note_successful_fetch(&mut self, cx: &Cx, leader_high_watermark: Offset) {
-        let RoleState::Follower(state) = &mut self.role else {
+        let fetch_deadline = cx.now.time + self.config.fetch_timeout;
+        let Some(state) = self.state_mut() else {
             return;
         };
-        state.fetch_deadline = cx.now.time + self.config.fetch_timeout;
+        state.fetch_deadline = fetch_deadline;
         state.has_fetched = true;
         state.last_fetch = Some(cx.now.time);
         if leader_high_watermark >= 0 {
@@ -427,7 +431,7 @@ impl Raft {
         }
         let records = partition.records.clone().unwrap_or_default();
         let ok = self.append_fetched(cx, records);
-        if let RoleState::Follower(state) = &mut self.role {
+        if let Some(state) = self.state_mut() {
             state.log_matches_leader |= ok.is_ok();
         }
         let reached =
@@ -435,9 +439,7 @@ impl Raft {
         // A leader that has not committed in its epoch reports -1. A later leader may know less than its predecessor
         // reported.
         if reached >= 0 && self.high_watermark.is_none_or(|hw| reached > hw) {
-            self.high_watermark = Some(reached);
-            self.log.committed(reached);
-            cx.push(Action::HighWatermark { offset: reached });
+            self.commit(cx, reached);
         }
         ok.map(|()| true)
     }

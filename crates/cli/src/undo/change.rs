@@ -1,10 +1,10 @@
 //! Finds a change in the log, and the later changes of the same values.
 
-use super::plan::Plan;
 use crate::failure::Failure;
 use quorate_base::{Epoch, Offset};
 use quorate_inspect::history::read_directory;
 use quorate_metadata::{Image, LogEvent, LogEventKind};
+use quorate_ops::undo::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -152,7 +152,7 @@ impl<'a> Search<'a> {
         }
         if self.voters {
             return Err(Failure::failed(
-                "the voters changed there: quorate quorum add-controller and remove-controller change them again",
+                "this change modified the voter set; undo it with quorate quorum add-controller or remove-controller",
             ));
         }
         self.found.ok_or_else(|| {

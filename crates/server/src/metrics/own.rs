@@ -5,9 +5,11 @@ use super::table::{
     Metric, Row, Shape, Values, count, idle_ratio, maybe, maybe_of_view, number, of_view,
 };
 use super::text::Kind;
+use crate::driver::queue::WaitingRequests;
 use crate::http::health::VoterHealth;
 use crate::telemetry::{EventKind, Histogram};
 use quorate_base::{Incident, NodeId};
+use quorate_controller::UNCOMMITTED_RECORDS_MAX;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -80,6 +82,23 @@ fn guesses(s: &Sample) -> Values {
     by_label("result", [("right", s.fencing.right), ("wrong", s.fencing.wrong)].into())
 }
 
+/// One number of each queue; `pick` gets what waits, and the limit.
+fn by_queue(s: &Sample, pick: fn((usize, usize)) -> usize) -> Values {
+    let uncommitted = s.view.as_ref().map(|it| it.node.status).filter(|it| it.active);
+    let uncommitted = uncommitted.map_or(0, |it| it.log_end - it.high_watermark.unwrap_or(0));
+    let queues = &s.telemetry.queues;
+    let levels = [
+        ("requests", (s.waiting_requests, WaitingRequests::MAX)),
+        ("uncommitted_records", (uncommitted as usize, UNCOMMITTED_RECORDS_MAX as usize)),
+        ("log_bytes", queues.log_bytes.get()),
+        ("snapshot_bytes", queues.snapshot_bytes.get()),
+        ("old_images", queues.old_images.get()),
+        ("audit_bytes", s.telemetry.audit.waiting_bytes.get()),
+        ("stderr_lines", crate::logging::queue_level()),
+    ];
+    by_label("queue", levels.map(|(name, level)| (name, pick(level) as u64)).into())
+}
+
 fn yes(flag: bool) -> f64 {
     f64::from(u8::from(flag))
 }
@@ -103,6 +122,8 @@ pub static METRICS: &[Metric] = &[
     row("quorate_commit_seconds", Kind::Histogram, "Time from deciding to append until a majority has synced it; on the leader.", |s| histogram(s, &s.telemetry.core.commit)),
     row("quorate_event_queue_seconds", Kind::Histogram, "Time that events waited for the core thread, by kind; for timeouts, how late they were.", |s| by_kind(s, |s, kind| s.telemetry.core.queue_of(kind))),
     row("quorate_event_processing_seconds", Kind::Histogram, "Time that the core thread took for an event, by kind.", |s| by_kind(s, |s, kind| s.telemetry.core.step_of(kind))),
+    row("quorate_queue_size", Gauge, "What waits, by queue: `requests` for the core thread, `uncommitted_records` of the leader, `log_bytes`, `snapshot_bytes` and `audit_bytes` for the disk, `old_images` to be freed, `stderr_lines` of the log.", |s| by_queue(s, |(size, _)| size)),
+    row("quorate_queue_limit", Gauge, "The limit of that queue. At the limit, requests and writes wait, users' changes get REQUEST_TIMED_OUT, and lines are dropped and counted.", |s| by_queue(s, |(_, limit)| limit)),
     row("quorate_backlog_decisions", Gauge, "Large decisions about brokers that are made in steps, or wait for their turn. At most two for each broker, and one for elections.", |s| of_view(s, |it| it.node.backlog.decisions as f64)),
     row("quorate_backlog_waiting_events", Gauge, "Requests and ended sessions of brokers that wait for such a decision. At most eight for each broker.", |s| of_view(s, |it| it.node.backlog.waiting_events as f64)),
     row("quorate_images_freed_by_core_total", Counter, "Old images that the core thread freed itself, because the queue of the thread for that was full.", |s| number(s.telemetry.core.images_freed.get() as f64)),
@@ -113,20 +134,20 @@ pub static METRICS: &[Metric] = &[
     row("quorate_connections_ended_total", Counter, "Connections ended, by reason.", |s| by_label("reason", s.telemetry.connections.ended.get())),
     row("quorate_malformed_requests_total", Counter, "Connections closed because what came was no request that is served here, by what was wrong.", |s| by_label("kind", s.telemetry.connections.parser_errors.get())),
 
-    row("quorate_certificate_expiry_timestamp_seconds", Gauge, "When the first of the certificates that this node shows expires, or their authority, in seconds since 1970. Looked at every five seconds; nothing without TLS.", |s| maybe(s.telemetry.certificates.first_ends_seconds().map(|it| it as f64))),
+    row("quorate_certificate_expiry_timestamp_seconds", Gauge, "Earliest expiry of this node's certificates and their CAs, in seconds since 1970. Updated every five seconds; absent without TLS.", |s| maybe(s.telemetry.certificates.first_ends_seconds().map(|it| it as f64))),
     row("quorate_tls_stores_invalid", Gauge, "Key and trust stores whose files were changed to something that cannot be used; what was there before is still in force. The log says why.", |s| number(s.telemetry.certificates.unusable_stores() as f64)),
     row("quorate_audit_lines_total", Counter, "Lines written to the audit.", |s| number(s.telemetry.audit.lines.get() as f64)),
     row("quorate_audit_lost_total", Counter, "Lines of the audit that were lost, by reason: `disk` (it cannot be written, or too little space is free), `queue` (more than could be written).", |s| by_label("reason", s.telemetry.audit.lost.get())),
     row("quorate_audit_denials_suppressed_total", Counter, "Denials that the audit tells of by their number only.", |s| number(s.telemetry.audit.suppressed.get() as f64)),
 
     row("quorate_active", Gauge, "1 on the active controller, 0 elsewhere; the sum over the quorum must be 1.", |s| number(yes(s.is_active()))),
-    row("quorate_role", Gauge, "Always 1; this node's part in the quorum is a label.", of_role),
+    row("quorate_role", Gauge, "Always 1; a label has this node's role.", of_role),
     row("quorate_epoch", Gauge, "The epoch.", |s| of_view(s, |it| f64::from(it.node.status.epoch))),
     row("quorate_high_watermark", Gauge, "All records below are committed, as far as this node knows.", |s| maybe_of_view(s, |it| it.node.status.high_watermark.map(|it| it as f64))),
     row("quorate_log_end_offset", Gauge, "One past the last record of the local log.", |s| of_view(s, |it| it.node.status.log_end as f64)),
     row("quorate_leader_changes_total", Counter, "Leaders that this node has seen to take over, itself included.", |s| number(s.telemetry.core.new_leaders.get() as f64)),
     row("quorate_records_appended_total", Counter, "Records that this node appended as the leader.", |s| number(s.telemetry.core.appended_records.total() as f64)),
-    row("quorate_core_idle_ratio", Gauge, "Share of time that the core thread had nothing to do, over the last half to whole minute.", idle_ratio),
+    row("quorate_core_idle_ratio", Gauge, "Share of time that the core thread had nothing to do, over the last 30 to 60 seconds.", idle_ratio),
     row("quorate_clock_ahead_of_leader_seconds", Gauge, "How far this machine's clock is ahead of the leader's, negative if it is behind; on followers, after a minute.", |s| maybe(s.view.as_ref().and_then(|it| it.node.quorum.following.as_ref()?.clock_ahead_ms).map(|ms| ms as f64 / 1000.0))),
     row("quorate_quorum_voters", Gauge, "Voters.", |s| of_view(s, |it| it.node.quorum.voters.len() as f64)),
     row("quorate_quorum_voters_caught_up", Gauge, "Voters that fetched and were caught up within the fetch timeout, the leader included; on the leader only.", |s| maybe(s.standbys.as_ref().map(|all| all.iter().filter(|it| it.is_caught_up).count() as f64))),
@@ -134,7 +155,7 @@ pub static METRICS: &[Metric] = &[
     row("quorate_voter_lag_records", Gauge, "How many records a voter is behind the leader's log; on the leader only.", |s| by_voter(s, |it| it.lag.map(|it| it as f64))),
     row("quorate_voter_last_fetch_seconds", Gauge, "Time since a voter last fetched; on the leader only, and only once it did.", |s| by_voter(s, |it| it.since_fetch.map(|it| it.as_secs_f64()))),
     row("quorate_voter_caught_up", Gauge, "1 for a voter that fetched and was caught up within the fetch timeout; on the leader only.", |s| by_voter(s, |it| Some(yes(it.is_caught_up)))),
-    row("quorate_leaderless_seconds", Kind::Histogram, "Time from the moment that this node knew of no leader any more until it knew of one.", |s| histogram(s, &s.telemetry.core.leaderless)),
+    row("quorate_leaderless_seconds", Kind::Histogram, "How long this node was without a known leader.", |s| histogram(s, &s.telemetry.core.leaderless)),
     row("quorate_last_fetch_seconds", Gauge, "Time since this node last fetched from the leader; on followers and observers.", |s| maybe_of_view(s, |it| Some(s.now.time.since(it.node.quorum.following?.last_fetch?).as_secs_f64()))),
     row("quorate_apply_lag_records", Gauge, "Committed records, as far as known here, that are not in this node's state yet.", |s| maybe_of_view(s, |it| Some((it.node.status.high_watermark? - it.node.status.applied).max(0) as f64))),
 
