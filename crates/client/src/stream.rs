@@ -107,7 +107,7 @@ fn connect_to_any(addresses: &[SocketAddr], timeout: Duration) -> io::Result<Tcp
     }
     let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
     let (ended, results) = channel();
-    for address in addresses.iter().copied() {
+    for &address in addresses {
         let ended = ended.clone();
         std::thread::Builder::new()
             .spawn(move || ended.send(TcpStream::connect_timeout(&address, timeout)).is_ok())?;

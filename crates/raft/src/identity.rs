@@ -108,7 +108,7 @@ impl AsLeader<'_> {
     pub(crate) fn directory_to_prove(&mut self, cx: &Cx, voter: NodeId) -> Option<Uuid> {
         let now = cx.now.time;
         let timeout = self.config.fetch_timeout;
-        let Some(state) = self.state_mut() else { return None };
+        let state = self.state_mut()?;
         let progress = state.voters.get_mut(&voter)?;
         progress.claims.retain(|_, claim| now < claim.seen + timeout * 2);
         if progress.begin_epoch_at <= now {

@@ -2,6 +2,7 @@
 //! longer than the timeouts, the leader would be replaced, and the client would send the same request to the next one.
 
 use crate::RpcId;
+use crate::handler::AsLeader;
 use crate::raft::Raft;
 use crate::role::RoleState;
 use quorate_base::Time;
@@ -24,14 +25,14 @@ impl Raft {
             state.fetch_deadline = state.fetch_deadline.max(now + self.config.fetch_timeout);
         }
     }
+}
 
+impl AsLeader<'_> {
     /// The leader cannot see how far a follower is with a batch, so it does not resign for a while.
     pub(crate) fn allow_time_for_batch(&mut self, now: Time, bytes: usize) {
         let megabytes = u32::try_from(bytes / LARGE_BATCH_BYTES).unwrap_or(u32::MAX);
-        if let RoleState::Leader(state) = &mut self.role
-            && megabytes > 0
-        {
-            let at = now + self.config.fetch_timeout + TIME_PER_MEGABYTE * megabytes;
+        let at = now + self.config.fetch_timeout + TIME_PER_MEGABYTE * megabytes;
+        if let Some(state) = self.state_mut().filter(|_| megabytes > 0) {
             state.check_quorum_at = state.check_quorum_at.max(at);
         }
     }
