@@ -1,4 +1,4 @@
-//! What the comparison of replicas has found, and which turns it has taken. Both are stored in the internal topic
+//! What the comparison of replicas has found, and when each partition was last compared. Both are stored in the internal topic
 //! `__quorate_comparisons`, so a new process continues where the last one ended.
 
 use crate::topic::SharedTopic;

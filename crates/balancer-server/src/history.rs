@@ -1,4 +1,4 @@
-//! The load of each topic, hour by hour, and what it will be.
+//! The hourly load of each topic, and its forecast.
 
 use quorate_balancer::{Forecast, ForecastErrors};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! How partitions get new copies for those whose data is wrong, step by step. The good copies stay where they are, and one of
+//! Plans the steps that replace a partition's bad replicas. The good copies stay where they are, and one of
 //! them leads all the time, because new copies are made from the leader's.
 
 use crate::cluster::PartitionInfo;

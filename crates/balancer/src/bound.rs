@@ -2,7 +2,7 @@
 //!
 //! Three things are certain. The data that a broker has above its upper disk limit must leave it. Enough replicas
 //! must leave to bring its inbound traffic and its number of replicas below their limits; the cheapest choice is the
-//! smallest replicas for what they contribute. After that, if a broker is below its lower disk limit, data must
+//! replicas with the most load per byte. After that, if a broker is below its lower disk limit, data must
 //! arrive from others. All data that leaves one broker arrives at another, so the larger of both sums is the bound.
 //! Racks, topics and leaders can only increase the true minimum.
 

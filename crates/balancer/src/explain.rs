@@ -33,7 +33,7 @@ impl fmt::Display for Reason {
             Reason::Excluded => "its topic is excluded",
             Reason::DataLimit => "the plan may not move more data",
             Reason::NoRoomOnTheWay => {
-                "its target gets room only from moves that wait for room themselves"
+                "its target broker is full, and the moves that would free space are blocked too"
             }
             Reason::NoOtherLeader => "no other replica of it may lead",
             Reason::Racks => "all brokers with room are in racks that already have a replica of it",

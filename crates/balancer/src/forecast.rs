@@ -2,10 +2,10 @@
 //!
 //! The load of most topics repeats every day and every week, and grows slowly. So a forecast has three parts: the present
 //! level, its growth per hour, and a profile with the usual load of each hour of the week relative to the level. All three
-//! follow the newest values, and forget old ones (Holt and Winters' exponential smoothing, with products).
+//! follow the newest values, and forget old ones (Holt and Winters' exponential smoothing, multiplicative).
 //!
-//! The simplest forecast is the load at the same hour of last week. Each forecast measures its own error and that one's, a
-//! day ahead, so that an operator sees which is better.
+//! The simplest forecast is the load at the same hour of last week. The day-ahead error of both forecasts is measured,
+//! so that an operator sees which is better.
 
 /// The length of a profile.
 pub const HOURS_OF_WEEK: usize = 168;

@@ -97,5 +97,5 @@ fn least_useful(cluster: &Cluster, usage: &Usage, slots: &[usize], leader: usize
             .then(by_rack)
             .then(fill(broker(slots[*a])).total_cmp(&fill(broker(slots[*b]))))
     };
-    candidates.max_by(order).expect("one replica besides the leader is there to give up")
+    candidates.max_by(order).expect("the partition has a follower that can be removed")
 }

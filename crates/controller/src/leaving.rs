@@ -1,4 +1,4 @@
-//! The departures of brokers that have begun, but have not reached all their partitions yet.
+//! Brokers whose fencing or shutdown has not yet been applied to all their partitions.
 
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::Partition;

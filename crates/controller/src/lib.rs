@@ -1,4 +1,4 @@
-//! The controller: decides requests with images of the metadata, and nothing else.
+//! The controller: decides requests using only the metadata image.
 //!
 //! A decision is a pure function on a [`Draft`] (the newest image and the records decided so far). [`Controller`] puts
 //! the decisions in order: it batches records for the log, keeps an image for every uncommitted append, sends responses

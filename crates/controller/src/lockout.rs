@@ -1,4 +1,5 @@
-//! A change must not lock the controllers out of each other. Without a leader, nobody could take it back.
+//! Rejects changes that would stop the controllers from authenticating or authorizing each other. Without a leader,
+//! nobody could take it back.
 
 use crate::authorize::resource_type::CLUSTER;
 use crate::authorize::{CLUSTER_NAME, WILDCARD_PRINCIPAL, authorize, permission_type};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub enum ConfigResourceKind {
     /// 2, named by the topic's name.
     Topic = 2,
-    /// 4, named by the broker's id; the empty name is the default of all brokers.
+    /// Resource type 4. The name is the broker's id; the empty name is the default of all brokers.
     Broker = 4,
     /// 8, log levels; never stored in the log.
     BrokerLogger = 8,

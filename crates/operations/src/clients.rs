@@ -1,7 +1,7 @@
-//! Requests of clients. Every process serves them; what they want becomes a record, and the owner acts on it.
+//! Requests of clients. Every process serves them; each request becomes a record, and the owner acts on it.
 //!
-//! A request is served in steps: read the topic, make a plan or check the stored one, read the topic again, write, read once more what
-//! became of it, respond. A request of a client that has disconnected has no effect.
+//! A request is served in steps: read the topic, make a plan or check the stored one, read the topic again, write, read
+//! the result, respond. A request of a client that has disconnected has no effect.
 
 use crate::cluster::ObservedCluster;
 use crate::contents::{Contents, RunDecision, Standing};

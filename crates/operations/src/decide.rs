@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub(crate) struct Decision {
     pub owner: Owner,
     pub operations: Vec<(TaskId, Operation)>,
-    /// Progress of the operation, to be written when something else is.
+    /// Progress of the operation. It is saved with the next write.
     pub progress: Option<(TaskId, Operation)>,
     pub deleted: Vec<Key>,
     /// Brokers that no record names yet.

@@ -1,4 +1,4 @@
-//! What a driver tells a [`crate::Process`], and what it does for it.
+//! The events and actions of a [`crate::Process`].
 
 use crate::cluster::{ConfigKey, ObservedCluster};
 use crate::record::{KafkaRequest, PartitionMove, Record};

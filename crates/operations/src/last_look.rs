@@ -1,4 +1,4 @@
-//! The look at the cluster directly before requests are sent. Kafka cannot refuse a request that is out of date.
+//! The final check of the cluster before requests are sent. Kafka cannot refuse a request that is out of date.
 
 use crate::cluster::{ConfigKey, ObservedCluster, TopicPartition};
 use crate::record::{KafkaRequest, Owner, RequestedMove};

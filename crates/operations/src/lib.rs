@@ -21,7 +21,7 @@
 //!
 //! Three rules make the protocol safe. The driver must keep them under every load:
 //!
-//! - **Order.** The timer runs before the write after [`Action::StartTimer`] begins. Nothing that was given to Kafka is repeated by
+//! - **Order.** After [`Action::StartTimer`], start the timer before the next write. Nothing that was given to Kafka is repeated by
 //!   the driver: a request without a response is [`KafkaResponse::Missing`], and its connection is closed.
 //! - **Send limit.** The timer is a kernel timer that kills the process (`SIGKILL`), even if the process was stopped meanwhile. It
 //!   does not kill process 1 of a container, so the balancer runs as a child process. While it runs, a write or read of the topic

@@ -1,5 +1,5 @@
 //! Rules that a test may switch off (feature `mutants`, off in every build that ships): the search must find what goes wrong
-//! without each of them. The names tell what the process then does.
+//! without each of them. Each name describes the resulting wrong behavior.
 
 /// A rule that is switched off.
 #[cfg(feature = "mutants")]

@@ -1,4 +1,4 @@
-//! When a partition whose wrong copies are replaced takes its next step.
+//! Decides when a replica repair takes its next step.
 
 use crate::cluster::{ObservedPartition, TopicPartition};
 use crate::contents::Contents;
@@ -104,7 +104,7 @@ pub(crate) fn check_new_copy(
     let changed = operation.changed.iter_mut().find(|it| it.partition == *partition);
     let Some(epoch) = changed.and_then(|it| it.copy_epoch.take()) else { return false };
     if state.leader_epoch > epoch.saturating_add(1) {
-        let reason = "Its leader changed while the new copy was made, so that may come from a wrong one. Compare it again.";
+        let reason = "Its leader changed while the new copy was made, so the new copy may come from a bad replica. Compare it again.";
         change(operation, partition, None, reason.to_owned());
     }
     true

@@ -118,7 +118,7 @@ pub struct PartitionMove {
     /// Its leader at that time.
     #[serde(default)]
     pub leader: Option<NodeId>,
-    /// Replicas that it has on the way, one list after the other. The next one begins when
+    /// The intermediate replica lists, in order. The next one begins when
     /// the first replica leads and those that stay are in sync.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub via: Vec<Vec<NodeId>>,
@@ -157,7 +157,7 @@ impl PartitionMove {
     }
 }
 
-/// A client's wish to execute a proposal. If the plan was made for this request only, both have the same id.
+/// A client's request to execute a proposal. If the plan was made for this request only, both have the same id.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Approval {
     /// See [`VERSION`].

@@ -1,4 +1,4 @@
-//! A client's stop takes effect although Kafka does not record it yet.
+//! Stops an operation even if the stop request cannot be written to Kafka yet.
 //!
 //! A frozen broker blocks writes to the internal topic until it is fenced, which takes 9 seconds or more. Meanwhile the
 //! moves go on. So the process that got the request cancels them without a record. This is safe: nobody can start moves

@@ -1,5 +1,5 @@
-//! The balancer's internal topics: `__quorate_operations`, with one compacted partition, and those with what only this crate
-//! remembers.
+//! The balancer's internal topics: `__quorate_operations`, with one compacted partition, and the topics for load
+//! history and comparison results.
 
 mod coordinators;
 mod history;

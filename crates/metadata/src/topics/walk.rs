@@ -1,4 +1,4 @@
-//! Walks through the indices of partitions that can stop, and continue in a later image.
+//! Iterators over the partition indexes that can pause, and resume on a later image.
 
 use super::{Key, Topics, is_held};
 use crate::{Partition, Str};
