@@ -7,7 +7,7 @@ use crate::cluster::ObservedCluster;
 use crate::contents::{Contents, RunDecision, Standing};
 use crate::event::{Action, Event, Failure, NewPlan, RequestNumber, Waiter, WriteResult};
 use crate::mutant::mutated;
-use crate::outdated::{outdated_plan, result_holds};
+use crate::outdated::{outdated_plan, result_holds, stopped_broker};
 use crate::record::{
     Approval, Broker, MovesPart, NewLimits, OtherFields, Proposal, Record, Stop, VERSION,
 };
@@ -282,6 +282,9 @@ impl Clients {
             (RunDecision::Approve(proposal), Some(cluster)) => {
                 let why = outdated_plan(cx.contents, proposal, cluster);
                 if let Some(why) = why.filter(|_| !mutated!(cx.settings, RunsOutdatedPlan)) {
+                    if let Some(broker) = stopped_broker(cx.contents, proposal, cluster) {
+                        return self.retry(number, pending, no_new_plan(&why, broker), cx);
+                    }
                     pending.note.get_or_insert_with(|| new_plan_note(&why));
                     decision = RunDecision::Plan(false);
                 }
@@ -449,6 +452,14 @@ impl Clients {
 /// Tells a client that another plan runs than the one that it has approved.
 fn new_plan_note(why: &str) -> String {
     format!("The plan that was shown before is no longer valid: {why}. This is a new one.")
+}
+
+/// Tells a client why no other plan replaces the one that it has approved.
+fn no_new_plan(why: &str, broker: NodeId) -> String {
+    format!(
+        "The plan that was shown before is no longer valid: {why}. A new one would move all replicas away from broker \
+         {broker}, which has stopped since. Start it and repeat the request, or request a new plan with dryrun=true"
+    )
 }
 
 /// Lets the driver make a plan.

@@ -3,6 +3,7 @@
 use crate::cluster::{ObservedCluster, ObservedPartition};
 use crate::contents::Contents;
 use crate::record::{Operation, OperationPhase};
+use crate::request::Call;
 use crate::restrictions::Restricted;
 use crate::task::TaskId;
 use crate::view::{Goal, goals};
@@ -29,10 +30,35 @@ pub(crate) fn outdated_plan(
         if !is_same_set(&state.replicas, &planned.from) {
             return Some(format!("{} has other replicas now", planned.partition));
         }
-        let is_dead = |id: &NodeId| !cluster.brokers.get(id).is_some_and(|it| it.is_alive);
-        let dead = planned.receivers().into_iter().find(is_dead)?;
-        Some(format!("broker {dead} would get replicas, and is not running"))
+        // A broker that is not running may restart. The owner waits for it.
+        let gone = planned.receivers().into_iter().find(|id| !cluster.brokers.contains_key(id))?;
+        Some(format!("broker {gone} would get replicas, and has left the cluster"))
     })
+}
+
+/// A broker that has stopped since the proposal was made. It may only restart, and a new plan would empty it although no client
+/// has seen that. `None`: a new plan may replace the proposal.
+pub(crate) fn stopped_broker(
+    contents: &Contents,
+    proposal: TaskId,
+    cluster: &ObservedCluster,
+) -> Option<NodeId> {
+    let (_, it) = contents.proposals.get(&proposal)?;
+    let removed = match &it.call.parameters.request {
+        // Self-healing has its own delay.
+        _ if it.call.client == Call::SELF_HEALING => return None,
+        // The client has seen that there was nothing to repair. So its request is about what has failed since.
+        Request::FixOffline if it.parts == 0 => return None,
+        Request::DemoteBrokers(_) | Request::PreferredLeaders => return None,
+        Request::RemoveBrokers(ids) => ids.as_slice(),
+        _ => &[],
+    };
+    let has_stopped = |id: &NodeId| {
+        cluster.brokers.get(id).is_some_and(|it| !it.is_alive)
+            && !removed.contains(id)
+            && cluster.partitions.values().any(|it| it.replicas.contains(id))
+    };
+    it.report.before.iter().filter(|it| it.is_alive).map(|it| it.broker).find(has_stopped)
 }
 
 /// Whether the task of a finished operation is a true response to the same request. If not, the request needs a new plan.

@@ -307,6 +307,10 @@ impl Driver {
         });
         let mut report = Report::default();
         report.summary.score_before = f64::NAN;
+        for (id, it) in &self.cluster.brokers {
+            let (broker, is_alive) = (*id, it.is_alive);
+            report.before.push(BrokerLoad { broker, is_alive, ..BrokerLoad::default() });
+        }
         Ok(NewPlan { moves: moves.collect(), report, cluster: self.cluster.clone() })
     }
 

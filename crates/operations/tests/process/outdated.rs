@@ -32,7 +32,7 @@ fn run_another(driver: &mut Driver, request: Request) {
 fn approval_of_outdated_plan_runs_a_new_one() {
     let changes: [(Change, Option<&str>); 6] = [
         (|it| set_replicas(it, 0, &[0, 3, 2]), Some("orders-0 has other replicas now")),
-        (|it| kill(it, 2), Some("broker 2 would get replicas, and is not running")),
+        (|it| kill(it, 2), None),
         (|it| drop(it.cluster.brokers.remove(&NodeId(2))), Some("broker 2 would get replicas")),
         (|it| run_another(it, Request::DemoteBrokers(vec![NodeId(2)])), Some("has changed")),
         (|it| set_replicas(it, 2, &[0, 1, 2]), None),
@@ -48,6 +48,27 @@ fn approval_of_outdated_plan_runs_a_new_one() {
         assert_eq!(task.moves == proposal.moves, why.is_none(), "{why:?}");
         assert_eq!(notes.contains("no longer valid"), why.is_some(), "{notes}");
         assert!(notes.contains(why.unwrap_or_default()), "{notes}");
+    }
+}
+
+/// A new plan moves all replicas away from a broker that is not running.
+#[test]
+fn outdated_plan_is_not_replaced_while_a_broker_restarts() {
+    for returns in [true, false] {
+        let mut driver = cluster_to_drain();
+        driver.task(ClientRequest::Propose(removal()));
+        set_replicas(&mut driver, 0, &[0, 3, 2]);
+        kill(&mut driver, 1);
+        let number = driver.request(ClientRequest::Run(removal()));
+        driver.pass(MINUTE / 6);
+        assert!(driver.responses.is_empty() && driver.sent.is_empty());
+        driver.cluster.brokers.get_mut(&NodeId(1)).unwrap().is_alive = returns;
+        driver.pass(MINUTE);
+        match &driver.responses[&number] {
+            Err(Refused::Unavailable { why }) => assert!(!returns && why.contains("broker 1")),
+            other => assert!(returns && other.is_ok(), "{other:?}"),
+        }
+        assert_eq!(driver.sent.is_empty(), !returns);
     }
 }
 

@@ -87,7 +87,8 @@ fn approve(world: &World, out: &mut Steps<'_>) {
         let it = &world.cluster.partitions[&planned.partition];
         it.target.is_none() && it.replicas.iter().any(|id| !planned.from.contains(id))
     });
-    let is_dead = |id: &NodeId| !world.cluster.alive.contains(id);
+    // A broker that is only dead may return. It is no reason for another plan.
+    let is_gone = |id: &NodeId| world.cluster.gone.contains(id);
     // A late request may undo a removal.
     let is_undone = out.scenario.is_late
         && world.cluster.holds(DRAINED)
@@ -95,7 +96,7 @@ fn approve(world: &World, out: &mut Steps<'_>) {
             Some(it.proposal) == world.client.seen && it.phase == OperationPhase::Completed
         });
     approved.client.has_approved_outdated |=
-        is_outdated || is_undone || planned.iter().any(|it| it.receivers().iter().any(is_dead));
+        is_outdated || is_undone || planned.iter().any(|it| it.receivers().iter().any(is_gone));
     slow_request(&approved, &request, false, out);
     let mut next = approved;
     match serve(out.scenario, &mut next, &request, false, Until::Response) {
