@@ -166,6 +166,13 @@ impl Clients {
                 let limits = *limits;
                 self.change_running(number, pending, Some(limits), cx);
             }
+            // Strimzi's operator requests a plan right after its stop. Moves that are about to be cancelled would count as done.
+            (ClientRequest::Propose(_) | ClientRequest::Run(_), Step::Read)
+                if cx.contents.is_stopping()
+                    && pending.gives_up.is_none_or(|at| cx.now.time < at) =>
+            {
+                self.retry(number, pending, "an operation is being stopped".to_owned(), cx);
+            }
             (ClientRequest::Propose(_), Step::Confirm(id)) => respond_task(number, id, cx),
             (ClientRequest::Propose(call), _) => {
                 let parameters = call.parameters.clone();

@@ -220,6 +220,14 @@ impl Contents {
         accepted.map(|(id, _)| *id).find(is_active)
     }
 
+    /// Whether an operation was stopped or has failed, and has not ended yet.
+    pub fn is_stopping(&self) -> bool {
+        self.active().is_some_and(|id| {
+            let phase = self.operations.get(&id).map(|(_, it)| it.phase);
+            self.stops.contains(&id) || phase == Some(OperationPhase::Stopping)
+        })
+    }
+
     /// Whether the owner has something to do, so that it must write now and then.
     pub fn has_work(&self) -> bool {
         self.approvals.keys().any(|id| !self.operations.contains_key(id))
@@ -250,9 +258,11 @@ impl Contents {
         let made = self.proposals.get(&id).map(|(offset, _)| *offset);
         let is_repeated = |(of, (end, operation)): &(&TaskId, &(Offset, Arc<Operation>))| {
             let approval = self.approvals.get(*of);
+            // A client that has requested another plan does not ask for an earlier stop or failure.
+            let is_result = operation.phase == OperationPhase::Completed;
             operation.phase != OperationPhase::Refused
                 && approval.is_some_and(|(_, it)| it.call.parameters == *parameters)
-                && (operation.proposal == id || made.is_some_and(|made| *end > made))
+                && (operation.proposal == id || is_result && made.is_some_and(|made| *end > made))
         };
         let used = self.operations.iter().filter(is_repeated).max_by_key(|(_, (end, _))| *end);
         match used {

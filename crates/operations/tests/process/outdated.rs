@@ -137,3 +137,53 @@ fn removed_broker_gets_no_replica_of_any_plan() {
     assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
     assert!(!replicas(&driver, 2).contains(&3));
 }
+
+/// Strimzi's operator does that for `refresh`, and for each change of a resource. It may approve the plan at once.
+#[test]
+fn plan_right_after_a_stop_is_executed() {
+    for next in [removal(), call(Request::Rebalance)] {
+        let mut driver = cluster_to_drain();
+        driver.holds_moves = true;
+        let stopped = driver.task(ClientRequest::Run(removal()));
+        driver.pass(MINUTE);
+        driver.respond(ClientRequest::Stop).unwrap();
+        let number = driver.request(ClientRequest::Propose(next.clone()));
+        assert!(driver.responses.is_empty(), "the old moves go on");
+        driver.pass(MINUTE / 6);
+        let Ok(ClientResponse::Task(proposal)) = driver.responses[&number].clone() else {
+            panic!("{:?}", driver.responses)
+        };
+        let task = driver.task(ClientRequest::Run(next));
+        assert_ne!(task.id, stopped.id);
+        assert_eq!((task.status, task.report), (TaskStatus::Executing, proposal.report));
+    }
+}
+
+#[test]
+fn plan_from_before_a_stop_does_not_get_the_stopped_task() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    driver.task(ClientRequest::Propose(removal()));
+    driver.respond(ClientRequest::Stop).unwrap();
+    let number = driver.request(ClientRequest::Run(removal()));
+    driver.pass(MINUTE / 6);
+    let response = &driver.responses[&number];
+    let runs =
+        matches!(response, Ok(ClientResponse::Task(it)) if it.status == TaskStatus::Executing);
+    assert!(runs, "{response:?}");
+}
+
+#[test]
+fn plans_are_made_although_no_owner_executes_a_stop() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    driver.process = Process::for_clients(Settings::default(), 7);
+    driver.respond(ClientRequest::Stop).unwrap();
+    let number = driver.request(ClientRequest::Propose(removal()));
+    driver.pass(MINUTE);
+    assert!(driver.responses[&number].is_ok(), "{:?}", driver.responses);
+}
