@@ -139,7 +139,8 @@ fn run(
     if !waits || mutated!(view.settings, CompletesRemovalAtOnce) {
         let failure = stranded(view, goals, &removed)
             .or_else(|| given_up(view, operation))
-            .or_else(|| refused(view, goals, operation));
+            // A removal has reached its goal when its brokers are empty.
+            .or_else(|| refused(view, goals, operation).filter(|_| removed.is_empty()));
         match failure {
             Some(reason) => fail(operation, reason),
             None => finish(view, OperationPhase::Completed, operation, decision),
@@ -244,6 +245,15 @@ fn adapt(
             has_changed = true;
             continue;
         }
+        // The plan of a removal also moves replicas of dead brokers. The removal does not depend on those.
+        let is_optional =
+            !removed.is_empty() && !state.replicas.iter().any(|id| removed.contains(id));
+        let is_offline = state.leader.is_none() && state.target.is_none();
+        if is_optional && (is_offline || view.lost.partitions.contains(*partition)) {
+            change(operation, partition, None, "No broker leads it.".to_owned());
+            has_changed = true;
+            continue;
+        }
         let request = match election(view, partition, goal) {
             Some(election) if has_replicas(view, partition, goal) => election,
             _ => KafkaRequest::Move(RequestedMove {
@@ -253,7 +263,7 @@ fn adapt(
         };
         if let Some(why) = view.refusal(&request) {
             has_changed = true;
-            if removed.is_empty() {
+            if removed.is_empty() || is_optional {
                 give_up(operation, partition, format!("Kafka refuses to move it: {why}"));
                 continue;
             }
@@ -299,7 +309,7 @@ fn adapt(
             }
             // A broker restarts. The operation continues when it is back, or ends once it is lost.
             None if view.has_brokers_soon(goal.to.len(), &banned) => return true,
-            None if removed.is_empty() => {
+            None if removed.is_empty() || is_optional => {
                 let reason =
                     format!("Brokers {lost:?} are dead and no other broker can replace them.");
                 give_up(operation, partition, reason);

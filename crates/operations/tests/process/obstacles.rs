@@ -49,6 +49,25 @@ fn partition_without_leader_blocks_nothing() {
     }
 }
 
+/// The plan also moves a partition that never was on the removed broker.
+#[test]
+fn removal_completes_when_its_broker_is_empty() {
+    let obstacles: [fn(&mut Driver); 3] = [
+        |it| it.cluster.partitions.get_mut(&partition(2)).unwrap().leader = None,
+        |it| it.refuses = Some("policy violation".to_owned()),
+        |it| drop(it.cluster.brokers.remove(&NodeId(2))),
+    ];
+    for (number, obstacle) in obstacles.into_iter().enumerate() {
+        let mut driver = cluster_to_drain();
+        driver.plan = vec![(partition(2), NodeId::list(&[0, 1, 2]))];
+        driver.cluster.partitions.retain(|it, _| *it == partition(2));
+        obstacle(&mut driver);
+        let task = driver.task(ClientRequest::Run(removal()));
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status, TaskStatus::Completed, "case {number}");
+    }
+}
+
 #[test]
 fn stop_ends_although_kafka_refuses_everything() {
     let mut driver = cluster_to_drain();
