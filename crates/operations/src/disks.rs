@@ -20,9 +20,7 @@ pub(crate) fn between_directories(
 ) -> bool {
     let mut wanted: BTreeMap<(&TopicPartition, NodeId), &String> = BTreeMap::new();
     for (partition, goal) in goals {
-        let planned = goal.planned.into_iter().flat_map(|it| &it.directories);
-        let stay = planned.filter(|(broker, _)| goal.to.contains(broker));
-        wanted.extend(stay.map(|(broker, path)| ((*partition, *broker), path)));
+        wanted.extend(goal.directories().map(|(broker, path)| ((*partition, *broker), path)));
     }
     let is_known = match add_leaving(view, id, &mut wanted) {
         Ok(is_known) => is_known,

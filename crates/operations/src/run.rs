@@ -55,7 +55,7 @@ pub(crate) fn step(view: &View<'_>, id: TaskId, before: &Operation, decision: &m
 
 /// Counts the partitions that are done. Numbers never decrease.
 fn count_progress(view: &View<'_>, goals: &Goals<'_>, operation: &mut Operation) {
-    let done = goals.iter().filter(|(partition, goal)| is_placed(view, partition, goal));
+    let done = goals.iter().filter(|(partition, goal)| is_done(view, partition, goal));
     let (count, bytes) = done.fold((0, 0u64), |(count, bytes), (_, goal)| {
         (count + 1, bytes.saturating_add(goal.planned.map_or(0, |it| it.bytes)))
     });
@@ -67,9 +67,20 @@ fn count_progress(view: &View<'_>, goals: &Goals<'_>, operation: &mut Operation)
 fn count_begun(view: &View<'_>, goals: &Goals<'_>) -> u64 {
     let is_begun = |(partition, goal): &(&&TopicPartition, &Goal<'_>)| {
         let is_requested = view.requests_for(partition).any(|it| it.to == *goal.to);
-        is_requested && !is_placed(view, partition, goal)
+        let is_copying = view.partition(partition).is_some_and(|state| {
+            goal.directories().any(|(id, path)| state.next_directories.get(id) == Some(path))
+        });
+        (is_requested || is_copying) && !is_done(view, partition, goal)
     };
     goals.iter().filter(is_begun).count() as u64
+}
+
+/// Whether all data of the partition is where it must be in the end: on its brokers, and in their log directories.
+fn is_done(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
+    let has_directories = view.partition(partition).is_some_and(|state| {
+        goal.directories().all(|(id, path)| state.directories.get(id) == Some(path))
+    });
+    has_directories && is_placed(view, partition, goal)
 }
 
 /// Whether the partition has the replicas that it must have in the end, and does not move.

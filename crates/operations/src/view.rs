@@ -52,6 +52,12 @@ impl<'a> Goal<'a> {
         Some(self.reached.checked_sub(1).map_or(&planned.from, |last| planned.target(last)))
     }
 
+    /// The planned log directories of the replicas in `to`.
+    pub fn directories(&self) -> impl Iterator<Item = (&'a NodeId, &'a String)> {
+        let planned = self.planned.into_iter().flat_map(|it| &it.directories);
+        planned.filter(|(broker, _)| self.to.contains(broker))
+    }
+
     /// The replicas that it must have after those in `to`. `None`: these are the last ones.
     pub fn next(&self) -> Option<&[NodeId]> {
         let planned = self.planned.filter(|it| self.reached < it.via.len())?;

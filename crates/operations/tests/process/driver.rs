@@ -15,6 +15,8 @@ pub struct Driver {
     pub plan: Vec<(TopicPartition, Vec<NodeId>)>,
     /// The replicas on the way to all of these targets.
     pub via: Vec<Vec<NodeId>>,
+    /// The log directories in all of these moves.
+    pub directories: BTreeMap<NodeId, String>,
     pub responses: BTreeMap<RequestNumber, Result<ClientResponse, Refused>>,
     pub lines: Vec<String>,
     /// All requests that Kafka got.
@@ -99,6 +101,7 @@ impl Driver {
             },
             plan: Vec::new(),
             via: Vec::new(),
+            directories: BTreeMap::new(),
             responses: BTreeMap::new(),
             lines: Vec::new(),
             sent: Vec::new(),
@@ -301,7 +304,7 @@ impl Driver {
             from: self.cluster.partitions[partition].replicas.clone(),
             to: to.clone(),
             leader: None,
-            directories: BTreeMap::new(),
+            directories: self.directories.clone(),
             elects_leader: parameters.request == Request::PreferredLeaders,
             bytes: 5 * 1024 * 1024,
         });
@@ -328,7 +331,11 @@ impl Driver {
             }
             KafkaRequest::CancelMove(it) => partitions.get_mut(it).unwrap().target = None,
             KafkaRequest::MoveDirectory(it, broker, directory) => {
-                let directories = &mut partitions.get_mut(it).unwrap().directories;
+                let it = partitions.get_mut(it).unwrap();
+                it.next_directories.remove(broker);
+                let copies = self.holds_moves && it.directories.get(broker) != Some(directory);
+                let directories =
+                    if copies { &mut it.next_directories } else { &mut it.directories };
                 directories.insert(*broker, directory.clone());
             }
             KafkaRequest::ElectPreferredLeader(it) => {

@@ -183,6 +183,23 @@ fn removal_of_disk_fails_if_replicas_stay() {
     }
 }
 
+#[test]
+fn replica_is_not_done_while_it_is_copied_to_another_disk() {
+    let (mut driver, task) = remove_disk(&["/a", "/b"], |it| {
+        it.plan = [0, 1].map(|id| (partition(id), NodeId::list(&[id.cast_signed(), 3]))).to_vec();
+        it.directories.insert(NodeId(3), "/b".to_owned());
+        it.holds_moves = true;
+    });
+    let Ok(ClientResponse::State(state)) = driver.respond(ClientRequest::State) else {
+        panic!("no state")
+    };
+    assert_eq!((state.total_partitions, state.finished_partitions, state.finished_mb), (2, 0, 0));
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE);
+    let reason = reason(&mut driver, task);
+    assert!(reason.contains("0 are done, 2 were rolled back"), "{reason}");
+}
+
 /// Kafka refuses a list of more than 32,767 bytes, and Strimzi copies the reason into a resource.
 #[test]
 fn topic_with_many_partitions_keeps_texts_short() {
