@@ -7,7 +7,7 @@ use crate::cluster::ObservedCluster;
 use crate::contents::{Contents, RunDecision, Standing};
 use crate::event::{Action, Event, Failure, NewPlan, RequestNumber, Waiter, WriteResult};
 use crate::mutant::mutated;
-use crate::outdated::{outdated_plan, result_holds, stopped_broker};
+use crate::outdated::{count_left_out, outdated_plan, result_holds, stopped_broker};
 use crate::record::{
     Approval, Broker, MovesPart, NewLimits, OtherFields, Proposal, Record, Stop, VERSION,
 };
@@ -551,8 +551,10 @@ fn proposal_records(
         records.push(Record::Moves(id, parts, Arc::new(part)));
         parts += 1;
     }
+    let left_out = count_left_out(&call.parameters.request, &moves, &plan.cluster);
     let call = call.clone();
-    let proposal = Proposal { version: VERSION, call, read_end, parts, report, other: other() };
+    let proposal =
+        Proposal { version: VERSION, call, read_end, parts, left_out, report, other: other() };
     records.push(Record::Proposal(id, Arc::new(proposal)));
     records
 }

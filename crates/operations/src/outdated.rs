@@ -2,13 +2,14 @@
 
 use crate::cluster::{ObservedCluster, ObservedPartition};
 use crate::contents::Contents;
-use crate::record::{Operation, OperationPhase};
+use crate::record::{Operation, OperationPhase, PartitionMove, Proposal};
 use crate::request::Call;
 use crate::restrictions::Restricted;
 use crate::task::TaskId;
 use crate::view::{Goal, goals};
 use quorate_balancer::Request;
 use quorate_base::{NodeId, Offset};
+use std::collections::BTreeSet;
 
 /// Why a proposal must not be executed any more. `None`: it is still valid.
 pub(crate) fn outdated_plan(
@@ -24,7 +25,14 @@ pub(crate) fn outdated_plan(
     if let Some(task) = ended_after(contents, *made) {
         return Some(format!("task {task} has changed the cluster since then"));
     }
-    contents.moves_of(proposal)?.into_iter().find_map(|planned| {
+    let moves = contents.moves_of(proposal)?;
+    if let Some(broker) = started_broker(it, &moves, cluster) {
+        return Some(format!("broker {broker} has started since then"));
+    }
+    if count_left_out(&it.call.parameters.request, moves.iter().copied(), cluster) > it.left_out {
+        return Some("more partitions need a change now".to_owned());
+    }
+    moves.into_iter().find_map(|planned| {
         // The owner leaves out partitions that were deleted, and those that somebody else is moving.
         let state = cluster.partitions.get(&planned.partition).filter(|it| it.target.is_none())?;
         if !is_same_set(&state.replicas, &planned.from) {
@@ -72,8 +80,28 @@ pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &Observed
     if operation.phase != OperationPhase::Completed {
         return is_last;
     }
+    let request = &approval.call.parameters.request;
+    let is_undisturbed = match request {
+        // Other operations do not matter, unless they have added the brokers again.
+        Request::RemoveBrokers(ids) => {
+            let removed = Restricted::new(contents).removed;
+            ids.iter().all(|id| removed.contains_key(id) || !cluster.brokers.contains_key(id))
+        }
+        _ => is_last && is_as_left(contents, operation, cluster),
+    };
+    is_undisturbed
+        && cluster.partitions.iter().all(|(name, it)| is_reached(request, &name.topic, it, cluster))
+}
+
+/// Whether a partition is as a request wants it.
+fn is_reached(
+    request: &Request,
+    topic: &str,
+    it: &ObservedPartition,
+    cluster: &ObservedCluster,
+) -> bool {
     let is_alive = |id: &NodeId| cluster.brokers.get(id).is_some_and(|it| it.is_alive);
-    let is_reached = |request: &Request, topic: &str, it: &ObservedPartition| match request {
+    match request {
         Request::RemoveBrokers(ids) => {
             !it.replicas.iter().chain(it.target.iter().flatten()).any(|id| ids.contains(id))
         }
@@ -91,18 +119,44 @@ pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &Observed
             .iter()
             .all(|(name, factor)| name != topic || it.replicas.len() == usize::from(*factor)),
         _ => true,
+    }
+}
+
+/// Counts the partitions that are not as a request wants them, and that these moves leave out.
+pub(crate) fn count_left_out<'a>(
+    request: &Request,
+    moves: impl IntoIterator<Item = &'a PartitionMove>,
+    cluster: &ObservedCluster,
+) -> u64 {
+    // The owner itself moves what has come to a removed broker or disk.
+    if matches!(request, Request::RemoveBrokers(_) | Request::RemoveDisks(_)) {
+        return 0;
+    }
+    let moved: BTreeSet<_> = moves.into_iter().map(|it| &it.partition).collect();
+    let left = cluster.partitions.iter().filter(|(name, it)| {
+        it.target.is_none()
+            && !is_reached(request, &name.topic, it, cluster)
+            && !moved.contains(name)
+    });
+    left.count() as u64
+}
+
+/// A broker that has started since the proposal was made, and that the plan empties or leaves out of the balance.
+fn started_broker(
+    proposal: &Proposal,
+    moves: &[&PartitionMove],
+    cluster: &ObservedCluster,
+) -> Option<NodeId> {
+    let was_alive =
+        |id: NodeId| proposal.report.before.iter().find(|it| it.broker == id).map(|it| it.is_alive);
+    let matters = |id: &NodeId| match (&proposal.call.parameters.request, was_alive(*id)) {
+        (_, Some(true)) => false,
+        (Request::Rebalance, _) => true,
+        (Request::RemoveBrokers(ids), _) if ids.contains(id) => false,
+        (_, Some(false)) => moves.iter().any(|it| it.from.contains(id) && !it.to.contains(id)),
+        (_, None) => false,
     };
-    let request = &approval.call.parameters.request;
-    let is_undisturbed = match request {
-        // Other operations do not matter, unless they have added the brokers again.
-        Request::RemoveBrokers(ids) => {
-            let removed = Restricted::new(contents).removed;
-            ids.iter().all(|id| removed.contains_key(id) || !cluster.brokers.contains_key(id))
-        }
-        _ => is_last && is_as_left(contents, operation, cluster),
-    };
-    is_undisturbed
-        && cluster.partitions.iter().all(|(name, it)| is_reached(request, &name.topic, it))
+    cluster.brokers.iter().filter(|(_, it)| it.is_alive).map(|(id, _)| *id).find(matters)
 }
 
 /// Whether no broker has joined, and the partitions of an operation are where it has put them.

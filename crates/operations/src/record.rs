@@ -83,6 +83,9 @@ pub struct Proposal {
     pub read_end: Offset,
     /// Number of [`Record::Moves`] that belong to it.
     pub parts: u32,
+    /// Partitions that were not as the request wants them, and that the plan leaves as they are.
+    #[serde(default)]
+    pub left_out: u64,
     /// The response.
     pub report: Report,
     /// Fields of later versions.

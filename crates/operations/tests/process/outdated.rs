@@ -51,6 +51,37 @@ fn approval_of_outdated_plan_runs_a_new_one() {
     }
 }
 
+/// The first change comes before the plan, and the second one before its approval.
+#[test]
+fn approval_looks_at_what_the_plan_does_not_move() {
+    let resize = || Request::ChangeReplication(vec![("orders".to_owned(), 2)]);
+    let start: Change = |it| it.cluster.brokers.entry(NodeId(3)).or_default().is_alive = true;
+    let cases: [(Request, Change, Change, bool); 8] = [
+        (resize(), |_| {}, |it| set_replicas(it, 2, &[0]), true),
+        (resize(), |it| set_replicas(it, 2, &[0]), |_| {}, false),
+        (Request::FixOffline, |it| it.plan.clear(), |it| kill(it, 1), true),
+        (Request::FixOffline, |it| kill(it, 3), start, true),
+        (Request::RemoveBrokers(vec![NodeId(3)]), |it| kill(it, 3), start, false),
+        (Request::Rebalance, |it| drop(it.cluster.brokers.remove(&NodeId(3))), start, true),
+        (Request::Rebalance, |_| {}, |it| kill(it, 3), false),
+        (
+            Request::DemoteBrokers(vec![NodeId(1)]),
+            |_| {},
+            |it| it.cluster.partitions.get_mut(&partition(2)).unwrap().leader = Some(NodeId(1)),
+            true,
+        ),
+    ];
+    for (number, (request, before, after, is_new)) in cases.into_iter().enumerate() {
+        let mut driver = cluster_to_drain();
+        before(&mut driver);
+        driver.task(ClientRequest::Propose(call(request.clone())));
+        after(&mut driver);
+        let task = driver.task(ClientRequest::Run(call(request)));
+        let notes = task.report.unwrap().summary.notes.join(" ");
+        assert_eq!(notes.contains("no longer valid"), is_new, "case {number}: {notes}");
+    }
+}
+
 /// A new plan moves all replicas away from a broker that is not running.
 #[test]
 fn outdated_plan_is_not_replaced_while_a_broker_restarts() {
