@@ -10,6 +10,7 @@ use crate::record::{
 };
 use crate::run;
 use crate::task::{Phase, TaskId};
+use crate::throttles::follow_edited_lists;
 use crate::view::{Goal, View};
 use quorate_base::{Epoch, NodeId};
 use std::collections::BTreeSet;
@@ -41,6 +42,7 @@ pub(crate) fn decide(view: &View<'_>) -> Decision {
         deleted: Vec::new(),
         brokers: Vec::new(),
     };
+    follow_edited_lists(view, &mut decision.owner);
     resolve_approvals(view, &mut decision);
     let new = decision.operations.iter().position(|(_, it)| !it.phase.is_final());
     match (new, active(view)) {

@@ -54,7 +54,8 @@ pub(crate) fn set_throttles(
     let changes =
         wanted.into_iter().filter(|(key, _)| view.can_change(key)).filter_map(|(key, wanted)| {
             let now = view.cluster.configs.get(&key);
-            let is_own = |it: &&String| view.owner.configs.contains(&(key.clone(), (*it).clone()));
+            let is_own =
+                |it: &&String| decision.owner.configs.contains(&(key.clone(), (*it).clone()));
             let value = match (&key, now) {
                 (ConfigKey::Topic(..), list) => extended(list.map_or("", String::as_str), &wanted),
                 (ConfigKey::Broker(..), None) => wanted,
@@ -62,7 +63,7 @@ pub(crate) fn set_throttles(
                 (ConfigKey::Broker(..), Some(_)) => return None,
             };
             let before = match now.filter(is_own) {
-                Some(_) => view.owner.list_before(&key),
+                Some(_) => decision.owner.list_before(&key),
                 None => now,
             };
             (now != Some(&value)).then(|| (key, value, before.cloned()))
@@ -83,9 +84,44 @@ pub(crate) fn set_throttles(
     Ok(())
 }
 
+/// Another tool may add replicas to a list that the balancer has set, or remove some. The balancer's replicas in it are still its
+/// own. The rest is what the list gets back.
+pub(crate) fn follow_edited_lists(view: &View<'_>, owner: &mut Owner) {
+    let mut lists: BTreeMap<&ConfigKey, Vec<&String>> = BTreeMap::new();
+    for (key, list) in
+        view.owner.configs.iter().filter(|(it, _)| matches!(it, ConfigKey::Topic(..)))
+    {
+        lists.entry(key).or_default().push(list);
+    }
+    for (key, lists) in lists {
+        let Some(now) = view.cluster.configs.get(key).filter(|it| !lists.contains(it)) else {
+            continue;
+        };
+        let before: BTreeSet<&str> =
+            view.owner.list_before(key).into_iter().flat_map(|it| items(it)).collect();
+        let own: BTreeSet<&str> =
+            lists.iter().flat_map(|it| items(it)).filter(|it| !before.contains(it)).collect();
+        let (ours, others): (Vec<&str>, Vec<&str>) = items(now).partition(|it| own.contains(it));
+        if ours.is_empty() {
+            continue;
+        }
+        owner.configs.retain(|(it, _)| it != key);
+        owner.configs.insert((key.clone(), now.clone()));
+        owner.extended.retain(|(it, _)| it != key);
+        if !others.is_empty() {
+            owner.extended.insert((key.clone(), others.join(",")));
+        }
+    }
+}
+
+/// The replicas in a list.
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|it| !it.is_empty())
+}
+
 /// A list of replicas, followed by the wanted ones that it lacks. If that is too long, all replicas of the topic.
 fn extended(list: &str, wanted: &str) -> String {
-    let has: BTreeSet<&str> = list.split(',').map(str::trim).collect();
+    let has: BTreeSet<&str> = items(list).collect();
     let missing = wanted.split(',').filter(|it| !has.contains(it) && !has.contains("*"));
     let all: Vec<&str> = [list].into_iter().filter(|it| !it.is_empty()).chain(missing).collect();
     let all = all.join(",");

@@ -142,6 +142,32 @@ fn list_of_another_tool_is_extended_and_restored() {
     }
 }
 
+/// The balancer's own replicas are `0:1,1:2`. Cruise Control edits lists in this way for each of its moves.
+#[test]
+fn own_replicas_leave_a_list_that_another_tool_has_edited() {
+    let cases = [
+        (Some("7:1"), "0:1,1:2", None),
+        (None, "0:1,1:2,9:9", Some("9:9")),
+        (Some("7:1"), "9:9,1:2,7:1", Some("9:9,7:1")),
+        (Some("0:1"), "0:1,1:2,9:9", Some("0:1,9:9")),
+        (Some("7:1"), "9:9", Some("9:9")),
+    ];
+    for ((before, edited, after), pause) in cases.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        let mut driver = cluster_to_drain();
+        let key = ConfigKey::Topic("orders".to_owned(), FOLLOWER_REPLICAS.to_owned());
+        driver.cluster.configs.extend(before.map(|it| (key.clone(), it.to_owned())));
+        driver.holds_moves = true;
+        let task = driver.task(throttled_removal());
+        driver.pass(MINUTE);
+        driver.cluster.configs.insert(key.clone(), edited.to_owned());
+        driver.pass(pause * MINUTE);
+        driver.end_moves();
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+        assert_eq!(driver.cluster.configs.get(&key).map(String::as_str), after, "{edited}");
+    }
+}
+
 /// Broker 3 has two replicas on `/a`. The plan is older than both.
 fn remove_disk(disks: &[&str], change: fn(&mut Driver)) -> (Driver, TaskId) {
     let mut driver = cluster_to_drain();
