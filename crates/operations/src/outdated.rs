@@ -178,8 +178,10 @@ pub(crate) fn is_moved_by_others(
     // A broker may still show a move that the controller has completed: with a new replica that is not in sync.
     let is_old = |id: &NodeId| goal.planned.is_some_and(|it| it.from.contains(id));
     let is_copying = |id: &NodeId| !is_old(id) && !state.in_sync.contains(id);
-    let may_be_own =
-        goal.to.iter().all(|id| replicas.contains(id)) && replicas.iter().any(is_copying);
+    // The same is true for a move that was cancelled because of a new target.
+    let was_cancelled = has_new_target && goal.planned.is_some_and(|it| it.via.is_empty());
+    let may_be_own = (was_cancelled || goal.to.iter().all(|id| replicas.contains(id)))
+        && replicas.iter().any(is_copying);
     if state.target.is_some() || may_be_own || is_same_set(replicas, &goal.to) {
         return false;
     }

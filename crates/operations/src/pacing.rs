@@ -42,6 +42,13 @@ pub(crate) fn moves_to_start(
             starting.extend(election(view, partition, goal));
             continue;
         }
+        if let Some(cancel) = cancel_first(view, partition, goal) {
+            starting.push(cancel);
+            if starting.len() >= REQUESTS_MAX {
+                break;
+            }
+            continue;
+        }
         let [gains, loses] = sides(view, partition, goal);
         let is_free = |id: &NodeId| busy.get(id).is_none_or(|count| *count < limit);
         let is_running = |id| view.is_alive(id) || mutated!(view.settings, MovesToAnyBroker);
@@ -66,6 +73,22 @@ pub(crate) fn moves_to_start(
         }
     }
     starting
+}
+
+/// Cancels an own move to a broker that was replaced. If the new move came on top of it, Kafka would count that broker among the
+/// old replicas, and a stop would keep it. A move with a new replica that is in sync is never cancelled: that copy may be needed.
+fn cancel_first(
+    view: &View<'_>,
+    partition: &TopicPartition,
+    goal: &Goal<'_>,
+) -> Option<KafkaRequest> {
+    let from = &goal.planned.filter(|it| it.via.is_empty())?.from;
+    let state = view.partition(partition)?;
+    let target = state.target.as_ref().filter(|it| view.is_own(partition, it))?;
+    let is_replaced = target.iter().any(|id| !from.contains(id) && !goal.to.contains(id));
+    let loses_no_copy = state.in_sync.iter().all(|id| from.contains(id));
+    let request = KafkaRequest::CancelMove(partition.clone());
+    (is_replaced && loses_no_copy && view.refusal(&request).is_none()).then_some(request)
 }
 
 /// The brokers that gain a replica by a move, and those that lose one.

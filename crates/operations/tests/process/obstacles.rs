@@ -86,6 +86,26 @@ fn stop_ends_although_kafka_refuses_everything() {
     assert!(driver.cluster.configs.is_empty(), "{:?}", driver.cluster.configs);
 }
 
+/// Otherwise Kafka counts the dead broker among the old replicas, and a stop leaves the partition with one more.
+#[test]
+fn move_to_dead_broker_is_cancelled_before_the_next_one() {
+    for has_new_copy in [false, true] {
+        let mut driver = cluster_to_drain();
+        driver.plan = vec![(partition(1), NodeId::list(&[0, 2]))];
+        driver.holds_moves = true;
+        driver.task(ClientRequest::Run(call(Request::Rebalance)));
+        driver.pass(MINUTE);
+        let state = driver.cluster.partitions.get_mut(&partition(1)).unwrap();
+        state.in_sync.extend(has_new_copy.then_some(NodeId(0)));
+        driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = false;
+        driver.sent.clear();
+        driver.pass(5 * MINUTE);
+        let (last, before) = driver.sent.split_last().unwrap();
+        assert!(matches!(last, KafkaRequest::Move(it) if !it.to.contains(&NodeId(2))), "{last:?}");
+        assert_eq!(before == [KafkaRequest::CancelMove(partition(1))], !has_new_copy, "{before:?}");
+    }
+}
+
 #[test]
 fn refused_moves_are_no_success() {
     let mut driver = cluster_to_drain();
