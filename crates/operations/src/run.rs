@@ -151,7 +151,7 @@ fn run(
         let failure = stranded(view, goals, &removed)
             .or_else(|| given_up(view, operation))
             // A removal has reached its goal when its brokers are empty.
-            .or_else(|| refused(view, goals, operation).filter(|_| removed.is_empty()));
+            .or_else(|| refused(view, id, goals, operation).filter(|_| removed.is_empty()));
         match failure {
             Some(reason) => fail(operation, reason),
             None => finish(view, OperationPhase::Completed, operation, decision),
@@ -176,20 +176,31 @@ fn stranded(view: &View<'_>, goals: &Goals<'_>, removed: &BTreeSet<NodeId>) -> O
     })
 }
 
-/// Names the partitions that were given up, or whose new leader or directory Kafka refuses. `None`: there are none.
-fn refused(view: &View<'_>, goals: &Goals<'_>, operation: &Operation) -> Option<String> {
+/// Names the partitions that were given up, or that did not get their new leader or directory. `None`: there are none.
+fn refused(
+    view: &View<'_>,
+    id: TaskId,
+    goals: &Goals<'_>,
+    operation: &Operation,
+) -> Option<String> {
     let given_up = operation.changed.iter().filter(|it| it.has_failed);
-    let given_up = given_up.map(|it| (&it.partition, it.reason.as_str()));
+    let given_up = given_up.map(|it| (&it.partition, it.reason.clone()));
+    let demoted = view.demoted_brokers(id);
     let details = goals.iter().filter_map(|(partition, goal)| {
-        let (planned, state) = (goal.planned?, view.partition(partition)?);
+        let state = goal.planned.and(view.partition(partition))?;
         let directories =
-            planned.directories.iter().filter(|(id, path)| state.directories.get(id) != Some(path));
-        let moves = directories
+            || goal.directories().filter(|(id, path)| state.directories.get(id) != Some(path));
+        let moves = directories()
             .map(|(id, path)| KafkaRequest::MoveDirectory((*partition).clone(), *id, path.clone()));
-        let why = moves.chain(election(view, partition, goal)).find_map(|it| view.refusal(&it))?;
+        let refusal = moves.chain(election(view, partition, goal)).find_map(|it| view.refusal(&it));
+        let successor =
+            goal.to.first().filter(|_| state.leader.is_some_and(|id| demoted.contains(&id)));
+        let dead = directories().map(|(id, _)| id).chain(successor).find(|id| view.is_lost(**id));
+        let why = refusal.map(str::to_owned).or(dead.map(|id| format!("broker {id} is dead")))?;
         Some((*partition, why))
     });
-    let (partitions, reasons): (Vec<&TopicPartition>, Vec<&str>) = given_up.chain(details).unzip();
+    let (partitions, reasons): (Vec<&TopicPartition>, Vec<String>) =
+        given_up.chain(details).unzip();
     let why = reasons.first()?.trim_end_matches('.');
     Some(format!(
         "The plan was not executed for {}. All other moves are done. The reason for the first one: {why}.",
@@ -357,12 +368,13 @@ fn elect_leaders(
             continue;
         };
         let request = KafkaRequest::ElectPreferredLeader((*partition).clone());
-        let is_hopeless = !view.is_alive(*first) || view.refusal(&request).is_some();
+        let is_hopeless = view.is_lost(*first) || view.refusal(&request).is_some();
         if state.leader.is_none_or(|leader| leader == *first) || is_hopeless {
             continue;
         }
         is_done = false;
-        if state.in_sync.contains(first) && decision.owner.next.len() < limit.min(REQUESTS_MAX) {
+        let can_lead = view.is_alive(*first) && state.in_sync.contains(first);
+        if can_lead && decision.owner.next.len() < limit.min(REQUESTS_MAX) {
             decision.owner.next.push(request);
         }
     }

@@ -125,6 +125,14 @@ impl<'a> View<'a> {
         }
     }
 
+    /// The brokers that an operation demotes.
+    pub fn demoted_brokers(&self, id: TaskId) -> &'a [NodeId] {
+        match self.contents.approvals.get(&id).map(|(_, it)| &it.call.parameters.request) {
+            Some(Request::DemoteBrokers(brokers)) => brokers,
+            _ => &[],
+        }
+    }
+
     /// The log directories that an operation empties.
     pub fn removed_disks(&self, id: TaskId) -> &'a [(NodeId, String)] {
         self.contents.removed_disks(id)

@@ -305,7 +305,10 @@ impl Driver {
             to: to.clone(),
             leader: None,
             directories: self.directories.clone(),
-            elects_leader: parameters.request == Request::PreferredLeaders,
+            elects_leader: matches!(
+                parameters.request,
+                Request::PreferredLeaders | Request::DemoteBrokers(_)
+            ),
             bytes: 5 * 1024 * 1024,
         });
         let mut report = Report::default();

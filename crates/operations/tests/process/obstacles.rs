@@ -128,6 +128,32 @@ fn refused_elections_are_no_success() {
     assert!(reason.contains("orders-2") && reason.contains("no permission"), "{reason}");
 }
 
+/// Broker 0 is to lead a partition, or to move it to another disk.
+#[test]
+fn leaders_and_disks_wait_for_their_broker_or_fail() {
+    let requests = [Request::DemoteBrokers(vec![NodeId(1)]), Request::BalanceDisks];
+    for (request, returns) in requests.iter().flat_map(|it| [(it, true), (it, false)]) {
+        let mut driver = cluster_to_drain();
+        driver.plan = vec![(partition(2), NodeId::list(&[0, 1]))];
+        if *request == Request::BalanceDisks {
+            driver.directories.insert(NodeId(0), "/b".to_owned());
+        }
+        driver.cluster.partitions.get_mut(&partition(2)).unwrap().leader = Some(NodeId(1));
+        driver.cluster.brokers.get_mut(&NodeId(0)).unwrap().is_alive = false;
+        let task = driver.task(ClientRequest::Run(call(request.clone()))).id;
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task).status, TaskStatus::Executing, "{request:?}");
+        driver.cluster.brokers.get_mut(&NodeId(0)).unwrap().is_alive = returns;
+        driver.pass(3 * MINUTE);
+        if returns {
+            assert_eq!((driver.status(task).status, driver.sent.len()), (TaskStatus::Completed, 1));
+        } else {
+            let reason = reason(&mut driver, task);
+            assert!(reason.contains("orders-2") && reason.contains("broker 0 is dead"), "{reason}");
+        }
+    }
+}
+
 #[test]
 fn next_operation_tries_refused_moves_again() {
     let mut driver = cluster_to_drain();
