@@ -107,6 +107,7 @@ fn resolve_approvals(view: &View<'_>, decision: &mut Decision) {
             finished_ms: if began { 0 } else { view.wall_ms },
             partitions_done: 0,
             bytes_done: 0,
+            progress_ms: 0,
             partitions_cancelled: 0,
             other: OtherFields::new(),
         };

@@ -43,6 +43,7 @@ mod event;
 mod executor;
 mod last_look;
 mod mutant;
+mod news;
 mod outages;
 mod outdated;
 mod own_topics;

@@ -4,6 +4,7 @@ use crate::clients::{self, Clients};
 use crate::contents::Contents;
 use crate::event::{Action, Event, Level, TopicContent, Waiter, WriteResult};
 use crate::executor::{self, Executor};
+use crate::news::log_line;
 use crate::record::Record;
 use crate::settings::Settings;
 use quorate_base::{Now, Time};
@@ -137,6 +138,13 @@ impl Process {
                     "The record at offset {offset} of the internal topic is ignored. Its key is \"{key}\". {why}"
                 );
                 actions.push(Action::Log(Level::Warning, text));
+            }
+            // The owner reads its own records. Only then is it certain that they were written.
+            if let Record::Operation(id, operation) = &record
+                && self.executor.is_owner()
+                && offset >= self.contents.end
+            {
+                actions.extend(log_line(&self.contents, *id, operation));
             }
             self.contents.apply(offset, record);
         }

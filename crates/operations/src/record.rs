@@ -231,6 +231,9 @@ pub struct Operation {
     pub partitions_done: u64,
     /// Their bytes. It never decreases.
     pub bytes_done: u64,
+    /// When `partitions_done` last rose, in milliseconds since the Unix epoch.
+    #[serde(default)]
+    pub progress_ms: i64,
     /// Partitions whose move was cancelled, because a client stopped the operation.
     #[serde(default)]
     pub partitions_cancelled: u64,

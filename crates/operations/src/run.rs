@@ -6,6 +6,7 @@ use crate::decide::{Decision, change, give_up, go_on};
 use crate::disks::between_directories;
 use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
+use crate::news::note_waiting;
 use crate::outdated::is_moved_by_others;
 use crate::own_topics::is_own_topic;
 use crate::pacing::{election, moves_to_start};
@@ -43,6 +44,7 @@ pub(crate) fn step(view: &View<'_>, id: TaskId, before: &Operation, decision: &m
             operation.partitions_cancelled = count_begun(view, &goals);
         } else {
             run(view, id, &goals, &mut operation, decision);
+            note_waiting(view, id, &goals, &mut operation);
         }
     }
     // Progress alone is written with the next heartbeat.
@@ -59,7 +61,9 @@ fn count_progress(view: &View<'_>, goals: &Goals<'_>, operation: &mut Operation)
     let (count, bytes) = done.fold((0, 0u64), |(count, bytes), (_, goal)| {
         (count + 1, bytes.saturating_add(goal.planned.map_or(0, |it| it.bytes)))
     });
-    operation.partitions_done = operation.partitions_done.max(count);
+    if count > operation.partitions_done {
+        (operation.partitions_done, operation.progress_ms) = (count, view.wall_ms);
+    }
     operation.bytes_done = operation.bytes_done.max(bytes);
 }
 

@@ -311,3 +311,28 @@ fn brokers_that_are_always_too_slow_end_the_operation() {
     assert!(reason(&mut driver, task.id).contains("no response in time"));
     assert!(driver.sent.is_empty());
 }
+
+#[test]
+fn log_has_the_beginning_the_end_and_what_an_operation_waits_for() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    driver.cluster.partitions.get_mut(&partition(1)).unwrap().target = Some(NodeId::list(&[1, 0]));
+    let task = driver.task(ClientRequest::Run(removal())).id;
+    let lines = |driver: &Driver| -> Vec<String> {
+        let start = format!("Task {task} ");
+        driver.lines.iter().filter_map(|it| Some(it.strip_prefix(&start)?.to_owned())).collect()
+    };
+    driver.pass(9 * MINUTE);
+    assert_eq!(lines(&driver).len(), 1);
+    driver.pass(3 * MINUTE);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    driver.restart(Settings::default());
+    driver.pass(MINUTE);
+    let [begins, waits, ends] = &lines(&driver)[..] else { panic!("{:?}", driver.lines) };
+    assert!(begins.starts_with("begins") && begins.contains("remove_broker"), "{begins}");
+    let awaited =
+        "orders-0 (the copy on brokers [1]), orders-1 (another administrator's reassignment)";
+    assert!(waits.contains(awaited), "{waits}");
+    assert!(ends.starts_with("is completed"), "{ends}");
+}
