@@ -111,7 +111,8 @@ impl Worker {
             Some(findings) => findings,
             none => none.insert(Findings::load(&self.bootstrap, &self.client, now_ms)?),
         };
-        let cluster = find(self.bootstrap.clone(), &self.client, None, None)?;
+        let cluster =
+            find(crate::known_brokers::addresses(&self.bootstrap), &self.client, None, None)?;
         findings.retain(&cluster.targets);
         self.publish(findings);
         let turns = (findings.turns_until_ms(), now_ms);

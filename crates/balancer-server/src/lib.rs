@@ -13,6 +13,7 @@ mod findings;
 mod healer;
 mod history;
 mod kill_timer;
+mod known_brokers;
 mod load_thread;
 mod observation;
 mod own_replicas;

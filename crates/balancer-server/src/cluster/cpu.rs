@@ -79,7 +79,7 @@ impl CpuReader {
         let deadline = Instant::now() + READING;
         let brokers = match &mut self.brokers {
             Some(brokers) => brokers,
-            none => none.insert(Brokers::connect(self.bootstrap.clone(), self.client.clone())?),
+            none => none.insert(crate::known_brokers::connect(&self.bootstrap, &self.client)?),
         };
         let options = FetchOptions { max_bytes: 8 << 20, ..FetchOptions::default() };
         for number in 0..partitions {

@@ -1,6 +1,7 @@
 //! Sends requests to many brokers at the same time. A broker that hangs does not delay the others.
 
 use super::Reachable;
+use crate::known_brokers;
 use quorate_base::NodeId;
 use quorate_client::{ClientError, Connection, Options};
 use quorate_protocol::Request;
@@ -69,6 +70,7 @@ impl SilentBrokers {
 #[derive(Debug)]
 pub struct BrokerLinks {
     options: Options,
+    bootstrap: Vec<String>,
     /// `host:port` by id. The bootstrap addresses have negative ids, as in Kafka's own client.
     addresses: BTreeMap<NodeId, String>,
     idle: BTreeMap<NodeId, Connection>,
@@ -82,11 +84,23 @@ impl BrokerLinks {
     pub fn new(bootstrap: &[String], options: Options) -> BrokerLinks {
         let addresses = (1..).map(|id: i32| NodeId(-id)).zip(bootstrap.iter().cloned()).collect();
         let (idle, silent) = Default::default();
-        BrokerLinks { options, addresses, idle, silent, preferred: None }
+        BrokerLinks {
+            options,
+            bootstrap: bootstrap.to_vec(),
+            addresses,
+            idle,
+            silent,
+            preferred: None,
+        }
     }
 
     /// Replaces the addresses of the running brokers.
     pub fn set_addresses(&mut self, brokers: BTreeMap<NodeId, String>) {
+        known_brokers::remember(&self.bootstrap, &brokers);
+        self.use_addresses(brokers);
+    }
+
+    fn use_addresses(&mut self, brokers: BTreeMap<NodeId, String>) {
         let changed = |id: &NodeId| *id >= NodeId(0) && self.addresses.get(id) != brokers.get(id);
         let all: BTreeSet<NodeId> = self.addresses.keys().chain(brokers.keys()).copied().collect();
         for id in all.into_iter().filter(changed) {
@@ -169,6 +183,9 @@ impl BrokerLinks {
         R::Response: Send + 'static,
     {
         let start = Instant::now();
+        if self.brokers().is_empty() {
+            self.use_addresses(known_brokers::running(&self.bootstrap));
+        }
         let (sender, responses) = channel();
         let mut candidates = self.candidates().into_iter();
         let (mut awaited, mut last_error) = (BTreeSet::new(), None);
@@ -202,6 +219,8 @@ impl BrokerLinks {
                 Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {}
             }
         }
+        // These brokers may have been replaced since the last request. Another thread then knows the new ones.
+        self.use_addresses(known_brokers::running(&self.bootstrap));
         Err(last_error.unwrap_or_else(|| {
             let addresses: Vec<&str> = self.addresses.values().map(String::as_str).collect();
             let addresses = addresses.join(", ");

@@ -15,9 +15,10 @@ pub use shared::SharedTopic;
 pub use writer::TopicWriter;
 
 use crate::clock::wall_ms;
+use crate::known_brokers::connect;
 use quorate_base::Uuid;
 use quorate_client::records::TopicRecord;
-use quorate_client::{Brokers, ClientError, NewTopic, Options};
+use quorate_client::{Brokers, ClientError, NewTopic};
 use quorate_operations::{Failure, OPERATIONS_TOPIC as TOPIC, Record};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -33,10 +34,6 @@ pub(crate) const REPLICAS_MAX: usize = 3;
 
 fn partition() -> (String, i32) {
     (TOPIC.to_owned(), 0)
-}
-
-fn connect(bootstrap: &[String], client: &Options) -> Result<Brokers, ClientError> {
-    Brokers::connect(bootstrap.to_vec(), client.clone())
 }
 
 /// What any broker knows of a topic. The error code in it says whether the topic exists.
