@@ -75,6 +75,13 @@ pub fn make_plan(mut input: PlanInput, parameters: &Parameters) -> Result<NewPla
     report.summary.notes = notes(&cluster, &plan, confidence, &skipped);
     report.summary.notes.extend(resized.complete(&input.state, &mut moves));
     report.summary.notes.extend(plan.contradictions(&cluster, &settings));
+    let running = input.observed.brokers.iter().filter(|(_, it)| it.is_alive).map(|(id, _)| id);
+    let silent: Vec<&NodeId> = running.filter(|id| !input.observed.listed.contains(id)).collect();
+    if !silent.is_empty() {
+        report.summary.notes.push(format!(
+            "Brokers {silent:?} have not listed their log directories. So sizes may be old or 0, and a disk may get too full. Request the plan again."
+        ));
+    }
     if !exclusions.removed.is_empty() {
         report.summary.notes.push(format!(
             "Brokers {:?} were removed and get nothing. To use them again, add them.",
@@ -420,6 +427,18 @@ mod tests {
             let plan = make_plan(input, &removal).unwrap();
             let says_so = plan.report.summary.notes.join("\n").contains("[3] are cordoned");
             assert_eq!((gets(&plan), says_so), (!is_cordoned, is_cordoned), "{:?}", plan.moves);
+        }
+    }
+
+    #[test]
+    fn plan_names_brokers_whose_sizes_it_lacks() {
+        for (listed, is_named) in [(&[1, 2, 4][..], true), (&[1, 2, 3, 4], false)] {
+            let mut input = input();
+            input.observed.listed = NodeId::list(listed).into_iter().collect();
+            let plan = make_plan(input, &parameters(Request::Rebalance)).unwrap();
+            let notes = plan.report.summary.notes.join("\n");
+            assert_eq!(notes.contains("have not listed"), is_named, "{notes}");
+            assert_eq!(notes.contains("Brokers [3] have not"), is_named, "{notes}");
         }
     }
 

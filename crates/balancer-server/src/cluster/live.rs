@@ -47,7 +47,7 @@ impl LiveCluster {
         // The first request also returns the brokers' addresses.
         self.state = self.reader.read(&mut self.links)?;
         let brokers = self.links.brokers();
-        self.reader.read_disks(&mut self.links, brokers);
+        self.reader.read_disks(&mut self.links, brokers, super::OBSERVE_TIMEOUT);
         self.reader.add_disks(&mut self.state);
         let sample = self.offsets.read(&mut self.links, &self.state, now);
         self.meter.add(sample);

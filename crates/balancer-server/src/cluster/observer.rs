@@ -15,7 +15,10 @@ use quorate_protocol::messages::describe_configs_request::DescribeConfigsResourc
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+/// The timeout for log directories that a plan or an operation depends on. A broker with many partitions needs seconds.
+const DISKS_TIMEOUT: Duration = Duration::from_secs(5);
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// The `config_source` of values that are set on the topic or broker itself.
@@ -125,7 +128,13 @@ impl Observer {
         let brokers: Vec<NodeId> = brokers.map(|(id, _)| *id).collect();
         let mut listed = BTreeSet::new();
         if !brokers.is_empty() {
-            listed = self.reader.read_disks(&mut self.links, brokers);
+            let timeout =
+                if brokers.iter().any(&needs_disks) { DISKS_TIMEOUT } else { OBSERVE_TIMEOUT };
+            listed = self.reader.read_disks(&mut self.links, brokers.clone(), timeout);
+            // The first request after a broker's restart finds its connection closed.
+            let again =
+                brokers.into_iter().filter(|id| needs_disks(id) && !listed.contains(id)).collect();
+            listed.extend(self.reader.read_disks(&mut self.links, again, OBSERVE_TIMEOUT));
             self.reader.add_disks(&mut state);
         }
         let mut observed = observed_cluster(&state);

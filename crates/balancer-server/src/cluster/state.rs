@@ -11,6 +11,7 @@ use quorate_protocol::messages::{
 };
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// A log directory.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -163,11 +164,12 @@ impl StateReader {
         &mut self,
         links: &mut BrokerLinks,
         brokers: Vec<NodeId>,
+        timeout: Duration,
     ) -> BTreeSet<NodeId> {
         let mut listed = BTreeSet::new();
         let request = || DescribeLogDirsRequest { topics: None, ..Default::default() };
         let requests: Vec<_> = brokers.into_iter().map(|id| (id, request())).collect();
-        for (broker, response) in links.call_each(requests, i16::MAX, OBSERVE_TIMEOUT) {
+        for (broker, response) in links.call_each(requests, i16::MAX, timeout) {
             let Ok(response) = response else { continue };
             if response.error_code == ErrorCode::None.code() {
                 self.disks.insert(broker, disks(response.results));
