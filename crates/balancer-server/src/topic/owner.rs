@@ -3,11 +3,11 @@
 
 use super::coordinators::disagreement;
 use super::{
-    TOPIC, batches, connect, create_compacted, encode, failure, is_temporary, partition, retry,
-    retry_while,
+    TOPIC, batches, connect, create_compacted, encode, exists, failure, is_temporary, partition,
+    retry, retry_while,
 };
 use quorate_client::records::{Compression, Producer};
-use quorate_client::{ClientError, Options};
+use quorate_client::{ClientError, Coordinator, Options};
 use quorate_operations::{Failure, Record, WriteResult};
 use quorate_protocol::ErrorCode;
 use std::time::{Duration, Instant};
@@ -40,9 +40,13 @@ impl OwnerWriter {
         // If a coordinator does not respond, Kafka replaces it. Initializing the id twice is harmless.
         let may_succeed = |error: &ClientError| is_temporary(error) || error.error_code().is_none();
         let opened = retry_while(may_succeed, deadline, || {
-            let cluster = connect(&self.bootstrap, &self.client)?;
+            let mut cluster = connect(&self.bootstrap, &self.client)?;
             brokers = cluster.ids().count();
-            create_compacted(&cluster, TOPIC)?;
+            if !exists(&cluster, TOPIC)? {
+                // The brokers of a new cluster start one by one. There is no coordinator until enough of them run.
+                cluster.coordinator(Coordinator::Transaction, TRANSACTIONAL_ID)?;
+                create_compacted(&connect(&self.bootstrap, &self.client)?, TOPIC)?;
+            }
             let (compression, id) = (Compression::Zstd, TRANSACTIONAL_ID);
             Producer::transactional(cluster, compression, id, TRANSACTION_TIMEOUT)
         });
