@@ -7,7 +7,7 @@ use crate::cluster::ObservedCluster;
 use crate::contents::{Contents, RunDecision, Standing};
 use crate::event::{Action, Event, Failure, NewPlan, RequestNumber, Waiter, WriteResult};
 use crate::mutant::mutated;
-use crate::outdated::{outdated_plan, result_holds};
+use crate::outdated::{count_left_out, outdated_plan, result_holds, stopped_broker};
 use crate::record::{
     Approval, Broker, MovesPart, NewLimits, OtherFields, Proposal, Record, Stop, VERSION,
 };
@@ -166,6 +166,13 @@ impl Clients {
                 let limits = *limits;
                 self.change_running(number, pending, Some(limits), cx);
             }
+            // Strimzi's operator requests a plan right after its stop. Moves that are about to be cancelled would count as done.
+            (ClientRequest::Propose(_) | ClientRequest::Run(_), Step::Read)
+                if cx.contents.is_stopping()
+                    && pending.gives_up.is_none_or(|at| cx.now.time < at) =>
+            {
+                self.retry(number, pending, "an operation is being stopped".to_owned(), cx);
+            }
             (ClientRequest::Propose(_), Step::Confirm(id)) => respond_task(number, id, cx),
             (ClientRequest::Propose(call), _) => {
                 let parameters = call.parameters.clone();
@@ -282,6 +289,9 @@ impl Clients {
             (RunDecision::Approve(proposal), Some(cluster)) => {
                 let why = outdated_plan(cx.contents, proposal, cluster);
                 if let Some(why) = why.filter(|_| !mutated!(cx.settings, RunsOutdatedPlan)) {
+                    if let Some(broker) = stopped_broker(cx.contents, proposal, cluster) {
+                        return self.retry(number, pending, no_new_plan(&why, broker), cx);
+                    }
                     pending.note.get_or_insert_with(|| new_plan_note(&why));
                     decision = RunDecision::Plan(false);
                 }
@@ -451,6 +461,14 @@ fn new_plan_note(why: &str) -> String {
     format!("The plan that was shown before is no longer valid: {why}. This is a new one.")
 }
 
+/// Tells a client why no other plan replaces the one that it has approved.
+fn no_new_plan(why: &str, broker: NodeId) -> String {
+    format!(
+        "The plan that was shown before is no longer valid: {why}. A new one would move all replicas away from broker \
+         {broker}, which has stopped since. Start it and repeat the request, or request a new plan with dryrun=true"
+    )
+}
+
 /// Lets the driver make a plan.
 fn request_plan(number: RequestNumber, parameters: Parameters, cx: &mut Context<'_>) {
     let restrictions = Restricted::new(cx.contents).for_plan(&parameters.request);
@@ -533,8 +551,10 @@ fn proposal_records(
         records.push(Record::Moves(id, parts, Arc::new(part)));
         parts += 1;
     }
+    let left_out = count_left_out(&call.parameters.request, &moves, &plan.cluster);
     let call = call.clone();
-    let proposal = Proposal { version: VERSION, call, read_end, parts, report, other: other() };
+    let proposal =
+        Proposal { version: VERSION, call, read_end, parts, left_out, report, other: other() };
     records.push(Record::Proposal(id, Arc::new(proposal)));
     records
 }

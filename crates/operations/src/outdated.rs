@@ -2,12 +2,14 @@
 
 use crate::cluster::{ObservedCluster, ObservedPartition};
 use crate::contents::Contents;
-use crate::record::{Operation, OperationPhase};
+use crate::record::{Operation, OperationPhase, PartitionMove, Proposal};
+use crate::request::Call;
 use crate::restrictions::Restricted;
 use crate::task::TaskId;
 use crate::view::{Goal, goals};
 use quorate_balancer::Request;
 use quorate_base::{NodeId, Offset};
+use std::collections::BTreeSet;
 
 /// Why a proposal must not be executed any more. `None`: it is still valid.
 pub(crate) fn outdated_plan(
@@ -23,16 +25,48 @@ pub(crate) fn outdated_plan(
     if let Some(task) = ended_after(contents, *made) {
         return Some(format!("task {task} has changed the cluster since then"));
     }
-    contents.moves_of(proposal)?.into_iter().find_map(|planned| {
+    let moves = contents.moves_of(proposal)?;
+    if let Some(broker) = started_broker(it, &moves, cluster) {
+        return Some(format!("broker {broker} has started since then"));
+    }
+    if count_left_out(&it.call.parameters.request, moves.iter().copied(), cluster) > it.left_out {
+        return Some("more partitions need a change now".to_owned());
+    }
+    moves.into_iter().find_map(|planned| {
         // The owner leaves out partitions that were deleted, and those that somebody else is moving.
         let state = cluster.partitions.get(&planned.partition).filter(|it| it.target.is_none())?;
         if !is_same_set(&state.replicas, &planned.from) {
             return Some(format!("{} has other replicas now", planned.partition));
         }
-        let is_dead = |id: &NodeId| !cluster.brokers.get(id).is_some_and(|it| it.is_alive);
-        let dead = planned.receivers().into_iter().find(is_dead)?;
-        Some(format!("broker {dead} would get replicas, and is not running"))
+        // A broker that is not running may restart. The owner waits for it.
+        let gone = planned.receivers().into_iter().find(|id| !cluster.brokers.contains_key(id))?;
+        Some(format!("broker {gone} would get replicas, and has left the cluster"))
     })
+}
+
+/// A broker that has stopped since the proposal was made. It may only restart, and a new plan would empty it although no client
+/// has seen that. `None`: a new plan may replace the proposal.
+pub(crate) fn stopped_broker(
+    contents: &Contents,
+    proposal: TaskId,
+    cluster: &ObservedCluster,
+) -> Option<NodeId> {
+    let (_, it) = contents.proposals.get(&proposal)?;
+    let removed = match &it.call.parameters.request {
+        // Self-healing has its own delay.
+        _ if it.call.client == Call::SELF_HEALING => return None,
+        // The client has seen that there was nothing to repair. So its request is about what has failed since.
+        Request::FixOffline if it.parts == 0 => return None,
+        Request::DemoteBrokers(_) | Request::PreferredLeaders => return None,
+        Request::RemoveBrokers(ids) => ids.as_slice(),
+        _ => &[],
+    };
+    let has_stopped = |id: &NodeId| {
+        cluster.brokers.get(id).is_some_and(|it| !it.is_alive)
+            && !removed.contains(id)
+            && cluster.partitions.values().any(|it| it.replicas.contains(id))
+    };
+    it.report.before.iter().filter(|it| it.is_alive).map(|it| it.broker).find(has_stopped)
 }
 
 /// Whether the task of a finished operation is a true response to the same request. If not, the request needs a new plan.
@@ -46,8 +80,28 @@ pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &Observed
     if operation.phase != OperationPhase::Completed {
         return is_last;
     }
+    let request = &approval.call.parameters.request;
+    let is_undisturbed = match request {
+        // Other operations do not matter, unless they have added the brokers again.
+        Request::RemoveBrokers(ids) => {
+            let removed = Restricted::new(contents).removed;
+            ids.iter().all(|id| removed.contains_key(id) || !cluster.brokers.contains_key(id))
+        }
+        _ => is_last && is_as_left(contents, operation, cluster),
+    };
+    is_undisturbed
+        && cluster.partitions.iter().all(|(name, it)| is_reached(request, &name.topic, it, cluster))
+}
+
+/// Whether a partition is as a request wants it.
+fn is_reached(
+    request: &Request,
+    topic: &str,
+    it: &ObservedPartition,
+    cluster: &ObservedCluster,
+) -> bool {
     let is_alive = |id: &NodeId| cluster.brokers.get(id).is_some_and(|it| it.is_alive);
-    let is_reached = |request: &Request, topic: &str, it: &ObservedPartition| match request {
+    match request {
         Request::RemoveBrokers(ids) => {
             !it.replicas.iter().chain(it.target.iter().flatten()).any(|id| ids.contains(id))
         }
@@ -65,18 +119,44 @@ pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &Observed
             .iter()
             .all(|(name, factor)| name != topic || it.replicas.len() == usize::from(*factor)),
         _ => true,
+    }
+}
+
+/// Counts the partitions that are not as a request wants them, and that these moves leave out.
+pub(crate) fn count_left_out<'a>(
+    request: &Request,
+    moves: impl IntoIterator<Item = &'a PartitionMove>,
+    cluster: &ObservedCluster,
+) -> u64 {
+    // The owner itself moves what has come to a removed broker or disk.
+    if matches!(request, Request::RemoveBrokers(_) | Request::RemoveDisks(_)) {
+        return 0;
+    }
+    let moved: BTreeSet<_> = moves.into_iter().map(|it| &it.partition).collect();
+    let left = cluster.partitions.iter().filter(|(name, it)| {
+        it.target.is_none()
+            && !is_reached(request, &name.topic, it, cluster)
+            && !moved.contains(name)
+    });
+    left.count() as u64
+}
+
+/// A broker that has started since the proposal was made, and that the plan empties or leaves out of the balance.
+fn started_broker(
+    proposal: &Proposal,
+    moves: &[&PartitionMove],
+    cluster: &ObservedCluster,
+) -> Option<NodeId> {
+    let was_alive =
+        |id: NodeId| proposal.report.before.iter().find(|it| it.broker == id).map(|it| it.is_alive);
+    let matters = |id: &NodeId| match (&proposal.call.parameters.request, was_alive(*id)) {
+        (_, Some(true)) => false,
+        (Request::Rebalance, _) => true,
+        (Request::RemoveBrokers(ids), _) if ids.contains(id) => false,
+        (_, Some(false)) => moves.iter().any(|it| it.from.contains(id) && !it.to.contains(id)),
+        (_, None) => false,
     };
-    let request = &approval.call.parameters.request;
-    let is_undisturbed = match request {
-        // Other operations do not matter, unless they have added the brokers again.
-        Request::RemoveBrokers(ids) => {
-            let removed = Restricted::new(contents).removed;
-            ids.iter().all(|id| removed.contains_key(id) || !cluster.brokers.contains_key(id))
-        }
-        _ => is_last && is_as_left(contents, operation, cluster),
-    };
-    is_undisturbed
-        && cluster.partitions.iter().all(|(name, it)| is_reached(request, &name.topic, it))
+    cluster.brokers.iter().filter(|(_, it)| it.is_alive).map(|(id, _)| *id).find(matters)
 }
 
 /// Whether no broker has joined, and the partitions of an operation are where it has put them.
@@ -98,8 +178,10 @@ pub(crate) fn is_moved_by_others(
     // A broker may still show a move that the controller has completed: with a new replica that is not in sync.
     let is_old = |id: &NodeId| goal.planned.is_some_and(|it| it.from.contains(id));
     let is_copying = |id: &NodeId| !is_old(id) && !state.in_sync.contains(id);
-    let may_be_own =
-        goal.to.iter().all(|id| replicas.contains(id)) && replicas.iter().any(is_copying);
+    // The same is true for a move that was cancelled because of a new target.
+    let was_cancelled = has_new_target && goal.planned.is_some_and(|it| it.via.is_empty());
+    let may_be_own = (was_cancelled || goal.to.iter().all(|id| replicas.contains(id)))
+        && replicas.iter().any(is_copying);
     if state.target.is_some() || may_be_own || is_same_set(replicas, &goal.to) {
         return false;
     }

@@ -83,6 +83,9 @@ pub struct Proposal {
     pub read_end: Offset,
     /// Number of [`Record::Moves`] that belong to it.
     pub parts: u32,
+    /// Partitions that were not as the request wants them, and that the plan leaves as they are.
+    #[serde(default)]
+    pub left_out: u64,
     /// The response.
     pub report: Report,
     /// Fields of later versions.
@@ -228,6 +231,9 @@ pub struct Operation {
     pub partitions_done: u64,
     /// Their bytes. It never decreases.
     pub bytes_done: u64,
+    /// When `partitions_done` last rose, in milliseconds since the Unix epoch.
+    #[serde(default)]
+    pub progress_ms: i64,
     /// Partitions whose move was cancelled, because a client stopped the operation.
     #[serde(default)]
     pub partitions_cancelled: u64,

@@ -6,6 +6,7 @@ use crate::decide::{Decision, change, give_up, go_on};
 use crate::disks::between_directories;
 use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
+use crate::news::note_waiting;
 use crate::outdated::is_moved_by_others;
 use crate::own_topics::is_own_topic;
 use crate::pacing::{election, moves_to_start};
@@ -43,6 +44,7 @@ pub(crate) fn step(view: &View<'_>, id: TaskId, before: &Operation, decision: &m
             operation.partitions_cancelled = count_begun(view, &goals);
         } else {
             run(view, id, &goals, &mut operation, decision);
+            note_waiting(view, id, &goals, &mut operation);
         }
     }
     // Progress alone is written with the next heartbeat.
@@ -55,11 +57,13 @@ pub(crate) fn step(view: &View<'_>, id: TaskId, before: &Operation, decision: &m
 
 /// Counts the partitions that are done. Numbers never decrease.
 fn count_progress(view: &View<'_>, goals: &Goals<'_>, operation: &mut Operation) {
-    let done = goals.iter().filter(|(partition, goal)| is_placed(view, partition, goal));
+    let done = goals.iter().filter(|(partition, goal)| is_done(view, partition, goal));
     let (count, bytes) = done.fold((0, 0u64), |(count, bytes), (_, goal)| {
         (count + 1, bytes.saturating_add(goal.planned.map_or(0, |it| it.bytes)))
     });
-    operation.partitions_done = operation.partitions_done.max(count);
+    if count > operation.partitions_done {
+        (operation.partitions_done, operation.progress_ms) = (count, view.wall_ms);
+    }
     operation.bytes_done = operation.bytes_done.max(bytes);
 }
 
@@ -67,9 +71,20 @@ fn count_progress(view: &View<'_>, goals: &Goals<'_>, operation: &mut Operation)
 fn count_begun(view: &View<'_>, goals: &Goals<'_>) -> u64 {
     let is_begun = |(partition, goal): &(&&TopicPartition, &Goal<'_>)| {
         let is_requested = view.requests_for(partition).any(|it| it.to == *goal.to);
-        is_requested && !is_placed(view, partition, goal)
+        let is_copying = view.partition(partition).is_some_and(|state| {
+            goal.directories().any(|(id, path)| state.next_directories.get(id) == Some(path))
+        });
+        (is_requested || is_copying) && !is_done(view, partition, goal)
     };
     goals.iter().filter(is_begun).count() as u64
+}
+
+/// Whether all data of the partition is where it must be in the end: on its brokers, and in their log directories.
+fn is_done(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
+    let has_directories = view.partition(partition).is_some_and(|state| {
+        goal.directories().all(|(id, path)| state.directories.get(id) == Some(path))
+    });
+    has_directories && is_placed(view, partition, goal)
 }
 
 /// Whether the partition has the replicas that it must have in the end, and does not move.
@@ -139,7 +154,8 @@ fn run(
     if !waits || mutated!(view.settings, CompletesRemovalAtOnce) {
         let failure = stranded(view, goals, &removed)
             .or_else(|| given_up(view, operation))
-            .or_else(|| refused(view, goals, operation));
+            // A removal has reached its goal when its brokers are empty.
+            .or_else(|| refused(view, id, goals, operation).filter(|_| removed.is_empty()));
         match failure {
             Some(reason) => fail(operation, reason),
             None => finish(view, OperationPhase::Completed, operation, decision),
@@ -164,20 +180,31 @@ fn stranded(view: &View<'_>, goals: &Goals<'_>, removed: &BTreeSet<NodeId>) -> O
     })
 }
 
-/// Names the partitions that were given up, or whose new leader or directory Kafka refuses. `None`: there are none.
-fn refused(view: &View<'_>, goals: &Goals<'_>, operation: &Operation) -> Option<String> {
+/// Names the partitions that were given up, or that did not get their new leader or directory. `None`: there are none.
+fn refused(
+    view: &View<'_>,
+    id: TaskId,
+    goals: &Goals<'_>,
+    operation: &Operation,
+) -> Option<String> {
     let given_up = operation.changed.iter().filter(|it| it.has_failed);
-    let given_up = given_up.map(|it| (&it.partition, it.reason.as_str()));
+    let given_up = given_up.map(|it| (&it.partition, it.reason.clone()));
+    let demoted = view.demoted_brokers(id);
     let details = goals.iter().filter_map(|(partition, goal)| {
-        let (planned, state) = (goal.planned?, view.partition(partition)?);
+        let state = goal.planned.and(view.partition(partition))?;
         let directories =
-            planned.directories.iter().filter(|(id, path)| state.directories.get(id) != Some(path));
-        let moves = directories
+            || goal.directories().filter(|(id, path)| state.directories.get(id) != Some(path));
+        let moves = directories()
             .map(|(id, path)| KafkaRequest::MoveDirectory((*partition).clone(), *id, path.clone()));
-        let why = moves.chain(election(view, partition, goal)).find_map(|it| view.refusal(&it))?;
+        let refusal = moves.chain(election(view, partition, goal)).find_map(|it| view.refusal(&it));
+        let successor =
+            goal.to.first().filter(|_| state.leader.is_some_and(|id| demoted.contains(&id)));
+        let dead = directories().map(|(id, _)| id).chain(successor).find(|id| view.is_lost(**id));
+        let why = refusal.map(str::to_owned).or(dead.map(|id| format!("broker {id} is dead")))?;
         Some((*partition, why))
     });
-    let (partitions, reasons): (Vec<&TopicPartition>, Vec<&str>) = given_up.chain(details).unzip();
+    let (partitions, reasons): (Vec<&TopicPartition>, Vec<String>) =
+        given_up.chain(details).unzip();
     let why = reasons.first()?.trim_end_matches('.');
     Some(format!(
         "The plan was not executed for {}. All other moves are done. The reason for the first one: {why}.",
@@ -244,6 +271,15 @@ fn adapt(
             has_changed = true;
             continue;
         }
+        // The plan of a removal also moves replicas of dead brokers. The removal does not depend on those.
+        let is_optional =
+            !removed.is_empty() && !state.replicas.iter().any(|id| removed.contains(id));
+        let is_offline = state.leader.is_none() && state.target.is_none();
+        if is_optional && (is_offline || view.lost.partitions.contains(*partition)) {
+            change(operation, partition, None, "No broker leads it.".to_owned());
+            has_changed = true;
+            continue;
+        }
         let request = match election(view, partition, goal) {
             Some(election) if has_replicas(view, partition, goal) => election,
             _ => KafkaRequest::Move(RequestedMove {
@@ -253,7 +289,7 @@ fn adapt(
         };
         if let Some(why) = view.refusal(&request) {
             has_changed = true;
-            if removed.is_empty() {
+            if removed.is_empty() || is_optional {
                 give_up(operation, partition, format!("Kafka refuses to move it: {why}"));
                 continue;
             }
@@ -299,7 +335,7 @@ fn adapt(
             }
             // A broker restarts. The operation continues when it is back, or ends once it is lost.
             None if view.has_brokers_soon(goal.to.len(), &banned) => return true,
-            None if removed.is_empty() => {
+            None if removed.is_empty() || is_optional => {
                 let reason =
                     format!("Brokers {lost:?} are dead and no other broker can replace them.");
                 give_up(operation, partition, reason);
@@ -336,12 +372,13 @@ fn elect_leaders(
             continue;
         };
         let request = KafkaRequest::ElectPreferredLeader((*partition).clone());
-        let is_hopeless = !view.is_alive(*first) || view.refusal(&request).is_some();
+        let is_hopeless = view.is_lost(*first) || view.refusal(&request).is_some();
         if state.leader.is_none_or(|leader| leader == *first) || is_hopeless {
             continue;
         }
         is_done = false;
-        if state.in_sync.contains(first) && decision.owner.next.len() < limit.min(REQUESTS_MAX) {
+        let can_lead = view.is_alive(*first) && state.in_sync.contains(first);
+        if can_lead && decision.owner.next.len() < limit.min(REQUESTS_MAX) {
             decision.owner.next.push(request);
         }
     }

@@ -49,6 +49,25 @@ fn partition_without_leader_blocks_nothing() {
     }
 }
 
+/// The plan also moves a partition that never was on the removed broker.
+#[test]
+fn removal_completes_when_its_broker_is_empty() {
+    let obstacles: [fn(&mut Driver); 3] = [
+        |it| it.cluster.partitions.get_mut(&partition(2)).unwrap().leader = None,
+        |it| it.refuses = Some("policy violation".to_owned()),
+        |it| drop(it.cluster.brokers.remove(&NodeId(2))),
+    ];
+    for (number, obstacle) in obstacles.into_iter().enumerate() {
+        let mut driver = cluster_to_drain();
+        driver.plan = vec![(partition(2), NodeId::list(&[0, 1, 2]))];
+        driver.cluster.partitions.retain(|it, _| *it == partition(2));
+        obstacle(&mut driver);
+        let task = driver.task(ClientRequest::Run(removal()));
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status, TaskStatus::Completed, "case {number}");
+    }
+}
+
 #[test]
 fn stop_ends_although_kafka_refuses_everything() {
     let mut driver = cluster_to_drain();
@@ -65,6 +84,26 @@ fn stop_ends_although_kafka_refuses_everything() {
     driver.pass(MINUTE);
     assert!(driver.cluster.partitions.values().all(|it| it.target.is_none()));
     assert!(driver.cluster.configs.is_empty(), "{:?}", driver.cluster.configs);
+}
+
+/// Otherwise Kafka counts the dead broker among the old replicas, and a stop leaves the partition with one more.
+#[test]
+fn move_to_dead_broker_is_cancelled_before_the_next_one() {
+    for has_new_copy in [false, true] {
+        let mut driver = cluster_to_drain();
+        driver.plan = vec![(partition(1), NodeId::list(&[0, 2]))];
+        driver.holds_moves = true;
+        driver.task(ClientRequest::Run(call(Request::Rebalance)));
+        driver.pass(MINUTE);
+        let state = driver.cluster.partitions.get_mut(&partition(1)).unwrap();
+        state.in_sync.extend(has_new_copy.then_some(NodeId(0)));
+        driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = false;
+        driver.sent.clear();
+        driver.pass(5 * MINUTE);
+        let (last, before) = driver.sent.split_last().unwrap();
+        assert!(matches!(last, KafkaRequest::Move(it) if !it.to.contains(&NodeId(2))), "{last:?}");
+        assert_eq!(before == [KafkaRequest::CancelMove(partition(1))], !has_new_copy, "{before:?}");
+    }
 }
 
 #[test]
@@ -87,6 +126,32 @@ fn refused_elections_are_no_success() {
     driver.pass(MINUTE);
     let reason = reason(&mut driver, task.id);
     assert!(reason.contains("orders-2") && reason.contains("no permission"), "{reason}");
+}
+
+/// Broker 0 is to lead a partition, or to move it to another disk.
+#[test]
+fn leaders_and_disks_wait_for_their_broker_or_fail() {
+    let requests = [Request::DemoteBrokers(vec![NodeId(1)]), Request::BalanceDisks];
+    for (request, returns) in requests.iter().flat_map(|it| [(it, true), (it, false)]) {
+        let mut driver = cluster_to_drain();
+        driver.plan = vec![(partition(2), NodeId::list(&[0, 1]))];
+        if *request == Request::BalanceDisks {
+            driver.directories.insert(NodeId(0), "/b".to_owned());
+        }
+        driver.cluster.partitions.get_mut(&partition(2)).unwrap().leader = Some(NodeId(1));
+        driver.cluster.brokers.get_mut(&NodeId(0)).unwrap().is_alive = false;
+        let task = driver.task(ClientRequest::Run(call(request.clone()))).id;
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task).status, TaskStatus::Executing, "{request:?}");
+        driver.cluster.brokers.get_mut(&NodeId(0)).unwrap().is_alive = returns;
+        driver.pass(3 * MINUTE);
+        if returns {
+            assert_eq!((driver.status(task).status, driver.sent.len()), (TaskStatus::Completed, 1));
+        } else {
+            let reason = reason(&mut driver, task);
+            assert!(reason.contains("orders-2") && reason.contains("broker 0 is dead"), "{reason}");
+        }
+    }
 }
 
 #[test]
@@ -120,6 +185,32 @@ fn list_of_another_tool_is_extended_and_restored() {
         driver.pass(MINUTE);
         assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
         assert_eq!(driver.cluster.configs, before);
+    }
+}
+
+/// The balancer's own replicas are `0:1,1:2`. Cruise Control edits lists in this way for each of its moves.
+#[test]
+fn own_replicas_leave_a_list_that_another_tool_has_edited() {
+    let cases = [
+        (Some("7:1"), "0:1,1:2", None),
+        (None, "0:1,1:2,9:9", Some("9:9")),
+        (Some("7:1"), "9:9,1:2,7:1", Some("9:9,7:1")),
+        (Some("0:1"), "0:1,1:2,9:9", Some("0:1,9:9")),
+        (Some("7:1"), "9:9", Some("9:9")),
+    ];
+    for ((before, edited, after), pause) in cases.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        let mut driver = cluster_to_drain();
+        let key = ConfigKey::Topic("orders".to_owned(), FOLLOWER_REPLICAS.to_owned());
+        driver.cluster.configs.extend(before.map(|it| (key.clone(), it.to_owned())));
+        driver.holds_moves = true;
+        let task = driver.task(throttled_removal());
+        driver.pass(MINUTE);
+        driver.cluster.configs.insert(key.clone(), edited.to_owned());
+        driver.pass(pause * MINUTE);
+        driver.end_moves();
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+        assert_eq!(driver.cluster.configs.get(&key).map(String::as_str), after, "{edited}");
     }
 }
 
@@ -164,6 +255,23 @@ fn removal_of_disk_fails_if_replicas_stay() {
     }
 }
 
+#[test]
+fn replica_is_not_done_while_it_is_copied_to_another_disk() {
+    let (mut driver, task) = remove_disk(&["/a", "/b"], |it| {
+        it.plan = [0, 1].map(|id| (partition(id), NodeId::list(&[id.cast_signed(), 3]))).to_vec();
+        it.directories.insert(NodeId(3), "/b".to_owned());
+        it.holds_moves = true;
+    });
+    let Ok(ClientResponse::State(state)) = driver.respond(ClientRequest::State) else {
+        panic!("no state")
+    };
+    assert_eq!((state.total_partitions, state.finished_partitions, state.finished_mb), (2, 0, 0));
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE);
+    let reason = reason(&mut driver, task);
+    assert!(reason.contains("0 are done, 2 were rolled back"), "{reason}");
+}
+
 /// Kafka refuses a list of more than 32,767 bytes, and Strimzi copies the reason into a resource.
 #[test]
 fn topic_with_many_partitions_keeps_texts_short() {
@@ -202,4 +310,29 @@ fn brokers_that_are_always_too_slow_end_the_operation() {
     driver.pass(5 * MINUTE);
     assert!(reason(&mut driver, task.id).contains("no response in time"));
     assert!(driver.sent.is_empty());
+}
+
+#[test]
+fn log_has_the_beginning_the_end_and_what_an_operation_waits_for() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    driver.cluster.partitions.get_mut(&partition(1)).unwrap().target = Some(NodeId::list(&[1, 0]));
+    let task = driver.task(ClientRequest::Run(removal())).id;
+    let lines = |driver: &Driver| -> Vec<String> {
+        let start = format!("Task {task} ");
+        driver.lines.iter().filter_map(|it| Some(it.strip_prefix(&start)?.to_owned())).collect()
+    };
+    driver.pass(9 * MINUTE);
+    assert_eq!(lines(&driver).len(), 1);
+    driver.pass(3 * MINUTE);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    driver.restart(Settings::default());
+    driver.pass(MINUTE);
+    let [begins, waits, ends] = &lines(&driver)[..] else { panic!("{:?}", driver.lines) };
+    assert!(begins.starts_with("begins") && begins.contains("remove_broker"), "{begins}");
+    let awaited =
+        "orders-0 (the copy on brokers [1]), orders-1 (another administrator's reassignment)";
+    assert!(waits.contains(awaited), "{waits}");
+    assert!(ends.starts_with("is completed"), "{ends}");
 }

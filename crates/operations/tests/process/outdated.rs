@@ -32,7 +32,7 @@ fn run_another(driver: &mut Driver, request: Request) {
 fn approval_of_outdated_plan_runs_a_new_one() {
     let changes: [(Change, Option<&str>); 6] = [
         (|it| set_replicas(it, 0, &[0, 3, 2]), Some("orders-0 has other replicas now")),
-        (|it| kill(it, 2), Some("broker 2 would get replicas, and is not running")),
+        (|it| kill(it, 2), None),
         (|it| drop(it.cluster.brokers.remove(&NodeId(2))), Some("broker 2 would get replicas")),
         (|it| run_another(it, Request::DemoteBrokers(vec![NodeId(2)])), Some("has changed")),
         (|it| set_replicas(it, 2, &[0, 1, 2]), None),
@@ -48,6 +48,58 @@ fn approval_of_outdated_plan_runs_a_new_one() {
         assert_eq!(task.moves == proposal.moves, why.is_none(), "{why:?}");
         assert_eq!(notes.contains("no longer valid"), why.is_some(), "{notes}");
         assert!(notes.contains(why.unwrap_or_default()), "{notes}");
+    }
+}
+
+/// The first change comes before the plan, and the second one before its approval.
+#[test]
+fn approval_looks_at_what_the_plan_does_not_move() {
+    let resize = || Request::ChangeReplication(vec![("orders".to_owned(), 2)]);
+    let start: Change = |it| it.cluster.brokers.entry(NodeId(3)).or_default().is_alive = true;
+    let cases: [(Request, Change, Change, bool); 8] = [
+        (resize(), |_| {}, |it| set_replicas(it, 2, &[0]), true),
+        (resize(), |it| set_replicas(it, 2, &[0]), |_| {}, false),
+        (Request::FixOffline, |it| it.plan.clear(), |it| kill(it, 1), true),
+        (Request::FixOffline, |it| kill(it, 3), start, true),
+        (Request::RemoveBrokers(vec![NodeId(3)]), |it| kill(it, 3), start, false),
+        (Request::Rebalance, |it| drop(it.cluster.brokers.remove(&NodeId(3))), start, true),
+        (Request::Rebalance, |_| {}, |it| kill(it, 3), false),
+        (
+            Request::DemoteBrokers(vec![NodeId(1)]),
+            |_| {},
+            |it| it.cluster.partitions.get_mut(&partition(2)).unwrap().leader = Some(NodeId(1)),
+            true,
+        ),
+    ];
+    for (number, (request, before, after, is_new)) in cases.into_iter().enumerate() {
+        let mut driver = cluster_to_drain();
+        before(&mut driver);
+        driver.task(ClientRequest::Propose(call(request.clone())));
+        after(&mut driver);
+        let task = driver.task(ClientRequest::Run(call(request)));
+        let notes = task.report.unwrap().summary.notes.join(" ");
+        assert_eq!(notes.contains("no longer valid"), is_new, "case {number}: {notes}");
+    }
+}
+
+/// A new plan moves all replicas away from a broker that is not running.
+#[test]
+fn outdated_plan_is_not_replaced_while_a_broker_restarts() {
+    for returns in [true, false] {
+        let mut driver = cluster_to_drain();
+        driver.task(ClientRequest::Propose(removal()));
+        set_replicas(&mut driver, 0, &[0, 3, 2]);
+        kill(&mut driver, 1);
+        let number = driver.request(ClientRequest::Run(removal()));
+        driver.pass(MINUTE / 6);
+        assert!(driver.responses.is_empty() && driver.sent.is_empty());
+        driver.cluster.brokers.get_mut(&NodeId(1)).unwrap().is_alive = returns;
+        driver.pass(MINUTE);
+        match &driver.responses[&number] {
+            Err(Refused::Unavailable { why }) => assert!(!returns && why.contains("broker 1")),
+            other => assert!(returns && other.is_ok(), "{other:?}"),
+        }
+        assert_eq!(driver.sent.is_empty(), !returns);
     }
 }
 
@@ -115,4 +167,54 @@ fn removed_broker_gets_no_replica_of_any_plan() {
     driver.pass(MINUTE);
     assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
     assert!(!replicas(&driver, 2).contains(&3));
+}
+
+/// Strimzi's operator does that for `refresh`, and for each change of a resource. It may approve the plan at once.
+#[test]
+fn plan_right_after_a_stop_is_executed() {
+    for next in [removal(), call(Request::Rebalance)] {
+        let mut driver = cluster_to_drain();
+        driver.holds_moves = true;
+        let stopped = driver.task(ClientRequest::Run(removal()));
+        driver.pass(MINUTE);
+        driver.respond(ClientRequest::Stop).unwrap();
+        let number = driver.request(ClientRequest::Propose(next.clone()));
+        assert!(driver.responses.is_empty(), "the old moves go on");
+        driver.pass(MINUTE / 6);
+        let Ok(ClientResponse::Task(proposal)) = driver.responses[&number].clone() else {
+            panic!("{:?}", driver.responses)
+        };
+        let task = driver.task(ClientRequest::Run(next));
+        assert_ne!(task.id, stopped.id);
+        assert_eq!((task.status, task.report), (TaskStatus::Executing, proposal.report));
+    }
+}
+
+#[test]
+fn plan_from_before_a_stop_does_not_get_the_stopped_task() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    driver.task(ClientRequest::Propose(removal()));
+    driver.respond(ClientRequest::Stop).unwrap();
+    let number = driver.request(ClientRequest::Run(removal()));
+    driver.pass(MINUTE / 6);
+    let response = &driver.responses[&number];
+    let runs =
+        matches!(response, Ok(ClientResponse::Task(it)) if it.status == TaskStatus::Executing);
+    assert!(runs, "{response:?}");
+}
+
+#[test]
+fn plans_are_made_although_no_owner_executes_a_stop() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    driver.process = Process::for_clients(Settings::default(), 7);
+    driver.respond(ClientRequest::Stop).unwrap();
+    let number = driver.request(ClientRequest::Propose(removal()));
+    driver.pass(MINUTE);
+    assert!(driver.responses[&number].is_ok(), "{:?}", driver.responses);
 }
