@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// A pass has at least this many of them, so that the load on the brokers is even.
+/// A pass checks at least this many times which partitions are due, so that the load on the brokers is even.
 const LOOKS_PER_PASS: u32 = 100;
 
 /// How often, and how fast, replicas are compared.
@@ -36,7 +36,7 @@ pub struct Compared {
     pub different: usize,
     /// Partitions that could not be compared to the end the last time.
     pub unfinished: usize,
-    /// For how long partitions have waited for their turn, in milliseconds.
+    /// How long partitions have waited for their turn, in milliseconds.
     pub behind_ms: i64,
 }
 
@@ -45,7 +45,8 @@ pub struct Compared {
 pub struct Comparisons(Arc<Mutex<Compared>>);
 
 impl Comparisons {
-    /// Starts the thread. It works only while `is_owner` is set, so that two balancers do not compare the same.
+    /// Starts the thread. It works only while `is_owner` is set, so that two balancers do not compare the same
+    /// partitions.
     pub fn start(
         settings: &Settings,
         wanted: ComparisonSettings,
@@ -75,13 +76,13 @@ impl Comparisons {
     }
 }
 
-/// What the thread works with.
+/// The state of the comparison thread.
 struct Worker {
     results: Comparisons,
     bootstrap: Vec<String>,
     client: Options,
     wanted: ComparisonSettings,
-    /// Between two looks at what is due.
+    /// The time between two checks for partitions that are due.
     pause: Duration,
     is_owner: Arc<AtomicBool>,
 }
@@ -96,7 +97,7 @@ impl Worker {
                 findings = None;
                 self.results.change(|it| *it = Compared::default());
             } else if let Err(why) = self.look(&mut findings) {
-                tracing::warn!("Replicas are not compared, and will be later: {why}");
+                tracing::warn!("Replicas cannot be compared now. The balancer tries again: {why}");
                 if let Some(findings) = &findings {
                     self.results.change(|it| it.behind_ms = wall_ms() - findings.turns_until_ms());
                 }
@@ -130,7 +131,7 @@ impl Worker {
         for target in &cluster.targets {
             let difference = findings.difference_to_read(target, now_ms);
             if difference.is_some_and(|offset| checker.is_identical_at(target, offset)) {
-                // That difference is gone, even if the comparison does not come to its end.
+                // That difference is gone, even if the comparison does not finish.
                 findings.note(target, &Checked::default());
                 self.compare(&mut checker, target, findings);
                 if findings.difference(target) == difference {
@@ -176,7 +177,7 @@ impl Worker {
         } else if !checked.is_finished() {
             let text = report::text(target, &checked);
             tracing::warn!(
-                "Replicas were not compared to the end, and will be again. {}",
+                "Replicas were not compared to the end, and the balancer tries again. {}",
                 text.trim_end()
             );
         }
@@ -196,8 +197,8 @@ impl Worker {
     }
 }
 
-/// The partitions whose turn came after the first time and not after the second one, with their turns, in this order. Each has its
-/// turn at a moment of the interval that only depends on its name. So only one time has to be remembered.
+/// The partitions whose turn came after the first time and up to the second one, each with its turn, in that order. A partition's
+/// moment within the interval depends only on its name. So only one time has to be stored.
 fn due(targets: &[Target], interval: Duration, (after, until): (i64, i64)) -> Vec<(i64, &Target)> {
     let interval = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX).max(1);
     let turn = |target: &Target| {

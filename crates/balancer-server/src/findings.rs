@@ -13,9 +13,10 @@ const TOPIC: &str = "__quorate_comparisons";
 const VERSION: u64 = 1;
 /// The key of the time up to which all turns were taken. Other keys are a topic's id and a partition, as `ID/3`.
 const TURNS: &str = "turns";
-/// How long a difference is not read again if only the comparison of the whole partition shows it.
+/// How long a known difference is not rechecked, if only a comparison of the whole partition shows it.
 const POSTPONED_MS: i64 = 3_600_000;
-/// Between two attempts at a partition that could not be compared. There are several before the alert fires.
+/// The time between two attempts at a partition that could not be compared. Several attempts happen before the alert
+/// fires.
 const RETRY_MS: i64 = 6 * 3_600_000;
 const UNFINISHED: Finding = Finding { difference: None, is_unfinished: true };
 
@@ -89,7 +90,7 @@ impl Findings {
         self.partitions.get(&id(target))?.difference
     }
 
-    /// The same, unless it is postponed.
+    /// Like `difference`, but `None` while the partition is postponed.
     pub fn difference_to_read(&self, target: &Target, now_ms: i64) -> Option<Offset> {
         self.difference(target).filter(|_| self.is_due(target, now_ms))
     }
@@ -103,12 +104,13 @@ impl Findings {
         self.postponed.get(&id(target)).is_none_or(|until_ms| *until_ms <= now_ms)
     }
 
-    /// A partition's first difference does not show at its offset alone. Each look at it would read the whole partition.
+    /// Call this if a partition's first difference cannot be seen by reading only its offset. Each recheck would read
+    /// the whole partition.
     pub fn postpone(&mut self, target: &Target, now_ms: i64) {
         self.postponed.insert(id(target), now_ms + POSTPONED_MS);
     }
 
-    /// Call this after a comparison. If it did not come to its end, the next attempt waits.
+    /// Call this after a comparison. If it did not finish, the next attempt waits.
     pub fn postpone_retry(&mut self, target: &Target, now_ms: i64) {
         if self.partitions.get(&id(target)) == Some(&UNFINISHED) {
             self.postponed.insert(id(target), now_ms + RETRY_MS);
@@ -159,7 +161,7 @@ impl Findings {
     pub fn save(&mut self) {
         match self.topic.write(self.unsaved.clone()) {
             Ok(()) => self.unsaved.clear(),
-            Err(why) => tracing::warn!("Found differences are not saved, and will be later: {why}"),
+            Err(why) => tracing::warn!("The differences were not saved. The balancer tries again: {why}"),
         }
     }
 }

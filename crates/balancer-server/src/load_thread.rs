@@ -115,7 +115,7 @@ impl HistoryStore {
             for forecasts in jobs {
                 if let Err(why) = topic.write(&forecasts) {
                     tracing::warn!(
-                        "The load history was not saved. It will be, in some hours: {why}"
+                        "The load history was not saved. The next attempt is in a few hours: {why}"
                     );
                 }
             }

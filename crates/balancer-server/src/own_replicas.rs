@@ -9,13 +9,14 @@ use quorate_operations::{PartitionMove, TopicPartition};
 
 const PREFIX: &str = "__quorate_";
 
-/// Own partitions that get another number of replicas, with their replicas before the plan.
+/// The balancer's own partitions whose number of replicas changes, with their replicas before the plan.
 #[derive(Debug, Default)]
 pub(crate) struct Resized(Vec<(TopicPartition, Vec<NodeId>)>);
 
 impl Resized {
-    /// Gives own topics the replicas with which the search begins. Otherwise they would keep a cluster from shrinking, and
-    /// a cluster that has grown would lose its operations with one broker. `closed` brokers get no replicas.
+    /// Adjusts the replicas of the balancer's own topics before the search begins. Otherwise these topics would keep a
+    /// cluster from shrinking. And a cluster that has grown would lose its operations if one broker failed. `closed`
+    /// brokers get no replicas.
     pub fn new(state: &mut ClusterState, request: &Request, closed: &[NodeId]) -> Resized {
         let ClusterState { brokers, topics, .. } = state;
         let mut resized = Vec::new();

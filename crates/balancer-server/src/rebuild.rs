@@ -9,7 +9,7 @@ use quorate_operations::{MoveLimits, PartitionMove, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// The time that a copy takes is estimated with this rate if there is no limit.
+/// The rate for estimating how long a copy takes, if there is no limit.
 const USUAL_MB_PER_SECOND: f64 = 50.0;
 
 /// Replicas with wrong data, by partition.
@@ -48,7 +48,7 @@ impl Rebuild {
         Rebuild { wrong, topic_ids, returns, mb_per_second: limit.unwrap_or(USUAL_MB_PER_SECOND) }
     }
 
-    /// The replicas of partitions that do not have one on every broker already.
+    /// The replicas of partitions that are not on every broker yet.
     pub fn with_spare_broker(
         &self,
         input: &PlanInput,
@@ -77,7 +77,7 @@ impl Rebuild {
     }
 
     /// The moves, and a sentence about each partition. `plan` has the spare brokers. A partition stays as it is if a good copy
-    /// would be in danger. Fails if all do.
+    /// would be in danger. Fails if that is true for all partitions.
     pub fn moves(
         &self,
         input: &PlanInput,

@@ -37,7 +37,8 @@ pub struct Settings {
     pub plans: PlanSettings,
     /// The timeouts and limits of operations.
     pub operations: OperationSettings,
-    /// `quorate.balancer.measure.interval.ms`: the time between two looks at the load, and for problems.
+    /// `quorate.balancer.measure.interval.ms`: the time between two measurements of the load, and between two checks
+    /// for problems.
     pub measure_interval: Duration,
     /// `quorate.balancer.cpu.exporter.port`: the brokers' Prometheus exporters, for their CPU usage.
     pub cpu_port: Option<u16>,
@@ -192,8 +193,9 @@ impl Settings {
     }
 }
 
-/// The prefixes of the settings for connections to brokers, if this is a controller's file: those of the brokers' listener, then
-/// those with which this controller logs in to others. Without a prefix, the setting is for all listeners.
+/// The prefixes of the settings for connections to brokers, if this is a controller's file. First comes the prefix of the
+/// brokers' listener, then the one with which this controller logs in to others. A setting without a prefix is for all
+/// listeners.
 fn prefixes(properties: &Tracked) -> Vec<String> {
     if properties.get("process.roles").is_none() {
         return Vec::new();

@@ -219,7 +219,8 @@ impl Workers {
     }
 }
 
-/// Reads the topic once for all who wait. While Kafka is away, each reading takes long, and requests would pile up.
+/// Reads the topic once for all waiting jobs. While Kafka is unavailable, each read is slow, and requests would pile
+/// up.
 fn read_topic(
     mut topic: TopicReader,
     jobs: &Receiver<(Waiter, Option<u64>)>,
@@ -227,7 +228,7 @@ fn read_topic(
     inputs: &Sender<Input>,
 ) {
     while let Ok(first) = jobs.recv() {
-        // Whoever comes during the reading needs the next one: this one may miss its records.
+        // A job that arrives during the read waits for the next one, because this read may miss its records.
         let waiting: Vec<_> = [first].into_iter().chain(jobs.try_iter()).collect();
         let late = topic.is_new().then(|| read_if_late(&topic, inputs));
         let mut result = topic.read();
@@ -243,7 +244,7 @@ fn read_topic(
             }
         }
         for (waiter, number) in waiting {
-            // The first event has the records. The process keeps them for everybody.
+            // The first event has the records. The process keeps them for all other jobs.
             let result = match &mut result {
                 Ok(it) => {
                     Ok(TopicContent { records: std::mem::take(&mut it.records), end: it.end })

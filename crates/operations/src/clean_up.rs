@@ -67,8 +67,8 @@ pub(crate) fn late_moves(
     requests
 }
 
-/// Where operations left partitions: the target of the last completed one. `None`: the last one was stopped, failed or left
-/// the partition alone, so that nothing is known.
+/// Where operations left each partition: the target of the last one, if it completed. `None`: the place is unknown, because
+/// the last operation was stopped, failed or left the partition alone.
 fn homes<'a>(view: &View<'a>) -> BTreeMap<&'a TopicPartition, Option<Cow<'a, [NodeId]>>> {
     let is_over = |it: &Operation| it.phase.is_final() && it.phase != OperationPhase::Refused;
     let operations = view.contents.operations.iter();
@@ -87,7 +87,7 @@ fn homes<'a>(view: &View<'a>) -> BTreeMap<&'a TopicPartition, Option<Cow<'a, [No
     homes
 }
 
-/// Keys of tasks that are finished for so long, or that are so many, that they are deleted.
+/// The keys of finished tasks to delete, because the tasks are too old or too many.
 fn old_tasks(view: &View<'_>) -> Vec<Key> {
     let contents = view.contents;
     let age = |since: i64| u128::from(view.wall_ms.saturating_sub(since).unsigned_abs());

@@ -20,7 +20,7 @@ use quorate_base::{NodeId, Now, Offset, Prng, Time, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How often a run begins again because another client made a newer proposal meanwhile.
+/// How many times a run may begin again because another client made a newer proposal meanwhile.
 const ATTEMPTS: u8 = 3;
 
 /// Requests that are being served.
@@ -33,16 +33,16 @@ pub(crate) struct Clients {
 struct Pending {
     request: ClientRequest,
     step: Step,
-    /// How often it began again.
+    /// How many times it began again.
     attempts: u8,
-    /// How often another client was faster.
+    /// How many times another client was faster.
     superseded: u8,
     received: Time,
     /// After a failure: when it begins again.
     retry: Option<Time>,
     /// After a failure: when it is refused.
     gives_up: Option<Time>,
-    /// The operation that a stop or new limits name. A later attempt must not change another one.
+    /// The operation that a stop or a change of limits is for. A later attempt must not change another one.
     names: Option<TaskId>,
     /// Why a new plan was made although there was one.
     note: Option<String>,
@@ -61,11 +61,11 @@ enum Step {
     ReadWithCluster(Arc<ObservedCluster>),
     /// The topic's content, with a plan that is to be executed.
     ReadWithPlan(Arc<NewPlan>),
-    /// Its records are being written: the task that it will be.
+    /// Its records are being written. Holds the task that they create.
     Write(TaskId),
     /// The topic's content, to see whether the approval has an effect.
     Confirm(TaskId),
-    /// Its record for this operation that runs is being written.
+    /// Its record for this running operation is being written.
     WriteChange(TaskId),
 }
 
@@ -87,7 +87,7 @@ impl Clients {
         self.requests.is_empty()
     }
 
-    /// Takes an event in. Returns whether the owner has something new to do.
+    /// Handles an event. Returns whether the owner has something new to do.
     pub fn step(&mut self, event: Event, cx: &mut Context<'_>) -> bool {
         let before = cx.actions.len();
         match event {
@@ -144,7 +144,7 @@ impl Clients {
             return;
         }
         if let Err(Failure { why }) = result {
-            // What was true a moment ago is better than an error, but "no such task" is never returned from memory.
+            // A slightly old response is better than an error, but "no such task" is never returned from memory.
             return match &pending.request {
                 ClientRequest::Tasks(ids)
                     if !ids.is_empty() && ids.iter().all(|id| cx.contents.task(*id).is_some()) =>
@@ -196,7 +196,7 @@ impl Clients {
         }
     }
 
-    /// When the oldest stop arrived that is not recorded yet.
+    /// The arrival time of the oldest stop that is not recorded yet.
     pub fn oldest_stop(&self) -> Option<Time> {
         let stops = self.requests.values().filter(|it| it.request == ClientRequest::Stop);
         stops.map(|it| it.received).min()
@@ -378,7 +378,7 @@ impl Clients {
                 else {
                     return respond(number, Err(Refused::UnknownBrokers(unknown)), cx);
                 };
-                // Brokers that are gone are removed already. The rest of the request still needs a plan.
+                // Brokers that are gone count as removed. The rest of the request still needs a plan.
                 let mut parameters = call.parameters.clone();
                 parameters.request = Request::RemoveBrokers(remaining);
                 pending.note = Some(format!(
@@ -407,7 +407,7 @@ impl Clients {
         let Some(mut pending) = self.requests.remove(&number) else { return };
         match (result, &pending.step) {
             (WriteResult::Failed(failure) | WriteResult::Unknown(failure), _) => {
-                // If the records are written after all, the next attempt finds them, or takes their effect away.
+                // If the records are written after all, the next attempt finds them, or supersedes them.
                 self.retry(number, pending, failure.why, cx);
             }
             (WriteResult::Written, Step::WriteChange(task)) => {
@@ -426,7 +426,7 @@ impl Clients {
         }
     }
 
-    /// The approval is in the topic. Other processes may have written something before it that takes its effect away.
+    /// The approval is in the topic. Other processes may have written something before it that makes it invalid.
     fn confirm(
         &mut self,
         number: RequestNumber,
@@ -456,7 +456,7 @@ impl Clients {
     }
 }
 
-/// Tells a client that another plan runs than the one that it has approved.
+/// Tells a client that the running plan is not the one that it approved.
 fn new_plan_note(why: &str) -> String {
     format!("The plan that was shown before is no longer valid: {why}. This is a new one.")
 }
@@ -495,7 +495,8 @@ fn respond_task(number: RequestNumber, id: TaskId, cx: &mut Context<'_>) {
     respond(number, response.ok_or_else(missing), cx);
 }
 
-/// The rest of a removal without brokers that are gone. `None`: it is no removal, or the cluster never had such a broker.
+/// The rest of a removal without brokers that are gone. `None`: it is not a removal, or the cluster never had such a
+/// broker.
 fn without_gone(request: &Request, unknown: &[NodeId], contents: &Contents) -> Option<Vec<NodeId>> {
     let Request::RemoveBrokers(brokers) = request else { return None };
     let are_gone = !unknown.is_empty()

@@ -67,8 +67,7 @@ pub struct ObservedCluster {
     pub brokers: BTreeMap<NodeId, ObservedBroker>,
     /// All partitions, those of internal topics included.
     pub partitions: BTreeMap<TopicPartition, ObservedPartition>,
-    /// The requested entries, as far as brokers and topics have dynamic values of their own for them. Inherited and static values
-    /// are not listed.
+    /// The requested entries, if the broker or topic has its own dynamic value. Inherited and static values are not listed.
     pub configs: BTreeMap<ConfigKey, String>,
     /// Brokers that have listed their log directories for this observation. What is known of the others may be old.
     pub listed: BTreeSet<NodeId>,

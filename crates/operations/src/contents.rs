@@ -44,7 +44,7 @@ pub(crate) enum Standing {
     Blocked(TaskId),
 }
 
-/// What a request to run something leads to.
+/// The decision about a request to run a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RunDecision {
     /// The request repeats this operation, which runs.
@@ -60,8 +60,8 @@ pub(crate) enum RunDecision {
 }
 
 impl Contents {
-    /// Takes a record in. Records may come more than once, but never an older one of the same key after a newer one that
-    /// was deleted.
+    /// Applies a record. A record may arrive more than once. But after a key was deleted, no older record of that key
+    /// arrives.
     pub fn apply(&mut self, offset: Offset, record: Record) {
         fn put<K: Ord, V>(map: &mut BTreeMap<K, (Offset, V)>, key: K, offset: Offset, value: V) {
             if map.get(&key).is_none_or(|(held, _)| *held <= offset) {
@@ -238,7 +238,7 @@ impl Contents {
                 .is_some_and(|(_, owner)| !owner.requested.is_empty() || !owner.configs.is_empty())
     }
 
-    /// What a request to run something leads to.
+    /// Decides about a request to run a plan.
     pub fn run(
         &self,
         parameters: &Parameters,
@@ -323,7 +323,7 @@ impl Contents {
         order.iter().filter(|(_, id)| of_clients(id)).filter_map(|(_, id)| self.task(*id)).collect()
     }
 
-    /// What the executor does, as the topic tells it.
+    /// The executor's state, according to the topic.
     pub fn executor_state(&self) -> ExecutorState {
         let restricted = Restricted::new(self);
         let removed_brokers = restricted.removed.into_keys().collect();

@@ -73,7 +73,7 @@ pub(crate) fn active<'a>(view: &View<'a>) -> Option<(TaskId, &'a Operation)> {
     operations.find(|(_, (_, it))| !it.phase.is_final()).map(|(id, (_, it))| (*id, &**it))
 }
 
-/// Gives every approval an operation, so that its effect never changes: also those that have none.
+/// Gives every approval an operation, even an approval without effect. After that, its effect never changes.
 fn resolve_approvals(view: &View<'_>, decision: &mut Decision) {
     let contents = view.contents;
     let standings = contents.standings();
@@ -161,7 +161,7 @@ pub(crate) fn give_up(operation: &mut Operation, partition: &TopicPartition, rea
     }
 }
 
-/// The partition has the replicas of its goal. These are the next ones.
+/// Call this when the partition has the replicas of its goal. Sets the next ones.
 pub(crate) fn go_on(
     operation: &mut Operation,
     partition: &TopicPartition,

@@ -35,7 +35,7 @@ pub(crate) fn between_directories(
     for ((partition, broker), directory) in wanted {
         let Some(state) = view.partition(partition) else { continue };
         let request = KafkaRequest::MoveDirectory(partition.clone(), broker, directory.clone());
-        // Such replicas stay where they are.
+        // These replicas stay where they are.
         let is_hopeless = view.is_lost(broker) || view.refusal(&request).is_some();
         if state.directories.get(&broker) == Some(directory) || is_hopeless {
             continue;
@@ -60,8 +60,9 @@ pub(crate) fn between_directories(
     !is_done
 }
 
-/// Gives each replica on a removed directory another one, also those that came after the plan. Kafka prefers the emptiest
-/// directory for new partitions. Returns whether all brokers have listed their replicas, or why a directory cannot be emptied.
+/// Assigns another directory to each replica in a removed directory. That includes replicas that arrived after the plan,
+/// because Kafka prefers the emptiest directory for new partitions. Returns whether all brokers have listed their replicas, or
+/// why a directory cannot be emptied.
 fn add_leaving<'a>(
     view: &View<'a>,
     id: TaskId,
@@ -111,7 +112,7 @@ fn is_on(state: &ObservedPartition, broker: NodeId, path: &String) -> bool {
     state.replicas.contains(&broker) && state.directories.get(&broker) == Some(path)
 }
 
-/// A replica stops moving to another directory when it is requested to be where it is. A dead broker copies nothing.
+/// To cancel a move between directories, requests the replica's current directory. A dead broker copies nothing.
 pub(crate) fn cancel_disk_moves(
     view: &View<'_>,
     id: TaskId,

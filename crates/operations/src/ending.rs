@@ -11,20 +11,20 @@ use crate::throttles::remove_throttles;
 use crate::view::View;
 use std::fmt::Display;
 
-/// Partitions or entries that a reason names. It is part of one record.
+/// The maximum number of partitions or entries in a reason. The reason must fit into one record.
 const NAMES_MAX: usize = 10;
 
 /// The first sentence of the reason of a stopped operation.
 pub(crate) const STOPPED: &str = "A client stopped it.";
 
-/// Ends an operation that cannot succeed. What it moves is cancelled first.
+/// Ends an operation that cannot succeed. Its moves are cancelled first.
 pub(crate) fn fail(operation: &mut Operation, reason: String) {
     operation.phase = OperationPhase::Stopping;
     operation.activity = Phase::Stopping;
     operation.reason = reason;
 }
 
-/// Cancels what moves, then removes the throttles, then ends. It does not wait for what Kafka cannot cancel.
+/// Cancels the moves, then removes the throttles, then ends. It does not wait for moves that Kafka cannot cancel.
 pub(crate) fn stop(
     view: &View<'_>,
     id: TaskId,
@@ -87,7 +87,7 @@ pub(crate) fn names(all: &[impl Display]) -> String {
     }
 }
 
-/// What a stopped operation leaves.
+/// Describes the state that a stopped operation leaves.
 fn stopped_text(view: &View<'_>, operation: &Operation, goals: &Goals<'_>) -> String {
     let (all, done) = (goals.len() as u64, operation.partitions_done);
     let rest = all.saturating_sub(done);
@@ -96,7 +96,7 @@ fn stopped_text(view: &View<'_>, operation: &Operation, goals: &Goals<'_>) -> St
         "{STOPPED} Of {all} partitions, {done} are done, {cancelled} were rolled back, and {} had not begun.",
         rest - cancelled
     );
-    // Only a repair takes a copy away on its way.
+    // Only a repair removes a copy in an intermediate step.
     let repairs =
         goals.iter().filter(|(_, goal)| goal.planned.is_some_and(|it| !it.via.is_empty()));
     let missing = repairs.map(|(partition, goal)| missing_replicas(view, partition, goal));

@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestNumber(pub u64);
 
-/// Who waits for the result of an action. The driver returns it unchanged in the event. Each waits for one result at a time.
+/// The part that waits for the result of an action. The driver returns it unchanged in the event. Each waits for one result
+/// at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Waiter {
     /// The part that moves data, or watches the process that does.
@@ -66,14 +67,14 @@ pub struct TopicContent {
     pub end: Offset,
 }
 
-/// Why something has no result.
+/// Why an action failed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Failure {
     /// What failed, why, and what to do next. It goes to clients and the log.
     pub why: String,
 }
 
-/// What became of records.
+/// The result of a write.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum WriteResult {
     /// All of them are in the topic, replicated as its min ISR demands.

@@ -35,19 +35,19 @@ pub(crate) struct Executor {
     pub unrecorded_stop: UnrecordedStop,
     /// This process only serves clients.
     is_client: bool,
-    /// The next round begins then.
+    /// When the next round begins.
     wake: Time,
-    /// No round begins before: a request may still be under way.
+    /// No round begins before this time, because a request may still be in flight.
     not_before: Time,
-    /// Requests from before may arrive until then.
+    /// Earlier requests may arrive until this time.
     late_until: Time,
     /// A removal may be reported as complete if the cluster was observed after this.
     removal_after: Time,
     /// Whether the observation that is under way began after `removal_after`.
     may_complete_removal: bool,
-    /// While there is no work, the next look at the cluster is due then.
+    /// When to observe the cluster next, while there is no work.
     look_at: Time,
-    /// While there is work, the next record is due then.
+    /// When to write the next record, while there is work.
     beat_at: Time,
     /// The offset of the owner's newest record, as a standby saw it.
     seen: Option<Offset>,
@@ -57,7 +57,7 @@ pub(crate) struct Executor {
     is_new: bool,
     outages: Outages,
     refused: Refusals,
-    /// Why this process could not become the owner when it tried last, while there is no other owner.
+    /// Why this process failed to become the owner at its last attempt. Only set while there is no other owner.
     blocked: Option<String>,
     /// The internal topics may have too few replicas to be written to.
     suspects_topics: bool,
@@ -341,7 +341,7 @@ impl Executor {
         }
     }
 
-    /// Begins as the owner with what the last one left.
+    /// Begins as the owner from the state that the previous owner left.
     fn load(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.time;
         self.is_owner = true;
@@ -361,7 +361,7 @@ impl Executor {
         self.wait(now);
     }
 
-    /// Another process is the owner, or the result of a write is unknown.
+    /// Call this if another process is the owner, or if the result of a write is unknown.
     fn lose(&mut self, cx: &mut Context<'_>) {
         self.is_owner = false;
         self.suspects_topics = true;

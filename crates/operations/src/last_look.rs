@@ -10,8 +10,8 @@ pub(crate) struct Checked {
     pub owner: Owner,
 }
 
-/// Leaves out requests that would replace what another administrator did meanwhile. `before` is the record that was written
-/// before `owner`: only what it names can be in the cluster.
+/// Leaves out requests that would overwrite another administrator's recent change. `before` is the record that was written
+/// before `owner`. Only the requests in `before` can have reached the cluster.
 pub(crate) fn last_look(owner: &Owner, before: &Owner, cluster: &ObservedCluster) -> Checked {
     let is_free = |partition: &TopicPartition| {
         let target = cluster.partitions.get(partition).and_then(|it| it.target.clone());

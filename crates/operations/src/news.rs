@@ -38,7 +38,8 @@ pub(crate) fn log_line(contents: &Contents, id: TaskId, new: &Operation) -> Opti
     Some(Action::Log(level, format!("Task {id} {news}")))
 }
 
-/// Gives a running operation a reason if it has completed nothing for a long time. The next progress takes it away.
+/// Gives a running operation a reason if it has completed nothing for a long time. The next progress removes the
+/// reason.
 pub(crate) fn note_waiting(
     view: &View<'_>,
     id: TaskId,

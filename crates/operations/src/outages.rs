@@ -4,14 +4,14 @@ use crate::cluster::{ObservedCluster, TopicPartition};
 use quorate_base::{NodeId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each outage, with the time from which nothing waits for its end.
+/// Each outage, with the time at which operations stop waiting for its end.
 #[derive(Clone, PartialEq, Hash, Debug, Default)]
 pub(crate) struct Outages {
     brokers: BTreeMap<NodeId, Time>,
     partitions: BTreeMap<TopicPartition, Time>,
 }
 
-/// What nothing should wait for any more.
+/// The outages that operations no longer wait for.
 #[derive(Debug)]
 pub(crate) struct Lost {
     pub brokers: BTreeSet<NodeId>,
@@ -20,7 +20,7 @@ pub(crate) struct Lost {
 }
 
 impl Outages {
-    /// Takes an observation in. Operations wait for new outages until that time.
+    /// Applies an observation. Operations wait for new outages until that time.
     pub fn update(&mut self, cluster: &ObservedCluster, until: Time) {
         let dead = cluster.brokers.iter().filter(|(_, it)| !it.is_alive);
         self.brokers = continued(&self.brokers, dead.map(|(id, _)| id), until);

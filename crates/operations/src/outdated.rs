@@ -18,7 +18,7 @@ pub(crate) fn outdated_plan(
     cluster: &ObservedCluster,
 ) -> Option<String> {
     let (made, it) = contents.proposals.get(&proposal)?;
-    // A new plan would rest on the same comparison. The owner checks each step of a repair.
+    // A new plan would be based on the same comparison. The owner checks each step of a repair.
     if matches!(it.call.parameters.request, Request::Rebuild { .. }) {
         return None;
     }
@@ -44,8 +44,8 @@ pub(crate) fn outdated_plan(
     })
 }
 
-/// A broker that has stopped since the proposal was made. It may only restart, and a new plan would empty it although no client
-/// has seen that. `None`: a new plan may replace the proposal.
+/// A broker that has stopped since the proposal was made. It may just be restarting, and a new plan would empty it although no
+/// client has seen that. `None`: a new plan may replace the proposal.
 pub(crate) fn stopped_broker(
     contents: &Contents,
     proposal: TaskId,
@@ -69,7 +69,8 @@ pub(crate) fn stopped_broker(
     it.report.before.iter().filter(|it| it.is_alive).map(|it| it.broker).find(has_stopped)
 }
 
-/// Whether the task of a finished operation is a true response to the same request. If not, the request needs a new plan.
+/// Whether the task of a finished operation is still a correct response to the same request. If not, the request needs a
+/// new plan.
 pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &ObservedCluster) -> bool {
     let (Some((end, operation)), Some((_, approval))) =
         (contents.operations.get(&task), contents.approvals.get(&task))

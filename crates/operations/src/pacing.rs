@@ -38,7 +38,7 @@ pub(crate) fn moves_to_start(
             continue;
         }
         if has_replicas(view, partition, goal) {
-            // It is on its way, and waits for its leader.
+            // The partition is in an intermediate step, and waits for its leader.
             starting.extend(election(view, partition, goal));
             continue;
         }
@@ -75,8 +75,9 @@ pub(crate) fn moves_to_start(
     starting
 }
 
-/// Cancels an own move to a broker that was replaced. If the new move came on top of it, Kafka would count that broker among the
-/// old replicas, and a stop would keep it. A move with a new replica that is in sync is never cancelled: that copy may be needed.
+/// Cancels the balancer's move to a broker that was replaced. If the new move came on top of it, Kafka would count that broker
+/// among the old replicas, and a stop would keep it. A move with a new replica that is in sync is never cancelled: that copy may
+/// be needed.
 fn cancel_first(
     view: &View<'_>,
     partition: &TopicPartition,

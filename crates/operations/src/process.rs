@@ -12,8 +12,8 @@ use quorate_base::{Now, Time};
 /// One process of the balancer. Any number of them may run for a cluster: each serves clients, and one of them, the owner, moves
 /// data.
 ///
-/// The driver calls [`Process::step`] with everything that happens and executes the actions in their order. Actions that take
-/// time, those with a result, run while it goes on; each gives exactly one event. The first event is [`Event::Timeout`].
+/// The driver calls [`Process::step`] with everything that happens and executes the actions in their order. Actions with a
+/// result take time, so they run in the background. Each returns exactly one event. The first event is [`Event::Timeout`].
 #[derive(Clone, PartialEq, Hash, Debug)]
 pub struct Process {
     settings: Settings,
@@ -63,7 +63,7 @@ impl Process {
         }
     }
 
-    /// Takes an event in and appends what is to be done.
+    /// Handles an event, and appends the resulting actions.
     pub fn step(&mut self, now: Now, event: Event, actions: &mut Vec<Action>) {
         let event = self.take_records(event, actions);
         let Process { settings, seed, contents, clients, executor, .. } = self;
@@ -126,7 +126,7 @@ impl Process {
         }
     }
 
-    /// Adds records that were read to what is known, whoever wanted them.
+    /// Adds records that were read to the known contents, no matter who requested the read.
     fn take_records(&mut self, event: Event, actions: &mut Vec<Action>) -> Event {
         let Event::TopicRead { waiter, result: Ok(content), is_connected } = event else {
             return event;

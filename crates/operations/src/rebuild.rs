@@ -9,17 +9,19 @@ use crate::view::{Goal, View, goals, planned_goals};
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
-/// Partitions that the reason of a failure names. It is part of one record.
+/// The maximum number of partitions in the reason of a failure. The reason must fit into one record.
 pub(crate) const SENTENCES_MAX: usize = 100;
 /// How long a repair may wait for a balancer. It allows for clocks that differ.
 const WAIT_MAX_MS: i64 = 3_600_000;
-/// How long after the comparison a step may begin that deletes a copy. If the good copy is lost meanwhile, the other may be the last one.
+/// A step that deletes a copy must begin within this time after the comparison. If the good copy is lost meanwhile, the other
+/// copy may be the last one.
 const DELETE_WITHIN_MS: i64 = 6 * WAIT_MAX_MS;
 
 /// The replicas that a partition gets next on its way. `None`: it is not ready for them.
 ///
 /// A good copy must lead, because new ones are made from the leader's, and those that stay must have the data. A broker that does
-/// not see that its copy was taken away keeps the wrong one. So it gets the partition back only when it says that the copy is gone.
+/// not see that its replica was removed keeps the wrong one. So it gets the partition back only when it says that the copy is
+/// gone.
 pub(crate) fn next_replicas<'a>(
     view: &View<'_>,
     partition: &TopicPartition,
@@ -34,7 +36,7 @@ pub(crate) fn next_replicas<'a>(
     let is_empty = |id| view.cluster.listed.contains(&id) && !state.directories.contains_key(&id);
     match is_ready {
         true if new().all(|it| view.is_alive(*it)) && returning(goal).all(is_empty) => Some(next),
-        // It does not come back. If there are enough copies, they stay where they are; else another broker replaces it.
+        // A new broker is lost. If there are enough copies, they stay where they are; else another broker replaces it.
         true if new().any(|it| view.is_lost(*it)) => {
             Some(if next.len() > goal.to.len() { next } else { &goal.to })
         }
@@ -118,7 +120,7 @@ fn is_outdated_repair(goal: &Goal<'_>, replicas: &[NodeId]) -> bool {
     })
 }
 
-/// How many milliseconds old the comparison behind an operation is at that time.
+/// The age at that time, in milliseconds, of the comparison that an operation is based on.
 fn age(view: &View<'_>, operation: &Operation, at_ms: i64) -> i64 {
     let proposal = view.contents.proposals.get(&operation.proposal);
     at_ms.saturating_sub(proposal.map_or(operation.started_ms, |(_, it)| it.call.received_ms))
@@ -142,7 +144,7 @@ pub(crate) fn given_up(view: &View<'_>, operation: &Operation) -> Option<String>
     (!text.is_empty()).then_some(text)
 }
 
-/// A sentence that begins with a space if the partition has fewer replicas than planned. Otherwise nothing.
+/// A sentence with a leading space, if the partition has fewer replicas than planned. Otherwise empty.
 pub(crate) fn missing_replicas(
     view: &View<'_>,
     partition: &TopicPartition,

@@ -37,7 +37,8 @@ pub enum Record {
     Operation(TaskId, Arc<Operation>),
     /// The owner writes it, in a transaction.
     Owner(Arc<Owner>),
-    /// Any process writes it when it sees a new broker, so that a broker that is gone can be told from one that never existed.
+    /// Any process writes it when it sees a new broker, so that a broker that is gone can be distinguished from one that never
+    /// existed.
     Broker(NodeId, Broker),
     /// Deletes the record of a key.
     Deleted(Key),
@@ -142,7 +143,7 @@ impl PartitionMove {
         self.via.get(reached).unwrap_or(&self.to)
     }
 
-    /// Whether this move replaces wrong copies, and keeps the one of this broker all the way.
+    /// Whether this move replaces wrong copies, and keeps the one of this broker in all steps.
     pub(crate) fn is_good_copy(&self, broker: NodeId) -> bool {
         !self.via.is_empty() && self.via.iter().chain([&self.to]).all(|it| it.contains(&broker))
     }
@@ -174,7 +175,7 @@ pub struct Approval {
     pub other: OtherFields,
 }
 
-/// A client's wish to stop an operation.
+/// A client's request to stop an operation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Stop {
     /// See [`VERSION`].
@@ -273,9 +274,9 @@ pub enum OperationPhase {
     Running,
     /// A client stopped it. Its moves are being cancelled.
     Stopping,
-    /// The cluster is as the plan wants it.
+    /// The cluster is in the planned state.
     Completed,
-    /// A client stopped it, and nothing of it moves any more.
+    /// A client stopped it, and none of its moves is in progress.
     Stopped,
     /// It ended without success.
     Failed,

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 
 /// A request with this number of failed attempts is not repeated.
 const FAILURES_MAX: u8 = 60;
-/// Counts like this many attempts for which a broker was too busy.
+/// One refusal counts as this many attempts that failed because a broker was busy.
 const REFUSAL: u8 = FAILURES_MAX / 3;
 
-/// How often each request has failed, and why.
+/// How many times each request has failed, and why.
 #[derive(Clone, PartialEq, Hash, Debug, Default)]
 pub(crate) struct Refusals(BTreeMap<KafkaRequest, (u8, String)>);
 
 impl Refusals {
-    /// Takes a response in. Returns Kafka's reason if it has refused this request for the first time.
+    /// Counts a response. Returns Kafka's reason if it has refused this request for the first time.
     pub fn count<'a>(
         &mut self,
         request: KafkaRequest,

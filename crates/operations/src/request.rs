@@ -40,7 +40,7 @@ pub struct MoveLimits {
 }
 
 impl MoveLimits {
-    /// These limits, and those of `others` where they name none.
+    /// These limits. Those that are not set come from `others`.
     pub fn or(self, others: MoveLimits) -> MoveLimits {
         MoveLimits {
             moves_per_broker: self.moves_per_broker.or(others.moves_per_broker),

@@ -45,7 +45,8 @@ impl Restricted {
                 Request::RemoveBrokers(brokers) => {
                     restricted.removed.extend(brokers.iter().map(|it| (*it, id)));
                 }
-                // Self-healing relieves a slow broker for a while. Nobody would know that it has to be added again.
+                // Self-healing relieves a slow broker only for a while. No administrator would know that it has to be
+                // added again.
                 Request::DemoteBrokers(_) if approval.call.client == Call::SELF_HEALING => {}
                 Request::DemoteBrokers(brokers) => {
                     restricted.demoted.extend(brokers.iter().map(|it| (*it, id)));
@@ -72,7 +73,7 @@ impl Restricted {
         Restrictions { removed: others(&self.removed), demoted: others(&self.demoted) }
     }
 
-    /// The operations that must not be deleted: a broker that exists would no longer be restricted.
+    /// The operations that must not be deleted, because they restrict a broker that still exists.
     pub fn reasons(&self, exists: impl Fn(&NodeId) -> bool) -> BTreeSet<TaskId> {
         let all = self.removed.iter().chain(&self.demoted);
         all.filter(|(broker, _)| exists(broker)).map(|(_, id)| *id).collect()

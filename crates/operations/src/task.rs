@@ -88,7 +88,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// The same report with 0 in the place of numbers that JSON cannot hold.
+    /// The same report with 0 instead of numbers that JSON cannot hold.
     pub(crate) fn with_finite_numbers(mut self) -> Report {
         let ReportSummary {
             data_to_move_mb, disk_data_to_move_mb, score_before, score_after, ..
@@ -132,7 +132,7 @@ pub struct GoalChange {
     pub is_violated_after: bool,
 }
 
-/// What a plan moves, and for whom it says so.
+/// The totals of a plan, its scores and its notes.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct ReportSummary {
     /// Partitions with replicas that get another broker.
@@ -157,7 +157,7 @@ pub struct ReportSummary {
     /// Whether to add or remove brokers.
     #[serde(default)]
     pub provision_advice: String,
-    /// What a person should know: partitions that stay, and why; a plan that was made again.
+    /// Notes for people, such as which partitions stay and why, or that the plan was made again.
     pub notes: Vec<String>,
 }
 
@@ -231,7 +231,7 @@ pub enum Phase {
     DiskMoves,
     /// Leaders change.
     LeaderMoves,
-    /// It was stopped, and ends what it cannot cancel.
+    /// The operation was stopped. It finishes the moves that it cannot cancel.
     Stopping,
 }
 

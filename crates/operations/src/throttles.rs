@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Kafka's limit for a value is 32,767 bytes.
 const LIST_BYTES_MAX: usize = 16_000;
 
-/// Entries that the owner must know: its own, and those that the running operation wants. A cluster has many more topics.
+/// The entries that the owner must observe: its own, and those that the running operation wants. The cluster may have
+/// many more topics.
 pub(crate) fn throttles_to_observe(
     contents: &Contents,
     settings: &Settings,
@@ -42,8 +43,8 @@ pub(crate) fn throttles_to_observe(
 
 /// Requests the entries that are missing, or that the balancer set with another limit. Returns why that is not possible.
 ///
-/// A rate of somebody else is never replaced. Somebody else's list of replicas is extended, and restored afterwards: tools leave
-/// such lists behind, and replicas that are not in them move without any limit.
+/// A rate that another administrator has set is never replaced. Another administrator's list of replicas is extended, and
+/// restored afterwards: tools leave such lists behind, and replicas that are not in them move without any limit.
 pub(crate) fn set_throttles(
     view: &View<'_>,
     id: TaskId,
@@ -85,7 +86,7 @@ pub(crate) fn set_throttles(
 }
 
 /// Another tool may add replicas to a list that the balancer has set, or remove some. The balancer's replicas in it are still its
-/// own. The rest is what the list gets back.
+/// own. The other replicas stay when the list is restored.
 pub(crate) fn follow_edited_lists(view: &View<'_>, owner: &mut Owner) {
     let mut lists: BTreeMap<&ConfigKey, Vec<&String>> = BTreeMap::new();
     for (key, list) in
@@ -128,8 +129,8 @@ fn extended(list: &str, wanted: &str) -> String {
     if all.len() > LIST_BYTES_MAX && all != list { "*".to_owned() } else { all }
 }
 
-/// Takes back the entries that the balancer set and nobody changed since. Those of dead brokers remain in the owner's record
-/// until the broker returns, and nothing waits for that.
+/// Removes or restores the entries that the balancer set and nobody changed since. Those of dead brokers remain in the
+/// owner's record until the broker returns, and nothing waits for that.
 pub(crate) fn remove_throttles(view: &View<'_>, decision: &mut Decision) {
     let owner = &mut decision.owner;
     owner.configs.retain(|(key, value)| view.cluster.configs.get(key) == Some(value));

@@ -10,7 +10,7 @@ use crate::record::{KafkaRequest, Owner, PartitionMove, RequestedMove};
 use quorate_base::{NodeId, Time};
 use std::collections::BTreeSet;
 
-/// How far the process is with a client's stop that is not recorded yet.
+/// The state of a client's stop that is not recorded yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) enum UnrecordedStop {
     /// No client waits for a stop.
@@ -18,7 +18,8 @@ pub(crate) enum UnrecordedStop {
     None,
     /// If it is not recorded by then, moves are cancelled.
     Due(Time),
-    /// They were cancelled. That is repeated then, but a round comes first: it may repair the internal topic, or take over.
+    /// The moves were cancelled. The cancellation is repeated at this time, but only after a round. The round may repair
+    /// the internal topic, or take over.
     AfterRound(Time),
     /// Nothing moves any more.
     Done,
@@ -50,9 +51,9 @@ impl UnrecordedStop {
     }
 }
 
-/// The moves that the operation that runs has planned. A process that is not the owner may not know the owner's newest record,
-/// because the topic's leader is frozen. Before an operation has begun, and for partitions that it leaves to another
-/// administrator, such a move cannot be the balancer's own.
+/// The planned moves of the running operation. A process that is not the owner may not know the owner's newest record, because
+/// the topic's leader is frozen. A planned move is not the balancer's own before the operation has begun, or if the operation
+/// leaves that partition to another administrator.
 pub(crate) fn planned_moves(contents: &Contents) -> Vec<RequestedMove> {
     let running = contents.operations.values().map(|(_, it)| it).find(|it| !it.phase.is_final());
     let Some(operation) = running else { return Vec::new() };

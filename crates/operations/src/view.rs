@@ -148,7 +148,7 @@ impl<'a> View<'a> {
         self.refused.why(request)
     }
 
-    /// Brokers that must not get replicas: the newest operation that names them removed them.
+    /// Brokers that must not get replicas: the newest operation that names them is a removal.
     pub fn banned(&self) -> BTreeSet<NodeId> {
         Restricted::new(self.contents).removed.into_keys().collect()
     }
@@ -158,8 +158,8 @@ impl<'a> View<'a> {
         self.contents.limits_of(id, self.settings)
     }
 
-    /// New replicas for a partition: those that can stay, then live brokers, unused racks first. The partition's number decides
-    /// between equal ones, so that many partitions spread. `None`: there are too few brokers.
+    /// New replicas for a partition: those that can stay, then live brokers, unused racks first. The partition's number breaks
+    /// ties, so that partitions spread evenly. `None`: there are too few brokers.
     pub fn replace(
         &self,
         partition: &TopicPartition,

@@ -10,19 +10,19 @@ use quorate_protocol::control::Voter;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// Kafka's numbers of a resource that is a topic, and of a pattern that is its very name.
+/// Kafka's numbers for the resource type TOPIC and the pattern type LITERAL.
 const TOPIC: (i8, i8) = (2, 3);
 
-/// One thing that came, went or changed.
+/// One thing that was added, removed or changed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Change {
     /// `topic`, `partition`, `config`, ...
     pub kind: &'static str,
-    /// Which one.
+    /// Identifies the thing within its kind.
     pub key: String,
-    /// The topic that it belongs to, or speaks of by its name.
+    /// The topic that it belongs to, or that it names.
     pub topic: Option<String>,
-    /// `Null`: it was not there. Of configs and limits, only what differs.
+    /// `Null`: it was not there. For configs and limits, only the entries that differ.
     pub before: Value,
     /// `Null`: it is gone.
     pub after: Value,
@@ -125,7 +125,7 @@ fn of_images(before: &Image, after: &Image) -> Vec<Change> {
     }
     for it in diff.scram() {
         let (mechanism, user) = it.key;
-        // That a credential changed shows by this line; what it is stays secret.
+        // Shows that a credential changed, but not its secret.
         let (old, new) = (it.old.map(|it| it.iterations), it.new.map(|it| it.iterations));
         let shown = |it: Option<i32>| it.map_or(Value::Null, |it| json!({ "iterations": it }));
         add("scram", format!("{user} {}", mechanism.name()), None, shown(old), shown(new));
@@ -140,13 +140,13 @@ fn json<T>(value: Option<&T>, shown: fn(&T) -> Value) -> Value {
     value.map_or(Value::Null, shown)
 }
 
-/// Nothing set is nothing there.
+/// A JSON object, or `Null` if there are no fields.
 fn object(fields: impl Iterator<Item = (String, Value)>) -> Value {
     let fields: Map<String, Value> = fields.collect();
     if fields.is_empty() { Value::Null } else { Value::Object(fields) }
 }
 
-/// What of two maps is not in the other with the same value.
+/// The entries of each map that the other map lacks, or has with another value.
 pub(crate) fn different<'a, V: PartialEq>(
     old: Option<&'a BTreeMap<Str, V>>,
     new: Option<&'a BTreeMap<Str, V>>,
@@ -207,7 +207,7 @@ fn partition(it: &Partition) -> Value {
         "replicas": it.replicas,
         "isr": it.isr,
     });
-    // Seldom there.
+    // These lists are usually empty.
     for (name, ids) in [
         ("adding", it.adding),
         ("removing", it.removing),

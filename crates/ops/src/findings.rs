@@ -12,7 +12,7 @@ pub enum Severity {
     Note,
     /// May be intended or not: an operator must decide.
     Warning,
-    /// Passes without a change by the operator: wait until it has.
+    /// Resolves itself: the operator only has to wait.
     Wait,
     /// Unsafe: must be corrected first.
     Refusal,
@@ -46,12 +46,11 @@ pub struct Finding {
 pub struct Findings(pub Vec<Finding>);
 
 impl Findings {
-    /// Adds a finding.
     pub(crate) fn add(&mut self, severity: Severity, subject: &str, text: impl Into<String>) {
         self.0.push(Finding { severity, subject: subject.to_owned(), text: text.into() });
     }
 
-    /// Those of one severity.
+    /// The findings of one severity.
     pub fn of(&self, severity: Severity) -> impl Iterator<Item = &Finding> {
         self.0.iter().filter(move |finding| finding.severity == severity)
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 /// Whether a controller has the metadata of another one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Agreement {
-    /// At this offset it had content that the other one had too.
+    /// At this offset it had the same content as the other controller at some offset.
     Same(Offset),
     /// Both were seen at this offset, with different content.
     Different(Offset),

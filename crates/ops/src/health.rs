@@ -15,7 +15,7 @@ const CLOCKS_APART_MS: i64 = 1_000;
 const DISK_FREE_MIB_MIN: u64 = 512;
 /// How long a refused login or registration is shown.
 const REFUSAL_SHOWN_MS: i64 = 300_000;
-/// How long a change without a line in the audit log needs attention.
+/// How long a change is reported if the audit log only counted it, and has no line for it.
 const COUNTED_CHANGE_MATTERS_MS: i64 = 3_600_000;
 /// How long a wrong guess needs attention if fast fencing is on.
 const WRONG_GUESS_MATTERS_MS: i64 = 24 * 3_600_000;
@@ -63,7 +63,7 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     let active = incidents.iter().filter(|(_, it)| it.is_active);
     let (of_quorum, others): (Vec<_>, Vec<_>) =
         active.partition(|(_, it)| kind(it) <= Some(Incident::ControllersDenied));
-    // Nothing else can be repaired without the quorum.
+    // The quorum's problems come first, because nothing else can be repaired without the quorum.
     health.problems.extend(of_quorum.into_iter().map(line));
     health.check_voters(observed, &known);
     let ready = || known.values().find(|it| it.report.not_ready.is_none());
@@ -209,8 +209,8 @@ impl Health {
             .push(("metadata.version", format!("{name}, for brokers of Kafka {oldest} and newer")));
     }
 
-    /// A controller has read its clock at some time between the question and the response. Only a difference that this
-    /// cannot explain counts.
+    /// A controller reads its clock at some time between the request and the response. Only a difference larger than
+    /// that uncertainty counts.
     fn check_clocks(&mut self, known: &Known<'_>) {
         let at_least =
             known.iter().map(|(id, it)| (it.report.wall_ms.saturating_sub(it.received_ms), id));
@@ -265,7 +265,8 @@ impl Health {
         }
     }
 
-    /// A broker that is refused never gets into the metadata. But strangers are refused too, so this is no problem by itself.
+    /// A broker that is refused never gets into the metadata. But unknown clients are refused too, so a refusal alone is not
+    /// a problem.
     fn add_refusals(&mut self, known: &Known<'_>) {
         for (id, TimedReport { report, .. }) in known {
             let recent = report

@@ -123,8 +123,8 @@ pub fn quota_entity<'a>(parts: impl Iterator<Item = (&'a str, Option<&'a str>)>)
     parts.collect::<Vec<_>>().join(",")
 }
 
-/// With control characters escaped. Whoever fails to log in or registers chooses a name, and could erase or forge lines on the
-/// operator's terminal.
+/// The text with control characters escaped. A client chooses its own name in a failed login or a registration. With that name
+/// it could erase or forge lines on the operator's terminal.
 pub fn printable(text: &str) -> String {
     let is_harmful = |it: char| {
         it.is_control()

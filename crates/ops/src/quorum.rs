@@ -21,7 +21,7 @@ pub struct ObservedQuorum {
     pub leader_epoch: Epoch,
     /// End of the committed records; `None` until the leader has committed one.
     pub high_watermark: Option<Offset>,
-    /// By how much the leader's clock is ahead of this machine's; the time of the request is part of it.
+    /// How far the leader's clock is ahead of this machine's. Includes the duration of the request.
     pub clock_ahead_ms: Option<i64>,
     /// The finalized level of each feature. Level 0 is not reported.
     pub finalized: BTreeMap<String, i16>,
@@ -117,7 +117,7 @@ pub struct Setting {
 }
 
 impl ObservedQuorum {
-    /// The controllers' addresses, and those at which they look for their quorum. Some may come twice.
+    /// The controllers' addresses, and those at which they look for their quorum. Some may be listed twice.
     pub fn known_addresses(&self) -> impl Iterator<Item = String> {
         let listed = self.controllers.keys().filter_map(|id| {
             self.info(*id)?.settings.get("controller.quorum.bootstrap.servers")?.value.as_deref()
@@ -126,7 +126,7 @@ impl ObservedQuorum {
         own.chain(listed.flat_map(quorate_config::parts)).map(str::to_owned)
     }
 
-    /// The leader's `min.insync.replicas`, which holds for topics without their own; `None` if it is not known.
+    /// The leader's `min.insync.replicas`, which applies to topics without their own value; `None` if it is not known.
     pub fn min_insync_replicas(&self) -> Option<i32> {
         self.info(self.leader_id)?.settings.get("min.insync.replicas")?.value.as_ref()?.parse().ok()
     }
@@ -139,7 +139,7 @@ impl ObservedQuorum {
         quorum: &PartitionData,
         now_ms: i64,
     ) -> ObservedQuorum {
-        // The leader puts the time of its response into its own line.
+        // The leader puts the time of its response into its own entry.
         let leader = quorum.current_voters.iter().find(|it| it.replica_id == quorum.leader_id);
         let leader_time_ms = leader.map(|it| it.last_fetch_timestamp).filter(|ms| *ms > 0);
         let since = |time_ms| leader_time_ms.and_then(|now| age(now, time_ms));
@@ -237,11 +237,12 @@ impl ObservedQuorum {
     }
 }
 
-/// By how much a leader's times may be out of order without a change of its clock.
+/// How far a leader's timestamps may be out of order although its clock was not changed.
 const CLOCK_JITTER_MS: i64 = 1_000;
 
-/// The time between two times of the leader in one response. This machine's clock may differ. `None` if it never happened,
-/// or if the leader's clock was set back since: then the earlier time is in the leader's future.
+/// The difference between two timestamps in one response of the leader. This machine's clock is not used, because it may
+/// differ. `None` if the event never happened, or if the leader's clock was set back since: then the earlier time is in
+/// the leader's future.
 fn age(now_ms: i64, time_ms: i64) -> Option<Duration> {
     let is_past = time_ms > 0 && time_ms <= now_ms + CLOCK_JITTER_MS;
     is_past.then(|| Duration::from_millis(u64::try_from(now_ms - time_ms).unwrap_or(0)))

@@ -10,10 +10,10 @@ use std::time::Duration;
 /// A replica that fetched within this time is alive. Followers fetch every half second.
 pub const ALIVE: Duration = Duration::from_secs(5);
 
-/// By how much two clocks may measure a few seconds differently.
+/// The tolerated difference between two clocks that measure the same few seconds.
 const CLOCK_RATES: Duration = Duration::from_millis(100);
 
-/// The next step towards the vote of a controller with a new directory.
+/// The next step to make a controller with a new directory a voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// The controller does not fetch from the leader. An operator has to start it.

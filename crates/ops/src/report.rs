@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The tagged field. Raft uses the numbers below it.
 pub const TAG: u32 = 20_483;
 
-/// So many right guesses without a wrong one are enough to recommend fast fencing.
+/// This many right guesses without a wrong one are enough to recommend fast fencing.
 const RIGHT_GUESSES_NEEDED: u64 = 3;
 /// How many wrong guesses are named. The logs have all of them.
 const WRONG_NAMED: usize = 32;
@@ -81,7 +81,8 @@ pub struct NodeReport {
     pub disk_free_bytes: Option<u64>,
     /// Whether the last write to its audit log has failed.
     pub is_audit_failing: bool,
-    /// When a change last got no line in the audit log, in milliseconds since 1970, and the user who had used up the room.
+    /// When the audit log last omitted the line of a change, in milliseconds since 1970, and the user who had reached the
+    /// limit.
     pub last_counted_change: Option<(i64, String)>,
     /// The number of registered brokers.
     pub brokers: usize,
@@ -95,7 +96,7 @@ pub struct NodeReport {
     pub below_min_isr: usize,
     /// Other partitions with replicas that are not in sync.
     pub lack_replicas: usize,
-    /// Its experience with fast fencing.
+    /// Its results of fast fencing.
     pub fast_fencing: FencingReport,
     /// The broker that it runs, if it is a combined node.
     pub own_broker: Option<NodeId>,
@@ -139,7 +140,7 @@ pub struct FencingReport {
     pub wrong: u64,
     /// The newest wrong ones: the broker, and when it was heard again, in milliseconds since 1970.
     pub newest_wrong: Vec<(NodeId, i64)>,
-    /// How often none of a new broker process's listeners could be reached.
+    /// How many times a new broker process could not be reached on any of its listeners.
     pub unreachable: u64,
 }
 

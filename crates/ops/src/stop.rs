@@ -57,7 +57,7 @@ impl StopController {
 pub fn stop_controller(observed: &ObservedQuorum, id: NodeId) -> StopController {
     let others = observed.voters.iter().filter(|(other, _)| **other != id);
     let (caught_up, behind): (Vec<_>, Vec<_>) = others.partition(|(other, replica)| {
-        // One that was stopped a moment ago still looks caught up to the leader.
+        // A voter that was stopped a moment ago still looks caught up to the leader.
         observed.unreachable_reason(**other).is_none()
             && observed.missing_vote(**other).is_none()
             && observed.is_caught_up(replica)
@@ -126,7 +126,7 @@ pub fn may_stop(
     ))
 }
 
-/// The broker and the controller of the combined node that `id` is a half of, if a node with the other id `exists`.
+/// The broker and the controller of the combined node that `id` belongs to, if `exists` is true for the other id.
 pub fn combined_node(id: NodeId, exists: impl Fn(NodeId) -> bool) -> Option<(NodeId, NodeId)> {
     let mut others = [combined::broker_id(id), combined::controller_id(id)].into_iter().flatten();
     others.find(|it| exists(*it)).map(|other| (id.min(other), id.max(other)))

@@ -25,8 +25,8 @@ pub fn can_return(reports: &Reports, id: NodeId) -> Result<(), String> {
     })
 }
 
-/// The broker of each combined node, by the id of its controller. Without a report, the ids decide: the broker of a controller that
-/// hangs still works.
+/// The broker of each combined node, by the id of its controller. If a controller sends no report, its broker is derived from the
+/// ids, because that broker still works while the controller hangs.
 pub fn own_brokers(observed: &ObservedQuorum, reports: &Reports) -> BTreeMap<NodeId, NodeId> {
     let of = |(id, report): (&NodeId, &Result<TimedReport, String>)| {
         let broker = match report {
@@ -39,8 +39,9 @@ pub fn own_brokers(observed: &ObservedQuorum, reports: &Reports) -> BTreeMap<Nod
     reports.iter().filter_map(of).collect()
 }
 
-/// Whether the broker of the combined node with controller `id` may stop, with the reason. A controller is back after a second, and
-/// its broker after minutes. `accept_outage`: partitions may stop working if they have all their replicas, so that no waiting helps.
+/// Whether the broker of the combined node with controller `id` may stop, with the reason. A controller is back after a second,
+/// and its broker after minutes. `accept_outage`: partitions may stop working if they have all their replicas, because waiting
+/// does not help then.
 pub fn may_stop_broker(
     (image, config): (&Image, &ControllerConfig),
     own_brokers: &BTreeMap<NodeId, NodeId>,

@@ -48,7 +48,7 @@ pub struct Plan {
     pub values: BTreeSet<String>,
     /// The topics, brokers and users that these values belong to.
     pub subjects: BTreeSet<String>,
-    /// Why the change cannot be undone. With one of these, no request is to be sent.
+    /// Why the change cannot be undone. If there is an obstacle, no request may be sent.
     pub obstacles: Vec<String>,
     /// Number of values that are already as they were before the change.
     pub restored: usize,
@@ -66,7 +66,7 @@ pub struct Plan {
     partitions: BTreeMap<Str, Vec<ReassignablePartition>>,
 }
 
-/// What became of a changed value since.
+/// The current state of a changed value.
 enum Since {
     /// It has the value that the change gave it.
     Same,
@@ -107,7 +107,7 @@ impl Plan {
     }
 
     /// The requests, in the order in which to send them. ACLs that allow come first, and whatever may take a permission
-    /// away comes last. So nobody loses access in between, and the user of the command not halfway.
+    /// away comes last. So no user loses access in between, and the command does not lock itself out halfway.
     pub fn requests(&self) -> Vec<AnyRequest> {
         let topics = self.partitions.iter().map(|(name, partitions)| ReassignableTopic {
             name: name.into(),
@@ -203,7 +203,7 @@ impl Plan {
 
     fn partitions(&mut self, images: &Images<'_>) {
         for it in images.before.diff(images.after).partitions() {
-            // Partitions that came or went did so with their topic.
+            // Partitions that were added or removed are handled with their topic.
             let (Some(old), Some(new)) = (it.old, it.new) else { continue };
             let (old, new) = (assigned(old), assigned(new));
             if old == new {
@@ -390,7 +390,7 @@ impl Plan {
                         ..Default::default()
                     });
                 }
-                // An entry never changes: it has a new id then.
+                // An entry never changes, because a changed entry gets a new id.
                 _ => {}
             }
         }
@@ -422,7 +422,7 @@ impl Plan {
         }
     }
 
-    /// What no request restores.
+    /// Handles the changes that no request can undo.
     fn others(&mut self, images: &Images<'_>) {
         let change = images.before.diff(images.after);
         for it in change.features() {
@@ -465,7 +465,7 @@ struct Images<'a> {
 }
 
 impl Images<'_> {
-    /// Whether a change of this topic counts, or of something else.
+    /// Whether a change counts. `topic` is its topic, or `None` if it has none.
     fn includes(&self, topic: Option<&str>) -> bool {
         self.topic.is_none() || self.topic == topic
     }

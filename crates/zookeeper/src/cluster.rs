@@ -14,7 +14,7 @@ pub struct ClusterState {
     pub controller: Option<ControllerNode>,
     /// The number of the controller in charge.
     pub controller_epoch: Option<i32>,
-    /// What an attempt to migrate has left; `None` before the first one.
+    /// The state that a migration has left; `None` before the first attempt.
     pub migration: Option<MigrationNode>,
     /// The running brokers in ZooKeeper mode.
     pub brokers: BTreeMap<NodeId, BrokerNode>,
@@ -30,7 +30,7 @@ pub struct ClusterState {
     pub election_requested: bool,
     /// The paths that this client may not read.
     pub denied: Vec<String>,
-    /// The znodes that Kafka cannot have written like this.
+    /// The znodes with data that Kafka cannot have written.
     pub unreadable: Vec<UnreadableNode>,
     /// The path and size in bytes of the largest znode.
     pub largest: Option<(String, usize)>,
@@ -55,7 +55,7 @@ pub enum MigrationNode {
     Copied(MigrationProgress),
 }
 
-/// How far ZooKeeper has what the KRaft quorum has.
+/// The position in the KRaft quorum's log up to which ZooKeeper is up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MigrationProgress {
     /// The KRaft controller that wrote this.

@@ -7,7 +7,7 @@ use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::AccessControlEntryRecord;
 use sha2::{Digest, Sha256};
 
-/// In place of passwords. In ZooKeeper they are encrypted.
+/// Replaces passwords. In ZooKeeper they are encrypted.
 const SECRET: &str = "(secret)";
 
 /// The metadata of a quorum, without what ZooKeeper cannot store.
@@ -34,7 +34,7 @@ fn reduced(record: MetadataRecord) -> Option<MetadataRecord> {
     Some(match record {
         R::Partition(mut it) => {
             it.isr.sort_unstable();
-            // The version of a znode is the partition epoch of Kafka's first copy, and differs later.
+            // Kafka's first copy uses the znode's version as the partition epoch. Later the two differ.
             it.partition_epoch = 0;
             it.directories.clear();
             it.eligible_leader_replicas = None;
@@ -55,7 +55,7 @@ fn reduced(record: MetadataRecord) -> Option<MetadataRecord> {
             it.id = id_of(&it);
             R::AccessControlEntry(it)
         }
-        // ZooKeeper has blocks, and the quorum the next id.
+        // ZooKeeper stores blocks of ids. The quorum stores the next id.
         R::Topic(_) | R::ClientQuota(_) | R::UserScramCredential(_) | R::DelegationToken(_) => {
             record
         }

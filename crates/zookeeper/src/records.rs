@@ -129,7 +129,7 @@ impl Converter<'_> {
                 match credential(&decoded(&user), &mechanism, &text) {
                     Some(record) => self.records.push(MetadataRecord::UserScramCredential(record)),
                     None => {
-                        self.reader.report(&node, format!("{mechanism} is no SCRAM credential"))
+                        self.reader.report(&node, format!("{mechanism} is not a SCRAM credential"))
                     }
                 }
             }

@@ -29,7 +29,7 @@ pub mod path {
     pub const IPS: &str = "/config/ips";
     /// One child for each delegation token.
     pub const TOKENS: &str = "/delegation_token/tokens";
-    /// The producer ids that were given to a broker last.
+    /// The last block of producer ids that a broker got.
     pub const PRODUCER_IDS: &str = "/latest_producer_id_block";
     /// ACLs of literal names: `TYPE/NAME`.
     pub const LITERAL_ACLS: &str = "/kafka-acl";
@@ -131,7 +131,7 @@ pub struct Znodes {
 
 impl Znodes {
     /// The reads that are missing for a complete [`crate::ClusterState`]. Later reads depend on the results of earlier ones, so
-    /// the caller repeats this until nothing is missing: after three rounds.
+    /// the caller repeats this until nothing is missing. That takes three rounds.
     pub fn next_reads(&self) -> Vec<Read> {
         let mut reads = Vec::new();
         for parent in self.parents() {

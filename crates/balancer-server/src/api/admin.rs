@@ -135,7 +135,7 @@ pub(crate) fn rightsize(query: &Query) -> Result<Value, ApiError> {
     }))
 }
 
-/// `bootstrap` and `train` prepare Cruise Control's load model. Quorate's load model needs no preparation.
+/// `bootstrap` and `train` prepare Cruise Control's load model. Quorate's needs no preparation.
 pub(crate) fn no_training(endpoint: Endpoint, query: &Query) -> Result<ApiResponse, ApiError> {
     let start: Option<i64> = query.parsed("start")?;
     let end: Option<i64> = query.parsed("end")?;

@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The pause between two polls.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// Sends requests to the operations.
 #[derive(Clone, Debug)]
 pub(crate) struct Channel(Requests);
 

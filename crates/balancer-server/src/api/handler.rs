@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout};
 const MISSING_TASK_PATIENCE: Duration = Duration::from_secs(3);
 /// The time limit for the state of the operations. It must be shorter than the timeout of health checks.
 const STATE_PATIENCE: Duration = Duration::from_secs(2);
-/// How many requests may go through all partitions at the same time. The CPUs are also there for a controller or a broker.
+/// How many requests may scan all partitions at the same time. A controller or a broker may need the same CPUs.
 const LONG_REQUESTS_MAX: usize = 2;
 
 /// An authenticated request.
@@ -77,7 +77,7 @@ pub(crate) struct Api {
     counts: RequestCounts,
     scores: ScoreCache,
     long_requests: Arc<Semaphore>,
-    /// Requests for plans have a turn of their own: Strimzi's operator must not wait behind those who only read.
+    /// Requests for plans have their own permits, so that Strimzi's operator does not wait for clients that only read.
     pub(crate) pattern_requests: Arc<Semaphore>,
 }
 
@@ -152,7 +152,7 @@ impl Api {
                 let (observation, query) = (self.observation()?, query.clone());
                 // This takes a while for a million partitions, and must not block other requests.
                 let body = spawn_blocking(move || {
-                    // It continues if the client disconnects, so it keeps its turn until it ends.
+                    // This work continues if the client disconnects, so it holds the permit until it ends.
                     let _turn = turn;
                     match endpoint {
                         Endpoint::Load => Ok(broker_stats(&observation.cluster, &query)),

@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// Large enough for a long list of topics, which only this endpoint needs.
+/// The body limit of the one endpoint that needs a long list of topics.
 const TOPICS_MAX_BYTES: usize = 1024 * 1024;
 /// The limit for other bodies. Any number of clients may send one at the same time.
 const BODY_MAX_BYTES: usize = 64 * 1024;
@@ -36,7 +36,6 @@ const SCHEMA_MAX_BYTES: usize = 6000;
 /// The console: one file that loads nothing from other hosts.
 const CONSOLE: &str = include_str!("console.html");
 
-/// The format of a response.
 #[derive(Clone, Copy, Debug)]
 struct Format {
     is_json: bool,
@@ -160,8 +159,8 @@ async fn respond(api: &Api, parts: Parts, body: Incoming, remote: IpAddr) -> Res
     })
 }
 
-/// Whether a browser sends this request for a page that is neither the console nor allowed. Any page can submit a form, and the
-/// browser adds the administrator's password.
+/// Whether a browser sends this request for a page that is not the console and has no allowed origin. Any page can submit a
+/// form, and the browser adds the administrator's password.
 fn is_from_other_site(api: &Api, headers: &HeaderMap) -> bool {
     let Some(origin) = text(headers, &header::ORIGIN) else { return false };
     let is_allowed =
@@ -174,8 +173,8 @@ fn is_from_other_site(api: &Api, headers: &HeaderMap) -> bool {
     !is_allowed && !is_own
 }
 
-/// Parameters from the URL and from a form, and a JSON body where one has a meaning. Adds the form to `text`, which
-/// reviewers and the list of tasks show.
+/// Reads the parameters from the URL and from a form, and the JSON body if the endpoint uses one. Adds the form to
+/// `text`, which is shown to reviewers and in the list of tasks.
 async fn read_query(
     endpoint: Endpoint,
     text: &mut String,

@@ -10,11 +10,12 @@ use regex_lite::Regex;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// What is wrong if the topics or their new replication factors are missing.
+/// The error text if the topics or their new replication factors are missing.
 pub(crate) const EXPECTED_TOPICS: &str = "expected topic and replication_factor, or a body such as \
      {\"replication_factor\": {\"topic_by_replication_factor\": {\"3\": \"topic1|topic2\"}}}";
 
-/// The body of Strimzi's topic operator. It has a type, because any JSON can need a hundred times its size in memory.
+/// The body of Strimzi's topic operator. It is parsed into a type, because untyped JSON can need a hundred times its
+/// size in memory.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct TopicsBody {
     replication_factor: TopicsByFactor,
@@ -235,7 +236,8 @@ fn matching_topics(expression: &str, cluster: Option<&Cluster>) -> Result<Vec<St
         ApiError::Failed(super::error::not_enough_data(why))
     })?;
     let names = cluster.topics.iter().map(|topic| topic.name.as_str());
-    // `.*` must not take copies from the topics that Kafka and the balancer need. They can be named.
+    // `.*` must not remove replicas of the topics that Kafka and the balancer need. A client can still list them by
+    // name.
     let names = names.filter(|name| !name.starts_with("__"));
     Ok(names.filter(|name| regex.is_match(name)).map(str::to_owned).collect())
 }

@@ -9,7 +9,7 @@ use std::str::FromStr;
 const PARAMETERS_MAX: usize = 100;
 /// Maximum length of all parameters, in bytes. An operation is saved with its parameters, in one record of 1 MB at most.
 const BYTES_MAX: usize = 200_000;
-/// For these, `false` is not the harmless value: it executes a plan, or another kind of plan.
+/// Booleans for which a typing error must not count as `false`: that would execute a plan, or another kind of plan.
 const STRICT_BOOLEANS: [&str; 2] = ["dryrun", "rebalance_disk"];
 
 /// Parameters by name, in lower case. If a name occurs several times, the first one counts.

@@ -52,8 +52,8 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Opens the port. Call this when the operations can respond: if a client gets the response that its task does
-    /// not exist, it gives up the task.
+    /// Opens the port. Call this when the operations can respond: a client gives up its task if a response says that
+    /// the task does not exist.
     ///
     /// `requests` go to the operations. If a client disconnects, its response channel is closed. Errors name the
     /// invalid setting or file.

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const TOPICS: [&str; 2] = ["__CruiseControlMetrics", "strimzi.cruisecontrol.metrics"];
 /// The reporter writes every minute.
 const REPORTED_SINCE_MS: i64 = 150_000;
-/// The time limit for one reading. A large cluster reports much that is not needed here.
+/// The time limit for one reading. A large cluster reports many metrics that are not needed here.
 const READING: Duration = Duration::from_secs(5);
 /// The metric of the JVM's exporters: the total CPU time of the process.
 const EXPORTED: &str = "process_cpu_seconds_total";
@@ -100,7 +100,7 @@ impl CpuReader {
                 let shares = values.filter_map(reported_cpu);
                 self.known.extend(shares.map(|(broker, share)| (broker, CpuUsage::Share(share))));
             }
-            // What was not read in time is too old the next time.
+            // Skips the records that were not read in time. They would be too old at the next reading.
             self.positions.insert(number, if position < end { end } else { position });
         }
         Ok(())

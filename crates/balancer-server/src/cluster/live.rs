@@ -23,8 +23,8 @@ pub struct LiveCluster {
 }
 
 impl LiveCluster {
-    /// For the cluster with these brokers (`host:port`). `cpu_port` is that of their Prometheus exporters. Does not read
-    /// anything yet.
+    /// For the cluster with these brokers (`host:port`). `cpu_port` is the port of their Prometheus exporters. Does not
+    /// read anything yet.
     pub fn new(
         bootstrap: &[String],
         client: Options,

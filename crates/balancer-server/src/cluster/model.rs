@@ -145,8 +145,8 @@ struct CpuScale {
     others: f64,
 }
 
-/// A broker's factor differs from that of all brokers together at most this much. The rest is work that has nothing to do with
-/// its partitions.
+/// A broker's factor differs from the cluster's by at most this factor. CPU usage beyond that does not come from its
+/// partitions.
 const CPU_SCALE_MAX: f64 = 3.0;
 
 impl CpuScale {
@@ -184,7 +184,7 @@ impl CpuScale {
         CpuScale { brokers: measured.into_iter().map(own).collect(), others }
     }
 
-    /// The load with the CPU usage that its leader suggests.
+    /// The load, with its CPU usage scaled by the factor of the partition's leader.
     fn applied_to(&self, load: Load, partition: &PartitionInfo) -> Load {
         let own = partition.leader.and_then(|it| self.brokers.get(&it)).copied();
         let factor = own.unwrap_or(self.others) as f32;

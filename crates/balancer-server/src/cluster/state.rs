@@ -37,8 +37,8 @@ pub struct BrokerInfo {
     pub port: i32,
     /// Its rack; empty if it has none.
     pub rack: String,
-    /// Whether the controller has its registration. Other brokers only appear in lists of replicas. Before Kafka 4.0 nobody
-    /// can tell them from fenced ones, so all count as registered.
+    /// Whether the controller has its registration. Other brokers only appear in lists of replicas. Before Kafka 4.0 they
+    /// look the same as fenced brokers, so all count as registered.
     pub is_registered: bool,
     /// Whether it is registered and not fenced.
     pub is_alive: bool,

@@ -36,7 +36,7 @@ fn partition() -> (String, i32) {
     (TOPIC.to_owned(), 0)
 }
 
-/// What any broker knows of a topic. The error code in it says whether the topic exists.
+/// A topic's metadata, from any broker. The error code in it says whether the topic exists.
 fn metadata(brokers: &Brokers, name: &str) -> Result<Option<MetadataResponseTopic>, ClientError> {
     let topic =
         metadata_request::MetadataRequestTopic { name: Some(name.into()), ..Default::default() };

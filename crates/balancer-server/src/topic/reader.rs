@@ -24,7 +24,7 @@ pub struct TopicReader {
     identity: Identity,
 }
 
-/// Notices that the topic is no longer the one that was read.
+/// Detects that the topic was replaced since it was read.
 #[derive(Debug, Default)]
 struct Identity {
     id: Option<Uuid>,
@@ -35,7 +35,7 @@ struct Identity {
 }
 
 impl Identity {
-    /// Takes in what a broker says: the topic's id, or `None` if it does not exist.
+    /// Records a broker's response: the topic's id, or `None` if it does not exist.
     fn note(&mut self, id: Option<Uuid>, now: Instant) {
         let known = self.id.or(id);
         self.missing_since =
@@ -108,7 +108,7 @@ impl TopicReader {
         self.identity.is_replaced
     }
 
-    /// Reads what another replica has, for the time in which the leader does not respond. The newest records may be missing.
+    /// Reads from another replica while the leader does not respond. The newest records may be missing.
     pub fn read_from_follower(&self) -> Result<TopicContent, ClientError> {
         let mut brokers = connect(&self.bootstrap, &self.client)?;
         let partition = partition();

@@ -27,7 +27,7 @@ impl SharedTopic {
         SharedTopic { name, bootstrap, client, producer: None }
     }
 
-    /// Reads the values of all keys. Those that `decode` does not know have no effect. There are none if the topic does not exist.
+    /// Reads the values of all keys. Ignores values that `decode` does not know. The result is empty if the topic does not exist.
     pub fn read<T>(
         &self,
         decode: impl Fn(&[u8]) -> Option<T>,
@@ -92,7 +92,7 @@ impl SharedTopic {
     }
 }
 
-/// Also while a new topic has no leader, or no broker responds.
+/// Also retries while a new topic has no leader, or no broker responds.
 fn may_succeed(error: &ClientError) -> bool {
     is_temporary(error) || error.error_code().is_none()
 }

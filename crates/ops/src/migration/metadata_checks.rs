@@ -9,11 +9,11 @@ const METADATA: &str = "the metadata";
 
 /// The quorum's metadata, as an observer reads it.
 pub enum ReadMetadata<'a> {
-    /// It was read to its end.
+    /// It was read completely.
     Complete(&'a Image),
-    /// Quorate cannot apply it: the reason.
+    /// Quorate cannot apply it. Holds the reason.
     Inapplicable(String),
-    /// It could not be read: the reason.
+    /// It could not be read. Holds the reason.
     Unreadable(String),
 }
 

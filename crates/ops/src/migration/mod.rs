@@ -30,7 +30,7 @@ pub enum Method {
     GrowAndShrink,
 }
 
-/// The properties file of a node, with what is on this machine of its directories.
+/// The properties file of a node, with those of its directories that are on this machine.
 #[derive(Debug)]
 pub struct NodeFile {
     /// As given.
@@ -48,7 +48,7 @@ pub struct NodeFile {
 }
 
 impl NodeFile {
-    /// `None` if the file has no valid `node.id`. The directories are still to be looked at.
+    /// `None` if the file has no valid `node.id`. Does not read the directories yet.
     pub fn new(path: &Path, properties: Properties) -> Option<NodeFile> {
         let id = properties.get("node.id").or_else(|| properties.get("broker.id"))?;
         let id = id.value.parse::<NodeId>().ok()?;
@@ -250,7 +250,7 @@ fn check_voters(
             subject,
             format!(
                 "controller.quorum.voters names {named:?}, but the running quorum's voters are \
-                 {known:?}: with two ideas of who votes, two leaders are possible"
+                 {known:?}: with two different voter lists, two leaders are possible"
             ),
         );
     }

@@ -8,11 +8,11 @@ use crate::{ObservedQuorum, Program};
 use quorate_base::NodeId;
 use quorate_protocol::features::{Feature, MetadataVersion, level_name};
 
-/// Clocks further apart than this are worth a word.
+/// Clocks further apart than this are reported.
 const CLOCKS_APART_MS: i64 = 1000;
-/// The newest level of the oldest release that was tried, 3.9.
+/// The newest level of the oldest release that was tested, 3.9.
 const OLDEST_TRIED: i16 = 21;
-/// The newest levels of the releases that were tried: 3.9, 4.1, 4.3, 4.4.
+/// The newest levels of the releases that were tested: 3.9, 4.1, 4.3, 4.4.
 const TRIED: [i16; 4] = [21, 27, 30, 33];
 
 /// Adds the findings about the quorum whose controllers `old` are to be replaced.
@@ -147,7 +147,7 @@ fn check_versions(observed: &ObservedQuorum, findings: &mut Findings) {
         );
     }
     if !finalized.contains_key(Feature::MetadataVersion.name()) {
-        let text = "nobody tells its metadata.version; it could not be checked";
+        let text = "no node reports its metadata.version; it could not be checked";
         findings.add(Refusal, QUORUM, text);
     }
 }

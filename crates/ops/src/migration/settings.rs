@@ -7,7 +7,7 @@ use quorate_config::{ConfigError, Properties, ServerConfig, table};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// Settings that name Java classes whose absence weakens nothing, but is noticed.
+/// Settings that name Java classes. Running without these classes is safe, but people will notice it.
 const REPORTERS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
 
 /// Adds the findings about a file, or about the settings that a node reports.
@@ -96,7 +96,7 @@ pub(super) fn compare_with_running(
                     differing.push(format!("{key} (runs with {value}, the file has {new})"));
                 }
             }
-            // A default that the file repeats is no difference.
+            // A default that the file repeats does not count as a difference.
             Some(setting) if setting.value.as_ref().is_some_and(|it| same(it, &property.value)) => {
             }
             _ if table::is_read_by_controllers(&property.key) => {
@@ -141,7 +141,7 @@ pub(super) fn as_properties(info: &ControllerInfo, name: &str) -> Option<Propert
     Properties::parse(text.as_bytes(), name).ok()
 }
 
-/// All but letters and digits as `\u`, which every reader of properties undoes.
+/// Escapes everything but letters and digits as `\u`. Every parser of properties decodes that.
 fn escaped(text: &str) -> String {
     let mut out = String::new();
     for unit in text.encode_utf16() {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 pub struct Step {
     /// The node that it is about.
     pub node: NodeId,
-    /// In words.
+    /// A description for people.
     pub text: String,
     /// What to type, if it is a command of Quorate or Kafka.
     pub command: Option<String>,
@@ -21,7 +21,7 @@ impl Step {
         Step { node, text: text.to_owned(), command }
     }
 
-    /// For programs.
+    /// The step as JSON.
     pub fn json(&self) -> Value {
         json!({"node": self.node, "text": self.text, "command": self.command})
     }

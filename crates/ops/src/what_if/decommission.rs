@@ -16,7 +16,7 @@ pub struct Move {
     pub from: Vec<NodeId>,
     /// Its replicas afterwards.
     pub to: Vec<NodeId>,
-    /// True if it then stands in fewer racks.
+    /// True if its replicas are then in fewer racks.
     pub loses_a_rack: bool,
 }
 
@@ -31,22 +31,22 @@ pub struct UnplaceablePartition {
     pub brokers_left: usize,
 }
 
-/// What taking brokers out would take.
+/// What is needed to remove brokers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Decommission {
-    /// The brokers that go.
+    /// The brokers to remove.
     pub brokers: Vec<NodeId>,
     /// Reassignments that empty them.
     pub moves: Vec<Move>,
     /// Partitions that block the change.
     pub unplaceable: Vec<UnplaceablePartition>,
-    /// Partitions whose whole ISR goes: they must be moved while it lives.
+    /// Partitions whose whole ISR is on these brokers. They must be moved while these brokers run.
     pub only_in_sync_there: Vec<TopicPartition>,
     /// Partitions that are being reassigned already; a new reassignment would replace that one.
     pub being_reassigned: Vec<TopicPartition>,
-    /// Leaders that go, by broker.
+    /// The number of leaders on each broker to remove.
     pub leaders: BTreeMap<NodeId, usize>,
-    /// Replicas that come to each broker that stays.
+    /// The number of new replicas on each remaining broker.
     pub incoming: BTreeMap<NodeId, usize>,
 }
 
@@ -76,12 +76,12 @@ pub fn brokers_named(image: &Image, what: &str) -> Result<Vec<NodeId>, InvalidQu
         return Ok(of_rack);
     }
     what.split(',')
-        .map(|id| id.trim().parse().map_err(|_| InvalidQuestion(format!("{id} is no broker id"))))
+        .map(|id| id.trim().parse().map_err(|_| InvalidQuestion(format!("{id} is not a broker id"))))
         .collect()
 }
 
-/// Plans to empty the brokers: replicas that stay keep their order, each that goes is replaced by the
-/// broker with the fewest replicas, in a rack where the partition has none if there is one.
+/// Plans to empty the brokers. Replicas that stay keep their order. Each other replica goes to the broker with the
+/// fewest replicas, if possible in a rack where the partition has none.
 pub fn decommission(image: &Image, what: &str) -> Result<Decommission, InvalidQuestion> {
     let brokers = brokers_named(image, what)?;
     check_registered(image, &brokers)?;
@@ -123,7 +123,7 @@ impl<'a> Plan<'a> {
         if partition.is_reassigning() {
             self.result.being_reassigned.push(name.clone());
         }
-        // What a reassignment under way is taking out anyway needs no place.
+        // Replicas that a running reassignment removes anyway need no new broker.
         let wanted: Vec<NodeId> = partition
             .replicas()
             .iter()

@@ -23,13 +23,13 @@ pub struct Fence {
     pub unclean: Vec<TopicPartition>,
     /// Partitions that fall below `min.insync.replicas`: producers with acks=all are refused.
     pub under_min_isr: Vec<TopicPartition>,
-    /// Partitions at `min.insync.replicas` from then on: the next loss refuses producers.
+    /// Partitions that are at `min.insync.replicas` afterwards. After one more failure they refuse producers.
     pub at_min_isr: Vec<TopicPartition>,
     /// Partitions whose ISR shrinks.
     pub isr_shrinks: usize,
-    /// Partitions below `min.insync.replicas` already before.
+    /// Partitions that were already below `min.insync.replicas`.
     pub under_min_isr_before: usize,
-    /// Partitions without a leader already before.
+    /// Partitions that already had no leader.
     pub offline_before: usize,
     /// Leaders by broker, before and after.
     pub leaders: BTreeMap<NodeId, (usize, usize)>,
@@ -80,7 +80,7 @@ impl Fence {
                 let new = after.topics.partition(topic.id, index).unwrap_or(old);
                 let key = (topic.id, index);
                 self.count_leaders(old, new);
-                // The last one stays in the ISR though it is gone.
+                // The last replica stays in the ISR even if its broker is fenced.
                 let live = |image: &Image, it: &Partition| {
                     let active =
                         |id: &&NodeId| image.cluster.broker(**id).is_some_and(|b| b.is_active());

@@ -9,7 +9,7 @@ pub struct Memory {
     pub planned_mib: u64,
 }
 
-/// Estimates the memory for a cluster with so many partitions.
+/// Estimates the memory for a cluster with this many partitions.
 pub fn memory(partitions: u32) -> Memory {
     let line = |fixed: u64, per_million: u64| {
         fixed + (per_million * u64::from(partitions)).div_ceil(1_000_000)

@@ -14,7 +14,7 @@ use quorate_base::NodeId;
 use quorate_metadata::Image;
 use std::fmt;
 
-/// A question that cannot be answered as it was put.
+/// A question with invalid arguments.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidQuestion(pub String);

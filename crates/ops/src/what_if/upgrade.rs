@@ -14,7 +14,7 @@ use quorate_protocol::messages::update_features_request::FeatureUpdateKey;
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::BTreeMap;
 
-/// A node that cannot live with a level.
+/// A node that does not support a level.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IncompatibleNode {
     /// "broker 3" or "controller 1".
@@ -27,25 +27,25 @@ pub struct IncompatibleNode {
     pub supports: (i16, i16),
 }
 
-/// What an upgrade (or downgrade) would change and what stands against it.
+/// What an upgrade (or downgrade) would change and what blocks it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upgrade {
-    /// `metadata.version` now and then, by name.
+    /// `metadata.version` before and after, by name.
     pub metadata_version: (String, String),
     /// Features that change: level before, level after.
     pub changes: BTreeMap<String, (i16, i16)>,
-    /// Nodes that stand against it.
+    /// Nodes that block it.
     pub blockers: Vec<IncompatibleNode>,
-    /// Voters that have not registered, so that nobody knows what they support.
+    /// Voters that have not registered, so their supported levels are unknown.
     pub unregistered_voters: Vec<NodeId>,
-    /// What the controller itself would answer, if it refused.
+    /// The controller's own reason, if it would refuse the change.
     pub refusal: Option<String>,
-    /// True where going back afterwards is refused.
+    /// True if the change cannot be reverted.
     pub one_way: bool,
 }
 
 impl Upgrade {
-    /// True if no obstacle found.
+    /// True if no obstacle was found.
     pub fn is_possible(&self) -> bool {
         self.blockers.is_empty() && self.unregistered_voters.is_empty() && self.refusal.is_none()
     }
@@ -68,7 +68,7 @@ pub fn upgrade(
         if matches!(feature, Feature::MetadataVersion | Feature::KRaftVersion) {
             continue;
         }
-        // kafka-features sets each to what the release's format would; raising never lowers.
+        // kafka-features sets each feature to the release's default level. An upgrade never lowers a level.
         let level = default_level(feature, target);
         let known = image.features.level(feature.name());
         wanted
@@ -121,7 +121,7 @@ fn blockers(
     out
 }
 
-/// What a controller that itself supports everything answers.
+/// The response of a controller that supports all levels itself.
 fn refusal(
     image: &Image,
     config: &ControllerConfig,
@@ -130,7 +130,7 @@ fn refusal(
 ) -> Option<String> {
     let features = advertised().map(|(name, min, max)| (Str::from(name), (min, max))).collect();
     let config = ControllerConfig {
-        // Nobody's: the voters are looked at one by one.
+        // Not a real node: the voters are checked one by one.
         node_id: NodeId(-1),
         own_registration: OwnRegistration { features, ..OwnRegistration::default() },
         ..config.clone()

@@ -128,7 +128,7 @@ pub(super) fn scram_to_controllers(it: &Observation<'_>, findings: &mut Findings
     }
 }
 
-/// Brokers cannot start with the settings of the migration, or cannot be told from controllers.
+/// Finds ids with which a broker cannot start for the migration, or that a controller has too.
 pub(super) fn broker_ids(it: &Observation<'_>, findings: &mut Findings) {
     let planned = it.controller_file.and_then(|file| file.get("node.id"));
     let planned = planned.and_then(|it| it.value.trim().parse::<NodeId>().ok());

@@ -30,7 +30,7 @@ pub struct Observation<'a> {
     pub controller_file: Option<&'a Properties>,
     /// The KRaft quorum.
     pub quorum: KraftQuorum<'a>,
-    /// What differs between ZooKeeper and the quorum for longer than a write takes, for example `topic orders`.
+    /// The differences between ZooKeeper and the quorum that last longer than a write, for example `topic orders`.
     pub differences: &'a [String],
 }
 
@@ -41,7 +41,7 @@ pub type BrokerSettings = BTreeMap<String, Setting>;
 pub enum KraftQuorum<'a> {
     /// No broker, and no named file, has the address of a controller.
     NotConfigured,
-    /// It was not observed: the reason.
+    /// It was not observed. Holds the reason.
     Unreachable(String),
     /// It has a leader.
     Running {
@@ -61,9 +61,9 @@ pub enum Phase {
     NotStarted,
     /// The quorum waits for all brokers, or copies the metadata.
     WaitingForBrokers,
-    /// The quorum controls the brokers, and writes changes to ZooKeeper too. The way back is open.
+    /// The quorum controls the brokers, and writes changes to ZooKeeper too. A rollback is still possible.
     DualWrite,
-    /// Only the quorum has the metadata. There is no way back.
+    /// Only the quorum has the metadata. A rollback is no longer possible.
     Finished,
 }
 
@@ -190,7 +190,7 @@ impl Observation<'_> {
         }
     }
 
-    /// What the operator does next, if nothing speaks against it.
+    /// What the operator does next, if nothing blocks it.
     pub fn next_step(&self) -> String {
         let in_zookeeper_mode = list(self.zookeeper.brokers.keys());
         match self.phase() {
@@ -213,7 +213,7 @@ impl Observation<'_> {
         }
     }
 
-    /// The brokers that show their settings, and have none of the migration.
+    /// The brokers that show their settings, and lack the settings of the migration.
     fn brokers_without_flag(&self) -> Vec<NodeId> {
         let without = self.settings().filter(|(id, settings)| {
             self.zookeeper.brokers.contains_key(id) && value(settings, FLAG) != "true"

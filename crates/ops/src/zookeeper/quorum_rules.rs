@@ -98,7 +98,7 @@ pub(super) fn quorum_that_never_migrates(it: &Observation<'_>, findings: &mut Fi
 pub(super) fn unregistered_brokers(it: &Observation<'_>, findings: &mut Findings) {
     let is_waiting = |image: &&Image| image.zk_migration == Some(ZkMigration::BeforeCopy);
     let Some(image) = it.image().filter(is_waiting) else { return };
-    // To restart these is the next step.
+    // Restarting these brokers is the next step.
     let without_flag = it.brokers_without_flag();
     let with_flag = it.zookeeper.brokers.keys().filter(|id| !without_flag.contains(id));
     let missing = with_flag.filter(|id| image.cluster.broker(**id).is_none());

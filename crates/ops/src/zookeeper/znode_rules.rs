@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const CLUSTER: &str = "the cluster";
 /// ZooKeeper refuses znodes from 1 MiB on (`jute.maxbuffer`). A topic's znode grows while its partitions are reassigned.
 const LARGE_ZNODE: usize = 800 << 10;
-/// No migration of a larger cluster was reported as uneventful.
+/// No report of a larger cluster describes a migration without problems.
 const MANY_PARTITIONS: usize = 100_000;
 
 pub(super) fn unreadable_znodes(it: &Observation<'_>, findings: &mut Findings) {
@@ -37,7 +37,7 @@ pub(super) fn unreadable_znodes(it: &Observation<'_>, findings: &mut Findings) {
     }
 }
 
-/// A new quorum believes that the copy was made. It then writes its own, empty metadata to ZooKeeper.
+/// A new quorum assumes that the copy was made. It then writes its own, empty metadata to ZooKeeper.
 pub(super) fn leftover_copy(it: &Observation<'_>, findings: &mut Findings) {
     let Some(MigrationNode::Copied(progress)) = it.zookeeper.migration else { return };
     let left = format!(
