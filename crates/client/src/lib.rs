@@ -39,4 +39,5 @@ pub use live_image::{LiveImage, Progress};
 pub use live_log::{Comparison, LiveError, LiveLog, LiveOptions, Step};
 pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};
 pub use session::{BeginLogin, Session, Traffic};
-pub use stream::NEXT_ADDRESS_AFTER;
+pub use stream::{NEXT_ADDRESS_AFTER, Stream};
+pub use tls::tls_fault;

@@ -10,16 +10,16 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// What a [`crate::Connection`] reads and writes.
+/// What a [`crate::Connection`] reads and writes. ZooKeeper's client uses it too.
 #[derive(Debug)]
-pub(crate) enum Stream {
+pub enum Stream {
     Plain(TcpStream),
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 
 impl Stream {
     /// Tries each current address of the name. Until other timeouts are set, each read and write may take as long as
-    /// [`GREETING_TIMEOUT`].
+    /// `GREETING_TIMEOUT`.
     pub fn dial(address: &str, options: &Options) -> Result<TcpStream, ClientError> {
         let fault = |source| ClientError::Connect { address: address.to_owned(), source };
         let greeting = options.request_timeout.min(GREETING_TIMEOUT);

@@ -17,7 +17,7 @@ pub(crate) fn host_of(address: &str) -> &str {
 }
 
 /// Explains a TLS error, with the setting that may fix it; `None` for other errors.
-pub(crate) fn tls_fault(error: &io::Error, address: &str) -> Option<String> {
+pub fn tls_fault(error: &io::Error, address: &str) -> Option<String> {
     use AlertDescription as Alert;
     let fault = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match fault {

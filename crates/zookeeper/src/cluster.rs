@@ -34,6 +34,8 @@ pub struct ClusterState {
     pub unreadable: Vec<UnreadableNode>,
     /// The path and size in bytes of the largest znode.
     pub largest: Option<(String, usize)>,
+    /// The versions of `/cluster/id`, `/controller`, `/controller_epoch` and `/migration`, for conditional writes.
+    pub versions: BTreeMap<&'static str, i32>,
 }
 
 /// `/controller`.
@@ -123,7 +125,11 @@ impl ClusterState {
         let brokers = reader.all(path::BROKER_IDS, parse::broker);
         let brokers = brokers.into_iter().filter_map(|(id, it)| Some((id.parse().ok()?, it)));
         let exists = |path| znodes.data(path).is_some();
+        let versioned =
+            [path::CLUSTER_ID, path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
+        let versions = versioned.into_iter().filter_map(|it| Some((it, znodes.data(it)?.version)));
         ClusterState {
+            versions: versions.collect(),
             cluster_id: reader.one(path::CLUSTER_ID, parse::cluster_id),
             controller: reader.one(path::CONTROLLER, parse::controller),
             controller_epoch: reader.one(path::CONTROLLER_EPOCH, parse::number),
@@ -145,6 +151,12 @@ impl ClusterState {
         self.topics.iter().flat_map(|(name, topic)| {
             topic.partitions.iter().map(|(index, it)| (name.as_str(), *index, it))
         })
+    }
+
+    /// The highest controller epoch in the partitions' states; 0 if there is none.
+    pub fn highest_state_epoch(&self) -> i32 {
+        let states = self.partitions().filter_map(|(_, _, partition)| partition.state.as_ref());
+        states.map(|state| state.controller_epoch).max().unwrap_or(0)
     }
 
     /// The topics with partitions that have no state: no controller has finished their creation.

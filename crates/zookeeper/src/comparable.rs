@@ -20,6 +20,25 @@ pub fn comparable_zookeeper(converted: &ConvertedMetadata) -> Result<Image, Appl
     comparable(converted.records.iter().cloned())
 }
 
+/// A comparable image without what a secured ZooKeeper shows only to Kafka's login.
+pub fn without_secrets(image: &Image) -> Result<Image, ApplyError> {
+    use MetadataRecord as R;
+    comparable(image.to_records().map(|(record, _)| record).filter(|record| match record {
+        R::Config(it) => it.resource_type != ConfigResourceKind::Broker as i8,
+        R::ClientQuota(_) | R::UserScramCredential(_) | R::DelegationToken(_) => false,
+        _ => true,
+    }))
+}
+
+/// True if a controller in ZooKeeper mode would hand out producer ids that the quorum has handed out. It may skip ids.
+pub fn lacks_producer_ids(converted: &ConvertedMetadata, quorum: &Image) -> bool {
+    let next = converted.records.iter().find_map(|record| match record {
+        MetadataRecord::ProducerIds(it) => Some(it.next_producer_id),
+        _ => None,
+    });
+    next.unwrap_or(0) < quorum.producer_ids.next_producer_id().unwrap_or(0)
+}
+
 fn comparable(records: impl Iterator<Item = MetadataRecord>) -> Result<Image, ApplyError> {
     let mut image = Image::empty();
     for record in records.filter_map(reduced) {

@@ -6,12 +6,18 @@ mod cluster;
 mod comparable;
 mod parse;
 mod records;
+mod rights;
+mod write;
 mod znodes;
 
 pub use cluster::{
     BrokerNode, ClusterState, ControllerNode, MigrationNode, MigrationProgress, PartitionNode,
     PartitionState, TopicNode, UnreadableNode,
 };
-pub use comparable::{comparable_quorum, comparable_zookeeper};
+pub use comparable::{
+    comparable_quorum, comparable_zookeeper, lacks_producer_ids, without_secrets,
+};
 pub use records::{ConvertedMetadata, convert};
+pub use rights::{Grant, Identity, Rights};
+pub use write::Write;
 pub use znodes::{Found, Read, Znode, Znodes, path};

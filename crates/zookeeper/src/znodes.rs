@@ -47,6 +47,11 @@ pub mod path {
         format!("{USERS}/{user}/clients")
     }
 
+    /// Whether this znode may contain secrets. With `zookeeper.set.acl=true`, only Kafka's login may read it.
+    pub fn is_secret(path: &str) -> bool {
+        [USERS, BROKER_CONFIGS, TOKENS].iter().any(|parent| path.starts_with(parent))
+    }
+
     /// The state of a partition.
     pub fn partition_state(topic: &str, partition: i32) -> String {
         format!("{TOPICS}/{topic}/partitions/{partition}/state")
