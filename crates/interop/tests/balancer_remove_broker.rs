@@ -1,7 +1,9 @@
 //! A race with Strimzi's operator, which Cruise Control loses: brokers are emptied and deleted, the balancer restarts,
 //! and the operator requests the status of its task. Runs with Kafka's brokers.
 
-use crate::balancer::{Balancer, Traffic, create_filled, moving, partitions_on, throttles};
+use crate::balancer::{
+    Balancer, Traffic, await_empty, await_throttles, create_filled, moving, partitions_on,
+};
 use crate::browser;
 use crate::browser::Page;
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, WorkDir, ensure, wait_for};
@@ -38,11 +40,10 @@ fn removal_stays_completed_when_its_broker_is_gone() -> TestResult<()> {
     ensure!(moving(&cluster, 1)? == 0, "a proposal moves something");
     let task = balancer.run(&remove_broker_4(false))?;
     balancer.await_completed(&task, Duration::from_secs(300))?;
-    let left = partitions_on(&cluster, 4, 1)?;
-    ensure!(left.is_empty(), "broker 4 still has {left:?}");
+    // The controller responds to this. The brokers' own metadata may be older than what the balancer has seen.
     ensure!(moving(&cluster, 1)? == 0, "something still moves");
-    let throttles = throttles(&cluster, &[1, 2, 3, 4])?;
-    ensure!(throttles.is_empty(), "throttles are left: {throttles:?}");
+    await_empty(&cluster, 4)?;
+    await_throttles(&cluster, &[1, 2, 3, 4], &[])?;
     // A plan directly after much data has moved.
     // A fast machine gets here before the second sample of the load.
     wait_for("a plan states for how long the load was measured", DEADLINE, || {
