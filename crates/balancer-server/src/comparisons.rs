@@ -136,11 +136,11 @@ impl Worker {
                 if findings.difference(target) == difference {
                     findings.postpone(target, wall_ms());
                 }
-                findings.save();
+                self.save_and_publish(findings);
             } else if findings.is_to_retry(target, now_ms) && self.is_owner.load(Ordering::Relaxed)
             {
                 self.compare(&mut checker, target, findings);
-                findings.save();
+                self.save_and_publish(findings);
             }
         }
         let has_turns = !due.is_empty();
@@ -152,7 +152,7 @@ impl Worker {
             self.compare(&mut checker, target, findings);
             // Another partition may have its turn at the same time.
             findings.note_turns(turn_ms - 1);
-            findings.save();
+            self.save_and_publish(findings);
         }
         findings.note_turns(now_ms);
         if has_turns {
@@ -186,6 +186,11 @@ impl Worker {
             it.partitions += 1;
             it.bytes += checker.pace.bytes - before;
         });
+    }
+
+    /// In this order, so that a balancer that is stopped because of its alert does not take the finding with it.
+    fn save_and_publish(&self, findings: &mut Findings) {
+        findings.save();
         self.publish(findings);
     }
 
