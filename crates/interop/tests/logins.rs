@@ -204,12 +204,16 @@ fn clients_log_in(version: KafkaVersion) -> TestResult<()> {
     }
     let by_tls = WRONG.iter().filter(|(login, _)| login.protocol() == "SSL").count();
     let ended = |reason| connections_ended(&doors.metrics, reason);
-    let counted = [ended("tls")?, ended("authentication")?];
     let expected = [by_tls, WRONG.len() - by_tls].map(|it| it as u64);
-    ensure!(counted == expected, "by TLS and SASL {counted:?} were counted");
-    let log = std::fs::read_to_string(cluster.controller.log()).map_err(fault)?;
-    let lines = log.lines().filter(|line| line.contains("closed a connection")).count();
-    ensure!(lines == WRONG.len(), "{lines} lines for {} refusals:\n{log}", WRONG.len());
+    // The controller sends a refusal first, and counts and logs it afterwards.
+    let log = wait_for("each refusal is counted and logged once", DEADLINE, || {
+        let counted = [ended("tls")?, ended("authentication")?];
+        ensure!(counted == expected, "by TLS and SASL {counted:?} were counted");
+        let log = std::fs::read_to_string(cluster.controller.log()).map_err(fault)?;
+        let lines = log.lines().filter(|line| line.contains("closed a connection")).count();
+        ensure!(lines == WRONG.len(), "{lines} lines for {} refusals:\n{log}", WRONG.len());
+        Ok(log)
+    })?;
     ensure!(!log.contains("-pw"), "the log shows a password:\n{log}");
     cluster.controller.kill();
     files.0.succeeded();

@@ -193,7 +193,9 @@ fn produce(cluster: &Cluster, topic: &str, compressions: &[Compression]) -> Test
             Ok(Producer::idempotent(brokers(cluster)?, *compression)?)
         })?;
         for batch in 0..BATCHES {
-            producer.send(&partition, &records(&format!("batch {batch}")))?;
+            // The leader of a new topic may not know of it yet.
+            let records = records(&format!("batch {batch}"));
+            wait_for("a batch is written", DEADLINE, || Ok(producer.send(&partition, &records)?))?;
         }
     }
     Ok(())
