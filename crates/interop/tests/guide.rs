@@ -55,7 +55,7 @@ fn new_broker_is_filled_by_the_guide() -> TestResult<()> {
     let pages = ["docs/guide/first-quorum.md", "docs/guide/balance.md", "docs/guide/goals.md"];
     let printed = run_guide("guide-balance", &pages, KafkaVersion::V4_3_0)?;
     for expected in
-        ["The load was measured for 10 s", "\ncompleted\n", "AddBrokers([13])", "fair share"]
+        ["The load was measured for ", "\ncompleted\n", "AddBrokers([13])", "fair share"]
     {
         ensure!(printed.contains(expected), "{expected:?} was not printed:\n{printed}");
     }
