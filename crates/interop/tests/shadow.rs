@@ -367,6 +367,8 @@ fn a_backup_keeps_what_a_restore_may_want_and_no_more() -> TestResult<()> {
     let mut quorum = Quorum::builder("shadow-keep")
         .dynamic()
         .property(key, value)
+        .property(SESSION_TIMEOUT.0, SESSION_TIMEOUT.1)
+        .property(HEARTBEATS.0, HEARTBEATS.1)
         .property("metadata.max.retention.bytes", "1")
         .voter(Controller::Quorate)
         .start()?;
