@@ -43,9 +43,10 @@ fn image(address: &str) -> (Image, i64) {
     (live.image().clone(), live.applied().offset)
 }
 
-/// A controller with the topic `orders`, whose retention is a second.
+/// A controller with the topic `orders`, whose retention is a second. It writes no record by itself, neither a no-op
+/// nor a fencing, so the end of its log is the offset of the next change.
 fn start() -> World {
-    start_with(&[])
+    start_with(&["metadata.max.idle.interval.ms=0", "broker.session.timeout.ms=600000"])
 }
 
 fn start_with(more: &[&str]) -> World {
