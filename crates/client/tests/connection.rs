@@ -36,10 +36,6 @@ fn api_versions(error: ErrorCode) -> AnyResponse {
     ApiVersionsResponse { error_code, api_keys: vec![vote], ..Default::default() }.into()
 }
 
-fn options() -> Options {
-    Options { request_timeout: Duration::from_millis(200), ..Options::default() }
-}
-
 #[test]
 fn versions_are_negotiated_down_for_an_old_server() {
     let address = serve(|request, stream| {
@@ -47,7 +43,7 @@ fn versions_are_negotiated_down_for_an_old_server() {
             if request.version > 0 { ErrorCode::UnsupportedVersion } else { ErrorCode::None };
         answer(stream, &api_versions(error), 0, request.correlation_id);
     });
-    let connection = Connection::connect(&address, options()).unwrap();
+    let connection = Connection::connect(&address, Options::default()).unwrap();
     assert_eq!(connection.version_for(ApiKey::Vote), Some(1));
     assert_eq!(connection.version_for(ApiKey::Fetch), None);
 }
@@ -58,7 +54,7 @@ fn response_to_other_request_is_an_error() {
         let response = api_versions(ErrorCode::None);
         answer(stream, &response, request.version, request.correlation_id + 1);
     });
-    let error = Connection::connect(&address, options()).unwrap_err();
+    let error = Connection::connect(&address, Options::default()).unwrap_err();
     assert!(matches!(error, ClientError::Correlation { expected: 0, got: 1, .. }), "{error}");
 }
 
@@ -66,7 +62,7 @@ fn response_to_other_request_is_an_error() {
 fn impossible_frame_length_is_rejected_first() {
     for length in [-1, 0, 3, i32::MAX] {
         let address = serve(move |_, stream| stream.write_all(&length.to_be_bytes()).unwrap());
-        let error = Connection::connect(&address, options()).unwrap_err();
+        let error = Connection::connect(&address, Options::default()).unwrap_err();
         assert!(matches!(error, ClientError::FrameLength { .. }), "{length}: {error}");
     }
 }
@@ -74,13 +70,14 @@ fn impossible_frame_length_is_rejected_first() {
 #[test]
 fn timeout_and_close_are_different_errors() {
     let address = serve(|_, _| {});
-    let error = Connection::connect(&address, options()).unwrap_err();
+    let impatient = Options { request_timeout: Duration::from_millis(200), ..Options::default() };
+    let error = Connection::connect(&address, impatient).unwrap_err();
     assert!(matches!(error, ClientError::Timeout { api: ApiKey::ApiVersions, .. }), "{error}");
     let address = serve(|_, stream| {
         stream.write_all(&[0, 0, 0, 9, 1, 2]).unwrap();
         stream.shutdown(std::net::Shutdown::Both).unwrap();
     });
-    let error = Connection::connect(&address, options()).unwrap_err();
+    let error = Connection::connect(&address, Options::default()).unwrap_err();
     assert!(matches!(error, ClientError::Closed { .. }), "{error}");
 }
 
@@ -89,7 +86,7 @@ fn connection_error_names_the_address() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
-    let error = Connection::connect(&address, options()).unwrap_err();
+    let error = Connection::connect(&address, Options::default()).unwrap_err();
     assert!(error.to_string().contains(&address), "{error}");
     assert!(matches!(error, ClientError::Connect { .. }), "{error}");
 }
