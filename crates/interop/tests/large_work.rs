@@ -1,10 +1,12 @@
 //! A large task must not delay small ones: brokers with a replica of every partition are fenced, and meanwhile another
 //! broker must get heartbeat responses and keep its session.
+//!
+//! Which heartbeat arrives between two steps depends on the machine. `controller/tests/steps.rs` checks that order.
+
 use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{Cluster, Controller, DEADLINE, Failure, TestResult, ensure, wait_for};
 use quorate_testkit::SimulatedBroker;
-use std::collections::BTreeSet;
 use std::time::Instant;
 
 const SESSION_MS: &str = "6000";
@@ -14,7 +16,7 @@ const TOPICS: i32 = 20;
 const PARTITIONS_PER_TOPIC: i32 = 1_000;
 
 #[test]
-fn a_living_broker_is_heard_between_one_lost_broker_and_the_next() -> TestResult<()> {
+fn living_broker_keeps_its_session_while_others_are_fenced() -> TestResult<()> {
     let mut cluster = Cluster::builder("large-work")
         .controller(Controller::Quorate)
         .controller_property("broker.session.timeout.ms", SESSION_MS)
@@ -49,17 +51,15 @@ fn a_living_broker_is_heard_between_one_lost_broker_and_the_next() -> TestResult
 
     // All brokers but one stop sending heartbeats at once.
     let mut living = brokers.pop().ok_or_else(|| Failure::new("no broker"))?;
-    let mut seen = BTreeSet::new();
-    let start = Instant::now();
-    while !seen.contains(&brokers.len()) {
-        ensure!(start.elapsed() < DEADLINE, "only {seen:?} brokers were fenced");
+    let (start, mut log) = (Instant::now(), String::new());
+    while !brokers.iter().all(|it| log.contains(&format!("broker {} is fenced", it.id))) {
+        ensure!(start.elapsed() < DEADLINE, "the silent brokers were not all fenced");
         ensure!(!living.heartbeat()?.is_fenced, "the living broker was fenced");
-        let log = std::fs::read_to_string(cluster.controller.log())
+        log = std::fs::read_to_string(cluster.controller.log())
             .map_err(|error| Failure(error.to_string()))?;
-        seen.insert(log.matches("is fenced").count());
     }
-    println!("large-work: heard with {seen:?} brokers fenced");
-    ensure!(seen.len() > 2, "the living broker was heard with {seen:?} fenced only");
+    ensure!(log.contains("(it will be fenced) in steps"), "no broker was fenced in steps");
+    ensure!(!log.contains(&format!("broker {} is fenced", living.id)), "it was fenced in between");
     let now = Admin::connect(&address)?.describe_quorum()?.leader_epoch;
     ensure!(now == epoch, "the controller gave up in between: epoch {epoch}, then {now}");
     cluster.finish()
