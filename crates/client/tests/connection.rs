@@ -14,6 +14,8 @@ fn serve(script: impl Fn(RequestFrame, &mut TcpStream) + Send + 'static) -> Stri
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
+        // After an error, the client connects again to look for TLS. It would wait for a response.
+        drop(listener);
         let mut length = [0; 4];
         while stream.read_exact(&mut length).is_ok() {
             let mut frame = vec![0; u32::from_be_bytes(length) as usize];
