@@ -24,6 +24,12 @@ pub(crate) struct SlowDisks {
 }
 
 impl Raft {
+    /// Whether the last save was slow. Then nothing may shorten the deadline that it has extended: the next election would
+    /// begin while the other voters still save the result of this one.
+    pub(crate) fn saves_slowly(&self) -> bool {
+        self.slow_disks.slow_save.is_some()
+    }
+
     /// The deadline of the current role was set before the save, and the other voters may be as slow. A replica with a fast
     /// disk only notices that its elections lead to no commit.
     pub(crate) fn election_state_saved(&mut self, now: Time, took: Duration) {

@@ -220,10 +220,15 @@ impl Raft {
     /// Records a vote for `candidate` in the current epoch.
     pub(crate) fn vote_for(&mut self, cx: &mut Cx, candidate: ReplicaKey) {
         assert!(self.voted.is_none_or(|voted| voted.id == candidate.id), "a vote is given once");
+        let mut election_deadline = cx.now.time + self.election_timeout();
         if self.voted.is_none() {
             self.voted = Some(candidate);
+        } else if let RoleState::Unattached(state) = &self.role
+            && self.saves_slowly()
+        {
+            // The candidate asks again because its request has timed out during the save.
+            election_deadline = election_deadline.max(state.election_deadline);
         }
-        let election_deadline = cx.now.time + self.election_timeout();
         self.enter(cx, RoleState::Unattached(Unattached { election_deadline }));
     }
 

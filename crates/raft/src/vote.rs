@@ -402,7 +402,7 @@ impl AsCandidate<'_> {
     fn shorten_refused_election(&mut self, cx: &mut Cx, pre_vote: bool) {
         let patience = self.config.election_timeout / 8 * (1 << self.failed_elections.min(3));
         let end = cx.now.time + patience + self.jitter(patience);
-        let fast = self.config.fast_failover;
+        let fast = self.config.fast_failover && (pre_vote || !self.saves_slowly());
         if let Some(election) = self.election(pre_vote)
             && fast
             && !election.rejected.is_empty()
@@ -469,7 +469,7 @@ impl AsCandidate<'_> {
     /// election. That limit matters: a voter that keeps granting votes postpones its own election each time, and must
     /// get its turn.
     fn wait_after_lost_election(&mut self, cx: &mut Cx) {
-        if self.failed_elections > 4 {
+        if self.failed_elections > 4 || self.saves_slowly() {
             return;
         }
         let base = self.config.retry_backoff.max(std::time::Duration::from_millis(10));

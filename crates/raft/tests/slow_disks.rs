@@ -30,3 +30,35 @@ fn fast_candidate_waits_longer_after_failed_elections() {
     let lasted = candidacies(1);
     assert!(lasted[0] < 3_000 && lasted[1] < 3_000 && lasted[5] > 15_000, "{lasted:?}");
 }
+
+/// After one rejection, the other voter may still be saving its vote. After two, another candidate may be saving its victory.
+#[test]
+fn rejections_do_not_shorten_the_election_of_a_slow_candidate() {
+    for rejections in [1, 2] {
+        let (mut one, _) = Setup { state: Some(epoch(4)), ..Setup::default() }.start();
+        let pre_votes = one.until(Role::Prospective);
+        let votes = sent_votes(&one.votes_for_me(&pre_votes));
+        // Only the length of the save counts here. The requests must not time out.
+        one.step(Event::ElectionStateSaved { took: Duration::from_secs(3) });
+        let saved_ms = one.ms;
+        for (rpc, _) in &votes[..rejections] {
+            let PeerResponse::Vote(mut response) = granted(5) else { panic!("not a vote") };
+            response.topics[0].partitions[0].vote_granted = false;
+            one.step(Event::Response { rpc: *rpc, result: Ok(PeerResponse::Vote(response)) });
+        }
+        one.until(Role::Prospective);
+        assert!(one.ms - saved_ms > 6_000, "{rejections}: {} ms", one.ms - saved_ms);
+    }
+}
+
+#[test]
+fn repeated_request_does_not_shorten_the_wait_of_a_slow_voter() {
+    let (mut one, _) = Setup { state: Some(epoch(4)), ..Setup::default() }.start();
+    assert!(one.vote(vote(2, 5)).0.vote_granted);
+    one.ms += 3_000;
+    let saved_ms = one.ms;
+    one.step(Event::ElectionStateSaved { took: Duration::from_secs(3) });
+    assert!(one.vote(vote(2, 5)).0.vote_granted);
+    one.until(Role::Prospective);
+    assert!(one.ms - saved_ms > 6_000, "{} ms", one.ms - saved_ms);
+}
