@@ -188,6 +188,7 @@ impl World {
                 let host = self.hosts.get_mut(&victim).expect("it exists");
                 if host.process.is_some() {
                     host.frozen_until = Some(until);
+                    self.tell_after(victim, pause, Event::WasPaused { length: pause });
                     let what = format!("is stopped for {} ms", pause.as_millis());
                     self.note(&who(victim), &what);
                 }

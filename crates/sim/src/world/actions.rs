@@ -14,6 +14,7 @@ use std::time::Duration;
 impl World {
     pub(super) fn execute(&mut self, id: NodeId, actions: Vec<Action>) {
         let life = self.hosts[&id].life;
+        let saves = actions.iter().any(|it| matches!(it, Action::PersistElectionState(_)));
         for action in actions {
             let chance = if self.healed { 0 } else { self.options.crash_per_action };
             if self.prng.chance(chance, 100_000) {
@@ -25,6 +26,15 @@ impl World {
                 return;
             }
         }
+        if saves {
+            let took = self.stall(id);
+            self.tell_after(id, took, Event::ElectionStateSaved { took });
+        }
+    }
+
+    /// An event that the core thread creates itself after a wait. It comes before all that has arrived meanwhile.
+    pub(crate) fn tell_after(&mut self, id: NodeId, wait: Duration, event: Event) {
+        self.local_in(id, wait, ProcessEvent::Event(Box::new(event)));
     }
 
     fn execute_one(&mut self, id: NodeId, action: Action) {
