@@ -74,7 +74,8 @@ fn show(cluster: &mut Cluster) -> Result<(), String> {
         gap.as_millis()
     ));
     cluster.start_controller(first.node)?;
-    // Three seconds. Each broker sends a heartbeat every two, and the new leader has to know a broker to notice its end.
+    // Three seconds. Each broker sends a heartbeat every two seconds, and the new leader has to know a broker to notice
+    // its end.
     records.await_more(60)?;
 
     println!();

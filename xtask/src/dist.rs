@@ -21,7 +21,7 @@ use std::process::Command;
 
 const MAINTAINER: &str = "The Quorate authors";
 
-/// The names of a processor architecture.
+/// The names of one processor architecture.
 struct Machine {
     /// In Rust and in rpms.
     rust: &'static str,

@@ -90,7 +90,7 @@ pub fn drills(filters: &[&str]) -> Result<(), String> {
 /// A job for each chosen test. Names have the form `file::function`.
 fn jobs(size: Size, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String> {
     let quorate = match size {
-        // Cargo builds it with the tests. Optimizing it would take a third of a quick run.
+        // Cargo builds the binary with the tests. Optimizing it would take a third of a quick run.
         Size::Quick if std::env::var_os("QUORATE_BIN").is_none() => {
             steps::target_directory()?.join("debug/quorate")
         }

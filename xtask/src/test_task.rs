@@ -161,8 +161,8 @@ const STEPS: &[Step] = &[
 ];
 
 /// Runs the quick steps, all steps (`--all`), or the named ones as in CI. A quick run stops at the first failure. The
-/// others go on, because a run that takes an hour should report every failure. With `--install`, missing tools are
-/// installed first.
+/// other runs continue, because a run that takes an hour should report every failure. With `--install`, missing tools
+/// are installed first.
 pub fn test(args: &[&str], install: bool) -> Result<(), String> {
     if args == ["--list"] {
         for step in STEPS {
@@ -277,7 +277,7 @@ const UNIT_TESTS_AT_ONCE: usize = 2;
 /// Files of tests that load the processors and measure how long others wait.
 const UNIT_TESTS_ALONE: [&str; 1] = ["server::handshakes"];
 
-/// Files of tests that compute for long, and pass however long that takes.
+/// Files of tests that compute for a long time, and pass however long that takes.
 const SEARCHES: [&str; 6] = [
     "operations::search",
     "sim::slice",

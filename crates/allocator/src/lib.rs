@@ -7,8 +7,8 @@ use std::alloc::{GlobalAlloc, Layout};
 /// Every block of mimalloc has at least this alignment.
 const NATURAL_ALIGNMENT: usize = size_of::<usize>();
 
-/// A large decision allocates a few times for each partition: with the C library's allocator that was half of its
-/// time, and musl's is slower still.
+/// A large decision allocates a few times for each partition. With the C library's allocator that took half of its time,
+/// and musl's is slower still.
 ///
 /// It asks for an alignment only if it has to. For such a request, mimalloc takes the next larger size of block, unless the
 /// size is a power of two. That made the image a sixth larger.
@@ -59,8 +59,8 @@ pub enum Release {
     ToSystem,
 }
 
-/// Releases free memory. The allocator does that only while the process allocates, so after a storm it would keep
-/// hundreds of megabytes. It has no effect in a program with another allocator.
+/// Releases free memory. By itself, the allocator does that only while the process allocates, so after a storm it would
+/// keep hundreds of megabytes. It has no effect in a program with another allocator.
 pub fn release(how: Release) {
     // SAFETY: The function takes no pointer, frees no block that is in use, and may be called by any thread.
     unsafe { mi::mi_collect(how == Release::ToSystem) }

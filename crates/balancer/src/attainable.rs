@@ -15,8 +15,8 @@ const PRIORITIES: [(Figure, &[Figure]); 2] = [
     (Figure::NetworkOut, &[Figure::Cpu, Figure::Leaders]),
 ];
 
-/// How far the search goes towards a complete separation of partitions by their traffic. That would leave it no choice
-/// for all other figures.
+/// How far the search goes towards a complete separation of partitions by their traffic. A complete separation would
+/// leave it no choice for all other figures.
 const SEPARATION: f64 = 0.5;
 
 /// How far capacities are used to make room for another figure.
@@ -32,7 +32,7 @@ const TOLERANCE: f64 = 0.05;
 #[derive(Debug)]
 pub(crate) struct Attainable {
     pub limits: Limits,
-    /// Figures that cannot be shared by capacity, each with the figure that has priority.
+    /// Figures that cannot be distributed in proportion to capacity, each with the figure that has priority.
     pub given_way: Vec<(Figure, Figure)>,
 }
 
@@ -151,7 +151,7 @@ impl Limits {
     }
 }
 
-/// How much of one load can be together with a given part of another load.
+/// How much of one load can be placed together with a given part of another load.
 struct Curve {
     /// Cumulative parts of both loads, in ascending order of the ratio between the first and the other.
     points: Vec<(f64, f64)>,
@@ -178,7 +178,7 @@ impl Curve {
         Curve { points }
     }
 
-    /// The largest part of the other load that can be together with this part of the first one.
+    /// The largest part of the other load that can be placed together with this part of the first one.
     fn most(&self, first: f64) -> f64 {
         let at = self.points.partition_point(|it| it.0 < first).clamp(1, self.points.len() - 1);
         let ((x1, y1), (x2, y2)) = (self.points[at - 1], self.points[at]);

@@ -13,7 +13,7 @@ pub enum Reason {
     Excluded,
     /// The plan has reached its limit of moved data.
     DataLimit,
-    /// Its target gets room only after other moves that are blocked too.
+    /// Its target has room only after other moves, which are blocked too.
     NoRoomOnTheWay,
     /// No other replica can become the leader.
     NoOtherLeader,

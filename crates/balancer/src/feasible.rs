@@ -118,7 +118,7 @@ fn problem(
             let room = rooms.into_values().map(|room| room.min(rack_max)).sum();
             Shortage { figure, needed: usage.total(figure), room }
         })
-        // Both are sums of many numbers.
+        // Both are sums of many numbers, so this allows for rounding errors.
         .filter(|it| it.needed > it.room * (1.0 + 1e-9))
         .collect();
     if shortages.is_empty() {

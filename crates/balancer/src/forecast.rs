@@ -9,7 +9,7 @@
 
 /// The length of a profile.
 pub const HOURS_OF_WEEK: usize = 168;
-/// Forecasts are compared with what came a day later.
+/// Forecasts are compared with the actual load a day later.
 const AHEAD: u64 = 24;
 /// The weight of a new value: for the level, for its growth, and for the profile of its hour.
 const LEVEL: f64 = 0.03;
@@ -124,7 +124,8 @@ impl Forecast {
         self.hour
     }
 
-    /// The error that a forecast of a day ago would have had. Its parts have hardly changed since, so the present ones are used.
+    /// The error that a forecast from a day ago would have had. The forecast's parts have hardly changed since, so the current
+    /// ones are used.
     fn measure_errors(&mut self, hour: u64, load: f64) {
         if self.known < HOURS_OF_WEEK as u64 + AHEAD {
             return;
@@ -148,7 +149,7 @@ impl Forecast {
         head.into_iter().chain(rest).collect()
     }
 
-    /// The reverse of [`Forecast::to_numbers`]; `None` if the numbers are no forecast.
+    /// The reverse of [`Forecast::to_numbers`]; `None` if the numbers are not a valid forecast.
     pub fn from_numbers(numbers: &[f64]) -> Option<Forecast> {
         let (head, rest) = numbers.split_first_chunk::<6>()?;
         let is_whole = rest.len() == 2 * HOURS_OF_WEEK && numbers.iter().all(|it| it.is_finite());

@@ -29,8 +29,8 @@ pub struct Plan {
     pub holds: Vec<bool>,
     /// Partitions that should have changed, but do not.
     pub left: Vec<Left>,
-    /// Figures that are not shared by capacity, because that would contradict another figure's shares. Each comes with
-    /// the figure that has priority.
+    /// Figures that are not distributed in proportion to capacity, because that would contradict another figure's
+    /// shares. Each comes with the figure that has priority.
     pub given_way: Vec<(Figure, Figure)>,
     scope: Scope,
 }
@@ -61,7 +61,7 @@ pub fn plan(
     let is_empty =
         |id: &NodeId| cluster.broker(*id).is_none_or(|it| !cluster.placement.brokers.contains(&it));
     match request {
-        // The state of other brokers must not turn a removal that has succeeded into a refusal, or into moves.
+        // If a removal has already succeeded, the state of other brokers must not cause a refusal or new moves.
         Request::RemoveBrokers(ids) if ids.iter().all(is_empty) => {
             let usage = Usage::of(cluster, &cluster.placement);
             let limits = Limits::new(cluster, settings, &usage, &scope.holds());

@@ -36,7 +36,8 @@ pub enum Request {
     Rebuild {
         /// The wrong replicas.
         replicas: Vec<WrongReplica>,
-        /// Afterwards they move back to their brokers. The balancer does that; a plan for this request only has the way there.
+        /// Afterwards they move back to their brokers. The balancer does that; a plan for this request has only the moves to
+        /// the other brokers.
         returns: bool,
     },
 }

@@ -11,7 +11,7 @@ const LIMITED: [Figure; 5] =
     [Figure::Disk, Figure::NetworkIn, Figure::NetworkOut, Figure::Cpu, Figure::Replicas];
 /// A smaller cluster must keep this share of each limit free.
 const RESERVE: f64 = 0.3;
-/// No smaller cluster is advised. Most topics have three replicas, and one broker may fail.
+/// The smallest cluster that is recommended. Most topics have three replicas, and one broker may fail.
 const BROKERS_MIN: usize = 4;
 
 /// Whether a cluster has the right number of brokers.

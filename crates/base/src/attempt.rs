@@ -64,7 +64,8 @@ impl Attempt {
         Some(if is_raised { accepted.max(highest + 1) } else { wanted })
     }
 
-    /// The lowest epoch that a partition may start with: the seconds since 2025. A partition has fewer elections.
+    /// The lowest epoch that a partition may start with: the seconds since 2025. A partition has had fewer elections
+    /// than that.
     pub fn leader_epoch(self) -> Epoch {
         let seconds = self.seconds.saturating_sub(START_MS / 1000).max(0);
         Epoch::try_from(seconds).unwrap_or(Epoch::MAX / 2)

@@ -1,7 +1,7 @@
 /// A moment of the wall clock as people write it, in UTC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UtcDate {
-    /// Of the Gregorian calendar, also before it began.
+    /// In the Gregorian calendar, also for years before its introduction.
     pub year: i64,
     /// 1 to 12.
     pub month: i64,

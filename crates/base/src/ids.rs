@@ -66,9 +66,9 @@ pub type Epoch = i32;
 /// A record offset in the metadata log. An *end* offset is one past the last record.
 pub type Offset = i64;
 
-/// How far `quorate recover` raises the epoch above the highest one seen. The voters that are gone may have
-/// held elections that nobody knows of; each raises the epoch by one, and even a quorum that fails to elect
-/// anybody for an hour makes fewer than this.
+/// How far `quorate recover` raises the epoch above the highest one seen. The voters that are gone may have held
+/// elections that no remaining node knows of. Each election raises the epoch by one. Even a quorum that fails to elect
+/// a leader for an hour holds fewer elections than this.
 pub const RECOVERY_EPOCH_MARGIN: Epoch = 10_000;
 
 /// A recovery leaves at least this gap between the epochs of its log and of a log that was not part of it. It is narrower
@@ -79,8 +79,8 @@ pub const RECOVERY_EPOCH_GAP: Epoch = RECOVERY_EPOCH_MARGIN / 2;
 /// How far a restored backup (`quorate restore`) begins above the epoch of its last record.
 pub const RESTORE_EPOCH_MARGIN: Epoch = 1_000;
 
-/// How far a restored backup begins above the offset of its last record. No log grows that far while a node is away, so a
-/// gap as wide tells of a restored backup.
+/// How far a restored backup begins above the offset of its last record. No log grows that far while a node is offline,
+/// so a gap of this size indicates a restored backup.
 pub const RESTORE_OFFSET_MARGIN: Offset = 1_000_000_000;
 
 /// A position in the metadata log with the epoch of the record before it; also the id of a snapshot
@@ -93,7 +93,7 @@ pub struct OffsetAndEpoch {
     pub epoch: Epoch,
 }
 
-/// Kafka compares by epoch first, then offset: the order of "who has the better log".
+/// Kafka compares by epoch first, then offset. This order decides which log is more up to date.
 impl Ord for OffsetAndEpoch {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.epoch, self.offset).cmp(&(other.epoch, other.offset))
@@ -112,8 +112,8 @@ impl fmt::Display for OffsetAndEpoch {
     }
 }
 
-/// A raft replica: node id plus the id of its metadata log directory (KIP-853).
-/// `directory_id` is `None` where the peer did not say (Kafka's zero UUID).
+/// A raft replica: node id plus the id of its metadata log directory (KIP-853). `directory_id` is `None` if the peer
+/// did not send it (Kafka's zero UUID).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplicaKey {
     /// The node's id.
@@ -131,27 +131,28 @@ impl fmt::Display for ReplicaKey {
     }
 }
 
-/// What a node keeps on disk of what is committed (`quorate.committed`).
+/// What a node stores on disk about the committed records (`quorate.committed`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CommittedMark {
-    /// The records below were committed, and synced on this disk; with the epoch of the last one.
+    /// The records below this offset were committed, and synced on this disk. Includes the epoch of the last one.
     pub end: OffsetAndEpoch,
-    /// Set while the log lacks some of them, because it was deleted or an old copy was put in its place: only the records below
-    /// this offset are there.
+    /// Set while the log lacks some committed records, because it was deleted or replaced by an old copy. Only the records
+    /// below this offset are there.
     pub held: Option<Offset>,
     /// The voters with their directories, as a leader of the same quorum named them last.
     pub voters: Vec<ReplicaKey>,
-    /// The epoch of a leader that leads after a recovery, and whose log lacks committed records of this node.
+    /// The epoch of a leader after a recovery whose log lacks committed records of this node.
     pub refused_recovery: Option<Epoch>,
     /// The epoch of a leader of the same quorum whose log lacked committed records of this node: the quorum has lost
     /// them, even if later leaders' logs no longer show it.
     pub refused_epoch: Option<Epoch>,
-    /// The log was not recovered (`quorate recover`) in a later epoch. `None` if a release without this field wrote it.
+    /// The log was not recovered (`quorate recover`) in any epoch after this one. `None` if a release without this
+    /// field wrote the file.
     pub last_recovery: Option<Epoch>,
 }
 
 impl CommittedMark {
-    /// The committed records below are in the log.
+    /// The offset below which the committed records are in the log.
     pub fn held(&self) -> Offset {
         self.held.unwrap_or(self.end.offset)
     }

@@ -15,8 +15,8 @@ pub enum LogLevel {
     Incident(Incident),
 }
 
-/// A situation that an operator must be able to find without the log. Whoever notices one that lasts reports it again
-/// every minute. The most urgent kinds come first.
+/// A situation that an operator must be able to find without the log. If it lasts, it is reported again every minute.
+/// The most urgent kinds come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Incident {
     /// Another quorum has the same cluster id.

@@ -50,9 +50,9 @@ const CLOCK_WAS_SET_MS: u64 = 1000;
 /// The two clocks a decision may need: monotonic for timeouts, wall for timestamps in records.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Now {
-    /// Monotonic; all timeouts are reckoned with it.
+    /// Monotonic; all timeouts are based on it.
     pub time: Time,
-    /// Milliseconds since the Unix epoch; only ever written into records and answers.
+    /// Milliseconds since the Unix epoch; only ever written into records and responses.
     pub wall_ms: i64,
 }
 

@@ -61,7 +61,7 @@ pub fn json() -> Arg {
     flag("json", "Print JSON, for programs")
 }
 
-/// What was given on a command line.
+/// The parsed arguments of a command line.
 #[derive(Debug)]
 pub struct Parsed {
     matches: ArgMatches,
@@ -70,7 +70,7 @@ pub struct Parsed {
 }
 
 impl Parsed {
-    /// What clap found for one command.
+    /// Wraps clap's matches for one command.
     pub fn new(matches: ArgMatches) -> Parsed {
         Parsed { matches, read: RefCell::default() }
     }
@@ -84,9 +84,9 @@ impl Parsed {
     /// Runs a command with these arguments. Then names the options that turned out to have no effect.
     pub fn run(&self, command: impl FnOnce(&Parsed) -> Result<(), Failure>) -> Result<(), Failure> {
         let result = command(self);
-        // A failure without a message is an answer: no, or "something was found".
+        // A failure without a message is a result, not an error: "no", or "something was found".
         let is_answer = result.as_ref().map_or_else(|it| it.message.is_empty(), |()| true);
-        // The options of a subcommand are its own.
+        // A subcommand checks its own options.
         if is_answer && self.matches.subcommand().is_none() {
             for option in self.unused() {
                 eprintln!("note: --{option} had no effect together with the other arguments");
@@ -114,7 +114,7 @@ impl Parsed {
     fn given(&self) -> Vec<String> {
         let matches = &self.matches;
         let names = matches.ids().map(clap::Id::as_str).filter(|name| *name != WORDS);
-        // A group of options has an id, too, and ids as its values.
+        // An option group has an id too. Its values are the ids of its options.
         let options = names.filter(|name| matches.try_get_many::<clap::Id>(name).is_err());
         let given = options.filter(|it| matches.value_source(it) == Some(ValueSource::CommandLine));
         given.map(str::to_owned).collect()
@@ -151,8 +151,8 @@ impl Parsed {
     }
 }
 
-/// A command whose options Kafka's tool has too. These tools accept unambiguous beginnings of names, so scripts may use
-/// them. Quorate's other commands do not: a beginning changes its meaning when an option is added.
+/// A command whose options Kafka's tool has too. These tools accept unambiguous prefixes of option names, so scripts
+/// may use them. Quorate's other commands do not: a prefix can change its meaning when an option is added.
 pub fn as_kafkas_tool(command: Command) -> Command {
     command.infer_long_args(true)
 }

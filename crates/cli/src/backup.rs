@@ -44,7 +44,7 @@ pub fn command() -> Command {
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
-/// With `--once`: how long nobody may answer.
+/// With `--once`: how long to wait while no controller responds.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs `quorate backup`.

@@ -30,7 +30,7 @@ pub fn check_if_new(node: &CombinedNode) -> Result<(), Failure> {
     if last.is_ok_and(|it| dirs(&it) == dirs(&node.broker)) { Ok(()) } else { check(node) }
 }
 
-/// Refuses a controller on the directory of a combined node's broker. That is what remains if only `process.roles` is changed.
+/// Refuses a controller on the directory of a combined node's broker. That happens if only `process.roles` is changed.
 pub fn check_not_a_broker(properties: &Properties) -> Result<(), Failure> {
     let Ok(config) = StorageConfig::from_properties(properties) else { return Ok(()) };
     let own = default_controller_dir(&config.metadata_dir);
@@ -46,7 +46,7 @@ pub fn check_not_a_broker(properties: &Properties) -> Result<(), Failure> {
     }
 }
 
-/// Refuses first voters next to a broker that has been part of a cluster.
+/// Refuses initial voters next to a broker that has been part of a cluster.
 pub fn check_new_cluster(node: &CombinedNode) -> Result<(), Failure> {
     // Any partition counts: the broker's copy of the metadata log may be lost with the controller's disk.
     let is_partition =

@@ -16,16 +16,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where an environment names the file that no option names.
+/// The environment variable that names the file if no option does.
 const VARIABLE: &str = "QUORATE_COMMAND_CONFIG";
 /// Names that Kafka's admin client, producer and consumer know.
 const KNOWN: &str = include_str!("client_settings.txt");
-/// A name that is so like a known one was meant to be it.
+/// A name that is at least this similar to a known one counts as a typing error.
 const LIKENESS: f64 = 0.85;
 
-/// How to connect: as `--command-config` says, or else as the node of `--config` reaches controllers, or
-/// else as the environment says, or else in plain text. What none says stays as in `defaults`. `addresses` are
-/// those that the command contacts first.
+/// The connection options. They come from the first of these that is given: `--command-config`, the node's file in
+/// `--config`, the environment. Without any, connections use plain text. Other options keep their value in `defaults`.
+/// `addresses` are those that the command contacts first.
 pub fn client_options(
     args: &Parsed,
     addresses: &[String],
@@ -81,7 +81,7 @@ fn wrong(option: &str, problems: &[String]) -> Failure {
     Failure::usage(text)
 }
 
-/// A configuration error.
+/// The failure for a rejected client, with a hint about its security settings.
 pub fn access_denied(why: impl Display) -> Failure {
     Failure::failed(format!(
         "{why}\nA client's settings (security.protocol, ssl.*, sasl.*) are given by --command-config FILE, or \

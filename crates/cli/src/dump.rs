@@ -57,7 +57,7 @@ fn dump_all(files: &[&str], format: Format) -> i32 {
         let result = dumped.and_then(|()| out.flush().map_err(DumpError::Output));
         match result {
             Ok(()) => {}
-            // Whoever reads the output has seen enough.
+            // The reader of the output has closed the pipe.
             Err(DumpError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 return code;
             }
@@ -114,8 +114,8 @@ fn dump(name: &str, format: Format, out: &mut impl Write) -> Result<(), DumpErro
     if undecodable > 0 { Err(DumpError::Undecodable(undecodable)) } else { Ok(()) }
 }
 
-/// The batch at `position`, of which `available` bytes are left in the file: no more are read or
-/// allocated, whatever the batch claims.
+/// Reads the batch at `position`. The file has `available` bytes left. No more than that is read or allocated, whatever
+/// length the batch claims.
 fn next_batch(input: &mut impl Read, position: u64, available: u64) -> Result<Batch, DumpError> {
     let at = |error: BatchError| DumpError::Damaged(BatchError { position, ..error });
     let mut bytes = Vec::new();

@@ -32,7 +32,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let node_id = parsed.value("node-id").map(str::parse).transpose();
     let node_id = node_id.map_err(|_| Failure::usage("--node-id takes a number"))?;
     let all: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
-    // The controller of a combined node is a node of its own, with a log of its own.
+    // The controller of a combined node is a separate node, with its own log.
     let owner = |dir: &PathBuf| {
         MetaProperties::load(&FileDisk, dir).ok().flatten().map(|it| (it.cluster_id, it.node_id))
     };

@@ -12,7 +12,8 @@ use quorate_server::risks::Risks;
 use quorate_storage::read_properties;
 use std::path::Path;
 
-/// The reason, with the way out. `remedy` is the one for a missing credential. A file that only Kafka can run is not checked.
+/// The reason, and what to do. `remedy` is the advice for a missing credential. A file that only Kafka can run is not
+/// checked.
 pub fn find(file: &Path, image: &Image, remedy: &str) -> Option<String> {
     let properties = read_properties(file).ok()?;
     let properties = split(&properties).ok()?.map_or(properties, |it| it.controller);

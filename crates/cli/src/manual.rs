@@ -52,7 +52,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     print(&out)
 }
 
-/// Whoever reads the output may have seen enough.
+/// The reader of the output may close the pipe early.
 fn print(text: &[u8]) -> Result<(), Failure> {
     match io::stdout().write_all(text) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),

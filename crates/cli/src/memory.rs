@@ -3,10 +3,10 @@
 #[global_allocator]
 static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
 
-/// No huge pages: they double what is resident without making anything faster. The allocator does not ask for any (its
-/// feature `no_thp`), and this is for systems that give them to everybody.
+/// Disables huge pages: they double the resident memory without making anything faster. The allocator does not request
+/// any (its feature `no_thp`), but some systems give them to every process.
 pub fn keep_small() {
     #[cfg(target_os = "linux")]
-    // Where the kernel knows none, there is nothing to refuse.
+    // This fails if the kernel has no huge pages, which is fine.
     let _ = nix::sys::prctl::set_thp_disable(true);
 }

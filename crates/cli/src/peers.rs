@@ -8,10 +8,10 @@ use quorate_config::address::parse_voter;
 use quorate_storage::read_properties;
 use std::path::Path;
 
-/// Where a controller is to be found.
+/// A controller's address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Its id; bootstrap servers are named without.
+    /// Its id; `None` for a bootstrap server.
     pub id: Option<NodeId>,
     /// `host:port`.
     pub address: String,
@@ -31,7 +31,7 @@ pub fn configured(file: &Path) -> Result<Vec<Peer>, Failure> {
     Ok(voters.chain(servers.map(|address| Peer { id: None, address })).collect())
 }
 
-/// The same without the node itself, as far as its own file tells.
+/// The same without the node itself, as far as its own file identifies it.
 pub fn others(file: &Path, config: &StorageConfig) -> Result<Vec<Peer>, Failure> {
     let own = config.controller_listener.as_ref().map(|it| host_port(&it.host, it.port));
     let mut peers = configured(file)?;

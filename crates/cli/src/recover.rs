@@ -110,7 +110,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
 
 fn request(parsed: &Parsed) -> Result<Request, Failure> {
     let directories: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
-    // A link or another spelling does not make two copies out of one.
+    // A link or another spelling of a path must not count as a second copy.
     let mut known: Vec<(PathBuf, &PathBuf)> = Vec::new();
     for directory in &directories {
         let mut real = directory.canonicalize().unwrap_or_else(|_| directory.clone());

@@ -110,7 +110,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         if let Some(why) = parsed.value("config").and_then(|it| locked_out(it, &restored)) {
             outln!("\nWARNING: {why}");
         }
-        // Only what writes needs these.
+        // These options are needed only for writing.
         for option in ["cluster-id", "command-config", "no-probe"] {
             parsed.has(option);
         }
@@ -163,7 +163,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
 
 fn corrections(parsed: &Parsed, attempt: Attempt, newest: &Image) -> Result<Corrections, Failure> {
     let mut credentials = Vec::new();
-    // All controllers must write the same bytes. A salt is no secret: it only has to be new.
+    // All controllers must write the same bytes. A salt is not secret: it only has to be new.
     let mut prng = Prng::new(attempt.number().unsigned_abs());
     let mut arguments: Vec<&str> = parsed.values("add-scram").collect();
     arguments.sort_unstable();
@@ -182,7 +182,7 @@ fn corrections(parsed: &Parsed, attempt: Attempt, newest: &Image) -> Result<Corr
     Ok(Corrections { stale_brokers, credentials })
 }
 
-/// Why the restored controllers would refuse each other, and the way out.
+/// Why the restored controllers would refuse each other, and what to do.
 fn locked_out(file: &str, restored: &RestoreResult) -> Option<String> {
     let remedy = "Add --add-scram with this user and password. Give the same ones to all controllers, also to those that are \
                   restored already";
@@ -209,8 +209,8 @@ fn clock_warning(fault: &ClockFault, target: Offset) -> String {
     )
 }
 
-/// A restored quorum beside a living one would take its place: the voters that run would follow the higher
-/// epoch, and lose every change since the backup.
+/// A restored quorum next to a running one would replace it: the voters that run would follow the higher epoch, and
+/// lose every change since the backup.
 fn check_nobody_is_alive(
     parsed: &Parsed,
     from: &Path,
@@ -283,7 +283,7 @@ fn check_nobody_is_alive(
     }
 }
 
-/// A number that is not a time of this century is a mistake, and would give the quorum numbers that were used before.
+/// A number that is not a recent time is a mistake. It would give the quorum numbers that were used before.
 fn attempt(parsed: &Parsed) -> Result<Attempt, Failure> {
     let now = Attempt::at(wall_ms());
     let Some(text) = parsed.value("attempt") else { return Ok(now) };
@@ -313,7 +313,8 @@ fn target(args: &Parsed) -> Result<Target, Failure> {
     }
 }
 
-/// The snapshot and the epoch first, `meta.properties` last: what was interrupted does not start.
+/// Writes the snapshot and the epoch first, and `meta.properties` last. So no controller starts on an incomplete
+/// directory.
 fn write(
     restored: &RestoreResult,
     config: &StorageConfig,
@@ -347,7 +348,7 @@ fn write(
         }
     };
     let mut prng = Prng::new(seed()?);
-    // Nothing of this moment goes into it: every controller of the new quorum gets the same bytes.
+    // The current time is not used, so that every controller of the new quorum gets the same bytes.
     let ms = restored.timestamp_ms;
     let snapshots = Snapshots::new(disk.clone(), &metadata);
     let mut writer = snapshots.create(restored.id, ms, ms, &snapshot_voters, &mut prng)?;

@@ -47,7 +47,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             quorum.pause();
             continue;
         }
-        // Whoever waits for a node is in the middle of a restart, and knows that.
+        // An operator who waits for a node is restarting it, and needs no warning about that.
         let mut health = || wanted.is_none().then(|| examine(&quorum, &observed, &mut described));
         if args.has("json") {
             outln!("{}", as_json(&observed, health().as_ref()));
@@ -138,12 +138,12 @@ fn parse_wanted(text: &str) -> Result<(NodeId, Program), Failure> {
         .ok_or_else(|| Failure::usage(format!("--wait-for: {text} is not ID=quorate or ID=kafka")))
 }
 
-/// Why a node is not yet what is waited for.
+/// Why a node is not in the awaited state yet.
 fn what_is_missing(observed: &ObservedQuorum, id: NodeId, program: Program) -> Option<String> {
     let Some(replica) = observed.replica(id) else {
         return Some(format!("node {id} is unknown to the quorum"));
     };
-    // One that is not a voter need not have an address that others know.
+    // The address of a node that is not a voter may be unknown to the others.
     let is_voter = observed.voters.contains_key(&id);
     if is_voter && observed.program(id) != program {
         let found = match observed.unreachable_reason(id) {
@@ -155,7 +155,7 @@ fn what_is_missing(observed: &ObservedQuorum, id: NodeId, program: Program) -> O
     (!observed.is_caught_up(replica)).then(|| format!("node {id} has not caught up"))
 }
 
-/// The newest metadata.version that a node can run at tells its release.
+/// The newest metadata.version that a node supports identifies its release.
 fn release(observed: &ObservedQuorum, id: NodeId) -> String {
     let newest =
         observed.info(id).and_then(|it| it.supported.get("metadata.version")).map(|(_, max)| *max);

@@ -1,6 +1,6 @@
 //! Text tables, as Kafka's tools print them.
 
-/// Each row on a line of its own, cells filled up to the widest of their column.
+/// Formats one line per row. Each cell is padded to the width of its column.
 pub fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
     let widths: [usize; COLUMNS] = std::array::from_fn(width);

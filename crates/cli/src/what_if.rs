@@ -60,7 +60,7 @@ const QUESTIONS: [&str; 6] =
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long another controller may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Partitions named of each kind, unless all are asked for.
+/// The number of partitions that are named for each kind, unless the user requests all.
 const NAMED: usize = 10;
 
 /// Runs `quorate what-if`.
@@ -154,7 +154,7 @@ fn ids(list: &str) -> Result<Vec<NodeId>, Failure> {
     list.split(',').map(parse).collect()
 }
 
-/// What the questions are put to.
+/// The cluster state that the questions are about.
 struct State {
     image: Image,
     at: OffsetAndEpoch,
@@ -240,7 +240,7 @@ impl State {
     }
 }
 
-/// What is told.
+/// The result to print.
 struct Answer {
     fine: bool,
     text: String,
@@ -284,7 +284,7 @@ impl Answer {
         Answer { fine: !it.has_impact(), text, json: fence_json(it) }
     }
 
-    /// Each node's part in the cluster decides what is to be asked.
+    /// Each node's role decides which checks apply.
     fn of_stop(
         state: &State,
         config: &ControllerConfig,

@@ -14,7 +14,7 @@ const BROKERS: i8 = 1;
 const BROKER_RESOURCE: i8 = 4;
 /// How many brokers are asked for their settings, if the first ones do not respond.
 const BROKERS_ASKED: usize = 3;
-/// A command says nothing during this search, so a frozen node must not make it long.
+/// A command prints nothing during this search, so a frozen node must not make it long.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Finds the controllers' addresses, if `addresses` are those of controllers or brokers. Brokers report their

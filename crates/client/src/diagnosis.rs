@@ -19,7 +19,7 @@ fn brief(options: &Options) -> Options {
     Options { request_timeout: options.request_timeout.min(PATIENCE), ..options.clone() }
 }
 
-/// A connection without TLS ended before the first response.
+/// Explains why a connection without TLS ended before the first response.
 pub(crate) fn before_any_response(
     address: &str,
     options: &Options,
@@ -51,7 +51,7 @@ fn speaks_tls(address: &str, options: &Options) -> bool {
     }
 }
 
-/// A TLS handshake ended without a TLS error.
+/// Explains why a TLS handshake ended without a TLS error.
 pub(crate) fn within_handshake(
     address: &str,
     options: &Options,
@@ -65,7 +65,7 @@ pub(crate) fn within_handshake(
     ClientError::Tls { address: address.to_owned(), why: why.to_owned() }
 }
 
-/// A connection without a login got the server's versions, and was closed at the first other request.
+/// Explains why a connection without a login got the server's versions, and was closed at the first other request.
 pub(crate) fn before_login(address: &str, options: &Options, error: ClientError) -> ClientError {
     let response = Connection::open(address, brief(options)).and_then(|mut it| {
         it.greet()?;

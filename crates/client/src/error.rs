@@ -140,8 +140,8 @@ impl ClientError {
         }
     }
 
-    /// True if the other side closed the connection, or does not speak Kafka's protocol. Then there is no reason to
-    /// report.
+    /// True if the other side closed the connection, or does not speak Kafka's protocol. Then no reason is known that
+    /// could be reported.
     pub(crate) fn closed_without_response(&self) -> bool {
         matches!(
             self,

@@ -383,7 +383,7 @@ impl LiveLog {
         Ok(())
     }
 
-    /// Returns to the last position that is also in a log with `epoch`, or an earlier one, up to `offset`.
+    /// Returns to the last position that this log shares with a log whose `epoch`, or an earlier one, ends at `offset`.
     pub fn truncate(&mut self, epoch: Epoch, offset: Offset) -> OffsetAndEpoch {
         let after = self.epochs.partition_point(|(it, _)| *it <= epoch);
         let local = match after.checked_sub(1) {

@@ -159,7 +159,7 @@ impl Quorum {
         self.connect_within(address, Duration::MAX)
     }
 
-    /// The same, but a node that is silent for `patience` before it has accepted the login is given up.
+    /// Like [`Quorum::connect`], but gives up on a node that is silent for `patience` before it has accepted the login.
     pub fn connect_within(&self, address: &str, patience: Duration) -> Result<Admin, ClientError> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         let options = Options {

@@ -3,7 +3,7 @@
 /// What the controller does when a broker's process seems to have ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum FastFencing {
-    /// It does not look, and never connects to a broker.
+    /// It does not check, and never connects to a broker.
     Off,
     /// It waits for the end of the session, and records whether it could have fenced the broker earlier.
     #[default]

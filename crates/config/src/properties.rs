@@ -218,7 +218,8 @@ fn split_key(line: &[char]) -> (&[char], &[char]) {
     (key, rest)
 }
 
-/// The reverse of [`unescape`], in ASCII. `special` has a meaning where the text will be.
+/// The reverse of [`unescape`], in ASCII. `special` has the characters with a meaning at the text's position in the
+/// file.
 fn escape(text: &str, special: &[u8]) -> String {
     let escaped = |(at, unit): (usize, u16)| match u8::try_from(unit) {
         Ok(byte) if byte == b'\\' || special.contains(&byte) || (at, byte) == (0, b' ') => {

@@ -34,8 +34,8 @@ pub enum ConfigError {
     Problems(Vec<Problem>),
 }
 
-/// The environment variable for a balancer that another process starts, and starts again: that process's id. The balancer
-/// ends with it.
+/// The environment variable with the id of the process that starts and restarts the balancer. The balancer ends with that
+/// process.
 pub const BALANCER_PARENT: &str = "QUORATE_BALANCER_PARENT";
 
 /// The program to start as the balancer. After an upgrade, Linux adds a remark to the path of a running program. The new

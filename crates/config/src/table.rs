@@ -25,7 +25,7 @@ const FAMILIES: [&str; 17] = [
     "kafka.metrics.",
     "metrics.context.",
     "quorate.topic.policy.config.",
-    // The balancer's, which may be in the same file (`quorate.balancer.enable`).
+    // The balancer's settings, which may be in the same file (`quorate.balancer.enable`).
     "quorate.balancer.",
     "webserver.",
     "self.healing.",

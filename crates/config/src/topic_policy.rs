@@ -57,7 +57,8 @@ impl Rule {
         match self {
             Rule::Between(low, high) => value.trim().parse::<f64>().is_ok_and(|value| {
                 let has_negative = [low, high].into_iter().flatten().any(|it| *it < 0);
-                // In Kafka's settings, -2 stands for another setting's value. A range from there is not meant to include "unlimited".
+                // In Kafka's settings, -2 stands for another setting's value. A range that starts at -2 is not meant to include
+                // "unlimited".
                 let is_unlimited = value == -1.0 && *low == Some(-2) && *high != Some(-1);
                 let is_literal = has_negative && !is_unlimited;
                 let value = if value < 0.0 && !is_literal { i64::MAX as f64 } else { value };

@@ -8,7 +8,7 @@ use quorate_metadata::Image;
 use quorate_protocol::messages::EnvelopeResponse;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
 
-/// What decides whether a client may send a request.
+/// The state that decides whether a client may send a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Access<'a> {
     pub(crate) config: &'a ControllerConfig,

@@ -10,7 +10,8 @@ use quorate_protocol::{KStr, MetadataRecord};
 const BOOTSTRAP_TRANSACTION: &str = "Bootstrap records";
 const FAILOVER: &str = "Controller failover";
 
-/// Pushes those records. Returns a log line about what was done, or the reason why this node cannot continue.
+/// Pushes the records of the activation. Returns a log line about what was done, or the reason why this node cannot
+/// continue.
 pub(crate) fn activate(config: &ControllerConfig, draft: &mut Draft) -> Result<String, String> {
     let left_open = draft.in_transaction();
     if left_open {

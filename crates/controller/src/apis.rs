@@ -24,11 +24,11 @@ pub enum Handler {
 pub enum Effect {
     /// No metadata.
     Nothing,
-    /// What a user, an operator or a controller asks for: completely or not at all.
+    /// A change that a user, an operator or a controller requests. It is applied completely or not at all.
     Change,
     /// A broker joins or leaves. All its partitions may change, in several batches.
     BrokerChange,
-    /// What brokers report and reserve without being asked.
+    /// Reports and reservations that brokers send on their own.
     Report,
     /// Each broker sends it all the time, and it rarely changes anything.
     Heartbeat,

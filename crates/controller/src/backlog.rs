@@ -10,13 +10,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The most steps whose records are not committed yet. Some are written while the next is decided. More would only use
-/// memory, and every response would wait for them.
+/// The maximum number of steps whose records are not committed yet. Some are written while the next is decided. More
+/// would only use memory, and every response would wait for them.
 pub const STEPS_IN_FLIGHT_MAX: usize = 4;
-/// The most events that wait for one broker. The broker itself sends one at a time, and again after a timeout.
+/// The maximum number of events that wait for one broker. The broker itself sends one at a time, and again after a
+/// timeout.
 const WAITING_MAX: usize = 8;
 
-/// The most requests that wait for all earlier jobs.
+/// The maximum number of requests that wait for all earlier jobs.
 const HELD_MAX: usize = 64;
 
 /// Work that has been asked for, with its progress.
@@ -25,11 +26,12 @@ pub(crate) struct Job {
     /// Later jobs have higher numbers.
     number: u64,
     pub(crate) work: Work,
-    /// The partitions that it has yet to look at. Topics that are created later need no change, and could keep it from ending.
+    /// The partitions that it has yet to look at. Topics that are created later need no change, and could keep the job from
+    /// ending.
     pub(crate) remaining: Range<Position>,
     /// It has few enough partitions to be one batch with its broker's record.
     pub(crate) is_whole: bool,
-    /// It was asked for again after it had begun, so it also has to visit the partitions that it has passed.
+    /// It was requested again after it had begun, so it also has to visit the partitions that it has passed.
     pub(crate) again: bool,
     pub(crate) since: Time,
     /// Number of its partition changes, and of the unclean elections among them.
@@ -56,7 +58,6 @@ pub struct StepCount {
     pub written: u64,
 }
 
-/// A request with its id.
 pub(crate) type Request = Box<(RequestId, RequestContext, ControllerRequest)>;
 
 /// An event of a broker that is not decided yet.
@@ -146,8 +147,8 @@ impl Backlog {
         self.jobs.pop_front().inspect(|_| self.steps.made += 1)
     }
 
-    /// Whether so many brokers leave at this job's position that one walk through all partitions is quicker than a walk for
-    /// each. Such a walk looks at no more than twice as many partitions as theirs would.
+    /// Whether one walk through all partitions is quicker than a walk for each broker, because so many brokers leave at
+    /// this job's position. The shared walk visits at most twice as many partitions as the separate walks would.
     pub(crate) fn is_crowded(&self, job: &Job, topics: &Topics) -> bool {
         let Some(own) = job.leaving_in_steps() else { return false };
         let beside = self.jobs.iter().filter(|it| it.remaining.start == job.remaining.start);
@@ -156,7 +157,7 @@ impl Backlog {
         others > 0 && 2 * (others + topics.count_on_broker(own)) >= topics.partition_count()
     }
 
-    /// All partitions in this range have got all departures, so other jobs need not look at them.
+    /// All departures were applied to the partitions in this range, so other jobs can skip them.
     pub(crate) fn skip(&mut self, done: Range<Position>) {
         for job in &mut self.jobs {
             if job.leaving_in_steps().is_some() && done.contains(&job.remaining.start) {
@@ -198,7 +199,7 @@ impl Backlog {
         self.waiting.remove(&broker).unwrap_or_default()
     }
 
-    /// All partitions have got this departure.
+    /// Call this when the departure was applied to all partitions.
     pub(crate) fn end(&mut self, broker: NodeId, departure: &Departure) {
         Arc::make_mut(&mut self.leaving).end(broker, departure);
     }
@@ -246,7 +247,6 @@ impl Backlog {
         }
     }
 
-    /// All events that wait.
     pub(crate) fn into_waiting(self) -> impl Iterator<Item = Waiting> {
         let requests = self.held.into_iter().map(|(_, it)| Waiting::Request(it));
         self.waiting.into_values().flatten().chain(requests)

@@ -149,7 +149,7 @@ impl Controller {
         fast_fencing(self.config.settings.fast_fencing, self.config.node_id, self.committed())
     }
 
-    /// How often fast fencing was right and wrong while this node was active.
+    /// How many times fast fencing was right and wrong while this node was active.
     pub fn fencing_results(&self) -> &FencingResults {
         &self.guesses.results
     }
@@ -175,7 +175,7 @@ impl Controller {
         Access { config: &self.config, image: self.committed(), acls_loaded: self.acls_loaded }
     }
 
-    /// What responses to reads depend on, with raft's summary.
+    /// The state that responses to reads depend on, with raft's summary.
     pub fn read_view(&self, raft: RaftView) -> ReadView {
         ReadView {
             config: self.config.clone(),

@@ -46,7 +46,6 @@ pub struct Unwritable {
     pub why: String,
 }
 
-/// A finished decision.
 pub(crate) struct FinishedDraft {
     pub(crate) state: Replayer,
     pub(crate) records: Vec<(MetadataRecord, i16)>,
@@ -127,7 +126,7 @@ impl Draft {
     }
 
     /// Why the record cannot be written to the log, if it cannot. Decisions check the limits of their fields. This
-    /// catches what they forgot.
+    /// catches any limit that they missed.
     fn unwritable(&mut self, record: &MetadataRecord, version: i16) -> Option<Unwritable> {
         self.scratch.clear();
         let (at, name) = (self.records.len(), record.name());

@@ -18,7 +18,7 @@ const RIVALS_MAX: usize = 256;
 /// Longer host names are cut.
 const HOST_CHARS: usize = 255;
 
-/// A process that wants an id which another one has.
+/// A process that claims an id that another process has.
 #[derive(Clone, Copy, Debug)]
 struct Rival {
     first: Time,

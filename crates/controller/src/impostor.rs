@@ -8,7 +8,7 @@ use quorate_base::NodeId;
 use quorate_metadata::Image;
 use quorate_protocol::ControllerRequest;
 
-/// Whether this is the request of a controller, from a principal that is none.
+/// Whether this is the request of a controller, from a principal that is not a controller.
 pub(crate) fn acts_as_controller(
     config: &ControllerConfig,
     image: &Image,

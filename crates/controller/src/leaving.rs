@@ -39,8 +39,8 @@ impl Departure {
 /// The position of a departure in the order in which they began.
 pub(crate) type Rank = u64;
 
-/// The unfinished departures. Each partition must get them in their order, and before any later change. Otherwise a dead
-/// broker could stay as the last member of an ISR in place of a healthy one.
+/// The unfinished departures. They must be applied to each partition in their order, and before any later change.
+/// Otherwise a dead broker could stay as the last member of an ISR in place of a healthy one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leaving {
     /// A broker has at most a controlled shutdown and one other departure.

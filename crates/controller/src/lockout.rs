@@ -31,8 +31,8 @@ fn controllers_users<'a>(
     config.own_login.iter().map(|it| &it.user).chain(raft.users.values()).collect()
 }
 
-/// Whether a change of ACLs denies a controller's user what the quorum needs, and did not before. Returns the reason, with the
-/// way out.
+/// Whether a change of ACLs denies a controller's user what the quorum needs, and did not before. Returns the reason, and what
+/// to do.
 pub(crate) fn acls_lock_out(
     config: &ControllerConfig,
     raft: &RaftView,
@@ -49,7 +49,7 @@ pub(crate) fn acls_lock_out(
     ))
 }
 
-/// Whether the authorizer denies the controllers' user from every address. Returns the reason, with the way out.
+/// Whether the authorizer denies the controllers' user from every address. Returns the reason, and what to do.
 pub fn controllers_are_denied(
     authorizer: &AuthorizerConfig,
     user: &Principal,
@@ -129,7 +129,7 @@ pub(crate) fn credential_locks_out(
 }
 
 /// Whether this is a call between controllers that they need to elect a leader and to commit. After a power cut all of them
-/// wait for the ACLs that only a leader can confirm, so these calls are judged by the ACLs at hand.
+/// wait for the ACLs that only a leader can confirm, so these calls are checked against the ACLs that are already loaded.
 pub(crate) fn is_call_between_controllers(
     config: &ControllerConfig,
     context: &RequestContext,

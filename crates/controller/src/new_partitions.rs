@@ -7,10 +7,10 @@ use quorate_metadata::Image;
 use quorate_protocol::records::PartitionRecord;
 use quorate_protocol::{ErrorCode, MetadataRecord};
 
-/// Most partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
+/// The maximum number of partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
 pub const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
-/// Most replicas of the partitions that one request may create or reassign. Their placement takes time, and their records
-/// have to fit into one append. Kafka has no such limit.
+/// The maximum number of replicas of the partitions that one request may create or reassign. Their placement takes time,
+/// and their records have to fit into one append. Kafka has no such limit.
 pub const MAX_REPLICAS_PER_REQUEST: i64 = 100_000;
 
 /// The live brokers of an assignment: the ISR that a new partition starts with.
@@ -67,7 +67,7 @@ pub fn no_live_broker(replication_factor: i16) -> ApiError {
     )
 }
 
-/// The number of replicas, as far as they can be placed at all. A higher replication factor than there are brokers has
+/// The number of replicas, as far as they can be placed at all. A replication factor above the number of brokers has
 /// its own error.
 pub fn replicas_to_place(image: &Image, partitions: i64, replication_factor: i16) -> i64 {
     let brokers = i64::try_from(image.cluster.broker_count()).unwrap_or(i64::MAX);

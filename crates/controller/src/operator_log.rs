@@ -5,9 +5,9 @@ use quorate_base::LogLevel;
 use quorate_metadata::{Elections, Image};
 use quorate_protocol::MetadataRecord;
 
-/// The most lines per decision.
+/// The maximum number of lines per decision.
 const LINES_MAX: usize = 20;
-/// The most partitions that a line names.
+/// The maximum number of partitions that a line names.
 const PARTITIONS_NAMED: usize = 5;
 
 /// Logs the changes line by line.
@@ -33,7 +33,7 @@ pub(crate) fn log_changes(
             format!("... and {} more lines about this decision", told - LINES_MAX),
         );
     }
-    // The number is worth a line after one about a broker or an election. Alone it is not.
+    // The number is logged only after a line about a broker or an election.
     if partitions_changed > 0 && told > 0 {
         line(LogLevel::Info, format!("{partitions_changed} partition(s) changed as a result"));
     }

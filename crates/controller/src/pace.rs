@@ -32,8 +32,8 @@ pub(crate) enum Work {
     Elect,
 }
 
-/// A decision cannot be finished now. What it has pushed so far is written, and it is made again after the work that it
-/// asked for.
+/// A decision cannot be finished now. Its records so far are written. The decision is made again after the work that it
+/// requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Postponed(pub(crate) NodeId);
 
@@ -54,7 +54,7 @@ pub(crate) struct Pace {
 }
 
 impl Default for Pace {
-    /// No limit, as tools need it that ask what a whole decision would do.
+    /// No limit. Tools need that to simulate a whole decision.
     fn default() -> Pace {
         Pace::new(usize::MAX, Arc::default())
     }
@@ -77,7 +77,7 @@ impl Pace {
         partitions > self.whole_max()
     }
 
-    /// The most partitions of an event that is decided as a whole.
+    /// The maximum number of partitions of an event that is decided as a whole.
     pub(crate) fn whole_max(&self) -> usize {
         self.step.saturating_mul(STEPS_PER_BATCH)
     }

@@ -22,7 +22,7 @@ pub struct Permissions(RefCell<Vec<Known>>);
 /// The permissions for one operation on one type of resource.
 #[derive(Debug)]
 struct Known {
-    /// The ACLs from which the rest was made.
+    /// The ACLs from which the other fields were derived.
     acls: Acls,
     principal: Principal,
     address: IpAddr,

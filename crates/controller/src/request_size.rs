@@ -5,14 +5,15 @@ use crate::apis::cluster_operation;
 use crate::{MAX_RECORDS_PER_USER_OP, Operation};
 use quorate_protocol::ControllerRequest;
 
-/// The most topics, resources, ACLs, filters, users and so on. Kafka also rejects requests that change more.
+/// The maximum number of topics, resources, ACLs, filters, users and so on. Kafka also rejects requests that change
+/// more.
 const ELEMENTS_MAX: usize = MAX_RECORDS_PER_USER_OP;
-/// The most parts of these elements: partitions, replicas, settings.
+/// The maximum number of parts of these elements: partitions, replicas, settings.
 const PARTS_MAX: usize = 10 * MAX_RECORDS_PER_USER_OP;
 
-/// The most topics, partitions and directories of a broker's report that one decision handles. The others are not in the
-/// response, so brokers send them again. Kafka's brokers assign 2,250 partitions at a time to directories. They change the
-/// ISR of all their partitions at once, but Kafka's controller cannot write more than 10,000 records.
+/// The maximum number of topics, partitions and directories of a broker's report that one decision handles. The others are
+/// not in the response, so brokers send them again. Kafka's brokers assign 2,250 partitions at a time to directories. They
+/// change the ISR of all their partitions at once, but Kafka's controller cannot write more than 10,000 records.
 pub(crate) const REPORTED_MAX: usize = MAX_RECORDS_PER_USER_OP;
 
 /// Why the request is too large, if it is. Brokers and controllers have no such limit: they report on all their

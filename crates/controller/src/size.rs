@@ -9,8 +9,8 @@ const FIXED: usize = 96;
 const ID: usize = 4;
 const UUID: usize = 16;
 
-/// The most bytes of text in one response. Described values may have megabytes, and a request may ask for them
-/// repeatedly.
+/// The maximum number of bytes of text in one response. Described values may have megabytes, and a request may ask for
+/// them repeatedly.
 const LISTED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// About the size of an element without its texts.
 const ELEMENT_BYTES: usize = 64;

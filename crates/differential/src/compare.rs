@@ -114,9 +114,7 @@ fn decode(api: ApiKey, version: i16, frame: Bytes) -> Result<Answer, String> {
 /// Maps the ids of one side to names that are the same on both sides.
 #[derive(Debug)]
 pub struct IdMapping {
-    /// The controller's port.
     port: u16,
-    /// The controller's directory.
     directory: String,
     /// The epoch of the quorum.
     leader_epoch: i32,

@@ -13,7 +13,7 @@ use quorate_protocol::messages::BrokerHeartbeatRequest;
 use quorate_protocol::{AnyRequest, ApiKey};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One of this many seeds may contain requests that cannot be undone. Both controllers have to be replaced afterwards.
+/// One in this many seeds may contain requests that cannot be undone. Both controllers have to be replaced afterwards.
 const LASTING_ONE_IN: u64 = 12;
 
 /// Both running controllers.

@@ -20,7 +20,7 @@ const REQUESTS_OF_A_CLUSTER: usize = 400;
 pub struct Finding {
     /// The panic message, without digits.
     pub what: String,
-    /// How often it was found.
+    /// How many times it was found.
     pub times: usize,
     /// The first request that caused it, with its length in front. It can be used as input for the target `node`.
     pub input: Vec<u8>,
@@ -44,8 +44,8 @@ pub struct Searched {
     pub slowest_input: Vec<u8>,
 }
 
-/// Puts every value at every position of every request. The newest version is sent by every second client, and
-/// alternates between the two halves. Older versions are sent by one client at a time.
+/// Puts every value at every position of every request. The newest version is sent by half of the clients, and the two
+/// halves take turns. Older versions are sent by one client at a time.
 pub fn search() -> Searched {
     let mut run = Run::default();
     for Sample { frame, is_newest } in &samples::all() {
@@ -89,7 +89,7 @@ pub fn search_at_random(seed: u64, time: Duration) -> Searched {
 struct Run {
     searched: Searched,
     found: BTreeMap<String, Finding>,
-    /// The clusters without and with an authorizer, each with the number of requests it has had.
+    /// The clusters without and with an authorizer, each with the number of requests that it has handled.
     clusters: [Option<(Cluster, usize)>; 2],
 }
 

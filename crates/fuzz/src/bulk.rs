@@ -17,9 +17,9 @@ const BROKERS: i32 = 30;
 pub struct Bulk {
     /// The kind of element that the request repeats.
     pub what: &'static str,
-    /// The longest time, of all clients.
+    /// The longest time among all clients.
     pub took: Duration,
-    /// The most work, of all clients.
+    /// The highest amount of work among all clients.
     pub work: u64,
 }
 

@@ -39,7 +39,7 @@ pub struct Target {
     bytes_per_byte: usize,
 }
 
-/// The most memory that a decoded element may use per encoded byte, roughly.
+/// The maximum memory that a decoded element may use per encoded byte, roughly.
 const DECODED: usize = 512;
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
@@ -194,7 +194,7 @@ impl Target {
         assert!(taken <= allowed, "{name} took {taken} bytes of memory for {length} of input");
     }
 
-    /// Inputs that once were findings, by file name.
+    /// Inputs that caused findings in the past, by file name.
     pub fn old_findings(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus").join(self.name);
         let Ok(entries) = fs::read_dir(folder) else { return Vec::new() };

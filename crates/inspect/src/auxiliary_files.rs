@@ -19,7 +19,6 @@ const INDEXES: [(&str, u64); 4] =
 /// The size of an index while its segment is written.
 const INDEX_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// The files of the log.
 #[derive(Debug, Default)]
 pub(crate) struct LogFiles {
     pub segments: Vec<(Offset, PathBuf)>,

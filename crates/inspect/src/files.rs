@@ -11,7 +11,7 @@ use std::path::Path;
 /// Kafka's batches are never larger than 8 MiB. A batch that claims to be larger than this is not read.
 const BATCH_BYTES_MAX: u64 = 100 * 1024 * 1024;
 const CHUNK_BYTES: u64 = 1024 * 1024;
-/// Small files have some kilobytes. This is the most that is read.
+/// Small files have some kilobytes. No more than this is read.
 const SMALL_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The kind of a directory entry.
@@ -22,7 +22,6 @@ pub(crate) enum EntryKind {
     Other,
 }
 
-/// A directory entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub name: String,

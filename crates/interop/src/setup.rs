@@ -23,7 +23,6 @@ pub(crate) fn quorum_properties(key: &str, controllers: String) -> Properties {
     ])
 }
 
-/// The settings of one controller.
 pub(crate) fn controller_properties(
     id: i32,
     place: &NodeLocation,

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 /// How long a `?` command is repeated until its output is as expected.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The same after the first difference, when the rest only completes the diff.
+/// The shorter time that applies after the first difference, when the other commands only complete the diff.
 const IMPATIENCE: Duration = Duration::from_secs(1);
 
 /// How many times in a row the output must be the same before it is recorded.

@@ -18,7 +18,6 @@ fn store(name: &str) -> String {
     path.join("../security/tests/fixtures").join(name).display().to_string()
 }
 
-/// The settings of a client.
 fn client(password: &str) -> Vec<(&'static str, String)> {
     vec![
         ("security.protocol", "SASL_SSL".to_owned()),

@@ -47,7 +47,7 @@ impl PodProcesses {
         self.addresses.entry(pod.to_owned()).or_insert_with(|| format!("127.0.77.{next}")).clone()
     }
 
-    /// Puts addresses in the place of names.
+    /// Replaces names with addresses.
     fn resolve(&mut self, text: &str) -> String {
         let mut resolved = String::new();
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';

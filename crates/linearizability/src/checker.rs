@@ -20,8 +20,8 @@ pub trait Model {
     /// The state before the first event is the default.
     type State: Clone + Ord + Default + Debug;
 
-    /// The state after a request with this response, or with none if the request took effect unanswered. `None` if that
-    /// is impossible in this state.
+    /// The state after a request with this response, or without one if the request took effect but got no response.
+    /// `None` if that is impossible in this state.
     fn after(
         state: &Self::State,
         ask: &Self::Input,

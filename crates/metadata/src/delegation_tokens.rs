@@ -108,7 +108,7 @@ impl DelegationTokens {
         }
     }
 
-    /// Removing a token twice is no error, as in Kafka.
+    /// Removing a token twice is not an error, as in Kafka.
     pub(crate) fn remove(&mut self, record: &RemoveDelegationTokenRecord) {
         if let Some(token) = self.by_id.remove(record.token_id.as_str()) {
             self.forget(&token, None);

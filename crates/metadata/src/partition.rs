@@ -71,7 +71,7 @@ pub struct PartitionState {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Partition(Stored);
 
-/// The most replicas in the compact form.
+/// The maximum number of replicas in the compact form.
 const INLINE: usize = 3;
 
 #[derive(Clone, PartialEq, Eq)]

@@ -60,7 +60,7 @@ impl<K: Ord + Clone, V: Clone> PMap<K, V> {
         self.root.as_ref()?.get(key)
     }
 
-    /// Looks up many keys, of which neighbours follow each other.
+    /// A cursor for many look-ups. It is fastest if consecutive keys are close to each other.
     pub fn cursor(&self) -> Cursor<'_, K, V> {
         Cursor::new(self.root.as_deref())
     }

@@ -62,7 +62,8 @@ pub struct Topics {
     leaderless: PSet<Key>,
     without_preferred_leader: PSet<Key>,
     reassigning: PSet<Key>,
-    /// With an eligible leader that has no replica any more: its removal by a reassignment does not change the list.
+    /// Partitions with an eligible leader that is no longer a replica. A reassignment that removes the replica does not
+    /// change the ELR.
     with_stray_elr: PSet<Key>,
     elections: Elections,
 }
@@ -296,8 +297,8 @@ impl Topics {
         Ok(())
     }
 
-    /// The number of a topic whose partition changes. Ids are random, so a look-up by id waits for the memory a dozen times,
-    /// which was a third of a storm. But the changes of a broker's event come in the order of the numbers.
+    /// The number of a topic whose partition changes. Ids are random, so a look-up by id causes a dozen cache misses, which
+    /// took a third of a storm's time. But the changes of a broker's event come in the order of the numbers.
     fn number_of(&mut self, id: Uuid) -> Option<u32> {
         let near = self.changed_last.and_then(|(last_id, last)| {
             if last_id == id {

@@ -99,8 +99,8 @@ pub enum Action {
         id: OffsetAndEpoch,
     },
     /// The committed metadata or the leader has changed. The driver publishes the new state to readers (clients that ask for
-    /// something, metrics, console), and drops the previous one off the core thread. Responses to changes come later, so
-    /// whoever gets one finds the change in what is published.
+    /// something, metrics, console), and drops the previous one off the core thread. Responses to changes come later, so a
+    /// client that gets one finds the change in the published state.
     Publish {
         /// The committed state.
         view: ReadView,

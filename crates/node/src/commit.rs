@@ -9,7 +9,7 @@ use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::{self, Batch};
 use std::time::Duration;
 
-/// The most records that one step replays, so that votes and fetches never wait long for a replay.
+/// The maximum number of records that one step replays, so that votes and fetches never wait long for a replay.
 const REPLAY_RECORDS_PER_STEP: usize = 10_000;
 /// The size of one read from the log, for records that are no longer in memory.
 const READ_BYTES: u32 = 4 * 1024 * 1024;
@@ -50,7 +50,7 @@ pub(crate) struct SnapshotSchedule {
     pub at: quorate_base::Time,
     /// Bytes of log after it.
     pub bytes: u64,
-    /// When the current burst of records ends, unless it goes on.
+    /// When the current burst of records ends, unless it continues.
     pub burst_until: Option<quorate_base::Time>,
     /// A snapshot is being written.
     pub writing: bool,

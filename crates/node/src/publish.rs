@@ -8,8 +8,8 @@ use quorate_protocol::ControllerRequest;
 use std::sync::Arc;
 
 impl Node {
-    /// Publishes the committed metadata and the leader, if they have changed: before all responses since `begin`, because
-    /// whoever gets one may read at once.
+    /// Publishes the committed metadata and the leader, if they have changed. This comes before all responses since
+    /// `begin`, because a client that gets one may read at once.
     pub(crate) fn publish(&mut self, begin: usize, out: &mut Vec<Action>) {
         let (raft, applied) = (self.raft_view(), self.applied.end);
         let is_current = |(view, at): &(ReadView, Offset)| {
@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    /// Remembers as which user a voter calls, so that no change locks it out.
+    /// Remembers the user of a voter's requests, so that no change locks it out.
     pub(crate) fn note_voter_user(
         &mut self,
         context: &RequestContext,

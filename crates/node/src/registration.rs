@@ -12,7 +12,6 @@ const OWN_RPCS: RpcId = 1 << 63;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(500);
 
-/// The state of the registration.
 #[derive(Debug, Default)]
 pub(crate) struct Registration {
     outstanding: Option<RpcId>,

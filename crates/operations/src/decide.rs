@@ -67,7 +67,6 @@ pub(crate) fn decide(view: &View<'_>) -> Decision {
     decision
 }
 
-/// The operation that runs.
 pub(crate) fn active<'a>(view: &View<'a>) -> Option<(TaskId, &'a Operation)> {
     let mut operations = view.contents.operations.iter();
     operations.find(|(_, (_, it))| !it.phase.is_final()).map(|(id, (_, it))| (*id, &**it))

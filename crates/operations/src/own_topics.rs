@@ -6,7 +6,6 @@ use crate::view::View;
 
 /// The topic with the records of this crate.
 pub const OPERATIONS_TOPIC: &str = "__quorate_operations";
-/// Kafka's topic for transactions.
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// Whether the balancer needs this partition.

@@ -163,7 +163,7 @@ async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Resu
         let api: Api<DynamicObject> =
             Api::namespaced_with(place.client.clone(), &place.namespace, &resource);
         let created = if kind == "Pod" {
-            // A pod cannot be changed, so one that exists stays.
+            // A pod cannot be changed, so an existing one stays.
             let object = serde_json::from_value(object).map_err(|error| error.to_string())?;
             let created = api.create(&PostParams::default(), &object).await.map(drop);
             created.or_else(|it| if already_exists(&it) { Ok(()) } else { Err(it) })

@@ -32,7 +32,7 @@ pub async fn tasks(address: Option<&str>, ids: &[TaskId]) -> BalancerState {
     };
     let list = ids.iter().map(|it| it.0.as_str()).collect::<Vec<_>>().join(",");
     let path = match ids {
-        // It shows whether the balancer responds.
+        // This request shows whether the balancer responds.
         [] => "user_tasks?json=true&entries=1".to_owned(),
         // Without a result, the response to a single failed task would be an error.
         _ => format!("user_tasks?json=true&user_task_ids={list}"),
@@ -71,7 +71,7 @@ pub async fn plan(
         }
         Ok(reply) => {
             let why = message(&reply);
-            // Everything else can succeed later: no loads yet, another execution, Kafka is unreachable.
+            // All other errors may pass: the loads are not known yet, another execution runs, or Kafka is unreachable.
             let is_final = reply.status < 500
                 || why.contains("IllegalArgumentException")
                 || why.contains("OptimizationFailureException");

@@ -43,8 +43,8 @@ fn connect_any(addresses: &Addresses) -> Result<Admin, ClientError> {
     Err(last)
 }
 
-/// All registered brokers. Only those in `cordoned` are asked whether they are cordoned. This happens first, so that no replica can
-/// be placed on them after the other requests.
+/// All registered brokers. Only the brokers in `cordoned` are asked whether they are cordoned. This happens first, so that no
+/// replica can be placed on them after the other requests.
 pub fn observe(
     addresses: &Addresses,
     cordoned: &BTreeSet<NodeId>,
@@ -84,15 +84,15 @@ pub fn observe(
         count(&partition.adding_replicas);
     }
     let broker = |(id, replicas): (NodeId, u64)| match own.get(&id) {
-        // The metadata of another broker can be old. What a broker has itself counts too.
+        // The metadata of another broker can be old. So the replicas that the broker reports itself count too.
         Some(own) => (id, Broker { replicas: replicas.max(own.replicas), ..own.clone() }),
-        // Nobody asked the broker. The operator does as soon as it matters.
+        // The operator has not asked this broker. It does so as soon as the result matters.
         None => (id, Broker { replicas, is_cordoned: Some(false) }),
     };
     Ok(replicas.into_iter().map(broker).collect())
 }
 
-/// What a broker says about its directories: its replicas, and whether it gets no new ones. `None`: it or the cluster's
+/// A broker's report of its directories: its replicas, and whether it is cordoned. `None`: the broker or the cluster's
 /// `metadata.version` is too old for that.
 fn directories(address: &str) -> Result<Broker, ClientError> {
     let mut admin = connect(address)?;
@@ -113,7 +113,8 @@ fn directories(address: &str) -> Result<Broker, ClientError> {
     })
 }
 
-/// Lets a broker get no new replicas, or lets it get them again. Only the broker itself changes its configuration.
+/// Cordons a broker, so that it gets no new replicas, or removes the cordon. Only the broker itself changes its
+/// configuration.
 pub fn cordon(addresses: &Addresses, broker: NodeId, is_cordoned: bool) -> Result<(), ClientError> {
     let missing = || ClientError::Unexpected(format!("broker {broker} has no address"));
     let mut admin = connect(addresses.get(&broker).ok_or_else(missing)?)?;

@@ -31,7 +31,7 @@ pub struct Memory {
     pub summaries: BTreeMap<TaskId, Value>,
     /// Requests without a response yet.
     pending: BTreeSet<RequestKey>,
-    /// The last plan. If the next one is the same, something needs time.
+    /// The last plan. If the next one is the same, the operator is waiting for something.
     last_plan: Vec<Change>,
     sender: mpsc::UnboundedSender<Reply>,
     replies: mpsc::UnboundedReceiver<Reply>,
@@ -101,7 +101,7 @@ impl Memory {
     }
 }
 
-/// Works on a cluster until its `Kafka` resource is gone. `changed` tells that an object has changed.
+/// Works on a cluster until its `Kafka` resource is gone. `changed` signals that an object has changed.
 pub async fn run(place: Place, changed: Arc<Notify>) {
     let mut memory = Memory::new(changed.clone());
     let mut last_error = String::new();
@@ -113,7 +113,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
             }
             Ok(None) => return,
             Err(why) => {
-                // The same error for an hour is one line.
+                // A repeated error is logged only once.
                 if why != last_error {
                     warn!(cluster = place.cluster, "{why}; the operator tries again");
                     last_error = why;
@@ -126,7 +126,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
     }
 }
 
-/// One plan. Returns how long to wait before the next one; `None` if there is no such cluster.
+/// Makes and executes one plan. Returns how long to wait before the next one; `None` if there is no such cluster.
 async fn pass(place: &Place, memory: &mut Memory) -> Result<Option<Duration>, String> {
     memory.take_replies();
     let Some(mut snapshot) = observe(place).await? else { return Ok(None) };
@@ -143,7 +143,7 @@ async fn pass(place: &Place, memory: &mut Memory) -> Result<Option<Duration>, St
             continue;
         };
         first_error.get_or_insert(format!("cannot {}: {why}", describe(change)));
-        // A node that cannot be created, for example because of a quota, stops nothing else.
+        // A node that cannot be created, for example because of a quota, does not stop the other changes.
         if !matches!(change, Change::CreatePod(_) | Change::CreateServices) {
             break;
         }

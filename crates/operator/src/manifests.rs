@@ -5,7 +5,6 @@ use quorate_base::{NodeId, Prng, Uuid};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// The listener of the controllers.
 const CONTROLLER_PORT: u16 = 9090;
 /// The listener on which brokers talk to each other.
 const REPLICATION_PORT: u16 = 9091;
@@ -81,7 +80,7 @@ impl ClusterSpec<'_> {
         }
         let file = format!("{CONFIGURATION}/server.properties");
         let version = self.kafka["kafka"]["version"].as_str().unwrap_or(DEFAULT_VERSION);
-        // Apache Kafka's image has no controller of ours, and ours has no broker.
+        // Apache Kafka's image has no Quorate controller, and Quorate's image has no broker.
         let (image, mut format, run) = if is_broker {
             let run = json!(["/opt/kafka/bin/kafka-server-start.sh", file]);
             let format = vec!["/opt/kafka/bin/kafka-storage.sh"];
@@ -270,7 +269,8 @@ impl ClusterSpec<'_> {
         self.uuid(u64::MAX)
     }
 
-    /// The first voters with the ids of their directories. They follow from the uid, so that every node gets the same list.
+    /// The initial voters with the ids of their directories. They follow from the uid, so that every node gets the same
+    /// list.
     fn initial_controllers(&self) -> String {
         let voters = self.nodes("controller").into_iter().map(|(id, name)| {
             let directory = self.uuid(u64::from(id.0.unsigned_abs()));

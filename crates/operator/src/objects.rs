@@ -77,7 +77,7 @@ pub fn has_role(pool: &Value, role: &str) -> bool {
     pool["roles"].as_array().into_iter().flatten().any(|it| it == role)
 }
 
-/// Node ids in an annotation of Strimzi, such as `[3, 7-9]`. Ids that are no numbers are ignored.
+/// Node ids in an annotation of Strimzi, such as `[3, 7-9]`. Ids that are not numbers are ignored.
 pub fn node_ids(text: &str) -> Vec<NodeId> {
     /// More ids than any pool has. The annotation comes from users.
     const IDS_MAX: usize = 10_000;

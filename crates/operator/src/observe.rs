@@ -43,7 +43,7 @@ pub struct Snapshot {
 /// Reads a cluster. `None`: there is no such `Kafka` resource. Nothing comes from a cache.
 pub async fn observe(place: &Place) -> Result<Option<Snapshot>, String> {
     let Place { client, namespace, cluster, .. } = place;
-    // The queue is read first: what follows is at least as new.
+    // The queue is read first: so everything else is at least as new.
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let map = maps.get_opt(&queue_name(cluster)).await.map_err(text)?;
     let stored = map.as_ref().and_then(|it| it.data.as_ref()?.get(QUEUE));

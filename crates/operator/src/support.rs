@@ -51,7 +51,7 @@ pub fn unsupported<'a>(
     ignore("spec.cruiseControl", &kafka["cruiseControl"], &["autoRebalance"]);
     for (index, rebalance) in automatic(kafka).enumerate() {
         let place = format!("spec.cruiseControl.autoRebalance[{index}]");
-        // The operator fills no new brokers by itself yet.
+        // The operator does not fill new brokers automatically yet.
         let known: &[&str] = if rebalance["mode"] == REMOVE_BROKERS { &["mode"] } else { &[] };
         ignore(&place, rebalance, known);
     }

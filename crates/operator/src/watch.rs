@@ -50,7 +50,7 @@ pub async fn run(client: Client, namespace: &str, images: &Images) {
     }
 }
 
-/// The clusters whose objects change. The flag tells that the object is the `Kafka` resource itself.
+/// The clusters whose objects change. The flag is true if the object is the `Kafka` resource itself.
 fn watch<K>(api: Api<K>, is_kafka: bool) -> BoxStream<'static, (String, bool)>
 where
     K: Resource + Clone + std::fmt::Debug + Send + serde::de::DeserializeOwned + 'static,

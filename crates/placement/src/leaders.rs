@@ -22,8 +22,8 @@ pub(super) fn choose(brokers: &[Broker<'_>], placed: &mut [Vec<usize>]) {
     }
 }
 
-/// Looks for a broker that leads at least two partitions less than `from`, and that can be reached by a chain of moves,
-/// each to another replica of a partition. If there is none, all reached brokers are settled: they lead as many
+/// Looks for a broker that leads at least two fewer partitions than `from`, and that can be reached by a chain of
+/// moves, each to another replica of a partition. If there is none, all reached brokers are settled: they lead as many
 /// partitions or one less, and cannot move any to the rest.
 fn hand_on(from: usize, placed: &mut [Vec<usize>], led: &mut [Vec<usize>], settled: &mut [bool]) {
     let mut reached = settled.to_vec();

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 pub use crate::generated::api::{AnyRequest, AnyResponse, ApiKey, ControllerRequest};
 
-/// A request message, and the message that answers it.
+/// A request message, and the message that responds to it.
 pub trait Request: Into<AnyRequest> {
     /// The response message of the same API.
     type Response;
@@ -65,8 +65,8 @@ impl ApiKey {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// The version of the response header: 1 from the first flexible version on, 0 before. The answer to
-    /// ApiVersions always has 0, so that a client of any age can read it.
+    /// The version of the response header: 1 from the first flexible version on, 0 before. The response to ApiVersions
+    /// always has 0, so that clients of all versions can read it.
     pub fn response_header_version(self, version: i16) -> i16 {
         i16::from(self != ApiKey::ApiVersions && self.is_flexible(version))
     }
@@ -81,7 +81,7 @@ impl ApiKey {
         self.info().broker
     }
 
-    /// Whether a broker passes this request on to the controller inside an Envelope. As Kafka 4.4.0 has it.
+    /// Whether a broker of Kafka 4.4.0 forwards this request to the controller inside an Envelope.
     pub fn is_forwardable(self) -> bool {
         matches!(
             self,
@@ -117,7 +117,7 @@ impl fmt::Display for ApiKey {
     }
 }
 
-/// What a controller advertises: API, oldest and newest version, by ascending key. As Kafka 4.4.0.
+/// What a controller advertises: API, oldest and newest version, by ascending key. The same as in Kafka 4.4.0.
 pub fn controller_listener_apis() -> &'static [(ApiKey, i16, i16)] {
     CONTROLLER_LISTENER_APIS
 }

@@ -22,7 +22,7 @@ pub const HEADER_LEN: usize = 61;
 pub const LENGTH_PREFIX_LEN: usize = 12;
 /// Largest batch Kafka's controller writes to the metadata log (observed in 4.3.0).
 pub const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
-/// Most records Kafka's controller puts into one batch (observed in 4.3.0).
+/// The maximum number of records that Kafka's controller puts into one batch (observed in 4.3.0).
 pub const MAX_BATCH_RECORDS: usize = 10_000;
 
 const MAGIC: i8 = 2;
@@ -34,7 +34,7 @@ const CRC_FROM: usize = 21;
 /// Bytes of the header that `length` counts.
 const MIN_LENGTH: i32 = (HEADER_LEN - LENGTH_PREFIX_LEN) as i32;
 
-/// Why bytes are not a readable batch, and where.
+/// Why a batch cannot be read, and where the error is.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("at byte {position}: {kind}")]
 pub struct BatchError {
@@ -50,12 +50,12 @@ pub enum BatchErrorKind {
     /// The input ends inside the batch: a torn write, or a fetch that was cut.
     #[error("the batch needs {needed} bytes and only {available} are there")]
     Truncated {
-        /// Bytes the batch claims, or the header's size where not even that is there.
+        /// The size that the batch claims, or the size of a header if the header is incomplete.
         needed: u64,
-        /// Bytes there are.
+        /// The number of bytes that are available.
         available: u64,
     },
-    /// The length field cannot be that of a batch.
+    /// The length field is not valid for a batch.
     #[error("batch length {length} is below the smallest possible, {MIN_LENGTH}")]
     BadLength {
         /// The length field.
@@ -70,10 +70,10 @@ pub enum BatchErrorKind {
     /// The header contradicts itself.
     #[error("batch header is not valid: {why}")]
     BadHeader {
-        /// What contradicts.
+        /// The contradiction.
         why: &'static str,
     },
-    /// The bytes are not those that were written.
+    /// The checksum does not match.
     #[error("checksum does not match: stored {stored:#010x}, computed {computed:#010x}")]
     BadCrc {
         /// CRC-32C in the header.
@@ -113,7 +113,7 @@ pub struct BatchHeader {
     pub crc: u32,
     /// Codec (bits 0-2), timestamp type (3), transactional (4), control (5), delete horizon (6).
     pub attributes: i16,
-    /// Offset of the last record less `base_offset`.
+    /// Offset of the last record minus `base_offset`.
     pub last_offset_delta: i32,
     /// Milliseconds since the Unix epoch of the first record.
     pub base_timestamp: i64,
@@ -130,8 +130,8 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes` and checks that it can be one. Neither the CRC nor
-    /// whether the whole batch is there is checked. The error's position is 0.
+    /// Reads the header at the start of `bytes` and checks that it is plausible. It does not check the CRC, or that the
+    /// batch is complete. The error's position is 0.
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         Self::parse_at(bytes, 0, 1)
     }
@@ -289,7 +289,7 @@ impl Batch {
         self.header.last_offset()
     }
 
-    /// True if the bytes are those that were written.
+    /// True if the checksum matches.
     pub fn is_valid_crc(&self) -> bool {
         self.check_crc().is_ok()
     }
@@ -347,7 +347,7 @@ pub fn batches(bytes: Bytes) -> Batches {
     batches_at(bytes, 0)
 }
 
-/// As [`batches`], for bytes that stand at `position` of a larger input.
+/// As [`batches`], for bytes that start at `position` of a larger input.
 pub fn batches_at(bytes: Bytes, position: u64) -> Batches {
     Batches { rest: bytes, position, records_min: 1, failed: false }
 }
@@ -525,8 +525,8 @@ impl Cursor<'_> {
     }
 }
 
-/// Length of the leading part of `bytes` that is whole batches, and the end offset of the last of
-/// them. Checks lengths only; stops at the first batch that is cut or malformed.
+/// Length of the leading part of `bytes` that consists of whole batches, and the end offset of the last of them. Checks
+/// lengths only; stops at the first batch that is cut or malformed.
 pub fn whole_batches(bytes: &[u8]) -> (usize, Option<Offset>) {
     let (mut at, mut end_offset) = (0, None);
     while let Some(Ok(header)) = bytes.get(at..).map(BatchHeader::parse) {

@@ -30,7 +30,7 @@ pub enum ControlRecord {
         leader_id: NodeId,
         /// The voters as the leader knows them.
         voters: Vec<NodeId>,
-        /// Those who voted for the leader.
+        /// The voters that voted for the leader.
         granting_voters: Vec<NodeId>,
     },
     /// The first record of every snapshot.
@@ -40,7 +40,7 @@ pub enum ControlRecord {
     },
     /// The last record of every snapshot.
     SnapshotFooter,
-    /// The finalised `kraft.version` from here on; effective when appended (KIP-853).
+    /// The finalized `kraft.version` from here on; effective when appended (KIP-853).
     KRaftVersion(i16),
     /// The voter set from here on; effective when appended (KIP-853).
     Voters(Vec<Voter>),
@@ -58,7 +58,7 @@ pub enum ControlRecord {
 pub struct Voter {
     /// Id and metadata directory.
     pub key: ReplicaKey,
-    /// Where its controller listeners are.
+    /// The addresses of its controller listeners.
     pub endpoints: Vec<VoterEndpoint>,
     /// Smallest `kraft.version` it supports.
     pub min_kraft_version: i16,
@@ -89,7 +89,7 @@ pub enum ControlError {
         /// Offset of the record.
         offset: Offset,
     },
-    /// The value is not that message.
+    /// The value cannot be decoded as the expected message.
     #[error("{name} control record at offset {offset} is not readable: {why}")]
     BadValue {
         /// Offset of the record.
@@ -109,7 +109,7 @@ pub enum ControlError {
         offset: Offset,
         /// Which message.
         name: &'static str,
-        /// The version it says it has.
+        /// The version in the record.
         version: i16,
     },
 }
@@ -180,7 +180,7 @@ impl ControlRecord {
             }
             ControlRecord::Unknown { value, .. } => Ok(value.clone()),
         };
-        // Only a text too long for the wire could fail, and none longer is ever read or configured.
+        // This fails only for a text that is too long for the wire. No such text is ever read or configured.
         value.expect("control records have no field that cannot be written")
     }
 
@@ -203,7 +203,7 @@ impl ControlRecord {
         };
         let bad = |why| ControlError::BadValue { offset, name, why };
         let version = Reader::new(value.clone()).i16().map_err(bad)?;
-        // LeaderChange is read at version 0 whatever it says, as Kafka does.
+        // LeaderChange is read at version 0 whatever version it names, as Kafka does.
         if version != VERSION && kind != TYPE_LEADER_CHANGE {
             return Err(ControlError::UnsupportedVersion { offset, name, version });
         }

@@ -205,7 +205,7 @@ impl ErrorCode {
     }
 }
 
-// Not derived: the attribute cannot stand inside the table above.
+// Not derived: the attribute cannot be placed inside the table above.
 #[allow(clippy::derivable_impls)]
 impl Default for ErrorCode {
     fn default() -> ErrorCode {

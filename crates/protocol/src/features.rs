@@ -7,7 +7,7 @@ use crate::MetadataRecord;
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// A finalized or asked-for level of the feature `metadata.version`.
+/// A finalized or requested level of the feature `metadata.version`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct MetadataVersion(i16);
 
@@ -74,7 +74,7 @@ const LEVELS: [Level; 34] = [
     MetadataVersion::supported().map(|it| it.name()).collect::<Vec<_>>().join(", ")
 )]
 pub struct UnknownMetadataVersion {
-    /// What was asked for.
+    /// The requested text.
     pub given: String,
 }
 
@@ -88,8 +88,8 @@ impl MetadataVersion {
     /// 4.4-IV2, the newest level of Kafka 4.4.0 meant for production.
     pub const LATEST_PRODUCTION: MetadataVersion = MetadataVersion(33);
 
-    /// A level that a 4.4 controller can run at: 7 to 33. Others, 4.4.0's unstable 34 among them,
-    /// give `None`: their records are not known here.
+    /// A level that a 4.4 controller can run at: 7 to 33. Returns `None` for other levels, including 4.4.0's unstable
+    /// 34, because their records are not known here.
     pub fn from_level(level: i16) -> Option<MetadataVersion> {
         Self::supported_levels().contains(&level).then_some(MetadataVersion(level))
     }
@@ -122,7 +122,7 @@ impl MetadataVersion {
         Self::supported_levels().map(MetadataVersion)
     }
 
-    /// The number that stands in a `FeatureLevelRecord`.
+    /// The number in a `FeatureLevelRecord`.
     pub const fn level(self) -> i16 {
         self.0
     }
@@ -132,12 +132,12 @@ impl MetadataVersion {
         level_name(self.0).unwrap_or("unknown")
     }
 
-    /// The release that brought the level, for example `4.3`.
+    /// The release that introduced the level, for example `4.3`.
     pub fn release(self) -> &'static str {
         LEVELS.iter().find(|it| it.level == self.0).map_or("unknown", |it| it.release)
     }
 
-    /// True if records changed at this very level.
+    /// True if records changed at exactly this level.
     pub fn did_metadata_change(self) -> bool {
         LEVELS.iter().any(|it| it.level == self.0 && it.did_metadata_change)
     }
@@ -207,7 +207,7 @@ impl fmt::Display for MetadataVersion {
     }
 }
 
-/// The name of any level Kafka ever gave out up to 4.4.0, supported here or not; for messages.
+/// The name of any level that Kafka has released up to 4.4.0, supported here or not; for messages.
 pub fn level_name(level: i16) -> Option<&'static str> {
     LEVELS.iter().find(|it| it.level == level).map(|it| it.name)
 }
@@ -232,7 +232,7 @@ pub enum Feature {
     StreamsVersion,
 }
 
-/// One feature's level needs another feature at least so high.
+/// The minimum level of another feature that a feature's level needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Dependency {
     /// The needed feature.
@@ -253,7 +253,7 @@ impl Feature {
         Feature::StreamsVersion,
     ];
 
-    /// Kafka's name of it.
+    /// The feature's name in Kafka.
     pub const fn name(self) -> &'static str {
         match self {
             Feature::MetadataVersion => "metadata.version",
@@ -315,8 +315,8 @@ impl Feature {
     }
 }
 
-/// The level that a cluster formatted at `version` gets if nothing else is asked for. For
-/// `kraft.version` this holds only where initial controllers are given; else it is 0.
+/// The level that a cluster formatted at `version` gets by default. For `kraft.version` this applies only if initial
+/// controllers are given; else it is 0.
 pub fn default_level(feature: Feature, version: MetadataVersion) -> i16 {
     if feature == Feature::MetadataVersion {
         return version.level();
@@ -341,8 +341,8 @@ pub fn advertised() -> impl Iterator<Item = (&'static str, i16, i16)> {
 
 /// The version at which `record` is written while `version` is finalized, as Java 4.4.0 does.
 ///
-/// Most records have one version. Where a record has more, the lower ones lack fields; a caller must
-/// not set a field that the finalized level lacks (encoding fails if the field matters).
+/// Most records have one version. If a record has more, the lower ones lack fields. A caller must not set a field that
+/// the finalized level lacks (encoding fails if the field matters).
 pub fn record_version(record: &MetadataRecord, version: MetadataVersion) -> i16 {
     let at_least = |level: i16| version.level() >= level;
     match record {
@@ -357,7 +357,7 @@ pub fn record_version(record: &MetadataRecord, version: MetadataVersion) -> i16 
             () if at_least(17) => 1,
             () => 0,
         },
-        // By what it carries, so that a change an old broker understands stays readable to it.
+        // The version depends on the content, so that an old broker can still read every change that it understands.
         MetadataRecord::BrokerRegistrationChange(change) => match () {
             () if change.cordoned_log_dirs.is_some() => 3,
             () if !change.log_dirs.is_empty() => 2,

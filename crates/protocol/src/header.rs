@@ -7,13 +7,13 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Why a frame is no request that can be answered in kind.
+/// Why a frame is not a request that can get a regular response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RequestError {
-    /// Not even the header can be read: the connection cannot go on.
+    /// Not even the header can be read: the connection must be closed.
     #[error("malformed request header: {0}")]
     Header(WireError),
-    /// The API key is none of Kafka's.
+    /// Kafka has no such API key.
     #[error("unknown API key {0}")]
     UnknownApi(i16),
 }
@@ -23,11 +23,11 @@ pub enum RequestError {
 pub struct RequestFrame {
     /// The API.
     pub api: ApiKey,
-    /// The version of the body; may be one that we do not know.
+    /// The version of the body; it may be unknown to this release.
     pub version: i16,
-    /// To be given back in the response.
+    /// The response repeats it.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The name that the client gives itself.
     pub client_id: Option<crate::KStr>,
     /// The body, not yet decoded.
     pub body: Bytes,
@@ -37,7 +37,7 @@ impl RequestFrame {
     /// Splits a frame (without its length prefix) into header and body.
     ///
     /// The header's version follows from the API and its version. An ApiVersions request of a version newer than
-    /// ours still has a readable header: it is to be answered with UNSUPPORTED_VERSION at version 0.
+    /// Quorate's still has a readable header. Its response is UNSUPPORTED_VERSION at version 0.
     pub fn decode(frame: Bytes) -> Result<RequestFrame, RequestError> {
         let mut peek = Reader::new(frame.clone());
         let key = peek.i16().map_err(RequestError::Header)?;
@@ -77,8 +77,8 @@ impl RequestFrame {
 /// How many tagged fields a header may have. No client sends more than a few.
 const HEADER_ELEMENTS_MAX: usize = 100;
 
-/// How many elements the arrays of a request may have together. What users ask for changes 10,000 things at most; a
-/// broker may have something to say of each of its partitions.
+/// How many elements the arrays of a request may have together. A user's request changes at most 10,000 things. A
+/// broker may report on each of its partitions.
 fn elements_max(api: ApiKey) -> usize {
     match api {
         ApiKey::AlterPartition | ApiKey::AssignReplicasToDirs => 4_000_000,
@@ -158,8 +158,8 @@ pub fn decode_response(
     Ok((correlation_id, decode_response_body(api, version, body)?))
 }
 
-/// Decodes the body of a response. One with more elements than any server sends is refused: whoever is at the other end
-/// may have sent it to fill this process's memory.
+/// Decodes the body of a response. It is refused if it has more elements than any server sends, because the peer may
+/// have sent it to fill this process's memory.
 pub fn decode_response_body(
     api: ApiKey,
     version: i16,
@@ -169,8 +169,8 @@ pub fn decode_response_body(
     AnyResponse::decode(api, version, body)
 }
 
-/// How many elements the arrays of a response may have together. Controllers say little to each other beside the bytes of
-/// the log. The others describe whole clusters to tools.
+/// How many elements the arrays of a response may have together. Responses between controllers contain little except the
+/// bytes of the log. Other responses describe whole clusters to tools.
 fn response_elements_max(api: ApiKey) -> usize {
     match api {
         ApiKey::ApiVersions

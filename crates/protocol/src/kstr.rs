@@ -6,13 +6,12 @@ use std::ops::Deref;
 
 /// A string that is a slice of the frame it came in: no copy on decoding, cheap to clone.
 ///
-/// It keeps the whole frame alive; what outlives the request should be made independent with
-/// [`KStr::detached`].
+/// It keeps the whole frame in memory. Copy a string that outlives the request with [`KStr::detached`].
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KStr(Bytes);
 
 impl KStr {
-    /// A string from program text.
+    /// A string from a literal.
     pub const fn from_static(text: &'static str) -> KStr {
         KStr(Bytes::from_static(text.as_bytes()))
     }
@@ -63,7 +62,7 @@ impl AsRef<str> for KStr {
     }
 }
 
-// Bytes of UTF-8 order as the text does, so maps keyed by `KStr` can be asked with a `&str`.
+// UTF-8 bytes sort like the text, so a map with `KStr` keys can be searched with a `&str`.
 impl Borrow<str> for KStr {
     fn borrow(&self) -> &str {
         self.as_str()
@@ -72,7 +71,7 @@ impl Borrow<str> for KStr {
 
 impl Hash for KStr {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        // As `Borrow<str>` demands; the hash of the bytes would be another.
+        // `Borrow<str>` requires the hash of the text. The bytes have another hash.
         self.as_str().hash(state);
     }
 }

@@ -3,7 +3,7 @@ use crate::messages::DefaultPrincipalData;
 use crate::wire::{Message, Reader, WireError, Writer};
 use bytes::Bytes;
 
-/// Who asks: the principal of a request, as it travels inside an Envelope.
+/// The principal of a request, in the form that an Envelope contains.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Principal {
     /// `User`, unless a plug-in says otherwise.
@@ -15,7 +15,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// `User:ANONYMOUS`, everybody on a listener without authentication.
+    /// `User:ANONYMOUS`, every client on a listener without authentication.
     pub fn anonymous() -> Principal {
         Principal {
             kind: KStr::from_static("User"),

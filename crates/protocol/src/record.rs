@@ -8,8 +8,8 @@ pub use crate::generated::record::MetadataRecord;
 const FRAME_VERSION: u32 = 1;
 
 impl MetadataRecord {
-    /// Decodes the value of a data record of the metadata log; gives the record and its version.
-    /// The value must end with the record, and the type must be known: Kafka refuses both otherwise.
+    /// Decodes the value of a data record of the metadata log; returns the record and its version. The value must end
+    /// with the record, and the type must be known: Kafka refuses both otherwise.
     pub fn decode_framed(value: Bytes) -> Result<(MetadataRecord, i16), WireError> {
         let mut r = Reader::new(value);
         let frame = r.uvarint()?;
@@ -31,7 +31,7 @@ impl MetadataRecord {
         Ok(w.into_bytes())
     }
 
-    /// Appends what [`MetadataRecord::encode_framed`] gives.
+    /// Appends what [`MetadataRecord::encode_framed`] returns.
     pub fn write_framed(&self, w: &mut Writer, version: i16) -> Result<(), WireError> {
         w.uvarint(FRAME_VERSION);
         w.uvarint(self.key());

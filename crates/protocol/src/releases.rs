@@ -4,8 +4,8 @@
 use crate::features::{Feature, MetadataVersion};
 
 impl MetadataVersion {
-    /// The level that `storage format` chooses if it is not told another: the newest that every supported broker
-    /// accepts. The oldest supported brokers are those of Kafka 3.9. Raising the level later is one command.
+    /// The level that `storage format` chooses by default: the newest that every supported broker accepts. The oldest
+    /// supported brokers are those of Kafka 3.9. Raising the level later is one command.
     pub const FORMAT_DEFAULT: MetadataVersion = MetadataVersion::IBP_3_9_IV0;
 
     /// The newest level of this release: what `--release-version` with the release alone chooses.

@@ -142,7 +142,7 @@ impl Raft {
 }
 
 impl AsFollower<'_> {
-    /// The log is empty again because the leader never had these records. That is no loss.
+    /// The log is empty again because the leader never had these records. That does not count as a loss.
     pub(crate) fn note_emptied_log(&mut self, cx: &mut Cx) {
         if self.log.end().offset == 0 && self.mark.end.offset == 0 && !self.mark.voters.is_empty() {
             *self.mark_mut() = CommittedMark::default();

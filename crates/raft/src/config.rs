@@ -45,7 +45,7 @@ pub struct Config {
     pub kraft_version_range: (u16, u16),
     /// Seeds jitter and election timeouts.
     pub seed: u64,
-    /// Seeds the passes that a leader gives its voters. Nothing that others can see may follow from it.
+    /// Seeds the passes that a leader gives its voters. No value that other nodes can see may be derived from it.
     pub secret_seed: u64,
     /// A known bug, switched on by a test.
     #[cfg(feature = "mutants")]

@@ -20,7 +20,7 @@ pub(crate) enum ElectionReason {
     NoLeader,
     /// Its last election ended without a leader.
     Again,
-    /// It has resigned itself, and nobody else leads.
+    /// It has resigned itself, and no other node leads.
     NoSuccessor,
 }
 

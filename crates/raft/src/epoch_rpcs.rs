@@ -161,10 +161,10 @@ impl AsLeader<'_> {
         let unheard_since = call.sent + self.config.fetch_timeout / 2;
         if let (Some(state), Some(id)) = (self.state_mut(), call.to.node)
             && let Some(progress) = state.voters.get_mut(&id)
-            // A voter that has fetched since then knows who leads.
+            // A voter that has fetched since then knows the leader.
             && progress.begin_epoch_at <= unheard_since
         {
-            // The pause after the failure decides.
+            // The pause after the failure decides when the next call is sent.
             progress.begin_epoch_at = progress.begin_epoch_at.min(now);
         }
     }
@@ -299,7 +299,7 @@ impl Raft {
         if let Some(error) = self.validate_leader(cx, leader, epoch) {
             return Some(error);
         }
-        // The sender may be anybody, so the addresses in the request do not count.
+        // Any process may be the sender, so the addresses in the request do not count.
         self.maybe_transition(cx, epoch, Some(leader), Vec::new());
         let successors: Vec<NodeId> = if partition.preferred_candidates.is_empty() {
             partition.preferred_successors.iter().copied().map(NodeId).collect()

@@ -24,7 +24,7 @@ const OVERDUE: Duration = Duration::from_millis(800);
 /// If a fetch has no response after this time, a voter supports another voter's pre-vote. It is shorter than `OVERDUE`,
 /// because the voters did not send their fetches at the same moment.
 const LATE: Duration = Duration::from_millis(650);
-/// The longest steps of a leader change each partition of a broker, and this is the time for one of them.
+/// The time to change one partition. The longest steps of a leader change each partition of a broker.
 const STEP_PER_PARTITION: Duration = Duration::from_micros(4);
 
 impl AsUnattached<'_> {
@@ -167,8 +167,8 @@ impl Raft {
         Some((fetch.silent_since + self.patience(OVERDUE) + turn).max(self.no_suspicion_until))
     }
 
-    /// How long a fetch may take. In a large cluster, the leader can be busy for a second with one failed broker. Its successor would
-    /// have to begin again, and nobody would ever finish.
+    /// How long a fetch may take. In a large cluster, the leader can be busy for a second with one failed broker. Its successor
+    /// would have to begin again, and no leader would ever finish.
     fn patience(&self, usual: Duration) -> Duration {
         let partitions = u32::try_from(self.partition_count).unwrap_or(u32::MAX);
         let longest = self.config.fetch_timeout * 3 / 4;
@@ -364,14 +364,15 @@ impl AsFollower<'_> {
             Err(why) => {
                 self.handle_bad_response(cx, call, &why);
                 self.leave_refused_leader(cx);
-                // Its disk may have been replaced. It shows that it has the same log before anything else is taken from it.
+                // Its disk may have been replaced. It must show that it has the same log before this replica accepts
+                // anything else from it.
                 self.was_out_of_reach(call.to.node);
             }
         }
     }
 
-    /// The node that this replica takes for the leader names another one for the same epoch. So this replica was told wrong, for
-    /// example by a hostile process, and would tell brokers the wrong leader for the rest of the epoch.
+    /// The supposed leader names another leader for the same epoch. So this replica has wrong information, for example from a
+    /// hostile process. It would report the wrong leader to brokers for the rest of the epoch.
     fn leave_if_not_leader(
         &mut self,
         cx: &mut Cx,

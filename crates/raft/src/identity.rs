@@ -57,7 +57,7 @@ impl AsLeader<'_> {
             return true;
         };
         if self.passes.is_pass_of(key.id, pass) {
-            // Only the process at the voter's address has it.
+            // Only the process at the voter's address has the pass.
             self.confirm_directory(cx, key.id, directory);
         }
         self.proven.get(&key.id) == Some(&directory)

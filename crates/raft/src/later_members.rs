@@ -13,7 +13,7 @@ use quorate_base::{Epoch, NodeId, Time, Uuid};
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use std::time::Duration;
 
-/// However often it is called, it asks at most once in this time.
+/// The minimum time between two queries, however often this replica is called.
 const ASK_AT_MOST: Duration = Duration::from_secs(1);
 
 /// What the only voter knows about voters that its log lacks.
@@ -28,7 +28,7 @@ pub(crate) struct LaterMembers {
 }
 
 impl Raft {
-    /// Whether a request comes from a node that this log does not know. It may be a later member, or anybody.
+    /// Whether a request comes from a node that this log does not know. It may be a later member, or any other process.
     pub(crate) fn is_of_stranger(&self, sender: NodeId, epoch: Epoch, directory: Uuid) -> bool {
         let is_member = self.is_named(directory) && self.has_known_directory(sender);
         self.is_of_other_quorum(sender, epoch) && !is_member
@@ -60,7 +60,8 @@ impl Raft {
         }
     }
 
-    /// Whether a later member may have called recently, so that also controllers without a leader are asked for their voters.
+    /// Whether a later member may have called recently, in which case controllers without a leader are asked for their voters
+    /// too.
     pub(crate) fn may_have_later_members(&self, now: Time) -> bool {
         let patience = self.config.request_timeout * 2;
         self.lone_voter.later_members.called.is_some_and(|at| now < at + patience)

@@ -24,7 +24,6 @@ use std::time::Duration;
 /// How often the log repeats that a voter has lost acknowledged records.
 const REPORT_AGAIN: Duration = Duration::from_secs(60);
 
-/// The state of a leader.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaderState {
     pub epoch: Epoch,
@@ -36,7 +35,7 @@ pub(crate) struct LeaderState {
     /// The other voters by id, and all other replicas that fetch.
     pub voters: BTreeMap<NodeId, Progress>,
     pub observers: Observers,
-    /// Voters that have fetched since the last time that a majority had.
+    /// Voters that have fetched since a majority last fetched.
     pub fetched: BTreeSet<NodeId>,
     /// When to resign unless a majority has fetched.
     pub check_quorum_at: Time,
@@ -70,7 +69,7 @@ pub(crate) struct Progress {
     pub claims: BTreeMap<Uuid, Claim>,
     pub proving: Option<Uuid>,
     pub copies: Copies,
-    /// A new address that this voter reports, and where a controller responded.
+    /// A new address that this voter reports, at which a controller has responded.
     pub responds_at: Option<crate::PeerAddress>,
 }
 
@@ -544,7 +543,6 @@ impl AsLeader<'_> {
         voters.iter().map(|p| p.key).collect()
     }
 
-    /// Resigns and names successors.
     pub(crate) fn resign_to_successors(&mut self, cx: &mut Cx, to: Option<NodeId>) {
         let successors = self.successors(to);
         if !successors.is_empty() {

@@ -97,7 +97,7 @@ impl Raft {
         }
     }
 
-    /// A peer names a leader with this node's id. After a restart that is old news, but not for long.
+    /// A peer names a leader with this node's id. Shortly after a restart, that is just outdated information.
     pub(crate) fn note_leading_namesake(&mut self, cx: &Cx, endpoints: &[Endpoint]) {
         let is_own = |it: &Endpoint| {
             self.config.listeners.iter().any(|own| (&own.host, own.port) == (&it.host, it.port))
@@ -237,7 +237,7 @@ impl Raft {
     }
 
     /// The leader names an address that this node's voter list gives to another voter. While the leader works, nothing else shows
-    /// the mistake. Without it, this node cannot help to elect the next one.
+    /// the mistake. Without the leader, this node cannot help to elect the next one.
     pub(crate) fn report_swapped_address(&mut self, cx: &mut Cx, leader: NodeId) {
         let listener = &self.config.default_listener;
         let told = self.leader_endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(listener));

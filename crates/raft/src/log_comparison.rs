@@ -46,8 +46,8 @@ enum Comparison {
     /// Compare this batch with the leader's.
     Batch(BatchId),
     /// A snapshot has replaced the batch to compare. So the leader must be a voter that this replica knows, or must
-    /// know this replica as a voter. Directory ids are random, so another quorum cannot name them. Or the leader has to
-    /// say first when its quorum was last recovered.
+    /// know this replica as a voter. Directory ids are random, so another quorum cannot name them. This step is also
+    /// used if the leader first has to report when its quorum was last recovered.
     Identity,
 }
 
@@ -283,7 +283,7 @@ impl AsFollower<'_> {
         if snapshot.epoch >= 0 || snapshot.end_offset >= 0 {
             // The leader has deleted that part of its log.
             let at = OffsetAndEpoch { offset: snapshot.end_offset, epoch: snapshot.epoch };
-            // A voter may have acknowledged what it has, whether it knows that or not.
+            // A voter may have acknowledged its records, even if it does not know that.
             let is_backup =
                 self.is_voter() && self.has_records_to_lose() && self.was_restored_since(at);
             if is_backup || self.holds_committed_records() && self.was_recovered_without_this(at) {
@@ -355,7 +355,8 @@ impl AsFollower<'_> {
     }
 
     /// Whether a leader's quorum was recovered, or restored from a backup, since this log ended. `theirs` is the end of the
-    /// leader's log or of its snapshot. Then nothing shows whether it kept all that is committed here.
+    /// leader's log or of its snapshot. After a recovery, nothing shows whether the quorum kept all records that are
+    /// committed here.
     fn was_recovered_without_this(&self, theirs: OffsetAndEpoch) -> bool {
         self.recovery_since_log_end().is_some() || self.was_restored_since(theirs)
     }
@@ -396,7 +397,7 @@ impl AsFollower<'_> {
         }
         self.note_leaders_recovery(Some(partition));
         if self.next_comparison() != Comparison::Identity {
-            // Nothing else was in question: the logs themselves can be compared.
+            // Nothing else had to be checked: the logs themselves can be compared.
             return self.peers_mut().succeeded(&call.to);
         }
         let voters = &partition.current_voters;
@@ -412,8 +413,8 @@ impl AsFollower<'_> {
         let has_lost_records = self.refused_in_epoch.as_ref() == Some(&(call.to.clone(), epoch))
             || self.mark.refused_epoch.is_some() && match_quorum == QuorumMatch::Same;
         if has_lost_records && self.holds_committed_records() {
-            // What a leader lacks, it lacks in the whole epoch, and so do the next leaders of its quorum, also once a snapshot
-            // hides it.
+            // If a leader lacks records, it lacks them for its whole epoch. The next leaders of its quorum lack them too, even
+            // after a snapshot hides that.
             let why = format!(
                 "its quorum's log was compared before and is not a copy of this node's log, and a snapshot has replaced those records since. \
                  Records up to {} are committed here. This node keeps its log and does not follow. {AFTER_RECOVERY}",
@@ -435,7 +436,7 @@ impl AsFollower<'_> {
         // name a directory that is known to be committed.
         let may_have_acknowledged = self.is_voter() && (is_offered || self.kraft_version() == 0);
         let may_give_up = !(self.holds_committed_records() || may_have_acknowledged);
-        // A voter that was restored alone passes for the one whose disk was lost: ids do not tell them apart.
+        // A voter that was restored alone looks like the one whose disk was lost, because their ids are the same.
         let end = OffsetAndEpoch { offset: leader_end.unwrap_or(0), epoch };
         let was_recovered = match match_quorum {
             QuorumMatch::Same => self.was_restored_since(end),
@@ -475,7 +476,7 @@ impl AsFollower<'_> {
         self.peers_mut().succeeded(&call.to);
         let deadline = cx.now.time + self.config.fetch_timeout;
         let start = self.log.start();
-        // Node ids alone do not show that this is the log of which an observer has the beginning.
+        // Node ids alone do not show that the observer's log is the beginning of the leader's log.
         let begins_again =
             match_quorum != QuorumMatch::Same && may_give_up && !mutated!(self, ContinuesOtherLog);
         if let Some(state) = self.state_mut() {

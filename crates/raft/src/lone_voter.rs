@@ -219,18 +219,18 @@ impl Raft {
             return;
         }
         let leads = other.error_code == 0 && other.leader_id >= 0;
-        // Before it leads, this node also gives way to voters that a recovery gave up but that work all the same.
+        // Before it leads, this node also yields to voters that a recovery removed, but that are still working.
         let works = other.high_watermark > 0 && other.current_voters.len() > 1;
         let not_needed = works && self.is_about_to_lead_alone();
-        // A log with topics is given up only for the quorum that it came from. The other quorum may be the mistake: new
-        // voters were formatted with this cluster id, or a backup was restored while this node was down.
+        // This node gives up a log with topics only for the quorum that the log came from. The other quorum may be the
+        // mistake: new voters were formatted with this cluster id, or a backup was restored while this node was down.
         let is_mistake = !self.has_topics || self.match_quorum(other) == QuorumMatch::Same;
         // A node that leads without the only voter leads another quorum, even if both were once voters of the same
         // quorum.
         if !leads || other.leader_id == self.config.node_id.0 || !self.is_only_voter() {
             return;
         }
-        // Old voters that a recovery gave up may be running again. By then the brokers follow the recovered node.
+        // Old voters that a recovery removed may be running again. By then the brokers follow the recovered node.
         let given_up = self.was_recovered_since(other.leader_epoch);
         let (leader, epoch) = (other.leader_id, other.leader_epoch);
         let (host, port) = (&call.to.host, call.to.port);
@@ -260,7 +260,7 @@ impl Raft {
         self.warn_of_other_quorum(cx, NodeId(leader), message);
     }
 
-    /// The younger quorum gives way. Its log is shorter, because each quorum writes at least two records per second.
+    /// The younger quorum yields. Its log is shorter, because each quorum writes at least two records per second.
     fn yields_to(&self, other: &PartitionData) -> bool {
         let local = self.committed_floor();
         other.high_watermark > local

@@ -43,7 +43,7 @@ pub enum Mutant {
     IgnoresOtherQuorum,
     /// A replica does not remember that its quorum has lost records that it has.
     ForgetsLostRecords,
-    /// A voter believes any epoch that somebody names.
+    /// A voter accepts any epoch that a peer names.
     BelievesAnyEpoch,
     /// A static voter list that differs by one voter from the list in effect decides alone.
     SimilarListDecidesAlone,

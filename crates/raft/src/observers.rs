@@ -11,7 +11,7 @@ use std::time::Duration;
 /// An observer that has not fetched for this long is removed (as in Kafka).
 const SESSION: Duration = Duration::from_secs(300);
 
-/// The most observers in memory.
+/// The maximum number of observers in memory.
 const OBSERVERS_MAX: usize = 10_000;
 
 /// The progress of each observer, also by the time of its last fetch: every event looks for those that are gone.

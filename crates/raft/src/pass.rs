@@ -143,7 +143,7 @@ impl Passes {
         is_shown
     }
 
-    /// BeginQuorumEpoch did not reach the voter. Nobody fetches for it without its pass until it responds again.
+    /// BeginQuorumEpoch did not reach the voter. Until it responds again, fetches count for it only with its pass.
     pub fn not_delivered(&mut self, voter: NodeId, is_unsupported: bool) {
         if let Some(issued) = self.issued.get_mut(&voter) {
             issued.is_shown = None;

@@ -88,7 +88,7 @@ pub(crate) struct Peers {
     next_rpc: u64,
     outstanding: BTreeMap<RpcId, Outstanding>,
     peers: BTreeMap<PeerAddress, Peer>,
-    /// How many calls to a node have failed, whatever succeeded in between.
+    /// How many calls to a node have failed, even if others succeeded in between.
     failures_by_node: BTreeMap<NodeId, u32>,
     /// Addresses where the last request got no response of any kind.
     silent: BTreeSet<PeerAddress>,
@@ -127,7 +127,7 @@ impl Peers {
             self.silent.remove(to);
         } else {
             if self.silent.len() >= MAX_COMPLAINTS {
-                // Others name any addresses. Those that are still in use are called again soon.
+                // Peers can name any number of addresses. Those that are still in use are called again soon.
                 self.silent.clear();
             }
             self.silent.insert(to.clone());

@@ -205,7 +205,7 @@ impl Raft {
         // Everything below a snapshot's end is committed.
         raft.high_watermark = raft.log.latest_snapshot().map(|id| id.offset);
         if !raft.lost_committed_records() {
-            // A list that was put back is in the log twice, and the one between does not count any more.
+            // A list that was restored is in the log twice. The list between the two does not count any more.
             raft.static_lists.committed(raft.mark.held());
         }
         let mut cx = Cx { now, actions };
@@ -426,7 +426,7 @@ impl Raft {
         matches!(self.role, RoleState::Leader(_))
     }
 
-    /// Whether this very replica (id and directory) is in the voter set.
+    /// Whether exactly this replica (id and directory) is in the voter set.
     pub fn is_voter(&self) -> bool {
         self.config.is_controller && self.history.last().0.contains(self.config.local_key())
     }

@@ -21,7 +21,7 @@ use quorate_protocol::messages::describe_quorum_response::PartitionData;
 pub(crate) const LAST_RECOVERY: u32 = 20_481;
 
 impl Raft {
-    /// This log was not recovered in a later epoch.
+    /// This log was not recovered in any epoch after this one.
     pub(crate) fn last_recovery(&self) -> Epoch {
         self.mark.last_recovery.unwrap_or(0)
     }
@@ -35,7 +35,7 @@ impl Raft {
         }
     }
 
-    /// Whether the leader has to say first when its log was last recovered.
+    /// Whether the leader first has to report when its log was last recovered.
     pub(crate) fn has_to_ask_for_recovery(&self) -> bool {
         let RoleState::Follower(state) = &self.role else { return false };
         state.last_recovery.is_none()

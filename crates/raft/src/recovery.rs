@@ -138,7 +138,7 @@ impl Raft {
     }
 
     /// The vote of a replica that is recovering or knows no voters; `None` if the usual rules apply. A pre-vote between
-    /// empty logs commits nobody to anything. It is how the voters of a new quorum find out that all of them are new.
+    /// empty logs binds no voter. It is how the voters of a new quorum find out that all of them are new.
     pub(crate) fn vote_while_recovering(&self, remote: OffsetAndEpoch, pre: bool) -> Option<bool> {
         let empty = self.log.end() == NOTHING;
         if let Some(recovery) = &self.recovery {

@@ -10,7 +10,7 @@ use crate::raft::Cx;
 use quorate_base::{NodeId, Time};
 use std::time::Duration;
 
-/// What an EndQuorumEpoch request says.
+/// The content of an EndQuorumEpoch request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Resignation {
     received: Time,
@@ -23,14 +23,14 @@ pub(crate) struct Resignation {
 /// What a follower knows about the end of its leader's term.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct TermEnd {
-    /// Somebody has said that the leader resigned.
+    /// A request has claimed that the leader resigned.
     said: Option<Resignation>,
     /// The leader has refused the last request, did not respond, or has shown that it resigned.
     refused: bool,
 }
 
 impl AsFollower<'_> {
-    /// Somebody says that the leader of this epoch has resigned, and names its successors, best first.
+    /// A request claims that the leader of this epoch has resigned, and names its successors, best first.
     pub(crate) fn note_resignation(&mut self, cx: &mut Cx, leader: NodeId, successors: &[NodeId]) {
         let me = self.config.node_id;
         let place = successors.iter().position(|id| *id == me);
@@ -59,8 +59,8 @@ impl AsFollower<'_> {
         }
     }
 
-    /// The leader has responded to a fetch that was sent at this time. What others said before that is wrong. The response to an
-    /// earlier fetch may be older than the resignation.
+    /// The leader has responded to a fetch that was sent at this time. Earlier claims that it has resigned are wrong. The
+    /// response to an earlier fetch may be older than the resignation.
     pub(crate) fn leader_leads(&mut self, fetch_sent: Time) {
         if let Some(state) = self.state_mut() {
             let end = &mut state.term_end;

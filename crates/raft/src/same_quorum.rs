@@ -96,8 +96,8 @@ impl Raft {
         self.known_directories.0.contains_key(&id)
     }
 
-    /// Whether the leader's quorum can have come out of the one that this replica knows: the leader names this replica, or half
-    /// of the voters that it knows, as present or former voters. One known directory is not enough. Somebody may have formatted
+    /// Whether the leader's quorum can descend from the one that this replica knows: the leader names this replica, or half of
+    /// the voters that it knows, as present or former voters. One known directory is not enough. An operator may have formatted
     /// it again with its old id.
     pub(crate) fn keeps_known_voters(&self, described: &PartitionData) -> bool {
         let (known, me) = (self.history.at(self.committed_floor()), self.config.local_key());
@@ -116,8 +116,8 @@ impl Raft {
         was_recovered || named.contains(&me.id) || named.len() * 2 >= known.len()
     }
 
-    /// The same as a list, for the file. Voters that are removed later stay in it: they may not have heard of their removal, and call
-    /// this replica as its voters.
+    /// The known voters as a list, for the file. Voters that are removed later stay in it: they may not have heard of their
+    /// removal, and call this replica as its voters.
     pub(crate) fn known_voter_keys(&mut self) -> Vec<ReplicaKey> {
         self.known_directories = self.known_voters();
         self.known_directories.keys().collect()
@@ -149,7 +149,7 @@ impl Raft {
     }
 
     /// The response of a replica that does not lead. It also names its voters to a controller that asks for their directories:
-    /// that one may have an old log and be one of them (`later_members.rs`).
+    /// that controller may have an old log and be one of them (`later_members.rs`).
     pub(crate) fn add_known_voters(
         &self,
         request: &DescribeQuorumRequest,

@@ -10,7 +10,7 @@ use std::time::Duration;
 const EXTRA_MAX: Duration = Duration::from_secs(30);
 /// A voter saves twice before it responds. The third time is a margin.
 const SAVES_PER_RESPONSE: u32 = 3;
-/// So many elections may fail for other reasons, such as split votes.
+/// This many elections may fail for other reasons, such as split votes.
 const USUAL_ELECTIONS: u32 = 2;
 
 /// What this replica knows about the speed of the voters' disks.

@@ -71,7 +71,7 @@ impl Raft {
     fn enter(&mut self, cx: &mut Cx, next: RoleState) {
         let old = std::mem::replace(&mut self.role, next);
         if self.compared.is_some_and(|(leader, _)| self.peers.waits_for(leader)) {
-            // Whether the leader is still there is not known, and its failure would not be heard any more.
+            // It is not known whether the leader still runs, and this replica would no longer notice its failure.
             self.compared = None;
         }
         self.peers.reset();
@@ -444,15 +444,14 @@ impl Raft {
         Some(PeerAddress { node: Some(leader), host: endpoint.host.clone(), port: endpoint.port })
     }
 
-    /// Whether an address in a request may be called. The sender can name any address, and would then write this replica's log.
-    /// So only known addresses count while any known controller responds: the others find out together who leads. A leader
-    /// that has moved loses its majority, and reports its new address as a follower.
+    /// Whether an address in a request may be called. The sender can name any address, and the process there could then write
+    /// this replica's log. So only known addresses count while any known controller responds: the others find out together who
+    /// leads. A leader that has moved loses its majority, and reports its new address as a follower.
     pub(crate) fn may_call(&self, endpoints: &[Endpoint]) -> bool {
         endpoints.iter().any(|it| self.is_known_address(&it.host, it.port))
             || self.discovery_addresses().iter().all(|at| self.peers.is_silent(at))
     }
 
-    /// The address of a voter.
     pub(crate) fn voter_address(&self, id: NodeId) -> Option<PeerAddress> {
         let endpoint = self.voters().get(id)?.endpoint(&self.config.default_listener)?;
         Some(PeerAddress { node: Some(id), host: endpoint.host.clone(), port: endpoint.port })

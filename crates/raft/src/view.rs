@@ -12,7 +12,7 @@ use std::time::Duration;
 pub struct QuorumView {
     /// The role of this replica.
     pub role: Role,
-    /// Whether this very replica is in the voter set.
+    /// Whether exactly this replica is in the voter set.
     pub is_voter: bool,
     /// Why this replica does not vote although the quorum counts it as a voter.
     pub missing_vote: Option<MissingVote>,

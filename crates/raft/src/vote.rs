@@ -180,8 +180,8 @@ impl Raft {
         })
     }
 
-    /// Whether a request names this replica's directory. Members of its quorum know it, and so does anybody who may describe
-    /// the quorum.
+    /// Whether a request names this replica's directory. Members of its quorum know it, and so does any client that may
+    /// describe the quorum.
     pub(crate) fn is_named(&self, directory: Uuid) -> bool {
         directory == self.config.directory_id
     }

@@ -29,7 +29,7 @@ const FETCHES_OF_LIVING: u32 = 2;
 /// No change waits longer than this, whatever the request allows.
 const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The most listeners that a voter may have.
+/// The maximum number of listeners that a voter may have.
 const LISTENERS_MAX: usize = 16;
 /// The longest host name in DNS. Listener names have the same limit.
 const NAME_BYTES_MAX: usize = 255;
@@ -43,7 +43,7 @@ pub(crate) struct VoterChange {
     stage: Stage,
     ack_when_committed: bool,
     requested_at: Time,
-    /// How often each voter of the new set has fetched since.
+    /// How many times each voter of the new set has fetched since the request.
     fetches: BTreeMap<ReplicaKey, u32>,
     pub deadline: Time,
 }
@@ -260,7 +260,7 @@ impl AsLeader<'_> {
         }
     }
 
-    /// The voters of that set that have not shown since the request that they work.
+    /// The voters of that set that have not shown any activity since the request.
     fn silent_voters(
         &self,
         state: &LeaderState,

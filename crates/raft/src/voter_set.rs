@@ -163,7 +163,8 @@ impl VoterHistory {
         self.sets.range(..end).next_back().map_or(&self.static_voters, |(_, set)| set)
     }
 
-    /// The voters of all sets in the records below `end`, the oldest set first. A voter of several sets occurs as often.
+    /// The voters of all sets in the records below `end`, the oldest set first. A voter occurs once for each set that
+    /// contains it.
     pub fn until(&self, end: Offset) -> impl Iterator<Item = &Voter> {
         self.sets.range(..end).flat_map(|(_, set)| set.iter())
     }

@@ -114,8 +114,8 @@ impl AsLeader<'_> {
     }
 
     /// Whether a controller responds at the address that a voter reports. A new address is called first, and the voter
-    /// reports it again a little later. With a wrong one in the voter set, nobody would find the voter after the next restart
-    /// of the leader.
+    /// reports it again a little later. With a wrong one in the voter set, no node would find the voter after the next
+    /// restart of the leader.
     fn responds_at(&mut self, cx: &mut Cx, id: NodeId, address: &PeerAddress) -> bool {
         if self.voter_address(id).as_ref() == Some(address) {
             return true;

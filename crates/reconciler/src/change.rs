@@ -23,7 +23,7 @@ pub enum Change {
     RemoveCommand(String, Command),
     /// Send a request to the balancer.
     Request(BalancerRequest),
-    /// Let a broker get no new replicas, or let it get them again.
+    /// Cordon a broker, so that it gets no new replicas, or remove the cordon.
     Cordon {
         /// The broker.
         broker: NodeId,

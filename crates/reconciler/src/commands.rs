@@ -5,8 +5,8 @@ use crate::observed::{Command, KafkaRebalance, Observed};
 use crate::queue::{AfterStop, Outcome, Phase, QueuedRebalance};
 use crate::status::is_valid;
 
-/// Takes the command of a resource into the queue. Until its annotation is removed, the same word has no further effect. Nothing is
-/// requested from the balancer meanwhile, so a user who repeats the word wants the same.
+/// Adds the command of a resource to the queue. Until its annotation is removed, the same command has no further effect. No
+/// request goes to the balancer meanwhile, so a repeated command means the same as the first one.
 pub(crate) fn take(
     seen: &Observed,
     entry: &mut QueuedRebalance,

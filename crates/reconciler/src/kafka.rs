@@ -22,9 +22,10 @@ pub struct KafkaStatus {
 /// Fields of the resources that this operator does not support.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct UnsupportedFields {
-    /// Without them, the cluster would be less secure than its resources say. Nothing is created.
+    /// Fields without which the cluster would be less secure than its resources say. If there are any, nothing is
+    /// created.
     pub required: Vec<String>,
-    /// They have no effect.
+    /// Fields that have no effect.
     pub ignored: Vec<String>,
 }
 

@@ -86,11 +86,11 @@ pub struct KafkaRebalance {
 pub enum Command {
     /// Execute the proposal.
     Approve,
-    /// End what is going on.
+    /// Stop the current work.
     Stop,
     /// Make a new proposal.
     Refresh,
-    /// A word that is no command.
+    /// A word that is not a command.
     Unknown(String),
 }
 

@@ -7,7 +7,7 @@ use crate::queue::{Phase, QueuedRebalance};
 use crate::{auto_drain, kafka, pools, rebalances, removal, status};
 use quorate_base::Now;
 
-/// The next changes. An empty plan means that the operator waits for somebody else.
+/// The next changes. An empty plan means that the operator waits for a user or another component.
 pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
     if !seen.unsupported.required.is_empty() {
         let status = kafka::status(seen);
@@ -85,8 +85,8 @@ fn request(seen: &Observed, entry: &QueuedRebalance) -> Option<BalancerRequest> 
     };
     match &entry.phase {
         Phase::Proposing(None) if !seen.queue.is_deleting() => plan(false),
-        // Also before a stop: a request that was lost may still arrive, and must not start anything after the stop. The balancer
-        // starts a proposal only once.
+        // This is also requested before a stop, because a lost request may still arrive, and must not start anything after the
+        // stop. The balancer starts a proposal only once.
         Phase::Running(None) | Phase::Stopping(None, _) => plan(true),
         Phase::Stopping(Some(task), _) if tasks.get(task) == Some(&TaskStatus::Active) => {
             Some(BalancerRequest::Stop(task.clone()))

@@ -15,7 +15,7 @@ pub(crate) fn statuses(seen: &Observed) -> BTreeMap<&str, PoolStatus> {
     // Also the nodes of a pool that was deleted.
     used.extend(&seen.pods);
     used.extend(seen.brokers.iter().flat_map(|it| it.keys()));
-    // An id that is being removed is not free before nothing is left of its broker.
+    // An id that is being removed is free only when nothing is left of its broker.
     used.extend(seen.queue.removal.iter().flat_map(|it| &it.brokers));
     let status = |(name, pool)| (String::as_str(name), status(seen, pool, &mut used));
     seen.pools.iter().map(status).collect()
@@ -87,7 +87,7 @@ fn blocked(seen: &Observed, pool: &NodePool, removed: &BTreeSet<NodeId>) -> Vec<
 
 /// The nodes without a pod that must have one.
 pub(crate) fn missing_pods(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
-    // The first controllers have a list of all of them.
+    // The initial controllers need the ids of all controllers.
     let all_have_ids = seen
         .pools
         .values()

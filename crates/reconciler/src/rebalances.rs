@@ -8,7 +8,6 @@ use crate::removal;
 use crate::status::{Reason, RebalanceState};
 
 impl QueuedRebalance {
-    /// Begins a phase.
     pub(crate) fn enter(&mut self, phase: Phase, now_ms: i64) {
         if self.phase != phase {
             self.phase = phase;
@@ -16,7 +15,7 @@ impl QueuedRebalance {
         }
     }
 
-    /// Begins again with the spec as it is now. What runs is stopped first.
+    /// Begins again with the current spec. A running execution is stopped first.
     pub(crate) fn refresh(&mut self, resource: &KafkaRebalance, now_ms: i64) {
         match &self.phase {
             Phase::Running(task) | Phase::Stopping(task, _) => {
@@ -52,7 +51,7 @@ impl QueuedRebalance {
 const UNKNOWN_TASK: &str = "The balancer does not know the task of this rebalance. The annotation \
                             strimzi.io/rebalance=refresh starts again.";
 
-/// Takes in what users and the balancer did.
+/// Applies the actions of users and of the balancer.
 pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
     for (uid, resource) in &seen.rebalances {
         if queue.rebalances.iter().all(|it| it.uid != *uid) {
@@ -101,7 +100,7 @@ fn adopt(
     let Some(status) = &resource.status else { return Some(entry) };
     let phase = match (status.state, &status.task) {
         (RebalanceState::Rebalancing, Some(task)) => Phase::Running(Some(task.clone())),
-        // Nobody knows whether an execution was approved, so none is requested.
+        // It is not known whether an execution was approved, so none is requested.
         (RebalanceState::Rebalancing, None) => {
             entry.phase = Phase::Running(None);
             end_unsuccessful(seen, &mut entry, Reason::BalancerChanged, UNKNOWN_TASK, now_ms);

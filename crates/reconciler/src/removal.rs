@@ -32,7 +32,7 @@ fn unwanted(seen: &Observed) -> BTreeSet<NodeId> {
     seen.pools.values().filter(|it| !it.has_controllers).flat_map(of_pool).collect()
 }
 
-/// Takes the specs of the pools and the state of the brokers into the queue.
+/// Updates the queue from the specs of the pools and the state of the brokers.
 pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
     let mut unwanted = unwanted(seen);
     match &queue.removal {
@@ -44,7 +44,7 @@ pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
                 && seen.brokers.is_some()
                 && !mutated!(seen, LooksOnce)
             {
-                // Somebody placed replicas there meanwhile.
+                // Replicas were placed there in the meantime.
                 let (brokers, phase) = (removal.brokers.clone(), RemovalPhase::Emptying);
                 queue.removal = Some(Removal { brokers, phase });
             }

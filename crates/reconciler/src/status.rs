@@ -24,14 +24,14 @@ pub enum RebalanceState {
     Ready,
 }
 
-/// Why a condition is as it is. Names in Kubernetes' form.
+/// The reason of a condition. The names follow Kubernetes' conventions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Reason {
     /// The balancer makes a plan.
     ComputingProposal,
     /// The balancer does not know the loads yet.
     WaitingForMetrics,
-    /// Other work is first.
+    /// Other work comes first.
     QueuedBehind,
     /// A user has to approve the proposal.
     AwaitingApproval,
@@ -53,7 +53,7 @@ pub enum Reason {
     BalancerChanged,
     /// The balancer does not respond.
     BalancerUnavailable,
-    /// The annotation is no command, or not in this state.
+    /// The annotation is not a command, or the command is not valid in this state.
     InvalidAnnotation,
     /// Brokers do not exist or respond yet.
     WaitingForBroker,

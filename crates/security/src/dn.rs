@@ -28,8 +28,8 @@ pub fn not_after_seconds(certificate_der: &[u8]) -> Option<i64> {
     Some(certificate.validity().not_after.timestamp())
 }
 
-/// When a chain expires, in seconds since the Unix epoch: with its first certificate that does, or with its trusted
-/// authority. Of authorities with the same name, the renewed one counts.
+/// When a chain expires, in seconds since the Unix epoch: the earliest expiry of its certificates and its trusted
+/// authority. Among authorities with the same name, the renewed one counts.
 pub fn chain_expires_seconds<C: AsRef<[u8]>>(chain: &[C], trusted: &[C]) -> Option<i64> {
     let (_, top) = X509Certificate::from_der(chain.last()?.as_ref()).ok()?;
     let issuer = Some(rfc2253(top.issuer()));

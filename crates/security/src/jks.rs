@@ -30,7 +30,6 @@ pub(crate) enum JksError {
     KeyPassword,
 }
 
-/// An entry of a store.
 pub(crate) enum Entry {
     /// An encrypted key, and its certificate chain, the leaf first.
     Key { wrapped: Vec<u8>, chain: Vec<Vec<u8>> },

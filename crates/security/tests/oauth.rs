@@ -56,7 +56,6 @@ impl Issuer {
         self.address.lock().unwrap().clone()
     }
 
-    /// Number of requests.
     fn count(&self) -> usize {
         self.count.load(Ordering::SeqCst)
     }

@@ -26,7 +26,7 @@ const CHECK: Duration = Duration::from_millis(250);
 const START_INTERVAL: Duration = Duration::from_secs(5);
 /// How long one of Kafka's controllers must have led before this follower runs a balancer.
 const KAFKA_LEADS_FOR: Duration = Duration::from_secs(10);
-/// How long a balancer may respond to its clients after SIGTERM.
+/// After SIGTERM, a balancer has this long to send its last responses.
 const LAST_RESPONSES: Duration = Duration::from_secs(10);
 /// The balancer finds all brokers if one of these responds.
 const SERVERS_MAX: usize = 20;
@@ -58,7 +58,8 @@ pub fn broker_access(image: &Image, listener: Option<&str>) -> Result<BrokerAcce
         }
     };
     let is_meant = |it: &&Listener| it.name.as_str().eq_ignore_ascii_case(name);
-    // Each broker chooses what it registers. None can have the password sent without encryption, not even the last one that runs.
+    // Each broker chooses what it registers. No broker may cause the password to be sent without encryption, not even the last
+    // one that runs.
     let listeners = image.cluster.brokers().flat_map(|it| &it.listeners).filter(is_meant);
     let protocols = listeners.filter_map(|it| Protocol::numbered(it.security_protocol));
     let Some(protocol) = protocols.max_by_key(|it| (it.is_tls(), it.is_sasl())) else {
@@ -85,7 +86,7 @@ pub enum Leading {
     Here,
     /// One of Kafka's controllers.
     Kafka,
-    /// Another Quorate controller, or nobody.
+    /// Another Quorate controller, or no node.
     Elsewhere,
 }
 
@@ -185,7 +186,7 @@ impl BalancerLauncher {
     }
 
     fn command(&self, access: &BrokerAccess) -> Result<Command, String> {
-        // This thread starts it again, so it needs no parent process of its own that does.
+        // This thread restarts the balancer, so the balancer needs no supervising parent process.
         let mut command = child::own_program(quorate_config::BALANCER_PARENT)?;
         command.arg("balancer").arg(&self.file);
         let own = [

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 /// The name of the file, in the root of the log directory.
 const NAME: &str = "quorate.observations";
-/// No file that a controller has written is larger.
+/// A controller never writes a larger file.
 const BYTES_MAX: u64 = 1 << 20;
-/// The shortest time between two writes. A crash loses what is newer.
+/// The shortest time between two writes. A crash loses the newer observations.
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long a process that stops waits for the last write.
 const LAST_WRITE: Duration = Duration::from_secs(1);
@@ -32,7 +32,6 @@ pub(crate) struct Observations {
     pub incidents: Vec<ReportedIncident>,
 }
 
-/// The file of one directory.
 pub(crate) struct ObservationsFile {
     path: PathBuf,
     directory_id: String,

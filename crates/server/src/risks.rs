@@ -21,11 +21,11 @@ use std::time::Duration;
 
 /// A certificate or a principal that expires within this time is reported.
 const EXPIRES_SOON_MS: i64 = 14 * 24 * 3_600_000;
-/// How long the first look waits for the metadata to be current. Without a leader, it never is.
+/// How long the first check waits for the metadata to be current. Without a leader, it never becomes current.
 const CATCH_UP: Duration = Duration::from_secs(10);
 /// The broker of a combined node has this long to register for the first time.
 const BROKER_REGISTERS_WITHIN: Duration = Duration::from_secs(90);
-/// The pause between two looks. Only a change is reported that often.
+/// The pause between two checks. A risk is reported this often only if it changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
 /// What is known from a node's file, and from its login.
@@ -176,7 +176,7 @@ impl Risks {
             }
             found.iter().for_each(|(kind, message)| incidents.report(*kind, message));
             if is_current {
-                // The first token or ticket may arrive after the first look, so look again as soon as there is news.
+                // The first token or ticket may arrive after the first check, so check again as soon as there is news.
                 let began = state.now().time;
                 while state.now().time.since(began) < REPORT_AGAIN {
                     tokio::time::sleep(LOOK_AGAIN).await;

@@ -318,7 +318,7 @@ impl Server {
         if recovered.image_id.offset > 0 {
             telemetry.core.snapshots_loaded.increment();
         }
-        // Ids come from the other seeds, and everybody can see them.
+        // Ids come from the other seeds, and are visible to all clients.
         let secret_seed = random::seed()?;
         let node_config = node_config(config, advertised, &dir, prng.next_u64(), secret_seed)
             .map_err(StartError::Bootstrap)?;

@@ -596,7 +596,7 @@ fn in_replica_order(partition: &Partition, change: &PartitionChangeRecord) -> Ve
     partition.replicas().iter().filter(stays).copied().collect()
 }
 
-/// A list of a change record. One that it lacks is as before.
+/// A list of a change record. If the record lacks the list, the list is unchanged.
 fn written(list: Option<&[i32]>, before: &[NodeId]) -> Vec<NodeId> {
     list.map_or_else(|| before.to_vec(), NodeId::list)
 }

@@ -211,7 +211,7 @@ impl Mirror {
         Ok(segments + self.snapshots.remove_below(keep.offset)?.len())
     }
 
-    /// Whether the log of this quorum contains the last batch of this copy. False even if no leader responds.
+    /// Whether the log of this quorum contains the last batch of this copy. Also false if no leader responds.
     pub fn continues_in(&self, quorum: LiveOptions) -> Result<bool, ShadowError> {
         let mut source = self.follow(quorum)?;
         if !matches!(source.poll(), Ok(Fetched::Records(_) | Fetched::Idle)) {

@@ -79,7 +79,8 @@ pub struct Corrections {
 }
 
 impl Corrections {
-    /// Zero for none, and almost certainly another number for other ones. It becomes public, so no password is part of it.
+    /// A number that identifies the corrections: zero for none, and almost certainly different for different ones. It
+    /// becomes public, so it does not depend on any password.
     fn number(&self) -> Offset {
         let mix = |hash: u64, byte: &u8| Prng::new(hash ^ u64::from(*byte)).next_u64();
         let brokers = self.stale_brokers.iter().map(|it| format!("broker {it}"));

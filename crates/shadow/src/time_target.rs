@@ -68,8 +68,8 @@ pub(crate) fn end_at(
     Ok((ends[split(&times, until_ms)], fault))
 }
 
-/// The number of batches before the end: the earliest place with the most rising times up to `until_ms` before it, and
-/// later ones after it.
+/// The number of batches before the end. It is the earliest split with the most batches that fit: rising times up to
+/// `until_ms` before the split, and rising later times after it.
 fn split(times: &[i64], until_ms: i64) -> usize {
     let before = rising(times.iter().map(|it| (*it <= until_ms).then_some(*it)));
     let after = rising(times.iter().rev().map(|it| (*it > until_ms).then_some(-*it)));

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The disk as one life of a process sees it. Once dead, nothing it does reaches the disk any more.
+/// The disk as one life of a process sees it. After that life has ended, none of its operations reach the disk.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     inner: MemDisk,
@@ -33,7 +33,7 @@ impl SimDisk {
         self.fate().dead
     }
 
-    /// Ends this life: what still runs of it reaches nothing.
+    /// Ends this life: its remaining operations have no effect.
     pub fn kill(&self) {
         self.fate().dead = true;
     }

@@ -31,7 +31,7 @@ struct Args {
     keep_going: bool,
     storms: bool,
     mutant: Option<Mutant>,
-    /// In every run; that one, or any.
+    /// An operator makes mistakes in every run: the given one, or a random one.
     mistakes: Option<Option<Mistake>>,
 }
 

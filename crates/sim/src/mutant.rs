@@ -8,12 +8,11 @@ use std::ops::Range;
 /// A bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mutant {
-    /// The vote is written and not synced before it is answered (Raft §5.2: persistent state).
+    /// The vote is written but not synced before the response is sent (Raft §5.2: persistent state).
     VoteNotSynced,
-    /// A sync is reported before it is done: followers acknowledge, and leaders count, what a crash
-    /// may take.
+    /// A sync is reported before it is done: followers acknowledge, and leaders count, records that a crash may lose.
     AcknowledgeBeforeSync,
-    /// The vote has one home only, which a start script deletes.
+    /// The vote is stored in only one file, which a start script deletes.
     VoteForgotten,
     /// A snapshot is written from the state of the step before.
     StaleSnapshot,
@@ -23,8 +22,8 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// All, with their names on the command line, the seeds within which each must be found, and the operator's mistake
-    /// that brings it out, if it takes one. The search for a rare bug begins near a seed that finds it.
+    /// All mutants, with their names on the command line, the seeds within which each must be found, and the operator's
+    /// mistake that triggers it, if it needs one. The search for a rare bug begins near a seed that finds it.
     pub const ALL: &[(&str, Mutant, Range<u64>, Option<Mistake>)] = &[
         ("vote-not-synced", Mutant::VoteNotSynced, 0..100, None),
         ("acknowledge-before-sync", Mutant::AcknowledgeBeforeSync, 0..100, None),

@@ -19,15 +19,15 @@ use std::time::Duration;
 pub enum Fault {
     /// One process is killed, or its machine loses power.
     Crash,
-    /// The leader's.
+    /// The leader crashes.
     CrashLeader,
-    /// All of them at once.
+    /// All controllers crash at once.
     CrashAll,
-    /// Everybody is in one of two groups that do not hear each other.
+    /// The network is split into two groups that cannot reach each other.
     Split,
-    /// The leader hears and reaches nobody, or only brokers and clients.
+    /// The leader is cut off from all nodes, or from all but brokers and clients.
     IsolateLeader,
-    /// Messages one way between two are lost.
+    /// Messages between two nodes are lost in one direction.
     CutOneWay,
     /// All cuts end.
     Mend,
@@ -37,7 +37,7 @@ pub enum Fault {
     FreezeLeader,
     /// A wall clock jumps.
     ClockJump,
-    /// An operator hands leadership over.
+    /// An operator transfers leadership.
     Transfer,
     /// SIGTERM.
     Terminate,
@@ -55,13 +55,13 @@ pub enum Fault {
     FillDisk,
     /// The syncs of a disk fail for a while.
     FailSyncs,
-    /// A disk stands still for seconds: what is written and synced takes as long.
+    /// A disk stalls for seconds, and so do its writes and syncs.
     StallDisk,
-    /// A process accepts requests and does not answer for a while.
+    /// A process accepts requests and does not respond for a while.
     Hang,
 }
 
-/// All of them.
+/// All faults.
 pub const FAULTS: &[Fault] = &[
     Fault::Crash,
     Fault::CrashLeader,
@@ -92,19 +92,20 @@ pub struct Nemesis {
     prng: Prng,
     next_rpc: u64,
     disk_is_lost: bool,
-    /// When a leader was last asked to hand over. It may wait for its successor until after the faults have ended.
+    /// When a leader was last asked to transfer leadership. It may wait for its successor until after the faults have
+    /// ended.
     pub last_transfer: Time,
 }
 
 impl Nemesis {
-    /// One that has not struck yet.
+    /// A nemesis that has not injected a fault yet.
     pub fn new(prng: Prng) -> Nemesis {
         Nemesis { prng, next_rpc: 1, disk_is_lost: false, last_transfer: Time::ZERO }
     }
 }
 
 impl World {
-    /// Time for a fault, and for planning the next one.
+    /// Injects a fault, and schedules the next one.
     pub fn next_fault(&mut self) {
         if self.healed {
             return;
@@ -130,7 +131,7 @@ impl World {
         ids[self.nemesis.prng.below(ids.len() as u64) as usize]
     }
 
-    /// Who leads, as far as a node that leads says.
+    /// The leader, according to a node that reports that it leads.
     pub fn leader(&self) -> Option<NodeId> {
         let status = self.hosts.values().filter_map(|host| Some((host, host.process.as_ref()?)));
         let leads = status.filter(|(_, process)| process.node.raft().is_leader());
@@ -238,8 +239,8 @@ impl World {
         }
     }
 
-    /// Only where the quorum must bear it: one disk, of a voter among at least three that all hold data and do
-    /// not doubt it, and while nobody changes the voter set.
+    /// Loses a disk only if the quorum must survive that. Only one disk is lost, and it is a voter's. There must be at
+    /// least three voters that all hold data and are not recovering. The voter set must not change meanwhile.
     fn lose_disk(&mut self, victim: NodeId) {
         let is_quiet = FAULTS.iter().zip(&self.options.fault_weights).all(|(fault, weight)| {
             !matches!(fault, Fault::AddVoter | Fault::RemoveVoter | Fault::RaiseKraftVersion)
@@ -263,8 +264,8 @@ impl World {
         self.replace_disk(victim);
     }
 
-    /// Full, or failing to sync. What was not synced may be synced later: a kernel that forgets a failed
-    /// write after it told of it once is not simulated.
+    /// Makes a disk full, or makes its syncs fail. Unsynced data may be synced later. This does not simulate a kernel
+    /// that forgets a failed write after it has reported it once.
     fn inject_disk_fault(&mut self, fault: Fault, victim: NodeId) {
         let pause = Duration::from_millis(self.nemesis.prng.below(5000));
         self.schedule_in(pause, SimEvent::DiskWell { node: victim });
@@ -329,8 +330,8 @@ impl World {
                 ..Default::default()
             })
         } else {
-            // One without pre-vote that does not learn of its removal stands forever, in epochs that
-            // the leader never hears of, with whoever it takes for a voter: so it is with Kafka's.
+            // A voter without pre-vote that does not learn of its removal starts elections indefinitely, among the
+            // nodes that it considers voters. The leader never hears of those epochs. Kafka's controllers do the same.
             if voters.len() < 2 || self.options.without_pre_vote.contains(&subject) {
                 return;
             }

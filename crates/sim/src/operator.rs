@@ -21,7 +21,7 @@ pub enum Mistake {
     FormatsAlone,
     /// A disk is lost, and the new machine's `controller.quorum.voters` names only itself.
     ListsAlone,
-    /// `quorate restore --standalone` for one lost disk, beside the voters that work.
+    /// `quorate restore --standalone` for one lost disk, next to the voters that work.
     RestoresAlone,
     /// `rm -r __cluster_metadata-0`: "it will fetch it again".
     RemovesLog,
@@ -48,7 +48,7 @@ pub enum Mistake {
 }
 
 impl Mistake {
-    /// All, with their names on the command line.
+    /// All mistakes, with their names on the command line.
     pub const ALL: &[(&str, Mistake)] = &[
         ("formats-alone", Mistake::FormatsAlone),
         ("lists-alone", Mistake::ListsAlone),
@@ -66,13 +66,12 @@ impl Mistake {
         ("recovers-alone", Mistake::RecoversAlone),
     ];
 
-    /// One of them.
     fn draw(p: &mut Prng) -> Mistake {
         let (_, mistake) = pick(p, Mistake::ALL);
         *mistake
     }
 
-    /// How the quorum must know its voters for it.
+    /// The kind of quorum that this mistake needs.
     fn voters(self) -> Option<Voters> {
         match self {
             Mistake::FormatsAlone => Some(Voters::Dynamic),
@@ -119,7 +118,7 @@ impl Options {
         self
     }
 
-    /// Which epochs a voter believes depends on its wall clock: with one that is an hour ahead, a hostile machine can shut it out
+    /// Which epochs a voter accepts depends on its wall clock. If that is an hour ahead, a hostile machine can lock the voter out
     /// for that hour.
     fn keep_clocks(&mut self) {
         use crate::nemesis::{FAULTS, Fault};
@@ -130,7 +129,7 @@ impl Options {
         }
     }
 
-    /// Nobody changes the voters or loses another disk meanwhile.
+    /// The voters do not change meanwhile, and no other disk is lost.
     fn only_careful_changes(&mut self) {
         use crate::nemesis::{FAULTS, Fault};
         for (fault, weight) in FAULTS.iter().zip(&mut self.fault_weights) {
@@ -144,7 +143,7 @@ impl Options {
     }
 }
 
-/// Remembers what it has begun.
+/// The operator, with the state of its unfinished mistakes.
 #[derive(Debug)]
 pub struct Operator {
     prng: Prng,
@@ -161,7 +160,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// One who has done nothing yet.
+    /// An operator who has done nothing yet.
     pub fn new(seed: u64) -> Operator {
         let prng = Prng::new(seed ^ 0x6d69_7374_616b_6573);
         Operator {
@@ -188,7 +187,7 @@ impl World {
         }
     }
 
-    /// Makes a mistake, or waits for a moment in which the quorum must bear it.
+    /// Makes a mistake, or waits for a moment in which the quorum must survive it.
     pub fn err(&mut self, mistake: Mistake) {
         if self.healed {
             return;
@@ -219,7 +218,6 @@ impl World {
         self.options.voter_ids().all(|id| self.hosts[&id].counts)
     }
 
-    /// One of the voters.
     fn any_voter(&mut self) -> NodeId {
         NodeId(1 + self.operator.prng.below(self.options.voter_count.unsigned_abs().into()) as i32)
     }
@@ -234,7 +232,7 @@ impl World {
         self.note("op", &format!("c{id}: {why}"));
     }
 
-    /// Everything is put right, as the documentation says.
+    /// Repairs everything, as the documentation describes.
     pub fn repair(&mut self) {
         self.network.names.clear();
         self.end_other_quorum();

@@ -19,7 +19,7 @@ pub enum Voters {
 /// One run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Everything below, and all that happens, comes from this.
+    /// Determines all other options, and everything that happens.
     pub seed: u64,
     /// What an operator does wrong.
     pub mistakes: Vec<Mistake>,
@@ -59,7 +59,7 @@ pub struct Options {
     pub crash_per_action: u64,
     /// Chance in 100000 per disk operation that the process dies in it.
     pub crash_per_disk_op: u64,
-    /// Share of 1000 of the crashes that are power failures; in the others the page cache lives.
+    /// Chance in 1000 that a crash is a power failure. In other crashes the page cache survives.
     pub power_failure_per_mille: u64,
     /// Chance in 1000 that a start script deletes `quorum-state` before a start.
     pub start_script_per_mille: u64,
@@ -77,13 +77,13 @@ pub struct Options {
     pub retention_bytes: Option<u64>,
     /// `metadata.log.segment.bytes`.
     pub segment_bytes: u64,
-    /// A snapshot that somebody reads stays, also while faults last.
+    /// A snapshot that is being read is kept, even during faults.
     pub keeps_snapshots_in_use: bool,
-    /// Controllers that know no pre-vote, as those of Kafka 3.9.
+    /// Controllers without pre-vote, like those of Kafka 3.9.
     pub without_pre_vote: Vec<NodeId>,
     /// How much of the log a node keeps in memory.
     pub tail_bytes: usize,
-    /// Largest answer to a fetch.
+    /// Largest response to a fetch.
     pub fetch_max_bytes: u32,
     /// Largest part of a snapshot.
     pub snapshot_chunk_bytes: u32,

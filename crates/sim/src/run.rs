@@ -13,9 +13,10 @@ use std::time::Duration;
 
 /// How long the quorum may take to settle once all faults have ended.
 const SETTLE: Duration = Duration::from_secs(60);
-/// How long it must then stay as it is.
+/// How long it must then stay stable.
 const STAY: Duration = Duration::from_secs(5);
-/// How long a message may be under way. A process that an operator's mistake made may have sent one just before it ended.
+/// How long a message may be in flight. A process that exists because of an operator's mistake may have sent one just
+/// before it ended.
 const UNDER_WAY: Duration = Duration::from_secs(5);
 /// Transitions shown when a run fails.
 const LINES: usize = 60;
@@ -23,9 +24,9 @@ const LINES: usize = 60;
 /// How a run ended.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Over all that happened; the same for the same options.
+    /// A hash of all events. The same options give the same hash.
     pub hash: u64,
-    /// How much happened.
+    /// The number of events.
     pub events: u64,
     /// Requests of administrators that were acknowledged.
     pub acknowledged: u64,
@@ -42,7 +43,7 @@ pub struct Failure {
     pub message: String,
     /// Where it was noticed, in the source.
     pub location: String,
-    /// Everything a reader needs, the way to see it again included.
+    /// The full report, with the command that reproduces the failure.
     pub report: String,
 }
 
@@ -161,8 +162,8 @@ fn settle(world: &mut World) {
     assert!(now.is_some_and(|now| (now.0, now.1) == (leader, epoch)), "LIVENESS: flaps: {why:?}");
 }
 
-/// Whether most voters have new disks, or lack records that they had. Nobody can be elected then, and a controller has to name the
-/// command that accepts the loss.
+/// Whether most voters have new disks, or lack records that they had. No leader can be elected then, and a controller has to name
+/// the command that accepts the loss.
 fn needs_recovery(world: &World) -> bool {
     let running = |id: NodeId| Some(world.hosts.get(&id)?.process.as_ref()?.node.raft());
     let votes =
@@ -211,7 +212,7 @@ fn unsettled(
         if status.applied < reached {
             return Some(format!("c{id} has not reached {reached}: {status:?}"));
         }
-        // What was begun is finished everywhere or nowhere.
+        // A change that was begun is finished on all nodes or on none.
         if voters(id) != voters(&active) {
             let (theirs, ours) = (voters(id), voters(&active));
             return Some(format!("c{id} has voters {theirs:?}, the leader has {ours:?}"));
@@ -248,7 +249,7 @@ fn unsettled(
 }
 
 impl World {
-    /// Clients find what they were promised.
+    /// Checks that everything acknowledged to clients is there.
     fn check_clients(&mut self) {
         if self.invariants.cluster_mut().last_copy().is_some() {
             return;

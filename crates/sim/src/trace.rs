@@ -44,7 +44,7 @@ impl Trace {
         trace
     }
 
-    /// Takes a number into the hash.
+    /// Adds a number to the hash.
     pub fn mix(&self, number: u64) {
         let mut inner = self.inner();
         inner.hash = (inner.hash ^ number).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(29);

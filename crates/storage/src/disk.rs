@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// Nothing is durable before it is synced: a file's bytes by [`DiskFile::sync`], the names in a directory (creations,
 /// renames, removals) by [`Disk::sync_dir`].
 pub trait Disk: Send + Sync + fmt::Debug {
-    /// Creates a directory and its missing parents, durably. Existing ones are no error.
+    /// Creates a directory and its missing parents, durably. Existing ones are not an error.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// The names of the files (not directories) in a directory, sorted.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;

@@ -35,8 +35,8 @@ pub struct FormatSpec {
     pub bootstrap_records: Vec<Bytes>,
     /// Skip formatted directories instead of failing (`--ignore-formatted`).
     pub ignore_formatted: bool,
-    /// The directory may take the place of a static voter's lost disk. If somebody copies an old log here, the voter does
-    /// not vote before it has caught up with a leader: it may have acknowledged later records.
+    /// The directory may take the place of a static voter's lost disk. If an old log is copied here, the voter does not
+    /// vote before it has caught up with a leader: it may have acknowledged later records.
     pub replaces_disk: bool,
 }
 

@@ -24,8 +24,8 @@ const COMPANION_SUFFIXES: [&str; 4] = ["index", "timeindex", "txnindex", "snapsh
 /// Kafka's index stores offsets relative to the segment's base in 32 bits.
 const MAX_OFFSETS_PER_SEGMENT: i64 = i32::MAX as i64;
 
-/// The most bytes to append before a [`LogWriter::sync`]. Recovery relies on this limit: only that much of the log's
-/// end can be unsynced.
+/// The maximum number of bytes to append before a [`LogWriter::sync`]. Recovery relies on this limit: only that much of
+/// the log's end can be unsynced.
 pub const BYTES_PER_SYNC_MAX: usize = 64 * 1024 * 1024;
 
 /// When to start a new segment.

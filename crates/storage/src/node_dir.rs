@@ -127,8 +127,8 @@ pub fn open_node_dir(
     }
     let reader = log.reader();
     snapshots.remove_below(reader.log_start())?;
-    // The bootstrap records are for the first leader. A node with a snapshot needs them no more, so a damaged file does no
-    // harm then.
+    // The bootstrap records are for the first leader. A node with a snapshot no longer needs them, so a damaged file does
+    // no harm then.
     let bootstrap = match load_bootstrap(disk.as_ref(), root, &dir) {
         Err(_) if newest_snapshot.is_some_and(|id| id.offset > 0) => None,
         result => result?,

@@ -13,7 +13,7 @@ use std::path::Path;
 
 const PREFIX: &str = "quorate.replaced.";
 
-/// How the names of the files begin that this snapshot replaces.
+/// The prefix of the names of the files that this snapshot replaces.
 pub fn replaced_prefix(by: OffsetAndEpoch) -> String {
     format!("{PREFIX}{}-{}.", by.offset, by.epoch)
 }
@@ -45,12 +45,13 @@ pub(crate) fn keep_snapshots(
     let Some(root) = dir.parent() else { return Ok(()) };
     let names = disk.list(root).at("list", root)?;
     let replaced = names.iter().filter_map(|name| Some((replaced_by(name)?, name)));
-    // After the directory was formatted again, or with a wrong quorum, the offsets of this one may be lower than those before.
+    // After the directory was formatted again, or with a wrong quorum, this snapshot's offsets may be lower than those of
+    // earlier ones.
     let this = (by.offset, by.epoch);
     let others: BTreeSet<(Offset, Epoch)> =
         replaced.clone().map(|(by, _)| by).filter(|by| *by != this).collect();
-    // A log that matters was replaced by a young quorum with low offsets, or by one with high offsets. What a controller replaces when
-    // it catches up is in between.
+    // An important log is replaced either by a young quorum with low offsets, or by one with high offsets. The logs that a
+    // controller replaces when it catches up are in between.
     let kept = [Some(this), others.first().copied(), others.last().copied()];
     for (_, name) in replaced.filter(|(by, _)| !kept.contains(&Some(*by))) {
         remove_if_there(disk, &root.join(name))?;

@@ -105,7 +105,8 @@ pub fn clean_unless_read(
         let too_old = match retention.max_ms {
             Some(max_ms) => match snapshots.open(old) {
                 Ok(old) => now_ms.saturating_sub(old.last_contained_log_timestamp_ms()) > max_ms,
-                // Nobody can use it, and there is a newer one. It must not keep everything after it, until the disk is full.
+                // The snapshot is unusable, and there is a newer one. It must not block the cleanup of everything after it
+                // until the disk is full.
                 Err(StorageError::Corrupt { .. }) => true,
                 Err(error) => return Err(error),
             },

@@ -39,9 +39,9 @@ pub enum SnapshotVoters {
 /// The largest batches in a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotLimits {
-    /// Most records in a batch.
+    /// The maximum number of records in a batch.
     pub batch_records: usize,
-    /// Most bytes in a batch, unless one record alone is larger.
+    /// The maximum number of bytes in a batch, unless one record alone is larger.
     pub batch_bytes: usize,
 }
 

@@ -252,7 +252,6 @@ fn vote_text(state: &ElectionState, node_id: Option<NodeId>) -> String {
     format!("{{{fields},\"crc\":{}{owner}}}\n", crc32c::crc32c(fields.as_bytes()))
 }
 
-/// The node that wrote this `quorate.vote`, if it says so.
 /// The node that wrote this text of `quorate.vote`, if the text names it.
 pub fn vote_owner(text: &str) -> Option<NodeId> {
     int(&serde_json::from_str(text).ok()?, "nodeId").ok().map(NodeId)

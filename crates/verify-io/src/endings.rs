@@ -10,7 +10,7 @@ use quorate_verify::{Endings, Expiry, Held};
 const SETTINGS: [&str; 2] = ["delete.retention.ms", "message.timestamp.after.max.ms"];
 
 impl Run<'_> {
-    /// Adds those that are lost at two looks to the differences.
+    /// Adds the tombstones and markers that two checks find lost to the differences.
     pub(crate) fn find_lost(&mut self, endings: Endings, checked: &mut Checked) {
         let lost = self.lost(endings, checked);
         if lost.first().is_none() {

@@ -75,7 +75,7 @@ impl Journal {
             Some((first, lines)) if first == options => {
                 progress.extend(lines.lines().filter_map(read))
             }
-            // A file without a whole line was interrupted when it began.
+            // A file without a whole line belongs to a run that was interrupted at its start.
             None if options.starts_with(&text) => {}
             _ => {
                 let first = text.lines().next().unwrap_or_default().escape_debug().to_string();
@@ -88,7 +88,7 @@ impl Journal {
         let started =
             text.lines().find_map(|it| it.strip_prefix(STARTED)?.strip_suffix('.')?.parse().ok());
         if started.is_none() {
-            // Nobody knows how old its lines are.
+            // The age of its lines is unknown.
             progress.clear();
             file.set_len(0)
                 .and_then(|()| writeln!(file, "{options}\n{STARTED}{now_ms}."))
@@ -146,8 +146,9 @@ impl Journal {
             writeln!(self.file, "{} {} {progress} {checksum}", target.topic_id, target.partition);
     }
 
-    /// A run has come to the last partition. If it could not compare everything, one more run may try the rest. After that the
-    /// next one begins again: a partition that can never be compared must not keep all others from being read again.
+    /// A run has reached the last partition. If it could not compare everything, one more run may try the rest. The run after
+    /// that starts from the beginning, because a partition that can never be compared must not keep all others from being read
+    /// again.
     pub fn finish(mut self, is_complete: bool) -> Result<(), JournalError> {
         if !is_complete && !self.has_ended {
             return writeln!(self.file, "{ENDED}")
@@ -161,7 +162,7 @@ fn key(target: &Target) -> (Uuid, i32) {
     (target.topic_id, target.partition)
 }
 
-/// If another release computes another one, it only repeats some work.
+/// If another release computes another checksum, it only repeats some work.
 fn checksum(target: &Target, progress: Progress) -> u64 {
     let mut hasher = DefaultHasher::new();
     (target.copies(), progress).hash(&mut hasher);

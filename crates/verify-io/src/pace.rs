@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// After a pause, it makes up for this much time at most. More would be read without any limit.
+/// After a pause, the reader catches up on at most this much time. Otherwise it would read without any limit for a
+/// while.
 const BURST: Duration = Duration::from_secs(1);
 const MB: f64 = 1_000_000.0;
 
@@ -74,7 +75,8 @@ impl Pace {
         self.started.elapsed()
     }
 
-    /// The seconds that are left, if anything tells. The size of the next partitions is unknown, so they count as average ones.
+    /// The seconds that are left, if they can be estimated. The size of the next partitions is unknown, so they count as
+    /// average ones.
     fn seconds_left(&self, elapsed: Duration, share: f64) -> Option<f64> {
         let so_far = elapsed.saturating_sub(self.partition_began).as_secs_f64();
         let own = match share {

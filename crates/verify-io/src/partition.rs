@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// Before the second look. An election or a truncation is over then.
 pub(crate) const SECOND_LOOK_PAUSE: Duration = Duration::from_secs(1);
-/// How often a partition is compared if it moves meanwhile.
+/// How many times a partition is compared if it moves meanwhile.
 const ATTEMPTS: usize = 3;
 
 /// What was found out about a partition.
@@ -24,14 +24,14 @@ pub struct Checked {
     pub differences: Vec<Difference>,
     /// Differences that are not listed.
     pub more: u64,
-    /// Replicas that are wrong or may be wrong there.
+    /// Replicas that are wrong or may be wrong in the differences that are not listed.
     pub more_odd: BTreeSet<NodeId>,
     /// What could not be compared, and why.
     pub unfinished: Vec<String>,
     /// Replicas that lack the end of the log and do not get it, with a sentence about it. All others were compared to the end.
     pub stuck: BTreeMap<NodeId, String>,
-    /// The first offset at which a replica of a compacted topic lacks a record whose successor nobody looked for. This happens
-    /// among the records that another replica has deleted already, and in samples.
+    /// The first offset at which a replica of a compacted topic lacks a record, and no later record with the same key was
+    /// searched for. This happens among the records that another replica has deleted already, and in samples.
     pub unexplained: Option<Offset>,
     /// The first offset of each replica.
     pub log_starts: BTreeMap<NodeId, Offset>,
@@ -68,7 +68,7 @@ pub struct Checker {
     pub since_ms: Option<i64>,
     /// Brokers that do not respond, since when, and why. The next partitions do not wait for them again.
     pub down: BTreeMap<NodeId, (Instant, String)>,
-    /// In how many partitions it has waited in vain for a broker's records, and since when.
+    /// For each broker: in how many partitions the wait for its records has failed, and since when.
     pub lags: BTreeMap<NodeId, (Instant, u32)>,
 }
 
@@ -137,7 +137,7 @@ impl Run<'_> {
         let mut from = since.max(before.unwrap_or_default());
         loop {
             self.compare_range((from.max(common.from), common.end), true, &mut checked);
-            // The others go on without the shortest replica that gets no more.
+            // The comparison continues without the shortest replica, which gets no more records.
             let stuck = common.extents.iter().filter(|(id, _)| self.stuck.contains_key(id));
             let Some((shortest, _)) = stuck.min_by_key(|(_, it)| it.end) else { break };
             self.active.remove(shortest);
@@ -152,7 +152,8 @@ impl Run<'_> {
             ));
             (checked.more, checked.more_odd) = Default::default();
         }
-        // Compaction does not move a log's start. So before it, no majority has to tell who is wrong.
+        // Compaction does not move a log's start. So for offsets before the start, no majority is needed to find the
+        // wrong replica.
         for it in &mut checked.differences {
             for (id, held) in it.copies.iter_mut().filter(|(_, held)| **held == Held::Compacted) {
                 if checked.log_starts.get(id).is_some_and(|start| it.last < *start) {
@@ -164,8 +165,8 @@ impl Run<'_> {
         Some(checked)
     }
 
-    /// Compares the records that some replicas have deleted already, among those that have them. If that is one, it can
-    /// still be damaged.
+    /// Compares the records that some replicas have deleted already, among those that have them. If only one replica
+    /// has them, it is still checked for damage.
     fn compare_oldest(&mut self, common: &Common, since: Offset, checked: &mut Checked) {
         // One replica may end before another one begins.
         let bounds = common.extents.values().flat_map(|it| [it.from, it.end.min(common.from)]);
@@ -203,7 +204,8 @@ impl Run<'_> {
                 outcome.differences.into_iter().chain(outcome.removed).collect();
             let gone = self.look_again(&found, checked);
             if !gone.is_empty() {
-                // Bytes behind the end of a segment are only returned with the records before them. So it reads as it did at first.
+                // Bytes after the end of a segment are only returned with the records before them. So this reads the same range
+                // as the first time.
                 let again = self.pass(range, whole, to_the_end);
                 self.note_gaps(&again);
                 let removed = again.removed.into_iter().filter(|_| to_the_end);
@@ -275,7 +277,7 @@ impl Run<'_> {
         let Some(common) = self.common().filter(|_| self.unfinished.len() == gaps) else {
             return false;
         };
-        // They never get these records. But they may have the only copy of what another replica lacks.
+        // These replicas never get these records. But they may have the only copy of what another replica lacks.
         self.stuck.keys().for_each(|it| comparer.leave_out(*it));
         let others = common.extents.iter().filter(|(id, _)| !self.stuck.contains_key(id));
         comparer.extend(others.map(|(_, it)| it.end).min().unwrap_or_default());

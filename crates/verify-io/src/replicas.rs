@@ -78,7 +78,7 @@ impl Replicas {
         bytes_max: i32,
     ) -> Responses<Fetched> {
         let request = |offset| FetchRequest {
-            // What is asked for exists. Empty partitions must not cost time either.
+            // The requested records exist, so there is nothing to wait for. Empty partitions must not cost time either.
             max_wait_ms: 0,
             max_bytes: bytes_max,
             topics: vec![FetchTopic {
@@ -164,7 +164,8 @@ impl Replicas {
         })
     }
 
-    /// Settings of a topic as this broker applies them now, as far as it tells. Each broker has its own defaults.
+    /// Settings of a topic as this broker applies them now, as far as it reports them. Each broker has its own
+    /// defaults.
     pub(crate) fn settings<const N: usize>(
         &mut self,
         target: &Target,

@@ -94,7 +94,7 @@ fn held_text(held: &Held) -> String {
     }
 }
 
-/// What readers of the topic notice.
+/// The effect on readers of the topic.
 fn effect(it: &Difference, leader: Option<NodeId>) -> String {
     let odd = it.odd();
     let has = |held: Held| it.copies.values().any(|it| *it == held);

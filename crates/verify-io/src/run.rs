@@ -15,12 +15,12 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long a broker may return nothing below its high watermark until the records count as missing.
 const EMPTY_PATIENCE: Duration = Duration::from_secs(2);
-/// After so many in one partition, the others are compared without the broker.
+/// After this many timeouts in one partition, the others are compared without the broker.
 const TIMEOUTS_MAX: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// A broker that did not respond is asked again after this time.
 const DOWN_TIME: Duration = Duration::from_secs(300);
-/// A broker that has lagged in so many partitions within that time gets only a short wait in the next ones.
+/// A broker that has lagged in this many partitions within that time gets only a short wait in the next ones.
 const LAGS_MAX: u32 = 2;
 const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -32,7 +32,7 @@ pub(crate) struct Run<'a> {
     pub(crate) active: BTreeSet<NodeId>,
     /// Since when a replica fails.
     failing: BTreeMap<NodeId, Instant>,
-    /// How often a broker did not respond in time.
+    /// How many times a broker did not respond in time.
     timeouts: BTreeMap<NodeId, u32>,
     pub(crate) unfinished: Vec<String>,
     pub(crate) stuck: BTreeMap<NodeId, String>,
@@ -72,7 +72,7 @@ impl<'a> Run<'a> {
         let before = checker.down.len();
         checker.down.retain(|_, (since, _)| since.elapsed() < DOWN_TIME);
         if checker.down.len() < before {
-            // They may have other addresses now. If nobody says so, the old ones are tried.
+            // They may have other addresses now. If the look-up fails, the old ones are tried.
             let _ = checker.replicas.look_up(target);
         }
         checker.lags.retain(|_, (since, _)| since.elapsed() < DOWN_TIME);
@@ -177,7 +177,7 @@ impl<'a> Run<'a> {
                 return true;
             }
         }
-        // A second look waits as long.
+        // A second check waits just as long.
         self.empty.remove(&broker);
         false
     }
@@ -380,7 +380,7 @@ impl<'a> Run<'a> {
         let starts = replicas.log_starts(target, brokers);
         // Any offset that exists will do: the response has the high watermark.
         let mut fetched = replicas.fetch(target, &known(&starts), 1);
-        // If the first batch is damaged, the end is left, where the broker reads nothing.
+        // If the first batch is damaged, this tries the end of the log instead, where the broker reads nothing.
         let is_refused = |it: &ClientError| is_closed(it) || it.error_code().is_some();
         let failed = fetched.iter().filter(|(_, it)| it.as_ref().is_err_and(is_refused));
         let failed: BTreeSet<NodeId> = failed.map(|(id, _)| *id).collect();
@@ -433,7 +433,7 @@ impl<'a> Run<'a> {
     }
 
     /// The first offset from that time on. Each replica is asked, because any may lack records. `None` if no record is that
-    /// new, or nobody knows.
+    /// new, or no replica knows.
     pub(crate) fn offset_at(&mut self, ms: i64) -> Option<Offset> {
         // Negative times have special meanings.
         let found =

@@ -42,7 +42,7 @@ impl Sample {
             }
             next = after;
         }
-        // A sample of nothing would always be identical.
+        // An empty sample would always look identical.
         if !self.has_chosen && ranges.is_empty() && from < end {
             let first = from + ((end - from - step).max(0) as f64 * self.due) as Offset;
             ranges.push((first, first.saturating_add(step).min(end)));

@@ -33,7 +33,7 @@ impl Run<'_> {
             return Some(lowest);
         }
         bytes?.parse::<i64>().ok().filter(|it| *it < 0)?;
-        // Retention goes by the records' times. Clocks differ, so only half of it counts.
+        // Retention is based on the records' times. Clocks differ, so only half of it counts.
         let time = match ms?.parse::<i64>().ok()? {
             ..0 => 0,
             ms => now_ms().saturating_sub(ms / 2).max(0),

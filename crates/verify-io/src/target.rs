@@ -54,7 +54,8 @@ pub struct Target {
 }
 
 impl Target {
-    /// Whether a comparison of one holds for the other: only the leader and the order of the replicas may differ.
+    /// Whether the result of comparing one target also applies to the other: only the leader and the order of the
+    /// replicas may differ.
     pub fn has_same_copies(&self, other: &Target) -> bool {
         self.copies() == other.copies() && self.cleanup == other.cleanup
     }

@@ -16,7 +16,8 @@ pub enum Cleanup {
     Delete,
     /// Each replica removes replaced records at its own time.
     Compact,
-    /// One of both. Records with keys may be compacted. Those without are not: compacted topics refuse them.
+    /// Either of the two policies. Records with keys may be compacted. Those without are not: compacted topics refuse
+    /// them.
     Unknown,
 }
 
@@ -27,7 +28,7 @@ pub struct Outcome {
     pub differences: Vec<Difference>,
     /// Further differences, which were only counted.
     pub more: u64,
-    /// Replicas that are wrong or may be wrong there.
+    /// Replicas that are wrong or may be wrong in those differences.
     pub more_odd: BTreeSet<NodeId>,
     /// Records of compacted topics that a replica lacks, although no later one up to the end replaces them.
     pub removed: Vec<Difference>,
@@ -64,7 +65,7 @@ pub struct Comparer {
 }
 
 impl Comparer {
-    /// Compares these replicas from offset `from` up to, but without, `end`.
+    /// Compares these replicas from offset `from` up to `end` (exclusive).
     pub fn new(
         replicas: impl IntoIterator<Item = NodeId>,
         (from, end): (Offset, Offset),
@@ -99,8 +100,8 @@ impl Comparer {
         Comparer { search, ..Comparer::new([replica], range, Cleanup::Compact, read) }
     }
 
-    /// The replicas to read now, each with the first offset. Replicas of which `enough_bytes` wait for the others are left
-    /// out. Empty at the end.
+    /// The replicas to read now, each with the first offset. A replica is left out if `enough_bytes` of its records are
+    /// waiting for the others. Empty at the end.
     pub fn wanted(&self, enough_bytes: usize) -> Vec<(NodeId, Offset)> {
         let Some(lowest) = self.lowest() else { return Vec::new() };
         let wanted =
@@ -122,12 +123,13 @@ impl Comparer {
         is_identical.then_some(self.from)
     }
 
-    /// Adds the records of a response as they are. False if they are no progress: the broker returned nothing, or not even
+    /// Adds the records of a response as they are. False if there is no progress: the broker returned nothing, or not even
     /// one whole batch.
     pub fn add(&mut self, replica: NodeId, bytes: Bytes) -> bool {
         let Some(log) = self.logs.get_mut(&replica) else { return false };
         let before = log.next;
-        // Only compaction changes a batch. Otherwise a segment has kept records behind its end, which readers get at times.
+        // Only compaction changes a batch. Without compaction, a segment has kept records after its end, which readers
+        // sometimes get.
         if log.contradicts(&bytes) && self.cleanup == Cleanup::Delete {
             log.damaged("it has two different batches there, in two segments".to_owned());
         } else {
@@ -154,7 +156,7 @@ impl Comparer {
         self.compare();
     }
 
-    /// Goes on without a replica.
+    /// Continues without a replica.
     pub fn leave_out(&mut self, replica: NodeId) {
         self.logs.remove(&replica);
         self.removed.leave_out(replica);
@@ -203,7 +205,7 @@ impl Comparer {
         }
     }
 
-    /// Replicas of which more is to be read.
+    /// The replicas that have more to read.
     fn unfinished(&self) -> impl Iterator<Item = (NodeId, &Log)> {
         let logs = self.logs.iter().map(|(replica, log)| (*replica, log));
         logs.filter(|(_, log)| log.next < self.end && !log.is_stuck())
@@ -310,9 +312,9 @@ impl Comparer {
         let (damaged, others): (Vec<_>, Vec<_>) =
             self.logs.iter().partition(|(replica, _)| copies.contains_key(replica));
         let next = others.iter().map(|(_, log)| log.parts.front().map_or(log.next, |it| it.first));
-        // Behind the damage may be the only copy of what the others lack.
+        // The records after the damage may be the only copy of what the others lack.
         let ends = damaged.iter().filter_map(|(_, log)| log.after_damage);
-        // A wrong checksum needs no other replica to show it. Anything else may be a format of the future.
+        // A wrong checksum needs no other replica to show it. Anything else may be a future format.
         let alone = (ends.clone().count() == self.logs.len()).then_some(self.end);
         let Some(next) = next.min().or(alone) else {
             let reasons = copies.iter().filter_map(|(replica, held)| match held {

@@ -20,16 +20,16 @@ const DELETE_HORIZON_BIT: i16 = 1 << 6;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Age {
     pub(crate) written_ms: i64,
-    /// A producer has set that time, and no broker.
+    /// A producer has set that time, not a broker.
     pub(crate) is_claimed: bool,
-    /// The delete horizon of its batch. The end of time if the cleaner has set none.
+    /// The delete horizon of its batch. The largest possible time if the cleaner has set none.
     pub(crate) horizon_ms: i64,
 }
 
 /// What is compared of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
-    /// Of everything that compaction keeps.
+    /// A digest of everything that compaction keeps.
     pub(crate) digest: u64,
     pub(crate) epoch: Epoch,
     pub(crate) key: Option<u64>,
@@ -58,8 +58,8 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// Adds what a part has at these offsets. Fails if the records cannot be read although the checksum is right. That is no
-    /// damage: a producer wrote them so.
+    /// Adds what a part has at these offsets. Fails if the records cannot be read although the checksum is right. That is
+    /// not damage: a producer wrote them that way.
     pub(crate) fn add(
         &mut self,
         part: &Part,
@@ -113,7 +113,8 @@ fn entry(batch: &Batch, record: &Record) -> Entry {
     }
 }
 
-/// What compaction keeps of a header's name. It replaces bytes that are no UTF-8, and decoders differ in how many marks they write.
+/// What compaction keeps of a header's name. It replaces bytes that are not UTF-8, and decoders differ in how many replacement
+/// characters they write.
 fn text(name: &[u8]) -> Vec<char> {
     let mut chars: Vec<char> = String::from_utf8_lossy(name).chars().collect();
     chars.dedup_by(|a, b| a == b && *a == char::REPLACEMENT_CHARACTER);

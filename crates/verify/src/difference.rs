@@ -15,7 +15,8 @@ pub enum Held {
     },
     /// No record, but later ones.
     Nothing,
-    /// The same in a compacted topic: the record was lost, or it was deleted, and others missed that.
+    /// The same in a compacted topic: the record was lost, or it was deleted and the other replicas missed the
+    /// deletion.
     Compacted,
     /// No tombstone, although it cannot have expired.
     NoTombstone,
@@ -71,7 +72,7 @@ impl Difference {
         }
     }
 
-    /// The replicas that are wrong, as far as the copies tell. Damaged bytes and holes are never right. Among other records,
+    /// The replicas that are wrong, as far as the copies show. Damaged bytes and holes are never right. Among other records,
     /// the majority is right. Empty if no side has a majority.
     pub fn odd(&self) -> BTreeSet<NodeId> {
         let mut groups: BTreeMap<(usize, Epoch), BTreeSet<NodeId>> = BTreeMap::new();
@@ -120,7 +121,7 @@ pub struct Findings {
     pub all: Vec<Difference>,
     /// Differences that were counted and not kept.
     pub more: u64,
-    /// The replicas that are wrong there. If nobody knows which are, all.
+    /// The replicas that are wrong there. All replicas, if it is not known which are wrong.
     pub more_odd: BTreeSet<NodeId>,
 }
 
@@ -128,7 +129,7 @@ impl Findings {
     /// A partition with more differences than this needs no longer list.
     const KEPT_MAX: usize = 100;
 
-    /// Adds a difference behind all others.
+    /// Adds a difference after all others.
     pub(crate) fn add(&mut self, next: Difference) {
         if let Some(last) = self.all.last_mut()
             && last.last + 1 >= next.first

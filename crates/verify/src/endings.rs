@@ -37,7 +37,7 @@ pub struct Endings {
     pub(crate) damaged: BTreeSet<(Offset, NodeId)>,
 }
 
-/// What tells whether a tombstone or a marker can have expired on a replica.
+/// The facts that show whether a tombstone or a marker can have expired on a replica.
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry {
     /// The replica's first offset.
@@ -108,7 +108,8 @@ impl Endings {
         self
     }
 
-    /// Those that are in `lost` too, as differences. Replicas on which they have expired are not part of these.
+    /// Returns the endings that are also in `lost`, as differences. Replicas on which they have expired are not part of
+    /// these.
     pub fn differences(&self, lost: &Endings) -> Findings {
         let mut findings = Findings::default();
         let mut last = None;

@@ -6,7 +6,7 @@ use quorate_base::Offset;
 use quorate_protocol::batch::{Batch, BatchErrorKind, BatchHeader, topic_batches};
 use std::collections::VecDeque;
 
-/// So many reads in a row may find damage until the next ones are further and further apart.
+/// After this many reads in a row that find damage, the next reads skip more and more offsets.
 const DENSE_READS: u32 = 16;
 
 /// Why the records of an old message are not compared.
@@ -80,7 +80,7 @@ impl Log {
         Log { parts: VecDeque::new(), next, bytes: 0, after_damage: None, cut: None, failures: 0 }
     }
 
-    /// True if its last part is damaged. Where the next one starts, only the other replicas can tell.
+    /// True if its last part is damaged. Only the other replicas can show where the next part starts.
     pub(crate) fn is_stuck(&self) -> bool {
         self.parts.back().is_some_and(Part::is_damaged)
     }

@@ -25,7 +25,7 @@ pub(crate) struct Removed {
     markers: BTreeMap<(Offset, NodeId), Ending>,
     /// Producers of which a replica has no records since the last marker that it lacks. It needs none of their next markers.
     silent: BTreeSet<(NodeId, i64)>,
-    /// Replicas that are damaged where another one lacks a record. Nobody knows whether they have it.
+    /// Replicas that are damaged where another one lacks a record. It is not known whether they have it.
     damaged: BTreeSet<(Offset, NodeId)>,
     /// The keys of each producer's open transaction. If it commits, it replaces their records below this offset.
     open: BTreeMap<i64, BTreeMap<Key, Offset>>,

@@ -52,7 +52,7 @@ impl System {
             system.copy(&tool, &format!("/usr/bin/{name}"))?;
         }
         system.copy_libraries(program)?;
-        // A device needs rights that a container may lack. A file with random bytes does as well.
+        // A device needs rights that a container may lack. A file with random bytes works as well.
         let random = fs::File::open("/dev/urandom").map_err(fault)?;
         let mut bytes = Vec::new();
         random.take(65_536).read_to_end(&mut bytes).map_err(fault)?;

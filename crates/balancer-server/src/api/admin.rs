@@ -102,14 +102,12 @@ pub(crate) async fn admin(
     Ok(result)
 }
 
-/// Pauses the load measurement.
 pub(crate) fn pause_measuring(controls: &watch::Sender<Controls>, query: &Query) -> Value {
     let reason = query.text("reason").unwrap_or("No reason provided").to_owned();
     controls.send_modify(|controls| controls.measuring_paused = Some(reason));
     json!({ "message": "Metric sampling paused.", "version": 1 })
 }
 
-/// Resumes the load measurement.
 pub(crate) fn resume_measuring(controls: &watch::Sender<Controls>) -> Value {
     controls.send_modify(|controls| controls.measuring_paused = None);
     json!({ "message": "Metric sampling resumed.", "version": 1 })

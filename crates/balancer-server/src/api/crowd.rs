@@ -93,7 +93,6 @@ impl Members {
     }
 }
 
-/// The activity on a connection.
 #[derive(Debug)]
 pub(super) struct Activity(Mutex<ActivityState>);
 

@@ -37,7 +37,6 @@ pub(crate) struct ApiRequest {
     /// The endpoint's path, as the client sent it.
     pub(crate) path: String,
     pub(crate) request: Parked,
-    /// The client's address.
     pub(crate) client: String,
     /// The client's role; `None` if no authentication is configured.
     pub(crate) role: Option<Role>,

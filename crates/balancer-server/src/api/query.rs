@@ -5,7 +5,6 @@ use super::error::ApiError;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// Maximum number of parameters.
 const PARAMETERS_MAX: usize = 100;
 /// Maximum length of all parameters, in bytes. An operation is saved with its parameters, in one record of 1 MB at most.
 const BYTES_MAX: usize = 200_000;

@@ -24,11 +24,9 @@ struct ParkedRequest {
 /// The parts of a request that are needed to handle it later.
 #[derive(Clone, Debug)]
 pub(crate) struct Parked {
-    /// Its parameters.
     pub(crate) query: Query,
     /// The parameters as the client sent them.
     pub(crate) query_text: String,
-    /// The JSON body.
     pub(crate) body: Option<TopicsBody>,
     /// Whether it can start an operation. If not, it only returns the task that it started earlier.
     pub(crate) may_start: bool,

@@ -58,7 +58,6 @@ fn topic_id(brokers: &Brokers, name: &str) -> Result<Option<Uuid>, ClientError> 
     Ok(Some(topic.topic_id))
 }
 
-/// Whether the topic exists.
 fn exists(brokers: &Brokers, name: &str) -> Result<bool, ClientError> {
     Ok(topic_id(brokers, name)?.is_some())
 }

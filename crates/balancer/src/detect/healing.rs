@@ -9,7 +9,7 @@ use std::time::Duration;
 /// If a problem remains, the same repair is not requested again for this time.
 const fn retry_interval(kind: Kind) -> Duration {
     match kind {
-        // It is cheap, and other partitions may have the same problem now.
+        // This repair is cheap, and other partitions may have the same problem now.
         Kind::DemotedBroker => Duration::from_secs(120),
         _ => Duration::from_secs(900),
     }

@@ -63,7 +63,6 @@ impl Placement {
         self.first[partition] as usize..self.first[partition + 1] as usize
     }
 
-    /// The slots of a range of partitions.
     pub(crate) fn slots_of(&self, partitions: &Range<u32>) -> Range<usize> {
         self.first[partitions.start as usize] as usize..self.first[partitions.end as usize] as usize
     }

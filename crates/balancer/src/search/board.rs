@@ -8,7 +8,6 @@ use crate::number::{broker_index, index_u32};
 use quorate_base::Prng;
 use std::ops::Range;
 
-/// A change of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     /// A replica moves to another broker. If it was the leader, it stays the leader.
@@ -105,7 +104,6 @@ impl<'a> Board<'a> {
         penalty(figures, &self.problem.low[broker], &self.problem.high[broker], &self.mask)
     }
 
-    /// The load of a replica.
     #[inline]
     pub(crate) fn load(&self, partition: u32, leads: bool) -> Units {
         let load = &self.problem.cluster.loads[partition as usize];

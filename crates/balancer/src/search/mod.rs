@@ -22,7 +22,6 @@ use penalty::{ALL, HEAVY, Units};
 
 /// A cluster with fewer replicas is searched several times, because each replica has more influence there.
 const REPLICAS_FOR_ONE_SEARCH: usize = 10_000;
-/// Maximum number of searches.
 const SEARCHES_MAX: usize = 8;
 
 /// Moves all replicas that cannot stay where they are. Then improves `placement` until every broker is inside its

@@ -15,7 +15,7 @@ use quorate_server::driver::clock::wall_ms;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A balancer begins earlier, even if it has to take over from another one.
+/// A running balancer begins a task within this time, even if it has to take over from another one.
 const BEGIN_TIME: Duration = Duration::from_secs(30);
 
 /// The operations of a cluster.
@@ -30,7 +30,7 @@ impl Direct {
         Ok(Direct::with(Settings { capacities, ..Settings::new(brokers, client) }))
     }
 
-    /// With brokers that respond.
+    /// Uses settings whose brokers are known to respond.
     pub fn with(settings: Settings) -> Direct {
         Direct(DirectClient::start(settings))
     }
@@ -55,7 +55,7 @@ impl Direct {
             limits,
         };
         let call = call(parameters, "quorate balance run");
-        // With a new plan, it is not a repetition of a task that was stopped, or has failed.
+        // Makes a new plan first, so that the request does not count as a repetition of a stopped or failed task.
         let excluded =
             self.propose(call.clone())?.report.unwrap_or_default().summary.excluded_topics;
         wanted.check_excluded(|topic| excluded.contains(topic))?;

@@ -4,7 +4,7 @@ use quorate_balancer::{BrokerState, Cluster, Figure, Plan, Settings, View, score
 use quorate_base::NodeId;
 use std::fmt::Write;
 
-/// Brokers per chart. Others are left out, those with the most ordinary load first.
+/// The maximum number of brokers per chart. The brokers with the most ordinary load are left out first.
 const BROKERS_MAX: usize = 200;
 /// The end of the axis, in percent of the fair share.
 const AXIS: f64 = 200.0;

@@ -45,7 +45,7 @@ pub fn write_plan(path: &Path, cluster: &Cluster, plan: &Plan) -> Result<(), Fai
     }
 }
 
-/// Lets text be written to a file as it is formatted, and keeps the error that formatting cannot carry.
+/// Writes text to a file while it is formatted. Keeps the I/O error, which `fmt::Error` cannot carry.
 struct Utf8<W> {
     out: W,
     error: Option<io::Error>,

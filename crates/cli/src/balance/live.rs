@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 const MEASURE_SECONDS: u32 = 10;
 
-/// Reads the cluster of these brokers twice, and measures its load between.
+/// Reads the cluster of these brokers twice, and measures its load in between.
 pub fn read_cluster(parsed: &Parsed, bootstrap: &str) -> Result<(Cluster, Confidence), Failure> {
     let client = client_for(parsed, bootstrap)?;
     let seconds = parsed.value("measure").map(|text| number("measure", text));
@@ -57,7 +57,7 @@ fn addresses(list: &str) -> Vec<String> {
     list.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
 }
 
-/// What brokers can carry, if a file says it.
+/// The brokers' capacities, if a file has them.
 pub fn capacities(parsed: &Parsed) -> Result<Capacities, Failure> {
     let Some(file) = parsed.value("capacity") else { return Ok(Capacities::default()) };
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string());

@@ -92,7 +92,7 @@ impl Remote {
         if let Some(bytes) = wanted.throttle {
             path.push_str(&format!("&replication_throttle={bytes}"));
         }
-        // With a new plan, it is not a repetition of an earlier task.
+        // Makes a new plan first, so that the request does not count as a repetition of an earlier task.
         let plan = self.send(true, &format!("{path}&dryrun=true"))?.body;
         if let Some(excluded) = plan["summary"]["excludedTopics"].as_array() {
             wanted.check_excluded(|topic| excluded.iter().any(|it| it == topic.as_str()))?;
@@ -217,7 +217,7 @@ fn endpoint(request: &Request) -> Result<String, Failure> {
     })
 }
 
-/// For a query string.
+/// Escapes a text for a query string.
 fn escaped(text: &str) -> String {
     let escape = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {

@@ -4,7 +4,7 @@ use crate::table::table;
 use quorate_balancer::{Cluster, Figure, Plan, Settings, Sizing, View, score};
 use std::fmt::Write;
 
-/// Lines of each kind of remark.
+/// The maximum number of lines for each kind of remark.
 const REMARKS_MAX: usize = 10;
 
 /// Tables of a cluster before and after a plan.

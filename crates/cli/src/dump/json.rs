@@ -17,8 +17,8 @@ pub fn base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// The JSON of a value whose derived `Debug` is `debug`. What does not look like one is given
-/// whole, as a string.
+/// The JSON of a value whose derived `Debug` is `debug`. A text that does not look like `Debug` output becomes one
+/// string.
 pub fn from_debug(debug: &str) -> String {
     let mut parser = Parser { rest: debug };
     match parser.value() {
@@ -120,7 +120,7 @@ impl<'a> Parser<'a> {
         word
     }
 
-    /// What is between the quotes, the opening one already eaten, with Rust's escapes undone.
+    /// The text up to the closing quote, with Rust's escapes decoded. The opening quote is already consumed.
     fn quoted(&mut self) -> Option<Vec<u8>> {
         let mut out = Vec::new();
         let mut chars = self.rest.char_indices();

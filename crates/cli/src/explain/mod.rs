@@ -55,7 +55,7 @@ pub fn command() -> Command {
         .after_help("Exit codes: 0 done, 1 failed, or there is no such partition, 2 wrong usage")
 }
 
-/// What is asked about.
+/// What the user wants explained.
 #[derive(PartialEq, Eq, Debug)]
 enum Question {
     Topic(String),
@@ -189,7 +189,7 @@ fn explanations(
             let moving = topics.reassigning();
             let moving = moving.filter_map(|(id, index)| of(topics.by_id(id)?, index));
             let mut all: Vec<Explanation> = moving.collect();
-            // Those that began before the log does are the oldest.
+            // Reassignments that began before the start of the log are the oldest.
             let began = |it: &Explanation| it.past.reassignment.as_ref().map(|it| it.at.offset);
             all.sort_by_key(|it| (began(it), it.topic.clone(), it.index));
             Ok(all)

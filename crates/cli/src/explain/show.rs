@@ -10,7 +10,7 @@ use quorate_metadata::Image;
 use serde_json::{Value, json};
 use std::fmt::Write;
 
-/// What the answer stands on.
+/// The position in the log that the explanation is based on, and any damage to the log.
 pub fn heading(told: &LoadedHistory) -> String {
     let mut text = format!("as of {}\n", told.end);
     if let Some(why) = &told.damage {
@@ -68,7 +68,7 @@ pub fn problems(all: &[Explanation], image: &Image, config: &ControllerConfig) -
 pub fn topic(all: &[Explanation]) -> String {
     let row = |it: &Explanation| {
         let partition = &it.partition;
-        // Who leads as intended needs no event.
+        // A preferred leader needs no explanation.
         let event = it.past.leader.as_ref().filter(|_| !partition.has_preferred_leader());
         let mut why = it.summary();
         if let Some(event) = event {
@@ -140,7 +140,7 @@ fn since(it: &Explanation, now_ms: i64) -> String {
     }
 }
 
-/// Since when the brokers are away that it waits for.
+/// Since when the brokers that it waits for are unavailable.
 fn since_when(it: &Explanation) -> String {
     let away = it.waits.iter().filter_map(|wait| match wait {
         ReassignmentBlocker::Broker(id, _) => {
@@ -151,7 +151,7 @@ fn since_when(it: &Explanation) -> String {
     away.min().map_or_else(String::new, |at| format!(" since {at}"))
 }
 
-/// In the largest unit of which there is one.
+/// Formats an age in the largest unit that fits at least once.
 fn age(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
     let units = [(86_400, "d"), (3600, "h"), (60, "m")];

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 /// Where to read.
 pub struct Source {
-    /// A running quorum; else the directories.
+    /// A running quorum. If `None`, the directories are read.
     pub live: Option<LiveOptions>,
     /// Log directories.
     pub directories: Vec<PathBuf>,
-    /// Where audits are.
+    /// The paths of audit logs.
     pub audits: Vec<PathBuf>,
     /// Timeout for requests to the quorum.
     pub timeout: Duration,

@@ -30,41 +30,41 @@ impl Line {
         Line { time_ms, last: value["records"]["last"].as_i64(), text: text.into() }
     }
 
-    /// All of it.
+    /// The whole line as JSON.
     pub fn value(&self) -> Value {
         serde_json::from_slice(&self.text).unwrap_or_default()
     }
 }
 
-/// A record and its line get their times from the same clock. If they are further apart than this, the line is of another cluster, or
-/// of an earlier one with the same id: offsets and epochs are alike in all of them.
+/// A record and its line get their times from the same clock. If they are further apart than this, the line belongs to another
+/// cluster, or to an earlier one with the same id. All clusters use the same offsets and epochs.
 const COMMIT_MS_MAX: u64 = 600_000;
 
-/// Files, and what was read of them.
+/// The audit files, and the lines read from them so far.
 #[derive(Debug)]
 pub struct Audits {
     places: Vec<PathBuf>,
     gathered: Option<Gathered>,
-    /// By device and inode, as files are renamed when they are closed.
+    /// By device and inode, because files are renamed when they are closed.
     read: BTreeMap<(u64, u64), u64>,
     /// Lines whose records are to be looked up, by epoch and first offset.
     by_records: BTreeMap<(Epoch, Offset), Line>,
     /// Lines that stand for several changes, with their first and last offset.
     counted: Vec<(Offset, Offset, Line)>,
-    /// Lines that no line of the log answers to, as they were read.
+    /// Lines without records in the metadata log, in the order in which they were read.
     others: Vec<Line>,
-    /// Lines that are none.
+    /// The number of lines that cannot be parsed.
     pub unreadable: u64,
 }
 
 impl Audits {
-    /// Of directories or single files.
+    /// Reads from directories or single files.
     pub fn new(places: Vec<PathBuf>) -> Audits {
         let (read, by_records, counted, others) = Default::default();
         Audits { places, gathered: None, read, by_records, counted, others, unreadable: 0 }
     }
 
-    /// Of running controllers.
+    /// Reads from running controllers.
     pub fn gathered(gathered: Gathered) -> Audits {
         Audits { gathered: Some(gathered), ..Audits::new(Vec::new()) }
     }
@@ -78,7 +78,7 @@ impl Audits {
             let files = if place.is_dir() { audit_files(&place)? } else { vec![place] };
             for file in files {
                 match self.read_file(&file) {
-                    // Deleted, for its age, since it was listed.
+                    // The file was deleted for its age after it was listed.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     other => other?,
                 }
@@ -98,7 +98,7 @@ impl Audits {
         file.seek(SeekFrom::Start(from))?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        // The last line may still be written.
+        // The last line may still be incomplete.
         let whole = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         for line in bytes[..whole].split(|byte| *byte == b'\n').filter(|it| !it.is_empty()) {
             self.take(line);
@@ -124,13 +124,13 @@ impl Audits {
         let epoch = records["epoch"].as_i64().and_then(|it| Epoch::try_from(it).ok());
         match epoch.zip(records["first"].as_i64()) {
             Some(key) => drop(self.by_records.insert(key, line)),
-            // That an audit began or ended is not history.
+            // The start and the end of an audit log are not part of the history.
             None if value["event"] == "started" || value["event"] == "ended" => {}
             None => self.others.push(line),
         }
     }
 
-    /// The line of whoever had this part of the log written at that time.
+    /// The line of the request that wrote these records at that time.
     pub fn of(&self, (first, last, epoch): (Offset, Offset, Epoch), time_ms: i64) -> Option<&Line> {
         let (key, line) = self.by_records.range(..=(epoch, first)).next_back()?;
         let line_last = line.last?;
@@ -139,7 +139,7 @@ impl Audits {
     }
 
     /// For a change without a line of its own: the line with the fewest offsets among those that may have counted it.
-    /// `kinds` are those of what it changed.
+    /// `kinds` are the kinds of things that it changed.
     pub fn counting(&self, offset: Offset, time_ms: i64, kinds: &[&str]) -> Option<&Line> {
         let around = self.counted.iter().filter(|(first, last, line)| {
             (*first..=*last).contains(&offset) && line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX

@@ -8,7 +8,7 @@ use quorate_server::audit::line;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 
-/// Changes told one by one in a text.
+/// The maximum number of changes that the text output lists one by one.
 const CHANGES_TOLD: usize = 20;
 /// How much is shown of a client id, and of other names that a client has chosen.
 const CLIENT_ID_CHARS_MAX: usize = 64;
@@ -19,7 +19,7 @@ const NAME_CHARS_MAX: usize = 256;
 pub struct Entry {
     /// By the clock of the leader, in milliseconds since the Unix epoch.
     pub time_ms: i64,
-    /// First and last offset, and epoch, of what is in the log.
+    /// The first offset, last offset and epoch of its records in the log.
     pub records: Option<(Offset, Offset, Epoch)>,
     /// The audit's line, if there is one.
     pub asked: Option<Line>,
@@ -32,15 +32,15 @@ pub struct Entry {
 /// Which entries are wanted.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// None before, in milliseconds since the Unix epoch.
+    /// Only entries from this time on, in milliseconds since the Unix epoch.
     pub since_ms: Option<i64>,
-    /// None after.
+    /// Only entries up to this time.
     pub until_ms: Option<i64>,
     /// Of this topic only.
     pub topic: Option<String>,
-    /// By whom; with or without the kind of principal.
+    /// Only requests of this principal, with or without its kind.
     pub principal: Option<String>,
-    /// In any case of letters.
+    /// Only requests with this name. Ignores case.
     pub api: Option<String>,
     /// Kinds of things that changed.
     pub kinds: Vec<String>,
@@ -192,7 +192,7 @@ impl Entry {
     }
 }
 
-/// What was asked for by whom, from where: `DeleteTopics by User:alice at 10.9.8.7 (the-tool)`.
+/// The request, its user and its address: `DeleteTopics by User:alice at 10.9.8.7 (the-tool)`.
 pub fn asker_text(value: &Value) -> String {
     let text = |name: &str| value[name].as_str();
     let api = text("api").unwrap_or("a request");
@@ -222,7 +222,7 @@ fn quoted(name: &str, chars_max: usize) -> String {
     }
 }
 
-/// Whether a line stands for changes of which it does not name all topics.
+/// Whether a line covers changes without naming all their topics.
 pub fn may_hide_topics(value: &Value) -> bool {
     if let Some(event) = value["event"].as_str() {
         return matches!(event, "changesSuppressed" | "linesLost");

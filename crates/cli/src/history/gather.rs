@@ -37,7 +37,7 @@ impl Gathered {
         let first_passes = controllers.len();
         let (to, messages) = sync_channel(16);
         let (client, for_search) = (client.clone(), client.clone());
-        // Starts a reader, and returns the way to tell it a new address.
+        // Starts a reader, and returns the sender for its new addresses.
         let start = move |id: NodeId, address: &str, is_awaited: bool| {
             let (address, client, to) = (Some(address.to_owned()), client.clone(), to.clone());
             let (moved, moves) = channel();

@@ -87,11 +87,11 @@ const KINDS: [&str; 14] = [
 /// The kinds of changes that a user usually requests.
 const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
 
-/// How many incomplete lines of the audit are named.
+/// How many incomplete lines of the audit log are named.
 const DOUBTS_NAMED: usize = 3;
 
-/// While following: how long a change that is in the log waits for its line in the audit, which comes
-/// when it is answered.
+/// While following: how long a change in the metadata log waits for its audit line. That line is written with the
+/// response.
 const AUDIT_LAG: Duration = Duration::from_secs(2);
 /// While following: pause between two rounds over all addresses.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -104,12 +104,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     let mut defaults = LiveOptions::client();
     if request.follow {
-        // Else a leader that freezes would hide the changes of its successor for long.
+        // Otherwise a frozen leader would hide the changes of its successor for a long time.
         defaults.request_timeout = questions::TIMEOUT;
     }
     let client = client_options(parsed, &request.addresses, defaults)?;
     match request.run(client) {
-        // Whoever reads the output has seen enough.
+        // The reader of the output has closed the pipe.
         Err(Stop::Output(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         Err(Stop::Output(error)) => Err(error.into()),
         Err(Stop::Failure(failure)) => Err(failure),
@@ -262,7 +262,7 @@ impl Request {
     }
 }
 
-/// Of nodes' directories, the one whose log reaches furthest.
+/// The directory with the longest log among those of these nodes.
 pub fn furthest(directories: &[PathBuf]) -> Result<&PathBuf, Failure> {
     let ends = directories.iter().filter_map(|it| {
         let end = log_end(it)?;
@@ -272,7 +272,7 @@ pub fn furthest(directories: &[PathBuf]) -> Result<&PathBuf, Failure> {
     best.or(directories.first()).ok_or_else(|| Failure::usage("no directory was given"))
 }
 
-/// Entries in order, of the log and of the audits.
+/// The entries of the metadata log and the audit logs, in order.
 struct History<'a> {
     audits: Audits,
     request: &'a Request,
@@ -344,7 +344,7 @@ impl<'a> History<'a> {
 
     fn keep(&mut self, entry: Entry) {
         self.note_doubt(&entry);
-        // Until it is known who asked, nothing can be said against it.
+        // The filter cannot be applied until the requester is known.
         let kept =
             if self.is_waiting(&entry) { Some(entry) } else { self.request.filter.apply(entry) };
         self.entries.extend(kept.map(|it| (it, Instant::now())));
@@ -370,7 +370,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Prints everything taken so far, the requests that changed nothing among it, by time.
+    /// Prints all entries so far by time, including the requests that changed nothing.
     fn print_all(&mut self) -> Result<(), Stop> {
         if let Some(began_ms) =
             self.began.filter(|it| self.request.filter.since_ms.is_none_or(|since| since < *it))
@@ -420,7 +420,7 @@ impl<'a> History<'a> {
         print(&entries[from..], self.request.json)
     }
 
-    /// Prints what need not wait any longer for its line in the audit.
+    /// Prints the entries that no longer wait for their audit line.
     fn print_due(&mut self) -> Result<(), Stop> {
         self.read_audits()?;
         let mut due = Vec::new();

@@ -5,8 +5,8 @@ use crate::shadow::arguments::duration;
 /// A time in 1973.
 const MILLISECONDS_MIN: i64 = 100_000_000_000;
 
-/// `2026-11-22`, `2026-11-22T22:38`, `2026-11-22T22:38:25.123Z` (a blank for the `T` will do), all in
-/// UTC, or so long ago: `90s`, `30m`, `12h`, `7d`. In milliseconds since the Unix epoch.
+/// `2026-11-22`, `2026-11-22T22:38`, `2026-11-22T22:38:25.123Z` (a space may replace the `T`), all in UTC, or a
+/// duration before now: `90s`, `30m`, `12h`, `7d`. In milliseconds since the Unix epoch.
 pub fn parse(text: &str, now_ms: i64) -> Option<i64> {
     if let Some(ms) = parse_utc(text) {
         return Some(ms);
@@ -56,7 +56,7 @@ fn number(text: &str, digits_max: usize) -> Option<i64> {
     well_formed.then(|| text.parse().ok()).flatten()
 }
 
-/// Of the Gregorian calendar, whose years are counted from March on, so that the leap day is last.
+/// Uses the Gregorian calendar. Years start in March here, so that the leap day comes last.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));

@@ -16,7 +16,7 @@ use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
 
-/// Refused to protect data.
+/// The exit code for a refusal that protects data.
 const REFUSED: i32 = 3;
 
 /// Runs the command; ends with 3 if something must be corrected first.

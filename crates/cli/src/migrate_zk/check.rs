@@ -8,7 +8,7 @@ use quorate_ops::Severity::{Refusal, Wait};
 use quorate_ops::zookeeper::{Observation, Verdict, check};
 use serde_json::json;
 
-/// Something has to be corrected, or to end, before the next step.
+/// The exit code if something must be corrected, or must finish, before the next step.
 const NOT_YET: i32 = 3;
 
 /// Runs the command; ends with 3 if the next step is not safe yet.

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 const WRITE_LAG: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What differs during all of [`WRITE_LAG`], for example `topic orders`. `first` was just read from ZooKeeper.
+/// The differences that last for all of [`WRITE_LAG`], for example `topic orders`. `first` was just read from
+/// ZooKeeper.
 pub fn lasting_differences(
     first: &ConvertedMetadata,
     connect: &str,

@@ -13,7 +13,7 @@ use quorate_ops::zookeeper::BrokerSettings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The settings with the controllers' addresses, each with what it separates from an address.
+/// The settings that contain the controllers' addresses.
 const ADDRESSES: [&str; 2] = ["controller.quorum.bootstrap.servers", "controller.quorum.voters"];
 
 /// A running quorum, or the reason why it was not observed.

@@ -26,14 +26,14 @@ pub struct NewVoter {
 
 /// Why the voter set was not changed.
 pub enum ChangeError {
-    /// The request failed on its way; nobody knows what became of it.
+    /// The connection failed, so the result of the request is unknown.
     Connection(ClientError),
-    /// The leader's answer.
+    /// The leader refused the change.
     Refused { code: i16, why: String },
 }
 
 impl ChangeError {
-    /// `what` was to be done.
+    /// Converts the error. `what` describes the attempted change.
     pub fn failure(self, what: &str) -> Failure {
         match self {
             ChangeError::Connection(error) => error.into(),

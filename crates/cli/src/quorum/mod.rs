@@ -111,7 +111,7 @@ pub fn command() -> Command {
     as_kafkas_tool(command)
 }
 
-/// What every command takes, before or after its name.
+/// The options that every subcommand takes, before or after its name.
 pub fn connection() -> [Arg; 4] {
     [
         bootstrap(),

@@ -19,7 +19,7 @@ const NODE: i8 = 4;
 const STATIC_FILE: i8 = 4;
 /// The source of a default value.
 const DEFAULT: i8 = 5;
-/// A controller that works fetches more often than this.
+/// A working controller fetches at least once in this time.
 const FETCHES_WITHIN: Duration = Duration::from_secs(2);
 /// How long a controller that does not fetch has to accept a connection. Usually it is frozen, or its machine is off.
 const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
@@ -90,8 +90,8 @@ pub fn silent_addresses(observed: &ObservedQuorum) -> Vec<&str> {
     silent.map(|it| it.address.as_str()).collect()
 }
 
-/// Like [`addresses`], with one id for each address: a controller that is gone stays registered, and another one may have its
-/// address now. That one has fetched last.
+/// Like [`addresses`], with one id for each address. A controller that is gone stays registered, and another one may have its
+/// address now. The one that fetched last keeps the address.
 pub fn distinct_addresses(described: &mut DescribedQuorum) -> BTreeMap<NodeId, String> {
     let mut all = Vec::from_iter(addresses(described));
     let replicas = described.quorum.current_voters.iter().chain(&described.quorum.observers);
@@ -113,7 +113,8 @@ pub fn addresses(described: &mut DescribedQuorum) -> BTreeMap<NodeId, String> {
     for node in &described.nodes {
         let (id, Some(listener)) = (NodeId(node.node_id), node.listeners.first()) else { continue };
         let address = host_port(&listener.host, listener.port);
-        // Of several listeners, DescribeCluster returns the one with the name of this connection's.
+        // If a node has several listeners, DescribeCluster returns the one with the same name as this connection's
+        // listener.
         if node.listeners.len() == 1 || !found.contains_key(&id) {
             found.insert(id, address);
         }

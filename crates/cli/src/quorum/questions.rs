@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a single controller may take. The commands go on without it.
+/// How long a single controller may take. The commands continue without it.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to one controller.

@@ -13,9 +13,9 @@ const UPGRADE: i8 = 1;
 /// Bit of ALTER among the authorized operations.
 const ALTER: i32 = 1 << 7;
 
-/// Says so if every registered broker and controller accepts a higher level than the cluster has. The leader
-/// judges that, Kafka's too: it is asked to check an update, and not to carry it out. Only who may raise the level asks:
-/// anybody else would be refused, and stand in the audit for it.
+/// Returns a hint if every registered broker and controller accepts a higher level than the cluster has. The leader
+/// decides that, also if it is Kafka's: it validates an update without applying it. The request is sent only if this
+/// user may raise the level. Any other user would be refused, and that would appear in the audit log.
 pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> {
     // A cluster without brokers accepts every level, and may be waiting for older ones.
     let is_controller = |id| described.nodes.iter().any(|node| node.node_id == id);
@@ -31,7 +31,7 @@ pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> 
         return None;
     }
     let mut accepted = None;
-    // Release after release: usually the first one is refused, and one question was enough.
+    // Tries one release after another. Usually the first one is refused, so one request is enough.
     let mut next = MetadataVersion::from_level(current.newest_of_release().level() + 1);
     while let Some(newest) = next.map(MetadataVersion::newest_of_release) {
         if newest.level() > supported || !matches!(accepts(described, newest), Ok(true)) {
@@ -43,7 +43,7 @@ pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> 
     Some(text(current, accepted?, bootstrap))
 }
 
-/// DescribeCluster tells that to whoever may describe the cluster, as this command does anyway.
+/// DescribeCluster returns this to any user who may describe the cluster, which this command needs anyway.
 fn may_alter(described: &mut DescribedQuorum) -> bool {
     let request = AnyRequest::DescribeCluster(DescribeClusterRequest {
         include_cluster_authorized_operations: true,

@@ -16,7 +16,7 @@ pub fn status(args: &Parsed) -> Result<(), Failure> {
     out!("{}", status_text(&described));
     eprint!("{}", strangers(&described.quorum));
     eprint!("{}", other_quorums(&quorum, &mut described));
-    // Not among what Kafka's tool prints too, and scripts read.
+    // Goes to standard error, because scripts parse the output, which is the same as that of Kafka's tool.
     if let Some(hint) = raise::hint(&mut described, &quorum.addresses().join(",")) {
         eprint!("\n{hint}");
     }
@@ -65,8 +65,8 @@ fn other_quorums(quorum: &Quorum, described: &mut DescribedQuorum) -> String {
     warning.map(|it| format!("\nWARNING: {it}\n")).unwrap_or_default()
 }
 
-/// An observer that is silent for so long has stopped: a running one fetches twice a second. The leader lists it for some
-/// minutes more.
+/// An observer that is silent for this long has stopped: a running one fetches twice a second. The leader lists it for
+/// some minutes more.
 const SILENCE_MS: i64 = 2_500;
 
 /// Observers that have a voter's id and another directory: usually a new disk that is not a voter yet.

@@ -10,7 +10,7 @@ use quorate_client::{ClientError, Quorum};
 use quorate_protocol::messages::{TransferLeadershipRequest, TransferLeadershipResponse};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 
-/// Asks whoever leads, until the controller leads or the time is over.
+/// Sends the request to the current leader, until the controller leads or the timeout is over.
 pub fn transfer(args: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(args)?;
     let to = word_id(args)?;
@@ -58,7 +58,7 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
             outln!("{}", done(to, leader_epoch, first));
             return Ok(());
         }
-        // Somebody else leads now, or was elected instead: it is asked in turn.
+        // Another node leads now, or was elected instead. It gets the request next.
         let moved = [ErrorCode::NotLeaderOrFollower, ErrorCode::EligibleLeadersNotAvailable];
         let moved = moved.iter().any(|code| code.code() == error_code);
         let why = refused(error_code, error_message.as_deref()).err().unwrap_or_default();
@@ -71,8 +71,8 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
     }
 }
 
-/// The leader closed the connection: it does not know the request, or it has just died. The epoch,
-/// if the wanted controller leads all the same; `None` if another than before leads.
+/// The leader closed the connection: it does not know the request, or it has just died. Returns the epoch if the wanted
+/// controller leads anyway, and `None` if another new leader was elected.
 fn after_lost_answer(
     quorum: &Quorum,
     leader: NodeId,

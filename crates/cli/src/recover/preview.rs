@@ -164,7 +164,7 @@ fn write_stale(out: &mut String, plan: &Plan) -> std::fmt::Result {
     write!(out, "{}", crate::stale_brokers::without_copy(&without_copy))
 }
 
-/// An old copy of a disk shows here.
+/// This time reveals an old copy of a disk.
 fn written_at(last_record_ms: Option<i64>) -> String {
     let Some(ms) = last_record_ms.filter(|ms| *ms > 0) else { return String::new() };
     let UtcDate { year, month, day, hour, minute, second, .. } = UtcDate::from_ms(ms);
@@ -230,7 +230,7 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
     Ok(())
 }
 
-/// In their order. `removed` are the voters so far that are none now.
+/// The next steps, in order. `removed` are the former voters that are no longer voters.
 fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
     let id = plan.target().key.id;
     let ids = plan.new_voters.ids();
@@ -275,8 +275,8 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
     steps
 }
 
-/// A static quorum. An empty voter does not vote while it may have lost its disk, so two new ones at once would leave
-/// the quorum without a leader.
+/// The steps for a static quorum. An empty voter does not vote while it may have lost its disk, so two new ones at once
+/// would leave the quorum without a leader.
 fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> {
     let list: Vec<String> = ids.iter().map(|id| format!("{id}@HOST:PORT")).collect();
     let list = list.join(",");

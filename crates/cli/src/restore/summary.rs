@@ -4,7 +4,7 @@ use crate::stale_brokers;
 use quorate_base::utc_text;
 use quorate_shadow::restore::{Consequences, RestoreResult};
 
-/// Names shown of a kind.
+/// The maximum number of names that are shown for each kind.
 const NAMED: usize = 20;
 
 /// What is restored, what brokers and clients will notice, and what can lose records.

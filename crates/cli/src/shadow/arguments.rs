@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 
 pub use quorate_server::driver::clock::wall_ms;
 
-/// Where an environment names controllers or brokers for all commands of a session.
+/// The environment variable that names controllers or brokers for all commands of a session.
 const VARIABLE: &str = "QUORATE_BOOTSTRAP";
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// How long a quorum that is to answer at once may take.
+/// The timeout for a quorum that should respond at once.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Controllers or brokers to contact.
@@ -115,7 +115,7 @@ pub fn replica_id(text: &str) -> Result<NodeId, Failure> {
     id.ok_or_else(|| Failure::usage(format!("--replica-id: {text} is no node id")))
 }
 
-/// Settings that decide where no dynamic configuration does: of a controller's file, or Kafka's defaults.
+/// The settings that apply if there is no dynamic configuration: those in a controller's file, or Kafka's defaults.
 pub fn rules(file: Option<&str>) -> Result<ControllerConfig, Failure> {
     match file {
         None => Ok(ControllerConfig::default()),
@@ -132,7 +132,7 @@ pub fn seed() -> Result<u64, Failure> {
     Ok(random::seed()?)
 }
 
-/// An id that nobody has.
+/// A new, unique id.
 pub fn fresh_uuid() -> Uuid {
     Uuid::random(&mut Prng::new(random::seed().unwrap_or_else(|_| wall_ms().unsigned_abs())))
 }

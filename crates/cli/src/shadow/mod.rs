@@ -199,7 +199,7 @@ impl Session {
             true => format!("{:#}\n", self.report.json()),
             false => self.report.markdown(),
         };
-        // Whole or not at all: somebody may be reading it.
+        // Replaces the file atomically, because another process may be reading it.
         let next = file.with_extension("next");
         std::fs::write(&next, text).and_then(|()| std::fs::rename(&next, file)).map_err(|error| {
             Failure::failed(format!("cannot write the report {}: {error}", file.display()))

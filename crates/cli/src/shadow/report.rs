@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 /// The state of a run, renewed from the shadow.
 pub struct Report {
-    /// Whose metadata.
+    /// The cluster's id.
     pub cluster_id: String,
-    /// What ended the run, if that was no intention.
+    /// The error that ended the run, if any.
     pub fatal: Option<String>,
     bootstrap: Vec<String>,
     dir: PathBuf,
@@ -66,7 +66,7 @@ struct Cost {
 }
 
 impl Report {
-    /// At the start of a run.
+    /// Creates the report at the start of a run.
     pub fn begin(cluster_id: String, bootstrap: Vec<String>, dir: &Path) -> Report {
         Report {
             cluster_id,
@@ -102,7 +102,7 @@ impl Report {
         }
     }
 
-    /// Nobody answers.
+    /// No controller responds.
     pub fn disconnected(&mut self, why: &str) {
         if self.is_connected {
             self.reconnects += 1;
@@ -112,7 +112,7 @@ impl Report {
         self.last_trouble = Some(why.to_owned());
     }
 
-    /// Takes everything over from the shadow, and measures what a start would cost.
+    /// Copies the shadow's state, and measures what a start would cost.
     pub fn renew(
         &mut self,
         shadow: &mut Shadow,

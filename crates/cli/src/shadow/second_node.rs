@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
-/// After an answer that could not be held against anything.
+/// The pause after a response whose hash could not be compared.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Largest answer read.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// States of ours kept for a hash that is yet to come; they share structure.
+/// The number of local states that are kept for a later hash. They share structure.
 const STATES_KEPT: usize = 4096;
 
-/// Asks now and then, and keeps our recent states to compare with.
+/// Requests the second node's hash at intervals, and keeps recent local states to compare it with.
 pub struct SecondNode {
     address: String,
     asked: Option<Instant>,
@@ -26,9 +26,9 @@ pub struct SecondNode {
     pub agreed: u64,
     /// The last of them.
     pub last_agreed: Option<Offset>,
-    /// Offset, our hash, theirs.
+    /// The offset, the local hash and the second node's hash.
     pub differing: Vec<(Offset, String, String)>,
-    /// Why the last question had no use, if so.
+    /// Why the last request gave no usable result, if it did not.
     pub trouble: Option<String>,
 }
 
@@ -51,7 +51,8 @@ impl SecondNode {
         &self.address
     }
 
-    /// After each exchange with the leader. What is worth a line at once: that it works, and each difference.
+    /// Call this after each exchange with the leader. Returns a line to print at once: for the first match, and for
+    /// each difference.
     pub fn step(&mut self, tip: &Replica) -> Option<String> {
         if self.recent.back().is_none_or(|it| it.end() != tip.end()) {
             self.recent.push_back(tip.clone());

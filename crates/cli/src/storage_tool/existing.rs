@@ -14,10 +14,9 @@ use quorate_inspect::recover::{Answer, probe};
 use quorate_storage::InitialVoters;
 use std::path::Path;
 
-/// Refuses first voters while the other controllers of the configuration have a leader, unless the quorum
-/// knows the directory that is formatted. Controllers that do not answer are no hindrance: the first
-/// ones of a cluster are formatted before any of them runs. A lone voter is also refused while another
-/// controller runs without a leader.
+/// Refuses initial voters while the other controllers of the configuration have a leader, unless the quorum knows the
+/// directory that is formatted. Controllers that do not respond are ignored, because the first ones of a cluster are
+/// formatted before any of them runs. A lone voter is also refused while another controller runs without a leader.
 ///
 /// Returns whether the directory may take the place of a static voter's lost disk.
 pub fn check(
@@ -41,7 +40,7 @@ pub fn check(
     let client = Options { client_id: "quorate-format".to_owned(), ..Options::default() };
     let asked: Vec<String> = others.iter().map(|it| it.address.clone()).collect();
     let client = client_options(args, &asked, client)?;
-    // Side by side: each may take seconds, and all of them may be down.
+    // In parallel: each may take seconds, and all of them may be down.
     let answers: Vec<Answer> = std::thread::scope(|scope| {
         let ask = |it: &peers::Peer| {
             let (address, client) = ([(it.id, it.address.clone())], &client);

@@ -21,7 +21,7 @@ use quorate_storage::{
 use std::path::Path;
 use std::sync::Arc;
 
-/// What a dynamic voter formatted here supports.
+/// The levels of kraft.version that a dynamic voter formatted here supports.
 const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 
 /// Formats the directories of a node.
@@ -155,8 +155,8 @@ pub fn format_to_join(
     Ok(format(&disk, &spec, wall_ms(), &mut Prng::new(random::seed()?))?)
 }
 
-/// The metadata directory was formatted earlier: the cluster has its levels and users already. Scripts
-/// repeat this command at every start, so it is no failure.
+/// The metadata directory was formatted earlier: the cluster has its levels and users already. Scripts repeat this
+/// command at every start, so it does not fail.
 fn report_unused_options(args: &Parsed) {
     let given = |options: &[&str]| {
         let given = options.iter().filter(|it| args.has(it)).map(|it| format!("--{it}"));
@@ -182,7 +182,7 @@ fn required(option: &str) -> Failure {
     Failure::usage(format!("argument {option} is required; see quorate storage format --help"))
 }
 
-/// Who votes first, from the three flags that exclude each other.
+/// The initial voters, from the three flags that exclude each other.
 pub fn initial_voters(args: &Parsed, config: &StorageConfig) -> Result<InitialVoters, Failure> {
     let standalone = args.has("standalone");
     let explicit = args.value("initial-controllers");
@@ -228,7 +228,7 @@ fn own_endpoint(config: &StorageConfig) -> Result<VoterEndpoint, Failure> {
             "No controller listeners found: listeners has none of controller.listener.names.",
         )
     })?;
-    // As Kafka's tool: an address of all interfaces is nothing to dial.
+    // As in Kafka's tool: other nodes cannot connect to the address of all interfaces.
     let all_interfaces = matches!(listener.host.as_str(), "" | "0.0.0.0" | "::");
     let host = if all_interfaces { "localhost".to_owned() } else { listener.host };
     Ok(VoterEndpoint { name: listener.name, host, port: listener.port })

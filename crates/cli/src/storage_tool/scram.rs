@@ -163,7 +163,7 @@ pub fn is_password(
     mechanism.hash(&mechanism.hmac(&salted, &[b"Client Key"])) == credential.stored_key
 }
 
-/// `key=value` separated by commas; a value may stand in double quotes and then hold commas.
+/// `key=value` separated by commas; a value in double quotes may contain commas.
 fn parse_fields(text: &str) -> Result<Fields, String> {
     let mut fields = Fields::default();
     let mut rest = text.trim();

@@ -9,7 +9,7 @@ use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::IncrementalAlterConfigsRequest;
 use quorate_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 
-/// Has brokers check the settings in this request that are theirs. Nothing changes.
+/// Lets brokers validate their own settings in this request. Nothing changes.
 pub fn check(request: &AnyRequest, image: &Image, client: &Options) -> Result<(), Failure> {
     let AnyRequest::IncrementalAlterConfigs(request) = request else { return Ok(()) };
     for resource in request.resources.iter().filter(|it| is_for_brokers(it, image)) {

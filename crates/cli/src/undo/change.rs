@@ -29,7 +29,7 @@ pub struct Change {
     pub after: Box<Image>,
     /// When it began, in milliseconds since 1970.
     pub time_ms: i64,
-    /// Those of its values that were changed again, each with the last offset of that.
+    /// Those of its values that were changed again, each with the offset of its last change.
     pub changed_since: BTreeMap<String, Offset>,
 }
 
@@ -87,7 +87,7 @@ impl<'a> Search<'a> {
                  directory of a controller that has caught up"
             )));
         }
-        // If it begins too late, that is the better message.
+        // If the directory begins too late, the message about that is more useful.
         let is_same = (reached, last_epoch) == (end, epoch)
             && last.is_some_and(|it| it.content_hash() == snapshot.content_hash());
         if !is_same && self.begins <= *self.offsets.start() {

@@ -103,7 +103,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             brokers::check(&request, live.image(), quorum.options())?;
         }
     }
-    // Every cluster has a change at this offset.
+    // Names the cluster, because every cluster has a change at this offset.
     outln!("Cluster {}, the change of {}:", printable(&described.cluster_id), utc_text(time_ms));
     for step in &plan.steps {
         outln!("{step}");
@@ -125,7 +125,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         );
     }
     // One entry may hold requests of several users, and a filter of history shows only a part of it. Parts that are
-    // undone already count too: what is left then is the part that was not meant.
+    // already undone count too, because the remaining part may be one that the user did not mean.
     let all = Plan::new(&before, &after, &after, None).subjects;
     if !parsed.has("all") && !parsed.has("topic") && all.len() > 1 {
         let subjects =

@@ -141,7 +141,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             "note: {earlier} partition(s) were identical in an earlier run, up to {hours:.1} hours ago, and are not read again"
         ));
     }
-    // Any number will do that differs between runs.
+    // Any number works, as long as it differs between runs.
     let start = (wall_ms() % 1000) as f64 / 1000.0;
     let mut checker = Checker {
         replicas: Replicas::new(client.clone(), cluster.addresses.clone()),
@@ -192,7 +192,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         };
         let now = list(&addresses, &client)?.targets;
         if repair.run(addresses.clone(), client.clone(), &found, &now)? {
-            // Their replicas and leaders are others now.
+            // The replicas and leaders of these partitions have changed.
             let changed = |it: &Target| {
                 let same =
                     |other: &Target| (&it.topic, it.partition) == (&other.topic, other.partition);
@@ -212,7 +212,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     match (is_identical(&found), is_finished(&found)) {
         (false, _) => Err(Failure::failed("")),
         (true, false) => Err(unfinished("")),
-        // Other commands end with 1 then, which would mean a difference.
+        // Other commands exit with 1 if the output fails. Here, 1 would mean a difference.
         (true, true) => crate::output::failure().map_or(Ok(()), |why| {
             Err(unfinished(format!("cannot write to standard output: {why}")))
         }),

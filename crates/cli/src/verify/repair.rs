@@ -18,13 +18,13 @@ pub struct Repair {
     pub returns: bool,
     /// Do it. Otherwise it is only shown.
     pub executes: bool,
-    /// Each broker uses at most this much for it.
+    /// The maximum rate of each broker for the repair.
     pub bytes_per_second: Option<u64>,
 }
 
 impl Repair {
-    /// Shows the steps, and executes them if wanted. `now` has the partitions after the comparison. Returns whether anything was
-    /// changed.
+    /// Shows the steps, and executes them if requested. `now` has the partitions after the comparison. Returns whether anything
+    /// was changed.
     pub fn run(
         &self,
         addresses: Vec<String>,

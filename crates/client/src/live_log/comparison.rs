@@ -8,7 +8,7 @@ use super::{LiveError, LiveLog, Step};
 use quorate_base::OffsetAndEpoch;
 use quorate_protocol::batch::BatchHeader;
 
-/// What the leader has in the place of a batch.
+/// What the leader has at the position of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Comparison {
     /// The same batch.

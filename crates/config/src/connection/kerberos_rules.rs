@@ -13,7 +13,7 @@ pub struct KerberosRules(Vec<Rule>);
 enum Rule {
     /// The first component, for principals of the default realm.
     Default,
-    /// Formats a principal with so many components, and changes the result if the filter matches all of it.
+    /// Formats a principal with this number of components, and changes the result if the filter matches all of it.
     Format {
         components: usize,
         format: Vec<Piece>,

@@ -257,13 +257,14 @@ impl Controller {
             Some(Waiting::Silence) => self.fence(step, draft, broker, "fencing"),
             None => {}
         }
-        // The second decision may differ from the first: a registration is refused now. Then the broker can still lead.
+        // The second decision may differ from the first: a registration may be refused now. Then the broker can still
+        // lead.
         let registration = self.timeline.latest().latest().cluster.broker(broker);
         if was_excluded && registration.is_some_and(|it| it.is_active()) {
             self.add_work(step, &self.draft(step), Work::Elect);
         }
         for event in events {
-            // A silence is never behind another event, because the session does not end while one waits.
+            // A `Silence` never waits behind another event, because the session does not end while an event waits.
             if let Waiting::Request(waited) = event {
                 self.decide_again(step, waited);
             }

@@ -182,10 +182,10 @@ fn check_host(host: &str, cidr: bool) -> Result<(), ApiError> {
     }
 }
 
-/// The most entries that one request may compare, counted per filter. It takes about a tenth of a second.
+/// The maximum number of entries that one request may compare, counted per filter. It takes about a tenth of a second.
 const COMPARISONS_MAX: usize = 2_000_000;
 
-/// The most entries in one response, counted per filter that matches them.
+/// The maximum number of entries in one response, counted per filter that matches them.
 const MATCHES_MAX: usize = 10 * MAX_RECORDS_PER_USER_OP;
 
 /// The cost of a request's filters so far.

@@ -175,8 +175,8 @@ pub(crate) fn continue_elections(
     next
 }
 
-/// Returns partitions to their preferred leaders, at most `max_changes` of them. It begins at `next`, and moves that on.
-/// True if there may be more, so that the caller should repeat it soon.
+/// Returns partitions to their preferred leaders, at most `max_changes` of them. It begins at `next`, and advances
+/// `next`. True if there may be more, so that the caller should repeat it soon.
 pub fn balance_preferred_leaders(
     env: &mut Env<'_>,
     draft: &mut Draft,

@@ -63,7 +63,8 @@ pub(crate) fn is_behind(
     !changes.is_empty()
 }
 
-/// Lets the partitions catch up that a request may change. With `is_electing`, they also get their unfinished election.
+/// Applies the unfinished departures to the partitions that a request may change. With `is_electing`, they also get
+/// their unfinished election.
 pub(crate) fn catch_up_for(
     env: &Env<'_>,
     draft: &mut Draft,

@@ -175,7 +175,7 @@ fn alter<'a>(
     let mut touched = Vec::new();
     let mut bytes = 0;
     for (named, resource, requested) in allowed {
-        // The first one may be larger, or nobody could ever remove its values.
+        // The first one may be larger, or its values could never be removed.
         let is_first = bytes == 0;
         bytes += requested.cost(draft.image(), &resource);
         let outcome = match requested {
@@ -387,7 +387,6 @@ fn fallback(kind: ConfigResourceKind, name: &str) -> Str {
     default.map(Str::from).unwrap_or_default()
 }
 
-/// The source of a change.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ChangeOrigin {
     /// The creation of the topic.

@@ -18,8 +18,8 @@ use quorate_protocol::{ErrorCode, KStr};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most settings in one response. Each resource has dozens, and a group does not even have to exist. The size of
-/// their values has a separate limit.
+/// The maximum number of settings in one response. Each resource has dozens, and a group does not even have to exist.
+/// The size of their values has a separate limit.
 const DESCRIBED_MAX: usize = 50_000;
 
 /// Describes the permitted resources in the order of the request, followed by the others. A resource that is requested

@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 const PREFERRED: i8 = 0;
 /// `ElectionType` 1: any live replica, even out of sync, if there is no leader.
 const UNCLEAN: i8 = 1;
-/// The most partitions that a request for all topics looks at. Each has a result, also if it cannot get a leader.
+/// The maximum number of partitions that a request for all topics looks at. Each has a result, also if it cannot get a
+/// leader.
 const NEEDY_MAX: usize = 5 * MAX_RECORDS_PER_USER_OP;
 
 /// Elects leaders for the given partitions. If the request names none, it elects them for all partitions that need it,

@@ -85,7 +85,7 @@ pub fn create_partitions_within(
     CreatePartitionsResponse { results, throttle_time_ms, ..Default::default() }
 }
 
-/// What there is too much of. New partitions have as many replicas as the first one.
+/// Which limit the request exceeds. New partitions have as many replicas as the first one.
 fn excess(image: &Image, topics: &[&CreatePartitionsTopic]) -> Option<&'static str> {
     let (mut partitions, mut replicas) = (0, 0i64);
     for requested in topics {

@@ -68,7 +68,7 @@ pub fn alter_partition_reassignments(
     }
 }
 
-/// The replicas that the partitions have, and those that they shall have.
+/// The number of replicas that the partitions have, plus the number that the request gives them.
 fn replicas_to_change(image: &Image, request: &AlterPartitionReassignmentsRequest) -> i64 {
     let of_topic = |requested: &ReassignableTopic| {
         let topic = image.topics.by_name(&requested.name).map(|it| it.id);

@@ -25,9 +25,10 @@ const FIRST_VERSION_WITH_REQUESTER: i16 = 3;
 pub const PRINCIPAL_BYTES_MAX: usize = 512;
 /// Principals that may renew a token, in addition to the owner.
 pub const RENEWERS_MAX: usize = 10;
-/// The most tokens of one principal at a time. Every user may create some, and every controller and broker keeps them.
+/// The maximum number of tokens of one principal at a time. Every user may create some, and every controller and broker
+/// keeps them.
 pub const TOKENS_PER_OWNER_MAX: usize = 5_000;
-/// The most tokens of a cluster at a time, including expired ones that are not removed yet.
+/// The maximum number of tokens of a cluster at a time, including expired ones that are not removed yet.
 pub const TOKENS_MAX: usize = 100_000;
 
 /// Creates a token for its owner (by default the requester).

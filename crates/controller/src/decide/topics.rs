@@ -209,7 +209,7 @@ fn create(
     Ok(result)
 }
 
-/// The rules for topics, after everything that is wrong in any cluster.
+/// Checks this cluster's rules for topics. They come after the checks that apply to every cluster.
 fn check_topic(
     env: &Env<'_>,
     image: &Image,

@@ -7,8 +7,8 @@ use quorate_base::{NodeId, Uuid};
 use quorate_metadata::Image;
 use std::collections::{BTreeMap, VecDeque};
 
-/// How far apart a change and the record of its broker can be. A leader needs as long to find that a replica lags, so
-/// its own ISR changes are rarely taken for steps.
+/// The maximum time between a change and the record of its broker. A leader needs just as long to notice a lagging
+/// replica, so its own ISR changes are rarely mistaken for steps.
 const STEPS_TAKE_MS: i64 = 30_000;
 
 /// A partition, and one of its changes.

@@ -42,9 +42,9 @@ pub struct Explanation {
     pub past: PartitionEvents,
     /// Each replica, in the order of the assignment.
     pub replicas: Vec<Replica>,
-    /// Without a leader: who would lead if one more broker returned, for each broker.
+    /// Only for a partition without a leader: for each broker, who would lead if that broker returned.
     pub comebacks: Vec<PotentialLeader>,
-    /// Without a leader: who would lead after an unclean election now.
+    /// Only for a partition without a leader: who would lead after an unclean election now.
     pub forced: Option<NodeId>,
     /// During a reassignment: what blocks it.
     pub waits: Vec<ReassignmentBlocker>,

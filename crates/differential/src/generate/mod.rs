@@ -122,9 +122,9 @@ const MIX: &[(u64, Make)] = &[
     (1, |it| it.sasl_handshake()),
     (1, |it| it.sasl_authenticate()),
 ];
-/// One of this many operations lets the controller choose replicas.
+/// One in this many operations lets the controller choose replicas.
 const PLACED_ONE_IN: u64 = 30;
-/// One of this many operations limits how fast a user may change metadata.
+/// One in this many operations limits how fast a user may change metadata.
 const LIMIT_ONE_IN: u64 = 80;
 
 impl Gen<'_> {

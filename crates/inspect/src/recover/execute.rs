@@ -22,7 +22,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// With this number, a batch stays far below Kafka's limit of 8 MiB, for all kinds of records.
+/// With this many records, a batch stays far below Kafka's limit of 8 MiB, for all kinds of records.
 const RECORDS_A_BATCH: usize = 1_000;
 
 /// Why a recovery failed or was incomplete.

@@ -508,8 +508,8 @@ fn compare(plan: &mut Plan) {
     plan.may_lose.extend(losses);
 }
 
-/// Voters whose directories have everything that they ever acknowledged. If they are a majority, nothing committed is
-/// lost.
+/// The voters whose directories have everything that they ever acknowledged. If they are a majority, nothing committed
+/// is lost.
 fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
     let whole = candidates.iter().filter(|it| it.is_voter && is_whole(it));
     whole.map(|it| it.key.id).collect()

@@ -222,7 +222,6 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// Number of entries.
     fn count(&self) -> usize {
         match self {
             Node::Leaf(entries) => entries.len(),

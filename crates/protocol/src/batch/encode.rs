@@ -33,7 +33,7 @@ pub fn encode_control_batch(
     encode(base_offset, epoch, timestamp_ms, CONTROL_BIT, &records)
 }
 
-/// The same batch at another place in the log. The CRC does not cover these two fields.
+/// The same batch with another offset and epoch. The CRC does not cover these two fields.
 ///
 /// `batch` must be exactly one batch.
 pub fn with_position(batch: &Bytes, base_offset: Offset, epoch: Epoch) -> Bytes {
@@ -47,8 +47,8 @@ pub fn with_position(batch: &Bytes, base_offset: Offset, epoch: Epoch) -> Bytes 
     out.freeze()
 }
 
-/// Bytes that a record with a null key takes in a batch, at `index` within it. Batches are
-/// [`HEADER_LEN`] bytes and the sum of these.
+/// Bytes that a record with a null key takes in a batch, at `index` within it. The size of a batch is [`HEADER_LEN`]
+/// plus the sum of these.
 pub fn encoded_record_len(index: usize, value_len: usize) -> usize {
     let body = body_len(index, None, value_len);
     varint_len(body) + body

@@ -2,9 +2,9 @@ use super::{BatchError, BatchErrorKind, batches, whole_batches};
 use bytes::Bytes;
 use quorate_base::{Epoch, Offset};
 
-/// What a follower may append of a fetch response: the whole batches of `records`, checked by CRC,
-/// offsets that continue `log_end`, and epochs that neither fall below `last_epoch` nor pass the
-/// leader's. A batch that is cut at the end is left out; it is fetched again.
+/// The part of a fetch response that a follower may append: the whole batches of `records`. Their CRCs must match, and
+/// their offsets must continue `log_end`. Their epochs must be between `last_epoch` and the leader's epoch. An
+/// incomplete batch at the end is left out; it is fetched again.
 pub fn check_fetched(
     records: &Bytes,
     log_end: Offset,

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// A record for a topic.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct TopicRecord {
-    /// Decides about compaction, and with most clients about the partition.
+    /// The key for compaction. Most clients also choose the partition by it.
     pub key: Option<Bytes>,
     /// `None` deletes the key from a compacted topic.
     pub value: Option<Bytes>,

@@ -1,4 +1,4 @@
-/// Why bytes are no message, or a message has no bytes at the version asked for.
+/// Why bytes cannot be decoded, or a message cannot be encoded at the requested version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WireError {
     /// The bytes end early.
@@ -6,10 +6,10 @@ pub enum WireError {
     Truncated {
         /// Bytes the next field needs.
         needed: usize,
-        /// Bytes there are.
+        /// The number of bytes that are left.
         remaining: usize,
     },
-    /// A length that cannot be: negative, or more than the format or the bytes received allow.
+    /// An impossible length: negative, or more than the format or the bytes received allow.
     #[error("impossible length {0}")]
     BadLength(i64),
     /// More elements than this message may have.
@@ -29,7 +29,7 @@ pub enum WireError {
     UnsupportedVersion {
         /// Kafka's name of the message.
         message: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// On encoding: a field is set that this version cannot carry and that must not be dropped.
@@ -39,7 +39,7 @@ pub enum WireError {
         of: &'static str,
         /// Kafka's name of the field.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// A null where this version does not allow one.

@@ -16,15 +16,15 @@ const ALLOCATION_BYTES: usize = 16;
 const FIRST_TAG_BYTES: usize = 512;
 const TAG_BYTES: usize = 64;
 
-/// Reads values off the front of a frame. Strings and byte fields are slices of the frame. After an error the
-/// position is unspecified: the frame is of no more use.
+/// Reads values off the front of a frame. Strings and byte fields are slices of the frame. After an error the position
+/// is unspecified: the frame cannot be read any further.
 #[derive(Clone, Debug)]
 pub struct Reader {
     frame: Bytes,
     at: usize,
     /// End of what may be read: the frame's, or that of the tagged field being read. `at <= end <= frame.len()`.
     end: usize,
-    /// Elements of arrays and unknown tags that may yet come.
+    /// How many more array elements and unknown tags are allowed.
     elements_left: usize,
     /// The memory that arrays and unknown tags may still use; `None` without a limit.
     memory_left: Option<Arc<AtomicUsize>>,
@@ -43,8 +43,8 @@ impl Reader {
         Reader { frame, at: 0, end, elements_left: usize::MAX, memory_left: None }
     }
 
-    /// The same, but with at most so many elements in all arrays together, unknown tags included: an element of one
-    /// byte may take hundreds in memory, and more work than that.
+    /// The same reader, with a limit for the elements of all arrays together, including unknown tags. An element of one
+    /// byte may take hundreds of bytes in memory, and even more work.
     pub fn with_elements_at_most(self, elements: usize) -> Reader {
         Reader { elements_left: elements, ..self }
     }
@@ -250,8 +250,8 @@ impl Reader {
         self.opt_bytes(flex, false).map(Option::unwrap_or_default)
     }
 
-    /// An array that may be null where `nullable`. `min_size` is the fewest bytes an element takes: a count that
-    /// the bytes left cannot hold is refused before anything is allocated.
+    /// An array that may be null where `nullable`. `min_size` is the minimum size of an element. A count that does not
+    /// fit into the remaining bytes is refused before anything is allocated.
     pub fn opt_array<T>(
         &mut self,
         flex: bool,
@@ -333,7 +333,7 @@ impl Reader {
         if self.i8()? < 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
-    /// A section of tagged fields. `field` reads the value of a tag it knows and says whether it did.
+    /// A section of tagged fields. `field` reads the value of a tag it knows and returns whether it did.
     pub fn tags(
         &mut self,
         unknown: &mut UnknownTags,

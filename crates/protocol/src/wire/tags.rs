@@ -2,8 +2,8 @@ use super::WireError;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// The tagged fields of a struct that our schema does not know, kept so that writing gives them back.
-/// Costs one pointer when there are none, as nearly always.
+/// The tagged fields of a struct that Quorate's schema does not know. They are kept so that they can be written again.
+/// Nearly always there are none, and then this costs one pointer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnknownTags(Option<Box<Tags>>);
 
@@ -13,7 +13,7 @@ struct Tags {
 }
 
 impl UnknownTags {
-    /// Keeps a tag; of equal ones the last stays.
+    /// Adds a tag, and replaces an earlier one with the same number.
     pub fn insert(&mut self, tag: u32, value: Bytes) {
         self.0.get_or_insert_default().by_tag.insert(tag, value);
     }

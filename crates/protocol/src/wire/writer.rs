@@ -8,7 +8,7 @@ use quorate_base::Uuid;
 /// Byte fields from this size on are passed on as they are instead of being copied.
 const SHARED_FROM_BYTES: usize = 4096;
 
-/// Stands at the end of a message that was cut.
+/// Marks the end of a message that was truncated.
 const CUT: &str = "...";
 
 /// Collects the bytes of a message. Large byte fields (record data) are not copied: they become chunks of their
@@ -19,7 +19,7 @@ pub struct Writer {
     /// What comes before `buf`.
     chunks: Vec<Bytes>,
     chunks_len: usize,
-    /// Depth of tagged sections: their sizes are patched in afterwards, so within them all is copied.
+    /// Depth of tagged sections: their sizes are patched in afterwards, so everything within them is copied.
     in_tags: u32,
 }
 
@@ -60,7 +60,7 @@ impl Writer {
         Bytes::from(all)
     }
 
-    /// All bytes in order, in the pieces they are in.
+    /// All bytes in order, as chunks.
     pub fn into_chunks(mut self) -> Vec<Bytes> {
         if !self.buf.is_empty() {
             self.chunks.push(Bytes::from(self.buf));
@@ -73,7 +73,7 @@ impl Writer {
         self.buf.extend_from_slice(bytes);
     }
 
-    /// Bytes without a length, not copied if they are many.
+    /// Bytes without a length, not copied if they are large.
     pub fn raw_shared(&mut self, bytes: &Bytes) {
         if bytes.len() < SHARED_FROM_BYTES || self.in_tags > 0 {
             self.raw(bytes);
@@ -186,8 +186,8 @@ impl Writer {
         }
     }
 
-    /// A text for people, which may be null where `nullable`. One that is too long is cut: an answer whose text
-    /// repeats a long name must be writable.
+    /// A text for people, which may be null where `nullable`. A text that is too long is truncated, so that a response
+    /// can be written even if its text repeats a long name.
     pub fn opt_message(
         &mut self,
         value: &Option<KStr>,

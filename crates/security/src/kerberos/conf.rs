@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 const DEFAULT_FILE: &str = "/etc/krb5.conf";
 const DEFAULT_SKEW_SECONDS: i64 = 300;
 const KDC_PORT: u16 = 88;
-/// Files that include each other end here.
+/// Limits the depth, because files may include each other.
 const INCLUDE_DEPTH_MAX: usize = 8;
 
 /// The values of the file and of those that it includes, in order.

@@ -4,7 +4,6 @@ use super::der::{self, Der};
 use super::key::{Encrypted, Key, Usage};
 use super::name::Name;
 
-/// The version of Kerberos.
 pub(super) const VERSION: u32 = 5;
 const TICKET: u32 = 1;
 const AUTHENTICATOR: u32 = 2;

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-/// The most authenticators of one principal that are remembered: less than 1 MiB.
+/// The maximum number of authenticators of one principal that are remembered: less than 1 MiB.
 const PER_CLIENT_MAX: usize = 10_000;
 /// How often old authenticators are removed.
 const SWEEP_SECONDS: u64 = 60;

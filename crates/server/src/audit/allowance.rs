@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The refusals of one day use at most one part in this many of all files.
+/// The refusals of one day use at most 1/N of the size of all files, where N is this number.
 const PART_OF_FILES_A_DAY: u64 = 16;
 /// Room for a few hundred lines, even if the files are small.
 const BYTES_MIN: u64 = 256 * 1024;
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// One principal, or one address of unauthenticated clients, can use one part in this many of the hourly bytes for
-/// refusals. The changes of one principal can use the same part of all files per day.
+/// One principal, or one address of unauthenticated clients, can use 1/N of the hourly bytes for refusals, where N is
+/// this number. The changes of one principal can use 1/N of the size of all files per day.
 const PART_OF_ONE: u64 = 4;
 /// Names are compared up to this length.
 const NAME_CHARS_MAX: usize = 256;

@@ -8,9 +8,9 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// The most bytes in one part. It is more than the longest line.
+/// The maximum number of bytes in one part. It is more than the longest line.
 const PART_BYTES: u64 = 512 * 1024;
-/// The most bytes of the first line that count for the id of a file.
+/// The maximum number of bytes of the first line that count for the id of a file.
 const ID_BYTES: u64 = 4 * 1024;
 
 /// The audit files in a directory, the oldest first.

@@ -49,7 +49,6 @@ pub(super) struct Shared {
 }
 
 impl Queue {
-    /// Starts the thread.
     pub(super) fn start(
         files: AuditFiles,
         node: NodeId,

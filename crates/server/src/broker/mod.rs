@@ -24,12 +24,12 @@ const CHECK: Duration = Duration::from_millis(100);
 /// The pause before a broker is started again. It doubles with each failure in a row.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A broker that ran for this long had started well.
+/// A broker that ran for this long counts as started successfully.
 const STABLE_AFTER: Duration = Duration::from_secs(120);
 /// How long a stopping controller stays for the controlled shutdown of other brokers.
 const OTHER_BROKERS: Duration = Duration::from_secs(10);
 
-/// What is to happen to the broker.
+/// The wanted state of the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Order {
     Run,
@@ -208,7 +208,7 @@ impl Supervisor {
     }
 
     fn check_directories(&self) -> Result<(), String> {
-        // The broker cannot run without its first directory. Whether it can without others is for Kafka to say.
+        // The broker cannot run without its first directory. Kafka decides whether it can run without the others.
         let dir = &self.node.broker_dirs[0];
         if let Ok(Some(holder)) = lock_holder(&dir.join(LOCK)) {
             return Err(format!(
@@ -237,7 +237,7 @@ impl Supervisor {
         self.stop(send, || !self.files.processes().is_empty());
     }
 
-    /// Also for a broker that has ended: that may have been only a script around it.
+    /// Also needed if the broker's process has ended, because that may have been only a wrapper script.
     fn stop_group(&self, broker: &mut Child) {
         let group = child::pid(broker);
         let send = |signal| {

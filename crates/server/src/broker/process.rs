@@ -35,8 +35,8 @@ pub fn is_program(program: &Path) -> bool {
     std::env::split_paths(&path).any(|dir| runs(&dir.join(program)))
 }
 
-/// If a supervisor started this process, replaces it with the program in its arguments. Only a process itself can ask for a
-/// signal at the end of its parent, and it keeps that when it becomes another program.
+/// If a supervisor started this process, replaces it with the program in its arguments. Only a process itself can request a
+/// signal for the end of its parent. That request survives the `exec`.
 pub fn become_broker() {
     let Ok(parent) = std::env::var(PARENT) else { return };
     let mut args = std::env::args_os().skip(1);
@@ -45,7 +45,7 @@ pub fn become_broker() {
         && getppid().to_string() == parent
         && let Some(program) = args.next()
     {
-        // The controller's protection against a lack of memory and its small pages are not meant for a JVM.
+        // The JVM must not inherit the controller's protection from the OOM killer, or its setting against huge pages.
         const SCORE: &str = "/proc/self/oom_score_adj";
         if fs::read_to_string(SCORE).is_ok_and(|it| it.starts_with('-')) {
             let _ = fs::write(SCORE, "0");
@@ -75,7 +75,7 @@ impl BrokerFiles {
         Ok(files)
     }
 
-    /// Starts a broker in a process group of its own, so that signals reach all that a script starts.
+    /// Starts a broker in a process group of its own, so that signals reach all processes that a script starts.
     pub fn start(&self, program: &Path) -> Result<Child, String> {
         let input = File::open(&self.input);
         let input = input.map_err(|why| format!("{}: {why}", self.input.display()))?;
@@ -91,7 +91,8 @@ impl BrokerFiles {
         let of_broker = |entry: fs::DirEntry| {
             let id = entry.file_name().to_str()?.parse().ok()?;
             let input = entry.path().join("fd/0");
-            // The name first: another process's file may be on a disk that hangs. A container may have the same name.
+            // Checks the name first, because another process's file may be on a disk that hangs. A container may have
+            // the same name.
             (fs::read_link(&input).ok()? == self.input
                 && identity(&input)? == identity(&self.input)?)
             .then(|| Pid::from_raw(id))

@@ -29,7 +29,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 /// The core thread runs twice a second. After this long without that, the node learns that it was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 
-/// The longest time for which inputs go before a timeout that is due.
+/// The longest time for which inputs have priority over a timeout that is due.
 const INPUTS_FIRST_MAX: Duration = Duration::from_millis(50);
 
 /// Exit codes of the process.
@@ -369,7 +369,7 @@ impl Core {
     }
 
     fn publish(&mut self, view: ReadView, applied: Offset) {
-        // The leader may have changed, and the metadata not.
+        // The leader may have changed although the metadata has not.
         if applied > self.tools.published.borrow().offset {
             self.tools.telemetry.incidents.end(Incident::NoLeader);
             let image = view.image.clone();

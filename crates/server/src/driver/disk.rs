@@ -156,7 +156,7 @@ fn run(
         match job {
             Job::Append(batch) => next = append_all(&mut log, batch, jobs, core, telemetry)?,
             Job::SaveCommitted(mark) => {
-                // A process can write to a deleted log, and would lose all of it at its end.
+                // A process can write to a deleted log, and would lose all of it when it exits.
                 if let Err(error @ StorageError::FilesRemoved { .. }) = log.check_in_place() {
                     return Err(error);
                 }

@@ -160,7 +160,7 @@ impl Lanes {
         self.take_of_clients()
     }
 
-    /// When the oldest heartbeat arrived that waits in the quorum's lane.
+    /// The arrival time of the oldest heartbeat in the quorum's lane.
     pub(super) fn oldest_heartbeat(&self) -> Option<Time> {
         let arrived = |queued: &Queued| match &queued.input {
             Input::Request(it) if matches!(it.request, ControllerRequest::BrokerHeartbeat(_)) => {

@@ -238,7 +238,7 @@ impl CoreInbox {
         self.sorted().take()
     }
 
-    /// When the oldest heartbeat of a broker arrived that still waits.
+    /// The arrival time of the oldest waiting heartbeat of a broker.
     pub fn oldest_heartbeat(&self) -> Option<Time> {
         self.sorted().oldest_heartbeat()
     }

@@ -110,7 +110,6 @@ fn not_found() -> Answer {
     Answer { status: 404, content_type: TEXT, body: format!("not found; there is\n{INDEX}") }
 }
 
-/// The JSON for the console.
 fn console_data(state: &HttpState, request: &Request) -> Answer {
     match request.path.as_str() {
         "/console/cluster" => json(&console::cluster(state)),

@@ -26,8 +26,8 @@ impl PartitionProblems {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or_default()
     }
 
-    /// Compares two images. Returns the names of some partitions whose producers with acks=all are refused from now on, and how
-    /// many these are.
+    /// Compares two images. Returns the names of some partitions whose producers with acks=all are refused from now on, and
+    /// their total number.
     pub fn compare(&self, older: &Image, newer: &Image) -> (Vec<String>, usize) {
         let known = *self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let diff = older.diff(newer);

@@ -51,7 +51,7 @@ impl Default for HttpLimits {
         HttpLimits {
             connections: 64,
             first_request: Duration::from_secs(2),
-            // As long as the usual pause between two scrapes. A longer time would only keep sockets open.
+            // Equal to the usual pause between two scrapes. A longer time would only keep sockets open.
             next_request: Duration::from_secs(20),
         }
     }

@@ -34,7 +34,7 @@ use tokio::sync::{Mutex, watch};
 const HASH_PAUSE: Duration = Duration::from_secs(1);
 /// How often the hash for the metric is updated, if the image has changed.
 const HASH_INTERVAL: Duration = Duration::from_secs(60);
-/// Calculating the hash for the metric uses at most one part in this many of one CPU.
+/// Calculating the hash for the metric uses at most 1/N of one CPU, where N is this number.
 const HASH_SHARE: u32 = 100;
 /// Pause between two checks of the log directory.
 const FILES_PAUSE: Duration = Duration::from_secs(10);

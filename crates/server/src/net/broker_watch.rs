@@ -35,9 +35,11 @@ const LOOK_UPS_MAX: usize = 16;
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum number of concurrent searches for a listener of one broker. It can send any number of heartbeats.
 const LOOKS_AT_ONE_MAX: usize = 4;
-/// A broker opens its listeners a moment after it is unfenced. After so many searches in vain, it counts as unreachable.
+/// A broker opens its listeners a moment after it is unfenced. After this many failed searches, it counts as
+/// unreachable.
 const FIRST_LOOKS: u64 = 8;
-/// Only one in so many heartbeats of an unreachable broker starts a search, about one per minute. Firewalls log each one.
+/// Only one in this many heartbeats of an unreachable broker starts a search, about one per minute. Firewalls log each
+/// one.
 const HEARTBEATS_PER_LATER_LOOK: u64 = 32;
 
 /// A host name and port.

@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// A connection that never sent a request can be closed after one part in this many of the normal idle time. A flood
-/// opens thousands of connections within seconds.
+/// A connection that never sent a request can be closed after 1/N of the normal idle time, where N is this number. A
+/// flood opens thousands of connections within seconds.
 const PART_BEFORE_FIRST_REQUEST: u64 = 5;
 /// At most this many connections are considered for each new one, so that a flood of new ones costs little.
 const CONSIDERED: usize = 1_000;
@@ -161,7 +161,7 @@ impl Crowd {
         let silent_ms = u64::try_from(silent_for.as_millis()).unwrap_or(u64::MAX);
         let now_ms = self.now_ms();
         let mut members = self.lock();
-        // Room for the cluster's own nodes is found if there is any.
+        // For the cluster's own nodes, all connections are considered, so that room is found if there is any.
         let considered = if also_served { usize::MAX } else { CONSIDERED };
         let from = members.search_from;
         let some = || {
@@ -192,9 +192,9 @@ impl Crowd {
         true
     }
 
-    /// Closes a connection of the network or principal with the most, to make room for a new one of `network`. Returns
-    /// false if none has more than twice as many as `network` would have. Selects the connection that has been idle
-    /// longest, but it may also be busy.
+    /// Closes a connection of the network or principal with the most connections, to make room for a new one of
+    /// `network`. Returns false if none has more than twice as many as `network` would have. Selects the connection
+    /// that has been idle longest, but it may also be busy.
     pub fn make_room_for(&self, network: IpAddr) -> bool {
         let mut members = self.lock();
         let own = members.owners.count(&Owner::Network(network));

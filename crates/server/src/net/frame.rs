@@ -19,7 +19,7 @@ const PARSED_UNCOUNTED: usize = 4 * READ_AHEAD;
 const EXPANSION: usize = 100;
 /// The buffer that a connection keeps while it waits for a request. Most requests fit into it.
 const IDLE_BYTES: usize = 1024;
-/// A large frame gets one more second for each of this many bytes. Controllers are not used over slower links.
+/// A large frame gets one more second per this many bytes. Controllers are not used over slower links.
 const BYTES_PER_SECOND_MIN: u64 = 1024 * 1024;
 /// A client that reads nothing for this long is disconnected if others wait for the memory of its response.
 const STALLED_MAX: Duration = Duration::from_secs(2);
@@ -257,8 +257,8 @@ impl FrameReader {
         (usize::try_from(prefix).unwrap_or(0) + 4).saturating_sub(self.buffer.len())
     }
 
-    /// The buffer doubles with the received bytes. So its size stays within twice of what has arrived, whatever the
-    /// prefix says.
+    /// The buffer doubles with the received bytes. So its size is at most twice the bytes that have arrived, whatever
+    /// the prefix says.
     async fn read_some(
         &mut self,
         from: &mut (impl AsyncRead + Unpin),

@@ -100,7 +100,6 @@ pub struct ConnectionContext {
     crowd: Arc<Crowd>,
 }
 
-/// Counts the open connections.
 #[derive(Default)]
 struct OpenConnections {
     total: usize,

@@ -264,8 +264,9 @@ impl Shared {
         }
     }
 
-    /// A listener closes connections without a word if it expects TLS or a login and gets none, or the other way round. So does a
-    /// proxy in front of a stopped controller. The client of the commands finds out which it is, with further connections.
+    /// A listener closes connections without a response if it expects TLS or a login and gets none, or the other way round. So
+    /// does a proxy in front of a stopped controller. The command-line client can find the cause with further connections, so it
+    /// is used here.
     fn explain_closing(&self, address: String) {
         if !self.closing.is_due(address.clone(), self.telemetry.clock.time()) {
             return;
@@ -333,7 +334,7 @@ impl Shared {
                 "the authorizer at {} denies its user. Add that to super.users there; the audit log there names it",
                 HostPort { host: &to.host, port: to.port }
             );
-            // Not under the address: each new connection there logs in.
+            // This is not recorded under the address, because the login of each new connection there succeeds.
             self.report_failed_login(why.clone(), &why);
         }
         Ok(response)
@@ -397,7 +398,7 @@ impl Shared {
         };
         let open = OpenConnection::new(self.telemetry.clone());
         let opened = AsyncConnection::open(stream, &address, self.options.clone()).await;
-        // A crowded listener closes TLS handshakes too, so that is no sign of a process that has ended.
+        // A crowded listener closes TLS handshakes too, so that does not show that the process has ended.
         let connection = opened.map_err(Failed::from).map_err(|it| Failed {
             peer_down: it.peer_down && self.options.security.tls.is_none(),
             ..it

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
-/// No question is longer.
+/// The maximum size of a question.
 const QUESTION_BYTES_MAX: usize = 256;
 /// How long a question waits for the audit's disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(4);

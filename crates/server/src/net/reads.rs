@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// How long a request waits for a leader. The followers need less to detect a failed one and elect another, with Kafka's defaults
-/// (2 s and 1 s).
+/// How long a request waits for a leader. The followers need less time to detect a failed one and elect another, with Kafka's
+/// defaults (2 s and 1 s).
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The views that the core thread publishes.
@@ -47,7 +47,7 @@ impl Reads {
         let report = |line: String| tracing::error!("{line}");
         let respond = || view.respond(context, request, report);
         Some(match request {
-            // These always take microseconds.
+            // These two take only microseconds.
             ControllerRequest::ApiVersions(_) | ControllerRequest::DescribeCluster(_) => respond(),
             _ => large.run_as_large(client, respond).await,
         })

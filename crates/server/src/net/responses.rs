@@ -22,7 +22,7 @@ const SMALL_BYTES: usize = 4 * 1024;
 /// After a response was refused for lack of memory, connections with unread responses are closed earlier, for this
 /// long.
 const SHORT_FOR: Duration = Duration::from_secs(5);
-/// One read uses at most one part in this many of the free memory.
+/// One read uses at most 1/N of the free memory, where N is this number.
 const PART_OF_FREE: usize = 4;
 /// Maximum number of concurrent reads for voters. With those for other clients, they fit into the thread pool.
 const VOTER_READS: usize = 4;

@@ -76,7 +76,7 @@ impl Incidents {
     }
 
     /// Adds the incidents of an earlier process, the newest first. A situation that still lasts is noticed again, so they need no
-    /// attention. Only lost records do: nobody reports them twice.
+    /// attention. Only incidents about lost records do, because they are reported only once.
     pub fn restore(&self, earlier: &[ReportedIncident]) {
         let now = self.clock.now();
         self.all.send_modify(|all| {
@@ -100,7 +100,7 @@ impl Incidents {
         }
     }
 
-    /// How often this kind was reported.
+    /// How many times this kind was reported.
     pub fn count(&self, kind: Incident) -> u64 {
         self.all.borrow().get(&kind).map_or(0, |it| it.count)
     }

@@ -406,7 +406,7 @@ pub struct AuditStats {
 }
 
 impl AuditStats {
-    /// Remembers a refusal for `quorate status`. It is no incident, because strangers can cause it.
+    /// Remembers a refusal for `quorate status`. It is not an incident, because unknown clients can cause it.
     pub fn note_refusal(&self, at_ms: i64, text: String) {
         const KEPT: usize = 4;
         let mut all = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);

@@ -65,7 +65,7 @@ impl RequestStats {
         }
     }
 
-    /// How often each error code was sent, by API id and error code.
+    /// How many times each error code was sent, by API id and error code.
     pub fn errors(&self) -> BTreeMap<(i16, i16), u64> {
         self.errors.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -14,7 +14,6 @@ const MIN_ISR: &str = "min.insync.replicas";
 const BROKERS_TOPICS: [&str; 4] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__remote_log_metadata"];
 
-/// The restored metadata.
 pub(super) struct Restored {
     pub image: Image,
     /// Partitions of which only stale or unregistered brokers are known to have all records.
@@ -42,7 +41,7 @@ pub(super) fn build(
         keep_one_minimum(&mut image, now);
     }
     corrections.credentials.iter().for_each(|it| apply(&mut image, it.clone()));
-    // Brokers may have got their first ids after the end of the backup.
+    // Brokers may have received their first ids after the end of the backup.
     let next = now.producer_ids.next_producer_id().max(then.producer_ids.next_producer_id());
     let next = next.unwrap_or(0).saturating_add(margins.producer_ids);
     let next_producer_id = next.max(margins.attempt.producer_id());
@@ -153,10 +152,11 @@ fn emptied(old: &Partition, now: &Image, stale: &[NodeId]) -> PartitionState {
     state
 }
 
-/// What fencing all brokers does, the leader last. `min_isr` is `None` without eligible leader replicas.
+/// Changes a partition as if all brokers were fenced, the leader last. `min_isr` is `None` without eligible leader
+/// replicas.
 ///
-/// An ISR of several fenced brokers is no such state. A broker that starts leaves all ISRs that have another member, so
-/// only the last one to return would remain.
+/// An ISR of several fenced brokers is not a state that fencing produces. A broker that starts leaves all ISRs that
+/// have another member, so only the last one to return would remain.
 fn fence_all(state: &mut PartitionState, min_isr: Option<usize>) {
     let mut complete: Vec<NodeId> = state.isr.iter().chain(&state.elr).copied().collect();
     let last_leader = state.leader.take().or(state.last_known_elr.first().copied());

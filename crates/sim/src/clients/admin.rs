@@ -18,7 +18,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Admin {
     prng: Prng,
-    /// What it may rely on.
+    /// The facts that it may rely on.
     pub oracle: Oracle,
     leader: Option<NodeId>,
     doing: Option<InFlightRequest>,
@@ -41,7 +41,7 @@ struct InFlightRequest {
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// `lost`: attempts without an answer so far.
+    /// `lost`: attempts without a response so far.
     Create {
         name: String,
         lost: u32,
@@ -55,7 +55,7 @@ enum Op {
 }
 
 impl Admin {
-    /// One that has done nothing yet.
+    /// An administrator that has done nothing yet.
     pub fn new(_id: NodeId, seed: u64) -> Admin {
         Admin {
             prng: Prng::new(seed),
@@ -70,12 +70,12 @@ impl Admin {
         }
     }
 
-    /// Since when it has been waiting for an answer.
+    /// Since when it has been waiting for a response.
     pub fn waiting_since(&self) -> Option<Time> {
         self.doing.as_ref().map(|doing| doing.since)
     }
 
-    /// Where it stands, in a line.
+    /// Its state, in one line.
     pub fn summary(&self) -> String {
         let (acknowledged, unknown) = (self.acknowledged, self.unknown);
         format!("{acknowledged} acknowledged, {unknown} unknown, now {:?}", self.doing)
@@ -142,7 +142,7 @@ impl Admin {
 }
 
 impl World {
-    /// An administrator looks what to do.
+    /// An administrator chooses its next action.
     pub fn admin_turn(&mut self, id: NodeId) {
         let controllers = self.members();
         let admin = self.admins.get_mut(&id).expect("an admin");

@@ -27,7 +27,7 @@ pub struct Broker {
     pub epoch: Option<i64>,
     pub fenced: bool,
     pub replica: Replica,
-    /// Whom it takes for the leader.
+    /// The node that it considers the leader.
     leader: Option<NodeId>,
     fetching: Option<u64>,
     calling: Option<u64>,
@@ -76,7 +76,7 @@ impl Broker {
         }
     }
 
-    /// Where it stands, in a line.
+    /// Its state, in one line.
     pub fn summary(&self) -> String {
         format!(
             "epoch {:?}, fenced {}, leader {:?}, applied {}, last refusal: {}",
@@ -116,7 +116,7 @@ impl Broker {
 }
 
 impl World {
-    /// A broker looks what to do.
+    /// A broker chooses its next action.
     pub fn broker_turn(&mut self, id: NodeId) {
         self.schedule_in(TURN, crate::world::SimEvent::Broker(id));
         let controllers = self.members();
@@ -159,8 +159,8 @@ impl World {
         }
     }
 
-    /// One partition led by this broker that lacks a living replica, with that added. (It peeks at the
-    /// committed state: how brokers come to know it is not what is tested here.)
+    /// A partition that this broker leads and whose ISR lacks a live replica, with that replica added. It reads the
+    /// committed state directly, because this does not test how brokers learn it.
     fn wanted_isr(&self, id: NodeId) -> Option<AnyRequest> {
         let epoch = self.brokers[&id].epoch?;
         let image = self.invariants.cluster().newest_image();

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What is known of one topic, whose name only one client ever uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Topic {
-    /// Somebody asked for it; nobody knows.
+    /// Its creation was requested, and the result is unknown.
     Unknown,
     /// Acknowledged.
     Present,
-    /// It was acknowledged, and its deletion was asked for.
+    /// It was acknowledged, and its deletion was requested.
     Leaving,
     /// Its deletion was acknowledged, and no request to create it can still be under way.
     Gone,
@@ -23,7 +23,7 @@ pub enum Topic {
 pub struct Oracle {
     pub topics: BTreeMap<String, Topic>,
     ids: BTreeMap<String, Uuid>,
-    /// Topics of which a request to create them may still be under way.
+    /// Topics for which a create request may still be in flight.
     unclean: BTreeSet<String>,
     /// Its register: the last acknowledged value.
     register: Option<u64>,
@@ -32,7 +32,7 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// The topic was created, with that id if the answer said so.
+    /// The topic was created, with that id if the response contained one.
     pub fn created(&mut self, name: &str, id: Option<Uuid>) {
         self.topics.insert(name.to_owned(), Topic::Present);
         if let Some(id) = id {
@@ -40,7 +40,7 @@ impl Oracle {
         }
     }
 
-    /// A request to create the topic got no answer: it may arrive yet.
+    /// A request to create the topic got no response, so it may still arrive.
     pub fn attempt_lost(&mut self, name: &str) {
         self.unclean.insert(name.to_owned());
     }

@@ -13,12 +13,12 @@ use std::time::Duration;
 
 type Event = races::Event<Input, Output>;
 
-/// For how long the same names are fought for: a history stays short enough to judge.
+/// How long the racers compete for the same names. This keeps a history short enough to check.
 const GENERATION: Duration = Duration::from_secs(5);
-/// Names at a time.
+/// The number of names in use at a time.
 const NAMES: u64 = 2;
 
-/// All racers, and all that they were told.
+/// All racers, and all their responses.
 #[derive(Debug, Default)]
 pub struct Race {
     racers: BTreeMap<NodeId, Runner>,
@@ -37,29 +37,29 @@ struct Runner {
 #[derive(Debug)]
 struct Doing {
     rpc: u64,
-    /// Name, what is asked of it, and since when; `None` while it looks for the leader.
+    /// The name, the request for it, and its start time; `None` while it looks for the leader.
     asked: Option<(String, Input, Time)>,
 }
 
 impl Race {
-    /// One more racer.
+    /// Adds a racer.
     pub fn join(&mut self, id: NodeId, number: u32, seed: u64) {
         let (racer, prng) = (races::OpGenerator::new(number, seed), Prng::new(!seed));
         let runner = Runner { racer, prng, leader: None, next_rpc: 1, doing: None };
         self.racers.insert(id, runner);
     }
 
-    /// Whether that is one.
+    /// Whether this id is a racer's.
     pub fn has(&self, id: NodeId) -> bool {
         self.racers.contains_key(&id)
     }
 
-    /// The ids of all.
+    /// The ids of all racers.
     pub fn ids(&self) -> impl Iterator<Item = &NodeId> {
         self.racers.keys()
     }
 
-    /// Every answer has to fit into one order of events for its name, with this as the end.
+    /// Checks that the responses for each name fit into one order of events that ends in this state.
     pub fn check(&self, now: Time, committed: &Image) {
         let under_way =
             self.racers.values().filter_map(|runner| runner.doing.as_ref()?.asked.as_ref());
@@ -94,7 +94,7 @@ fn described(image: &Image, name: &str) -> Output {
 }
 
 impl World {
-    /// A racer looks what to do.
+    /// A racer chooses its next action.
     pub fn racer_turn(&mut self, id: NodeId) {
         let now = self.now;
         let controllers = self.members();
@@ -111,7 +111,7 @@ impl World {
                     let generation = now.as_nanos() / GENERATION.as_nanos() as u64;
                     let name = format!("race-{generation}-{}", runner.prng.below(NAMES));
                     let ask = runner.racer.choose(&name);
-                    // Everybody describes topics.
+                    // Any controller can describe topics.
                     let to = if ask == Input::Describe { anyone } else { leader };
                     (to, ask.request(&name), Some((name, ask, now)))
                 }

@@ -37,7 +37,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica of that broker that holds nothing.
+    /// An empty replica of that broker.
     pub fn new(id: NodeId, directory_id: Uuid) -> Replica {
         Replica {
             id,
@@ -58,7 +58,7 @@ impl Replica {
         })
     }
 
-    /// What to ask the leader next.
+    /// The next request to the leader.
     pub fn request(&self) -> AnyRequest {
         if let Some((id, bytes)) = &self.download {
             return AnyRequest::FetchSnapshot(FetchSnapshotRequest {
@@ -108,10 +108,10 @@ impl Replica {
         })
     }
 
-    /// Takes a fetch's answer without error in.
+    /// Applies a fetch response that has no error.
     pub fn fetched(&mut self, partition: &PartitionData, invariants: &mut Invariants) {
         if invariants.last_copy().is_some() {
-            // The quorum has lost committed records. A broker that had applied them ends itself.
+            // The quorum has lost committed records. A broker that had applied them exits.
             return;
         }
         let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);
@@ -166,7 +166,7 @@ impl Replica {
         }
     }
 
-    /// A part of a snapshot has come.
+    /// Handles a chunk of a snapshot.
     pub fn received(
         &mut self,
         position: i64,

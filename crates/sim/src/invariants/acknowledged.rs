@@ -9,11 +9,12 @@ use quorate_metadata::Image;
 use quorate_protocol::AnyResponse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who acknowledged in which epoch.
+/// Which node acknowledged in which epoch.
 #[derive(Default)]
 pub struct Acknowledged {
     by_epoch: BTreeMap<Epoch, NodeId>,
-    /// Every topic whose creation was committed. Its deletion may be too before its creator is answered.
+    /// Every topic whose creation was committed. Its deletion may also be committed before its creator gets the
+    /// response.
     created: BTreeSet<Uuid>,
 }
 
@@ -24,7 +25,7 @@ impl Acknowledged {
         self.created.extend(topics.topics().filter(|it| it.new.is_some()).map(|it| it.key));
     }
 
-    /// An answer is about to leave.
+    /// A response is about to be sent.
     pub fn answered(
         &mut self,
         id: NodeId,

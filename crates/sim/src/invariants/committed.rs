@@ -12,7 +12,7 @@ use std::ops::Deref;
 /// The one committed log, from its very first record.
 #[derive(Default)]
 pub struct Committed {
-    /// Before the first batch: not 0 where the quorum began with a snapshot.
+    /// The offset of the first batch. It is not 0 if the quorum began with a snapshot.
     start: Offset,
     batches: Vec<CommittedBatch>,
 }
@@ -37,13 +37,13 @@ impl Committed {
         self.batches.last().map_or(self.start, |batch| batch.end)
     }
 
-    /// What is before that offset came with a snapshot.
+    /// The records before that offset came with a snapshot.
     pub fn begin_at(&mut self, start: Offset) {
         self.start = start;
     }
 
-    /// A node calls everything below `watermark` committed; from `from` on that is news from it. Gives
-    /// the first offset that is news to everybody.
+    /// A node reports that everything below `watermark` is committed. It had not reported the part from `from` on
+    /// before. Returns the first offset that no node had reported as committed.
     pub fn advance(
         &mut self,
         id: NodeId,
@@ -79,8 +79,8 @@ impl Committed {
         (self.end() > end).then_some(end)
     }
 
-    /// A node cuts a batch off its log: whether or not it knows, that one must not be committed, as its
-    /// copy may be one of the majority's.
+    /// A node truncates a batch from its log. That batch must not be committed, whether the node knows it or not,
+    /// because this copy may be part of the majority.
     pub fn cut_off(&self, id: NodeId, entry: &Entry) {
         let known = self.batch_at(entry.base);
         assert!(

@@ -39,7 +39,7 @@ impl Epochs {
         assert!(epoch >= promised, "EPOCHS: c{id} forgets epoch {promised} and starts in {epoch}");
     }
 
-    /// A new disk knows nothing.
+    /// Forgets the node's epoch, because its new disk is empty.
     pub fn disk_lost(&mut self, id: NodeId) {
         self.promised.remove(&id);
     }

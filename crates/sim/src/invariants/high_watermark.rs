@@ -45,7 +45,7 @@ impl HighWatermark {
         moved
     }
 
-    /// Below this, everything of this life was compared with what is committed.
+    /// Below this offset, all records of this life were compared with the committed log.
     pub fn checked_from(&self, id: NodeId) -> Offset {
         self.nodes.get(&id).map_or(0, |known| known.checked)
     }
@@ -55,8 +55,8 @@ impl HighWatermark {
         self.nodes.entry(id).or_default().checked = watermark;
     }
 
-    /// A node cuts its log. A new process may not know what the one before knew: whether committed records survive is for the
-    /// other invariants to say.
+    /// A node truncates its log. A new process may not know the high watermark of the previous one. The other invariants
+    /// check that committed records survive.
     pub fn truncates(&self, id: NodeId, life: u64, to: Offset) {
         let known = self.nodes.get(&id).filter(|known| known.life == life);
         let watermark = known.map_or(0, |known| known.watermark);
@@ -64,8 +64,8 @@ impl HighWatermark {
     }
 }
 
-/// Whoever commits first does so because a majority of the voters has it on disk. The leader may count what a
-/// voter acknowledged before it lost its disk.
+/// Checks that a majority of the voters has a record on disk when the first node commits it. The leader may count what
+/// a voter acknowledged before it lost its disk.
 pub fn is_synced_by_majority(
     id: NodeId,
     watermark: Offset,
@@ -83,7 +83,7 @@ pub fn is_synced_by_majority(
     );
 }
 
-/// How many voters have on disk what ends there, with a record of that epoch.
+/// How many voters have the log up to there on disk, ending with a record of that epoch.
 pub fn holders(
     (end, epoch): (Offset, Option<Epoch>),
     voters: &VoterSet,

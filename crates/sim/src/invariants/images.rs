@@ -25,13 +25,13 @@ impl Default for Images {
 }
 
 impl Images {
-    /// Of a quorum that begins with a snapshot.
+    /// For a quorum that begins with a snapshot.
     pub fn starting_with(image: &Image, offset: Offset) -> Images {
         let by_offset = BTreeMap::from([(offset, image.clone())]);
         Images { replayer: Replayer::new(image.clone()), by_offset, compared: BTreeMap::new() }
     }
 
-    /// The committed state at that share, of 1000, of the committed batches.
+    /// The committed state after that share of the committed batches, in thousandths.
     pub fn at_share(&self, share: u64) -> Image {
         let at = self.by_offset.len() * share as usize / 1000;
         self.by_offset.values().nth(at).cloned().unwrap_or_default()
@@ -65,8 +65,8 @@ impl Images {
         let Some(expected) = self.by_offset.get(&offset) else {
             panic!("IMAGES: {id} has an image at {offset}, where no committed batch ends");
         };
-        // Most of a run's time went into comparing whole images. If the last ones were equal and the same records lead from there to
-        // these, these are equal too. The order of the records may differ where a snapshot was loaded.
+        // Most of a run's time was spent comparing whole images. If the previous images were equal, and the same records lead to
+        // the new ones, the new ones are equal too. The order of the records may differ where a snapshot was loaded.
         let by_changes = self.compared.get(&id).is_some_and(|(last, before)| {
             let changes = self.by_offset[last].diff(expected).to_records();
             before.diff(image).to_records().eq(changes)

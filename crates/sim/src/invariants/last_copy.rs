@@ -15,17 +15,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Who keeps what is lost elsewhere.
+/// The nodes that keep records which the other nodes have lost.
 #[derive(Debug, Default)]
 pub struct LastCopy {
     keepers: BTreeMap<NodeId, Keeper>,
-    /// Each node keeps what its own disk says is committed.
+    /// Each node keeps the records that its own disk marks as committed.
     all_keep_their_own: bool,
 }
 
 #[derive(Debug)]
 struct Keeper {
-    /// What it knows to be committed, and must not delete, ends there.
+    /// The end of the records that it knows to be committed, and must not delete.
     end: Offset,
     has_said_so: bool,
     /// It knows that a leader lacks these records.
@@ -33,8 +33,8 @@ struct Keeper {
 }
 
 impl LastCopy {
-    /// These nodes have, below `lost_end`, records that are lost elsewhere. Those whose disks say that they
-    /// are committed keep them.
+    /// These nodes have records below `lost_end` that the others have lost. A node must keep them if its disk marks
+    /// them as committed.
     pub fn keep(holders: &[NodeId], lost_end: Offset, hosts: &BTreeMap<NodeId, Host>) -> LastCopy {
         let known = |id: &NodeId| {
             let end = known_to_be_committed(&hosts[id]);
@@ -44,12 +44,12 @@ impl LastCopy {
         LastCopy { keepers: holders.iter().filter_map(known).collect(), all_keep_their_own: false }
     }
 
-    /// After a mistake that no rule survives.
+    /// For the time after a mistake that no rule can protect against.
     pub fn all_keep_their_own() -> LastCopy {
         LastCopy { keepers: BTreeMap::new(), all_keep_their_own: true }
     }
 
-    /// A node cuts its log there.
+    /// A node truncates its log there.
     pub fn cuts(&self, host: &Host, to: Offset) {
         if self.all_keep_their_own {
             let end = known_to_be_committed(host);
@@ -84,7 +84,7 @@ impl LastCopy {
         }
     }
 
-    /// A node leads. If it is one that keeps what was lost, a leader has it again, and there is nothing left to say.
+    /// A node leads. If it keeps the lost records, a leader has them again, so no node has to warn about them.
     pub fn leads(&mut self, id: NodeId) {
         if self.keepers.contains_key(&id) {
             self.keepers.values_mut().for_each(|keeper| keeper.has_said_so = true);
@@ -99,7 +99,7 @@ impl LastCopy {
         }
     }
 
-    /// The run ends: everybody who keeps something has said so.
+    /// Checks at the end of the run that every node that keeps lost records has warned about them.
     pub fn all_said_so(&self) {
         for (id, keeper) in &self.keepers {
             assert!(

@@ -16,8 +16,8 @@ pub struct LeaderCompleteness {
 }
 
 impl LeaderCompleteness {
-    /// True if this is the first sight of the node leading that epoch. A leader never resumes its
-    /// epoch after a restart.
+    /// True if this is the first time that the node is seen leading that epoch. A leader never resumes its epoch after
+    /// a restart.
     pub fn has_become_leader(&mut self, id: NodeId, status: &Status) -> bool {
         if status.role != "leader" || self.led.get(&id) == Some(&status.epoch) {
             return false;
@@ -27,7 +27,7 @@ impl LeaderCompleteness {
     }
 }
 
-/// A new leader must have it all: what it lacks.
+/// A new leader must have all committed records. Returns what it lacks.
 pub fn missing<'a>(
     epoch: Epoch,
     shadow: &Shadow,

@@ -21,8 +21,8 @@ impl LogMatching {
         self.known.get(&(entry.base, entry.epoch)).is_some_and(|(_, bytes)| *bytes == entry.bytes)
     }
 
-    /// A node appends a batch to a log whose last record is of the epoch `before`.
-    /// Only the leader of that epoch writes what nobody has: whatever else is new comes from elsewhere.
+    /// A node appends a batch to a log whose last record is of the epoch `before`. Only the leader of an epoch may
+    /// write a batch that no node has yet. Any other new batch comes from another quorum.
     pub fn appended(&mut self, id: NodeId, before: Epoch, entry: &Entry, follows: bool) {
         assert!(
             !follows || self.known.contains_key(&(entry.base, entry.epoch)),

@@ -32,13 +32,13 @@ use quorate_storage::LogReader;
 use shadow::{Entry, Shadow};
 use std::collections::BTreeMap;
 
-/// All of them, and what they share: the shadow of each node's log, and the one committed log.
+/// All invariants, and the state that they share: the shadow of each node's log, and the one committed log.
 #[derive(Default)]
 pub struct Invariants {
     shadows: BTreeMap<NodeId, Shadow>,
     /// What was on the disk that was lost.
     lost: Option<(NodeId, Shadow)>,
-    /// What is committed, as far as anybody knows.
+    /// The records that any node knows to be committed.
     pub committed: committed::Committed,
     images: images::Images,
     one_leader: one_leader::OneLeader,
@@ -51,14 +51,14 @@ pub struct Invariants {
     acknowledged: acknowledged::Acknowledged,
     /// An operator destroyed copies that the quorum may need.
     is_harmed: bool,
-    /// Acknowledged records are lost, as too few disks had them: what is left to check.
+    /// The remaining checks after acknowledged records were lost because too few disks had them.
     last_copy: Option<last_copy::LastCopy>,
     /// There is another quorum, whose leaders nodes may hear of.
     hears_strangers: bool,
 }
 
 impl Invariants {
-    /// A node has moved and wants these actions; none of them is carried out yet.
+    /// A node has made a step and returned these actions. None of them is executed yet.
     pub fn stepped(&mut self, id: NodeId, hosts: &BTreeMap<NodeId, Host>, actions: &[Action]) {
         if let Some(last_copy) = &self.last_copy {
             for action in actions {
@@ -79,11 +79,12 @@ impl Invariants {
                 }
                 Action::TruncateLog { to } => {
                     self.high_watermark.truncates(id, host.life, to.offset);
-                    // An observer may have begun with the records of another quorum. It begins again with its own: nobody
-                    // has counted on its copy, and this process does not know them to be committed.
+                    // An observer may have begun with the records of another quorum. It begins again with those of its
+                    // own quorum. No node has relied on its copy, and this process does not know them to be committed.
                     let begins_again = to.offset == 0 && status.role == "observer";
                     let cut = shadow.truncate(*to);
-                    // Nothing tells two static quorums apart whose voters have only just met, and there is no metadata to lose.
+                    // Two static quorums cannot be distinguished if their voters have only just met. There is no metadata to
+                    // lose then.
                     let has_no_metadata = to.offset == 0
                         && self.hears_strangers
                         && cut.iter().all(shadow::Entry::is_control);
@@ -141,7 +142,7 @@ impl Invariants {
         }
     }
 
-    /// A node has carried out all that its step asked for, and lives: what it believes now it may tell.
+    /// A node has executed all actions of its step and is still alive. From now on it may report its state to others.
     pub fn acted(&mut self, id: NodeId, hosts: &BTreeMap<NodeId, Host>) {
         let host = &hosts[&id];
         let Some(process) = &host.process else { return };
@@ -164,7 +165,7 @@ impl Invariants {
             let voters = process.node.raft().voters();
             let later = voters.iter().filter(|voter| self.epochs.of(voter.key.id) > status.epoch);
             if self.is_harmed && later.count() >= voters.majority() {
-                // The votes came late. This leader can commit nothing any more.
+                // The votes came late. This leader can no longer commit anything.
                 return;
             }
             // Records of earlier epochs are safe only together with the last one that was committed (Raft §5.4.2).
@@ -195,8 +196,8 @@ impl Invariants {
             return;
         }
         let (id, directory) = (host.id, host.directory_id);
-        // A voter that may have voted and does not know for whom votes for itself, so that nobody else gets its
-        // vote. It does not stand.
+        // A voter that may have voted, and does not know for whom, votes for itself so that no other node gets its
+        // vote. It does not start an election.
         let status = host.process.as_ref().map(|process| process.node.status());
         let stands = status
             .is_some_and(|it| it.epoch == state.epoch && matches!(it.role, "candidate" | "leader"));
@@ -215,7 +216,7 @@ impl Invariants {
         }
     }
 
-    /// A node answers a request, and its answer is about to leave.
+    /// A node is about to send its response to a request.
     pub fn answered(&mut self, id: NodeId, hosts: &BTreeMap<NodeId, Host>, response: &AnyResponse) {
         if self.last_copy.is_some() {
             return;
@@ -240,7 +241,7 @@ impl Invariants {
         self.images.published(id, image, snapshot.offset);
     }
 
-    /// A broker believes these bytes to be committed.
+    /// A broker considers these bytes committed.
     pub fn broker_applied(&self, id: NodeId, batch: &bytes::Bytes) {
         if self.last_copy.is_some() {
             return;
@@ -316,14 +317,14 @@ impl Invariants {
         self.epochs.recovered(id, epoch);
     }
 
-    /// A disk was replaced by an empty one. What it acknowledged before counts all the same.
+    /// A disk was replaced by an empty one. What it acknowledged before still counts.
     pub fn disk_lost(&mut self, id: NodeId) {
         let shadow = self.shadows.insert(id, Shadow::default()).unwrap_or_default();
         self.lost = Some((id, shadow));
         self.epochs.disk_lost(id);
     }
 
-    /// The log of a voter was removed under its vote files.
+    /// The log of a voter was removed but its vote files remain.
     pub fn log_lost(&mut self, id: NodeId) {
         self.high_watermark.log_lost(id);
         let shadow = self.shadows.insert(id, Shadow::default()).unwrap_or_default();
@@ -335,12 +336,12 @@ impl Invariants {
         self.is_harmed = true;
     }
 
-    /// An operator has made a mistake that no rule of Raft survives.
+    /// An operator has made a mistake that no rule of Raft can protect against.
     pub fn beyond_all_rules(&mut self) {
         self.last_copy.get_or_insert_with(last_copy::LastCopy::all_keep_their_own);
     }
 
-    /// What is left to check once acknowledged records are lost.
+    /// The remaining checks after acknowledged records were lost.
     pub fn last_copy(&mut self) -> Option<&mut last_copy::LastCopy> {
         self.last_copy.as_mut()
     }
@@ -356,18 +357,18 @@ impl Invariants {
         self.lost.take()
     }
 
-    /// As it was.
+    /// Puts back the result of `take_lost`.
     pub fn set_lost(&mut self, lost: Option<(NodeId, Shadow)>) {
         self.lost = lost;
     }
 
-    /// The committed state at that share (of 1000) of the log, and the end of what is committed.
+    /// The committed state after that share of the log, in thousandths, and the end of the committed log.
     pub fn backup(&self, share: u64) -> Option<(Image, OffsetAndEpoch)> {
         let last = self.committed.since(0).last()?;
         Some((self.images.at_share(share), OffsetAndEpoch { offset: last.end, epoch: last.epoch }))
     }
 
-    /// Whether these nodes have on disk all that `id` has.
+    /// Whether these nodes have on disk all records that `id` has.
     pub fn all_have(&self, others: &[NodeId], id: NodeId) -> bool {
         let Some(shadow) = self.shadows.get(&id) else { return true };
         let end = shadow.end();
@@ -400,7 +401,7 @@ impl Invariants {
         self.shadows.get(&id).is_some_and(|shadow| shadow.synced_end() > 0)
     }
 
-    /// The committed state, as the committed log says.
+    /// The committed state, according to the committed log.
     pub fn newest_image(&self) -> &Image {
         self.images.newest()
     }

@@ -6,14 +6,14 @@
 use quorate_base::{Epoch, NodeId};
 use std::collections::BTreeMap;
 
-/// Who leads which epoch.
+/// The leader of each epoch.
 #[derive(Default)]
 pub struct OneLeader {
     leaders: BTreeMap<Epoch, (NodeId, NodeId)>,
 }
 
 impl OneLeader {
-    /// A node believes that.
+    /// A node reports this epoch and leader.
     pub fn view(&mut self, id: NodeId, epoch: Epoch, leader: Option<NodeId>) {
         let Some(leader) = leader else { return };
         let (known, first) = *self.leaders.entry(epoch).or_insert((leader, id));

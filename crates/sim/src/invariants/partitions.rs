@@ -8,7 +8,7 @@
 use quorate_base::{NodeId, Offset};
 use quorate_metadata::{ConfigResource, Image, Partition};
 
-/// From one committed state to the next.
+/// Checks the transition from one committed state to the next.
 pub fn check_transition(older: &Image, newer: &Image, offset: Offset) {
     let diff = older.diff(newer);
     for change in diff.partitions() {

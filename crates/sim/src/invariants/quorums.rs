@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// The invariants of each quorum; the first is the cluster's.
 pub struct Quorums {
     all: Vec<Invariants>,
-    /// Machines of another quorum than the cluster's.
+    /// Machines that belong to a quorum other than the cluster's.
     elsewhere: BTreeMap<NodeId, usize>,
 }
 
@@ -27,17 +27,17 @@ impl Default for Quorums {
 }
 
 impl Quorums {
-    /// Those of the cluster.
+    /// The invariants of the cluster.
     pub fn cluster(&self) -> &Invariants {
         &self.all[0]
     }
 
-    /// Those of the cluster.
+    /// The invariants of the cluster.
     pub fn cluster_mut(&mut self) -> &mut Invariants {
         &mut self.all[0]
     }
 
-    /// Those of the quorum that a machine's disk belongs to.
+    /// The invariants of the quorum that a machine's disk belongs to.
     pub fn of(&mut self, id: NodeId) -> &mut Invariants {
         let quorum = self.quorum_of(id);
         &mut self.all[quorum]
@@ -66,14 +66,15 @@ impl Quorums {
         self.hear_strangers();
     }
 
-    /// Nodes may hear of leaders that do not lead them, and find out. Only what leaders say of themselves counts from now on.
+    /// Nodes may hear of leaders of another quorum, and notice that later. From now on, only a leader's report about itself
+    /// counts.
     pub fn hear_strangers(&mut self) {
         for invariants in &mut self.all {
             invariants.hears_strangers = true;
         }
     }
 
-    /// A machine gets a disk that is new to everybody.
+    /// A machine gets a disk that no node knows.
     pub fn disk_lost(&mut self, id: NodeId) {
         self.of(id).disk_lost(id);
         if self.elsewhere.remove(&id).is_some() {
@@ -82,7 +83,7 @@ impl Quorums {
         }
     }
 
-    /// A node has moved and wants these actions; none of them is carried out yet.
+    /// A node has made a step and returned these actions. None of them is executed yet.
     pub fn stepped(&mut self, id: NodeId, hosts: &BTreeMap<NodeId, Host>, actions: &[Action]) {
         let first = actions.iter().find_map(|action| match action {
             Action::AppendLog(append) => Some(Entry::of(append)),
@@ -102,8 +103,8 @@ impl Quorums {
         self.of(id).stepped(id, hosts, actions);
     }
 
-    /// A machine has put the snapshot of a machine in this quorum in the place of its log. `may_give_up`: it is an
-    /// observer that cannot know that this is another quorum's, or that returns to one that it knows. `is_kept`: the files of the
+    /// A machine has replaced its log with the snapshot of a machine in this quorum. `may_give_up`: it is an observer that cannot
+    /// know that the snapshot is another quorum's, or that returns to a quorum that it knows. `is_kept`: the files of the
     /// replaced log are still on the disk.
     pub fn installed(
         &mut self,

@@ -45,19 +45,19 @@ impl Entry {
 /// A log as its node sees it, and how much of it is synced.
 #[derive(Clone, Debug, Default)]
 pub struct Shadow {
-    /// What is before the first entry: a snapshot's id, or zero.
+    /// The position before the first entry: a snapshot's id, or zero.
     base: OffsetAndEpoch,
     entries: Vec<Entry>,
     synced_end: Offset,
-    /// The node has cut its log and the disk has not followed yet: what is synced until then may be
-    /// what is being cut off.
+    /// The node has truncated its log, but the disk has not yet. Until then, a sync may cover records that are being
+    /// truncated.
     cuts_pending: usize,
     /// Voter sets in the log, with their offsets.
     pub voters: Vec<(Offset, BTreeSet<ReplicaKey>)>,
 }
 
 impl Shadow {
-    /// As a disk has it.
+    /// Reads the log from a disk.
     pub fn read(reader: &LogReader, newest_snapshot: Option<OffsetAndEpoch>) -> Shadow {
         let mut shadow = Shadow::default();
         let start = reader.log_start();
@@ -108,7 +108,7 @@ impl Shadow {
         self.entries.push(entry);
     }
 
-    /// Cuts the log; gives what was cut off.
+    /// Truncates the log, and returns the removed entries.
     pub fn truncate(&mut self, to: OffsetAndEpoch) -> Vec<Entry> {
         let mut cut = Vec::new();
         while let Some(entry) = self.entries.pop_if(|entry| entry.end > to.offset) {
@@ -167,7 +167,7 @@ impl Shadow {
     /// Durability: what was synced before a crash is there after it.
     pub fn survived_in(&self, id: NodeId, after: &Shadow) {
         if after.entries.is_empty() && after.base > self.end() {
-            // It died while a better log's snapshot took the place of its own.
+            // The process died while a snapshot of a better log was replacing its own log.
             return;
         }
         assert!(

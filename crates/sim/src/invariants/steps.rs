@@ -12,7 +12,7 @@ pub fn nobody_waits_long(host: &Host, step: usize, brokers: usize) {
     let Some(process) = &host.process else { return };
     let now = process.node.steps();
     let pass = process.most_partitions.div_ceil(step) + 1;
-    // Each of eight waiting events may need two passes, in turns with two jobs for each broker and the elections.
+    // Each of eight waiting events may need two passes, taking turns with two jobs for each broker and the elections.
     let limit = (8 * 2 * pass * (2 * brokers + 1)) as u64;
     for reply in process.replies.values().filter(|it| it.handler != Handler::Raft) {
         let (id, api) = (host.id, reply.api);

@@ -7,7 +7,7 @@ use super::shadow::{Shadow, voters_in};
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
 
-/// Nothing to remember beside the logs.
+/// Has no state, because the logs are enough.
 #[derive(Default)]
 pub struct VoterChanges;
 

@@ -13,13 +13,13 @@ pub struct Votes {
 }
 
 impl Votes {
-    /// The vote files of a node were removed while it was down. Its candidacies ended with its process, so that a vote for
-    /// itself, of which nobody else has heard, binds it no more.
+    /// The vote files of a node were removed while it was down. Its candidacies ended with its process, so a vote for
+    /// itself that no other node has heard of no longer binds it.
     pub fn files_lost(&mut self, id: NodeId) {
         self.given.retain(|(voter, _, _), candidate| *voter != id || *candidate != id);
     }
 
-    /// A vote is written down, which comes before it is said.
+    /// A vote is saved. That happens before it is sent.
     pub fn given(&mut self, (id, directory): (NodeId, Uuid), epoch: Epoch, candidate: NodeId) {
         let key = (id, directory.as_u128(), epoch);
         let first = *self.given.entry(key).or_insert(candidate);

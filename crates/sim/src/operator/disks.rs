@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// How far `quorate restore` goes beyond the backup's end.
 const MARGINS: OffsetAndEpoch = OffsetAndEpoch { offset: 1_000_000_000, epoch: 1_000 };
-/// Longer than any request is under way: whoever asked a disk that was replaced has given up.
+/// Longer than any request is in flight, so that all requests to a replaced disk have timed out.
 const OFF: Duration = Duration::from_secs(6);
 
 impl World {
@@ -80,7 +80,7 @@ impl World {
         self.take_down(id, &format!("rm {files:?}"));
         let disk = &self.hosts[&id].disk;
         for file in files {
-            // A start script may have been faster.
+            // A start script may have removed the file already.
             let _ = disk.remove(file);
             disk.sync_dir(file.parent().expect("it has one")).expect("a healthy disk");
         }
@@ -90,8 +90,9 @@ impl World {
         None
     }
 
-    /// First the copy is made, and later put back: in half of the runs when all others have what is lost with the
-    /// disk, so that nothing may be lost. In the others it may be, as no rule of Raft could help.
+    /// Copies a disk, and later puts the copy back. In half of the runs, that happens only when all other voters have
+    /// the records that the copy lacks, so nothing may be lost. In the other runs records may be lost, because no rule
+    /// of Raft could prevent it.
     pub(super) fn put_old_disk_back(&mut self) -> Option<Duration> {
         let Some((id, copy)) = self.operator.copy.take() else {
             let id = self.any_voter();
@@ -147,7 +148,7 @@ impl World {
         None
     }
 
-    /// A voter was down for a while, and the others have gone on. Then its directory alone is recovered.
+    /// A voter was down for a while, and the others have continued. Then its directory alone is recovered.
     pub(super) fn recover_alone(&mut self) -> Option<Duration> {
         let Some(id) = self.operator.down.take() else {
             let id = self.any_voter();
@@ -169,7 +170,7 @@ impl World {
         None
     }
 
-    /// A broker, on a machine that is no voter's, has a voter's id.
+    /// A broker on a separate machine has a voter's id.
     pub(super) fn reuse_node_id(&mut self) -> Option<Duration> {
         let id = self.options.voter_count + 1;
         let node_id = self.any_voter();

@@ -17,7 +17,7 @@ const NOBODY: NodeId = NodeId(77);
 const TOPIC: &str = "__cluster_metadata";
 
 impl World {
-    /// Sends one request, and says when the next one follows.
+    /// Sends one request, and returns when the next one follows.
     pub(super) fn attack(&mut self) -> Option<Duration> {
         let controllers: Vec<NodeId> = self.options.node_ids().collect();
         let prng = &mut self.operator.prng;

@@ -34,7 +34,8 @@ impl World {
         self.invariants.found(&OTHERS, None);
     }
 
-    /// One voter's name leads to the other cluster, or there to one of ours, or bootstrap servers do.
+    /// A voter's name resolves to the other cluster, or a name in the other cluster resolves to this one, or the
+    /// bootstrap servers lead to the other cluster.
     pub(super) fn meet_other_quorum(&mut self) -> Option<Duration> {
         let mut ours = self.any_voter();
         let theirs = OTHERS[self.operator.prng.below(3) as usize];
@@ -83,8 +84,8 @@ impl World {
         }
     }
 
-    /// From three voters to five or back, at once or by one at a time, each controller restarted with its new
-    /// file in any order.
+    /// Changes the list from three voters to five or back, at once or one voter at a time. The controllers restart with
+    /// their new files in any order.
     pub(super) fn edit_voters(&mut self) -> Option<Duration> {
         if self.operator.last_list.is_none() {
             self.plan_lists();

@@ -31,7 +31,7 @@ impl World {
         match action {
             Action::PersistElectionState(state) => self.persist_election(id, &state),
             Action::SaveCommitted(mark) => {
-                // A failure means that the disk ails, which the log finds out.
+                // A failure means that the disk is faulty, which the log detects by itself.
                 let _ = self.process(id).expect("it acts").committed.save(mark);
                 if self.process(id).expect("it acts").disk.is_dead() {
                     self.crash(id, "dies while it writes down what is committed");
@@ -61,7 +61,7 @@ impl World {
             Action::RespondSnapshotChunk { token, response, id: snapshot, position, max_bytes } => {
                 let now_ms = self.local_wall_ms(id);
                 let desk = &mut self.process(id).expect("it acts").desk;
-                // As the server's snapshot thread does, which is asked by each part it gives out.
+                // Like the server's snapshot thread, which is notified of each chunk that is served.
                 if desk.note_follower_read(snapshot, now_ms) {
                     self.queue_snapshot_job(id, SnapshotWork::Retain);
                 }
@@ -128,7 +128,7 @@ impl World {
         process.disk.set_syncs_lie(false);
         let disk = process.disk.clone();
         match saved {
-            // From here on the node may say so. If it dies within the save, nobody heard of it.
+            // From here on the node may report this state. If it dies during the save, no other node has heard of it.
             Ok(()) => {
                 self.invariants.of(id).promised(&self.hosts[&id], state);
                 // The core thread waits for this sync.
@@ -145,7 +145,7 @@ impl World {
 
     fn truncate(&mut self, id: NodeId, to: OffsetAndEpoch) {
         self.process(id).expect("it acts").generation += 1;
-        // The disk thread does first what was queued before, and reports it.
+        // The disk thread first does the work that was queued before, and reports it.
         if !self.disk_flush(id) {
             return;
         }
@@ -183,8 +183,8 @@ impl World {
         }
     }
 
-    /// A process ends by itself, with exit code 3, as something is wrong that only an operator can put
-    /// right. That is lawful only where an operator has made a mistake; the service manager restarts it.
+    /// A process exits by itself with code 3, because of a problem that only an operator can fix. That is allowed only
+    /// after an operator's mistake. The service manager restarts it.
     pub(super) fn gives_up(&mut self, id: NodeId, message: &str) {
         assert!(self.hosts[&id].is_mistaken, "c{id} gives up: {message}");
         assert!(!message.is_empty(), "c{id} ends without a word");
@@ -198,7 +198,7 @@ impl World {
         self.local_in(id, pause, ProcessEvent::Fill(Box::new(Unfilled { reply, response, fill })));
     }
 
-    /// SIGTERM has its end: what is queued is synced, the process is gone and starts again.
+    /// Completes a shutdown after SIGTERM: queued writes are synced, and the process exits and starts again.
     fn shut_down(&mut self, id: NodeId) {
         if !self.disk_flush(id) {
             return;
@@ -206,7 +206,7 @@ impl World {
         self.stop(id, "has shut down");
     }
 
-    /// Something within the process of `id`, later.
+    /// Schedules an event within the process of `id`.
     pub(super) fn local_in(&mut self, id: NodeId, pause: Duration, local: ProcessEvent) {
         let life = self.hosts[&id].life;
         self.schedule_in(pause, SimEvent::Local { node: id, life, local });

@@ -91,7 +91,7 @@ impl World {
         self.hosts.insert(id, host);
     }
 
-    /// The disk is lost, and a new one formatted, under a new directory id where there are such.
+    /// The disk is lost, and a new one formatted, under a new directory id if the quorum uses directory ids.
     pub fn replace_disk(&mut self, id: NodeId) {
         self.replace_disk_with(id, InitialVoters::None);
     }
@@ -112,7 +112,7 @@ impl World {
         self.note(&format!("c{id}"), "gets a new, empty disk");
     }
 
-    /// The disk of an observer is replaced: nobody counts on it.
+    /// The disk of an observer is replaced: no node relies on it.
     pub fn replace_observer_disk(&mut self, id: NodeId) {
         let lost = self.invariants.of(id).take_lost();
         self.replace_disk(id);
@@ -209,7 +209,7 @@ impl World {
         let dyn_disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let now_ms = self.wall_ms();
         let done = format(&dyn_disk, &spec, now_ms, &mut self.prng).expect("an empty disk");
-        // Formatting was long ago: nothing of it is unsynced any more.
+        // Syncs the formatted files, as if formatting was long ago.
         disk.sync_dir(Path::new("/")).expect("a healthy disk");
         done[0].meta.directory_id.expect("just given")
     }
@@ -260,7 +260,7 @@ impl World {
             panic!("c{id} has another directory id than it was formatted with");
         }
         if self.options.without_pre_vote.contains(&id) {
-            // Such a controller does not ask whether its empty disk was lost: it votes at once.
+            // Such a controller does not check whether its empty disk was lost: it votes at once.
             recovered.raft.quorum_state.get_or_insert_default();
         }
         if (self.has(crate::Mutant::VoteForgotten) || self.options.without_pre_vote.contains(&id))
@@ -268,7 +268,7 @@ impl World {
         {
             state.votes_lost = false;
         }
-        // It may have died while a snapshot took the place of its log, which is then finished at this start.
+        // It may have died while a snapshot was replacing its log. This start then finishes the replacement.
         let source = self.hosts[&id].downloads_from;
         if let Some(snapshot) = dir.newest_snapshot
             && source.is_some()
@@ -330,8 +330,8 @@ impl World {
         }
     }
 
-    /// Storage failed in a way that ends the process: because it died within it, because the disk ails,
-    /// or that is a violation.
+    /// Handles a storage failure that ends the process. Either the process died during the operation, or the disk is
+    /// faulty. Any other cause is a violation.
     pub(super) fn storage_failed(
         &mut self,
         id: NodeId,
@@ -360,7 +360,7 @@ impl World {
         self.schedule_in(pause, SimEvent::Boot { node: id });
     }
 
-    /// The process dies: power failure or kill, as the options' chances have it.
+    /// The process dies: power failure or kill, with the probabilities in the options.
     pub fn crash(&mut self, id: NodeId, why: &str) {
         let power = self.prng.chance(self.options.power_failure_per_mille, 1000);
         self.end_process(id, power, why);
@@ -431,7 +431,7 @@ impl World {
         ] {
             *timeout = *timeout * options.timeout_percent / 100;
         }
-        // Kafka's leaders hold fetches for 500 ms, which the fetch timeout must exceed clearly.
+        // Kafka's leaders hold fetches for 500 ms, which the fetch timeout must clearly exceed.
         config.fetch_timeout = config.fetch_timeout.max(Duration::from_millis(1200));
         config.fetch_max_bytes = options.fetch_max_bytes;
         config.fetch_snapshot_max_bytes = options.snapshot_chunk_bytes;
@@ -478,7 +478,7 @@ impl World {
     }
 }
 
-/// A first voter, as `--initial-controllers` names it.
+/// An initial voter, as `--initial-controllers` names it.
 pub fn voter(id: NodeId) -> Voter {
     Voter {
         key: ReplicaKey { id, directory_id: Some(first_directory(id)) },

@@ -13,7 +13,7 @@ use quorate_storage::{Disk, Retention, StorageError, replaced_prefix};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long a process that must stop may hand over, as in the server.
+/// How long a process that must stop has to transfer its leadership, as in the server.
 const FAREWELL: Duration = Duration::from_secs(1);
 
 impl World {
@@ -32,7 +32,7 @@ impl World {
     pub(super) fn disk_write(&mut self, id: NodeId) {
         let process = self.process(id).expect("checked");
         if process.queued.is_empty() {
-            // A cut of the log has done this round's work.
+            // A truncation of the log has done this round's work.
             process.disk_busy = false;
             return;
         }
@@ -56,7 +56,7 @@ impl World {
         self.wake_disk(id);
     }
 
-    /// Does all that is queued, now. False if the process dies of it.
+    /// Does all queued work now. False if the process dies during it.
     pub(super) fn disk_flush(&mut self, id: NodeId) -> bool {
         let life = self.hosts[&id].life;
         // What was written before this is synced first, and reported, as the thread would.
@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    /// The disk thread ends, and the process hands over and stops; or it has died within the operation.
+    /// The disk thread ends, and the process transfers its leadership and stops. Or it has died during the operation.
     fn disk_thread_failed(&mut self, id: NodeId, when: &str, error: &StorageError) {
         let process = self.process(id).expect("it runs");
         process.disk_gone = true;
@@ -124,7 +124,7 @@ impl World {
         self.fail(id, &format!("its disk fails {when}: {error}"));
     }
 
-    /// As the server's core thread when another thread reports a failure.
+    /// Like the server's core thread when another thread reports a failure.
     fn fail(&mut self, id: NodeId, why: &str) {
         self.note(&who(id), &format!("must stop: {why}"));
         let process = self.process(id).expect("it runs");
@@ -155,7 +155,7 @@ impl World {
         self.local_in(id, pause, ProcessEvent::Snapshot);
     }
 
-    /// How long the disk of a machine will still stand still.
+    /// How much longer the disk of a machine stalls.
     pub(super) fn stall(&self, id: NodeId) -> Duration {
         let until = self.hosts[&id].stalled_until.filter(|until| *until > self.now);
         until.map_or(Duration::ZERO, |until| until.since(self.now))
@@ -237,7 +237,7 @@ impl World {
             if process.disk.is_dead() {
                 return self.crash(id, "dies while it empties its log");
             }
-            // Nobody appends any more, and what the log holds is seen at the next start.
+            // Nothing is appended any more. The next start finds out what the log holds.
             process.disk_gone = true;
             self.assert_disk_ails(id, "while it empties its log", &error.to_string());
             return self.fail(id, &format!("its log cannot be emptied: {error}"));
@@ -254,7 +254,7 @@ impl World {
         let process = host.process.as_ref().expect("it runs");
         let mark = process.committed.load().ok().flatten();
         let knows_committed = mark.as_ref().is_some_and(|mark| mark.held() > 0);
-        // In a static quorum, an observer may know no voter's directory yet, and then has only the ids to go by.
+        // In a static quorum, an observer may know no voter's directory yet, and then can only compare the ids.
         let is_static = self.options.voters == crate::Voters::Static;
         // It may have followed a quorum that was formatted by mistake, and returns to its own.
         let is_there = |host: &&Host| Some(self.invariants.quorum_of(host.id)) == source;
@@ -275,12 +275,12 @@ impl World {
         names.iter().any(|name| name.starts_with(&replaced_prefix(snapshot)))
     }
 
-    /// Deletes what retention lets go, on the disk thread.
+    /// Deletes what retention allows, on the disk thread.
     fn retain(&mut self, id: NodeId) {
         let now_ms = self.local_wall_ms(id);
         let mut in_use = self.process(id).expect("it runs").desk.in_use(now_ms);
         if !self.healed && !self.options.keeps_snapshots_in_use {
-            // A clock that jumps far enough has the same effect: followers find a part of one missing.
+            // A clock that jumps far enough has the same effect: followers find a part of a snapshot missing.
             in_use.clear();
         }
         let retention = Retention { max_bytes: self.options.retention_bytes, max_ms: None };
@@ -320,7 +320,7 @@ impl World {
         self.tell(id, Event::LogRead { from, batches });
     }
 
-    /// Completes an answer with bytes from the disk.
+    /// Completes a response with bytes from the disk.
     pub(super) fn fill(&mut self, id: NodeId, unfilled: Unfilled) {
         let Unfilled { reply, response, fill } = unfilled;
         let source = self.process(id).expect("checked").source();

@@ -19,14 +19,14 @@ use std::time::Duration;
 pub enum Down {
     /// The process was killed or ended: the machine refuses connections.
     Process,
-    /// The machine is off: nothing answers.
+    /// The machine is off: nothing responds.
     Machine,
 }
 
-/// A machine with its disk and, mostly, a process.
+/// A machine with its disk and usually a process.
 pub struct Host {
     pub id: NodeId,
-    /// Of the disk as formatted last.
+    /// The directory id from the last format.
     pub directory_id: Uuid,
     pub disk: MemDisk,
     pub process: Option<Process>,
@@ -40,15 +40,15 @@ pub struct Host {
     /// Speed of the monotonic clock: 1,000,000 is right.
     pub rate_ppm: u64,
     pub last_line: Option<String>,
-    /// This disk was seen to count for a majority: its node holds data and does not doubt it.
+    /// This disk was seen to count for a majority: its node holds data and is not recovering.
     pub counts: bool,
-    /// Its disk stands still until then: writes and syncs take as long.
+    /// Its disk stalls until then, and so do writes and syncs.
     pub stalled_until: Option<Time>,
-    /// The process takes requests and does not answer them until then.
+    /// The process accepts requests but does not respond until then.
     pub hangs_until: Option<Time>,
-    /// What its configuration file says, where that can be wrong.
+    /// The settings in its configuration file that can be wrong.
     pub setup: Setup,
-    /// An operator has done something to this machine that was not put right yet.
+    /// An operator has done something to this machine that is not repaired yet.
     pub is_mistaken: bool,
     /// The machine is switched off until then.
     pub off_until: Option<Time>,
@@ -60,26 +60,26 @@ pub struct Host {
     pub disk_ails: bool,
 }
 
-/// What a machine's configuration file says, where operators get it wrong.
+/// The settings in a machine's configuration file that operators get wrong.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Setup {
     /// `node.id`; the machine's own number if it is right.
     pub node_id: NodeId,
-    /// `controller.quorum.voters`, if it is not that of all.
+    /// `controller.quorum.voters`, if it differs from the other machines'.
     pub static_voters: Option<Vec<NodeId>>,
-    /// `controller.quorum.bootstrap.servers`, if they are not those of all.
+    /// `controller.quorum.bootstrap.servers`, if they differ from the other machines'.
     pub servers: Option<Vec<NodeId>>,
     /// `process.roles` says broker.
     pub is_broker: bool,
 }
 
 impl Setup {
-    /// As it should be.
+    /// The correct settings.
     pub fn right(id: NodeId) -> Setup {
         Setup { node_id: id, ..Setup::default() }
     }
 
-    /// Whether the machine passes itself off for another.
+    /// Whether the machine pretends to be another one.
     pub fn is_wrong(&self, id: NodeId) -> bool {
         self.node_id != id || self.is_broker
     }
@@ -100,9 +100,9 @@ pub struct Process {
     pub rate_ppm: u64,
     pub timer: Option<Time>,
     pub timer_generation: u64,
-    /// Who waits for which answer.
+    /// The callers that wait for responses.
     pub replies: BTreeMap<RequestId, Reply>,
-    /// The most partitions that its metadata has had. Counted only in storms.
+    /// The highest number of partitions that its metadata has had. Counted only in storms.
     pub most_partitions: usize,
     pub next_token: RequestId,
     /// Appends that the disk thread has not written yet.
@@ -111,7 +111,7 @@ pub struct Process {
     pub disk_busy: bool,
     /// The last batch written and not synced.
     pub written: Option<OffsetAndEpoch>,
-    /// Counts cuts of the log, as the server does.
+    /// Counts truncations of the log, as the server does.
     pub generation: u64,
     /// The disk thread has ended by a failure.
     pub disk_gone: bool,
@@ -127,7 +127,7 @@ pub struct Process {
     pub view: Option<(ReadView, Offset)>,
 }
 
-/// Who gets an answer.
+/// The receiver of a response.
 #[derive(Clone, Copy, Debug)]
 pub struct Reply {
     pub call: CallId,
@@ -153,11 +153,11 @@ pub enum SnapshotWork {
     Install {
         id: OffsetAndEpoch,
     },
-    /// Retention, because somebody reads snapshots.
+    /// Retention, because a snapshot is being read.
     Retain,
 }
 
-/// An answer that lacks bytes from the disk.
+/// A response that lacks bytes from the disk.
 #[derive(Debug)]
 pub struct Unfilled {
     pub reply: Reply,
@@ -192,7 +192,7 @@ impl LogSource for Source {
 }
 
 impl Process {
-    /// What answers are completed from.
+    /// The source of the bytes that complete responses.
     pub fn source(&self) -> Source {
         Source {
             log: self.reader.clone(),

@@ -45,7 +45,7 @@ pub enum SimEvent {
         version: i16,
         bytes: Bytes,
     },
-    /// An answer, or news that there will be none, reaches the caller.
+    /// A response, or the news that there will be none, reaches the caller.
     Answered { call: CallId, result: Result<Bytes, RpcFailure>, peer_down: bool },
     /// The caller has waited long enough.
     TimedOut { call: CallId },
@@ -59,13 +59,13 @@ pub enum SimEvent {
     DiskWell { node: NodeId },
     /// Time for the next fault.
     Fault,
-    /// An operator makes a mistake, or goes on with it.
+    /// An operator makes a mistake, or continues it.
     Mistake(Mistake),
-    /// A client looks what to do next.
+    /// A broker chooses its next action.
     Broker(NodeId),
-    /// A client looks what to do next.
+    /// An administrator chooses its next action.
     Admin(NodeId),
-    /// A client looks what to do next.
+    /// A racer chooses its next action.
     Racer(NodeId),
 }
 
@@ -82,11 +82,11 @@ pub enum ProcessEvent {
     DiskSynced,
     /// The snapshot thread's next job is done.
     Snapshot,
-    /// Old log or snapshot bytes are read for an answer.
+    /// Old log or snapshot bytes are read for a response.
     Fill(Box<host::Unfilled>),
     /// Committed batches are read from the log.
     ReadLog { from: i64, end: i64, max_bytes: u32 },
-    /// A process that must stop has had its time to hand over.
+    /// A process that must stop has used up its time to transfer leadership.
     ShutdownTimeout,
 }
 
@@ -141,7 +141,7 @@ impl World {
             world.schedule(at, SimEvent::Boot { node: id });
         }
         for n in 0..world.options.broker_count {
-            // The ids between belong to other clients.
+            // The ids in between belong to other clients.
             let id = if n < 100 { 101 + n } else { 1001 + n };
             let seed = world.prng.next_u64();
             world.brokers.insert(NodeId(id), Broker::new(NodeId(id), seed));
@@ -164,30 +164,30 @@ impl World {
         world
     }
 
-    /// Whether that bug is in.
+    /// Whether that bug is switched on.
     pub fn has(&self, mutant: Mutant) -> bool {
         self.options.mutant == Some(mutant)
     }
 
-    /// Uniform up to that.
+    /// A uniform random value up to that limit.
     pub fn up_to(&mut self, most: Duration) -> Duration {
         let nanos = u64::try_from(most.as_nanos()).expect("short");
         Duration::from_nanos(self.prng.below(nanos.max(1)))
     }
 
-    /// Makes something happen.
+    /// Schedules an event.
     pub fn schedule(&mut self, at: Time, happening: SimEvent) {
         assert!(at >= self.now, "nothing happens in the past");
         self.sequence += 1;
         self.heap.insert((at, self.sequence), happening);
     }
 
-    /// Makes something happen.
+    /// Schedules an event after a delay.
     pub fn schedule_in(&mut self, pause: Duration, happening: SimEvent) {
         self.schedule(self.now + pause, happening);
     }
 
-    /// Lets the next thing happen. False if it lies behind `end`: then it is `end` now.
+    /// Handles the next event. Returns false if that is after `end`; the time is then set to `end`.
     pub fn advance(&mut self, end: Time) -> bool {
         let Some(entry) = self.heap.first_entry() else { panic!("nothing happens any more") };
         let (at, sequence) = *entry.key();
@@ -199,7 +199,7 @@ impl World {
         self.now = at;
         self.trace.mix(at.as_nanos() ^ (sequence << 40));
         self.trace.event();
-        // A stopped process finds all that happened when it goes on.
+        // A stopped process gets all waiting events when it continues.
         if let Some(until) = self.frozen_until(&happening) {
             self.schedule(until, happening);
             return true;
@@ -219,7 +219,7 @@ impl World {
         (until > self.now).then_some(until)
     }
 
-    /// Hands all that waits for stopped processes to them now. They go on.
+    /// Delivers all waiting events to the stopped processes, which then continue.
     pub(crate) fn deliver_to_frozen_hosts(&mut self) {
         let waits = |(key, event): (&(Time, u64), &SimEvent)| {
             (self.frozen_until(event) == Some(key.0)).then_some(*key)
@@ -302,7 +302,7 @@ impl World {
         self.hosts.get_mut(&node)?.process.as_mut()
     }
 
-    /// One event into a node, all its actions out, and the invariants.
+    /// Passes one event to a node, executes all its actions, and checks the invariants.
     pub fn step(&mut self, id: NodeId, event: Event) {
         let now = self.now;
         let mut actions = Vec::new();
@@ -341,7 +341,7 @@ impl World {
         self.set_timer(id);
     }
 
-    /// Makes the node's timer ring when the node wants it.
+    /// Sets the node's timer to the time that the node requests.
     fn set_timer(&mut self, id: NodeId) {
         let now = self.now;
         let Some(host) = self.hosts.get_mut(&id) else { return };
@@ -352,7 +352,7 @@ impl World {
             process.timer_generation += 1;
             return;
         };
-        // Even a timeout that is due already takes its turn behind what waits.
+        // Even a timeout that is due already comes after the waiting events.
         let at = at.max(now + Duration::from_micros(1));
         if process.timer == Some(at) {
             return;
@@ -363,7 +363,7 @@ impl World {
         self.schedule(at, SimEvent::Local { node: id, life, local });
     }
 
-    /// A line about somebody else than a node's state.
+    /// A trace line about something other than a node's state.
     pub fn note(&self, who: &str, what: &str) {
         self.trace.line(self.now, who, what);
     }
@@ -373,7 +373,8 @@ impl World {
         wall_ms(self.now)
     }
 
-    /// Whether a machine runs a controller of the cluster, and not something that an operator's mistake made.
+    /// Whether a machine runs a controller of the cluster, and not a process that exists because of an operator's
+    /// mistake.
     pub fn is_member(&self, id: NodeId) -> bool {
         let host = &self.hosts[&id];
         self.invariants.is_in_cluster(id) && !host.setup.is_wrong(id) && !host.is_gone

@@ -14,10 +14,10 @@ use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ControllerRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Names a request and its answer.
+/// Names a request and its response.
 pub type CallId = u64;
 
-/// A request that somebody waits for.
+/// A request whose caller still waits.
 #[derive(Debug)]
 pub struct Call {
     pub caller: NodeId,
@@ -27,7 +27,7 @@ pub struct Call {
     pub callee: NodeId,
     pub api: ApiKey,
     pub version: i16,
-    /// The callee's life that has the request; 0 before.
+    /// The life of the callee that received the request; 0 until then.
     pub callee_life: u64,
     /// The callee's token, once its state machine has the request.
     pub token: Option<u64>,
@@ -40,7 +40,7 @@ pub struct Call {
 pub struct Network {
     pub calls: BTreeMap<CallId, Call>,
     next_call: CallId,
-    /// Names that lead to another machine than they should.
+    /// Names that resolve to the wrong machine.
     pub names: BTreeMap<NodeId, NodeId>,
     /// Pairs (from, to) whose messages are lost.
     pub cut: BTreeSet<(NodeId, NodeId)>,
@@ -93,7 +93,7 @@ pub fn host_id(name: &str) -> Option<NodeId> {
 }
 
 impl World {
-    /// Sends a request. The caller hears of it in any case.
+    /// Sends a request. The caller always gets an outcome.
     pub fn call(
         &mut self,
         caller: NodeId,
@@ -127,8 +127,8 @@ impl World {
         self.network.calls.insert(call, entry);
         self.schedule_in(timeout, SimEvent::TimedOut { call });
         if old && matches!(request, AnyRequest::Vote(request) if is_pre_vote(request)) {
-            // The connection's handshake has told that the callee does not know it. A caller that
-            // knows none itself does not ask: for ours this comes to the same.
+            // The handshake has shown that the callee does not support this request. A caller without pre-vote would
+            // not send it at all, which has the same result for Quorate.
             return self.fail_call(call, RpcFailure::UnsupportedVersion);
         }
         let Ok(bytes) = request.encode(version) else {
@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    /// A controller that knows no pre-vote.
+    /// A controller without pre-vote.
     fn is_old(&self, id: NodeId) -> bool {
         self.options.without_pre_vote.contains(&id)
     }
@@ -172,12 +172,12 @@ impl World {
         }
         let caller = self.network.calls.get(&call).map(|call| call.caller);
         if caller.is_some_and(|caller| !self.hosts.contains_key(&caller)) && !self.is_member(to) {
-            // What clients are told by a quorum that a mistake made is lost with it: they have to look for the
-            // cluster.
+            // A quorum that exists by mistake loses what it acknowledges to clients. So it refuses them, and they have
+            // to look for the cluster.
             return self.fail_call(call, RpcFailure::Refused);
         }
         if self.healed && self.is_of_operator(call, api) {
-            // A change that begins late is no flapping: the operator has gone home.
+            // The operator has stopped making changes, so a late one is dropped. It would look like flapping.
             return;
         }
         let local = process.local_time(self.now);
@@ -227,7 +227,7 @@ impl World {
         apis.contains(&api) && caller.is_none_or(|caller| caller == OPERATOR)
     }
 
-    /// A callee answers.
+    /// A callee responds.
     pub(super) fn reply(&mut self, from: NodeId, reply: Reply, response: &AnyResponse) {
         let Ok(bytes) = response.encode(reply.version) else {
             let (api, version) = (reply.api, reply.version);
@@ -244,11 +244,11 @@ impl World {
         }
     }
 
-    /// The callee's machine says that there will be no answer.
+    /// The callee's machine reports that there will be no response.
     pub(super) fn fail_call(&mut self, id: CallId, failure: RpcFailure) {
         let Some(call) = self.network.calls.get(&id) else { return };
         let (caller, callee) = (call.caller, call.callee);
-        // A connection that is refused or lost is also news of the process behind it.
+        // A connection that is refused or lost also indicates that the process is gone.
         let gone = matches!(failure, RpcFailure::Refused | RpcFailure::Disconnected);
         let peer_down = gone && self.prng.chance(self.network.peer_down_per_mille, 1000);
         if let Some(pause) = self.network.travel(&mut self.prng, callee, caller) {
@@ -304,14 +304,14 @@ impl World {
             host.downloads_from = Some(quorum);
         }
         self.step(call.caller, Event::PeerAnswered { rpc: call.rpc, result });
-        // The node may have died of the answer.
+        // The node may have died while it handled the response.
         let as_named = self.network.resolve(call.callee) == call.callee;
         if peer_down && as_named && self.hosts[&call.caller].life == call.caller_life {
             self.step(call.caller, Event::PeerDown { node: call.callee });
         }
     }
 
-    /// A process is gone: its calls, and those of others to it.
+    /// Drops the calls of a process that is gone, and the calls of others to it.
     pub(super) fn drop_calls(&mut self, node: NodeId, how: Down) {
         let mine = self.network.calls.iter().filter(|(_, call)| call.caller == node);
         for id in mine.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -352,7 +352,7 @@ impl World {
         self.network.cut.clear();
     }
 
-    /// Everybody who has a place in the network.
+    /// All members of the network.
     pub fn everybody(&self) -> Vec<NodeId> {
         let clients = self.brokers.keys().chain(self.admins.keys()).chain(self.race.ids());
         self.hosts.keys().chain(clients).copied().collect()

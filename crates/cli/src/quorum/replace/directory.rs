@@ -15,8 +15,8 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-/// What makes a directory this voter's. The metadata log comes last: what is left of an interrupted move
-/// is a directory that no controller starts on.
+/// The files that tie a directory to this voter. The metadata log is moved last, so that no controller starts on a
+/// directory whose move was interrupted.
 const IDENTITY: [&str; 5] = [META_PROPERTIES, VOTE, COMMITTED, BOOTSTRAP_CHECKPOINT, METADATA_DIR];
 
 /// A controller's directories as they are now.
@@ -32,7 +32,7 @@ pub struct Directories {
 }
 
 impl Directories {
-    /// Reads them. Refuses where they do not look like a lost disk.
+    /// Reads them. Refuses if they do not look like a lost disk.
     pub fn read(config: &StorageConfig) -> Result<Directories, Failure> {
         let metadata = config.metadata_dir.clone();
         for other in config.log_dirs.iter().filter(|it| **it != metadata) {
@@ -65,7 +65,8 @@ fn load(dir: &Path) -> Result<Option<MetaProperties>, Failure> {
     }
 }
 
-/// Moves what identifies the controller out of its directories; where to. Nothing is deleted.
+/// Moves the files that identify the controller out of its directories, and returns their new location. Nothing is
+/// deleted.
 pub fn set_aside(config: &StorageConfig, cluster_id: &str) -> Result<Vec<PathBuf>, Failure> {
     let mut moved = Vec::new();
     for dir in &config.log_dirs {
@@ -79,7 +80,7 @@ pub fn set_aside(config: &StorageConfig, cluster_id: &str) -> Result<Vec<PathBuf
         if names.is_empty() {
             continue;
         }
-        // Nobody may start on it meanwhile.
+        // No controller may start on it meanwhile.
         let _lock = FileDisk.lock(&dir.join(LOCK))?;
         let to = folder_for(dir, names[0]).map_err(|(path, error)| {
             Failure::failed(format!(
@@ -101,8 +102,8 @@ pub fn set_aside(config: &StorageConfig, cluster_id: &str) -> Result<Vec<PathBuf
     Ok(moved)
 }
 
-/// Makes a folder and moves the first file there. It is beside the directory, or inside of it if that is a
-/// disk of its own or its parent cannot be written.
+/// Makes a folder and moves the first file there. The folder is next to the directory. It is inside if the directory is
+/// a separate disk, or if its parent is not writable.
 fn folder_for(dir: &Path, first: &str) -> Result<PathBuf, (PathBuf, io::Error)> {
     let root = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
     let name = root.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -131,11 +132,11 @@ fn stamp() -> String {
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
-/// Who owns the directories, from before they are formatted.
+/// The owners of the directories before they are formatted.
 pub struct Owners(Vec<(PathBuf, u32, u32)>);
 
 impl Owners {
-    /// Of each directory, or of the nearest folder above it that exists.
+    /// Reads the owner of each directory, or of the nearest folder above it that exists.
     pub fn of(config: &StorageConfig) -> Owners {
         let owner = |dir: &PathBuf| {
             let found = dir.ancestors().find_map(|it| fs::metadata(it).ok())?;
@@ -144,7 +145,7 @@ impl Owners {
         Owners(config.log_dirs.iter().filter_map(owner).collect())
     }
 
-    /// Gives them what was written by root: the service would fail on files that it cannot write.
+    /// Gives the files that root has written to these owners. The service would fail on files that it cannot write.
     pub fn give_back(&self) -> Result<(), Failure> {
         for (dir, uid, gid) in self.0.iter().filter(|(_, uid, _)| *uid != 0) {
             let files = [META_PROPERTIES, BOOTSTRAP_CHECKPOINT, LOCK].map(|name| dir.join(name));
@@ -162,12 +163,12 @@ impl Owners {
     }
 }
 
-/// Refuses to protect data.
+/// A refusal that protects data.
 pub fn refused(why: impl std::fmt::Display) -> Failure {
     Failure { message: format!("refused, nothing was changed: {why}"), exit_code: 3 }
 }
 
-/// Why a node with this log would refuse the leader forever, if that has only a snapshot of the part to compare
+/// Why a node with this log would never follow the leader, if the leader has only a snapshot of the part to compare
 /// (docs/decisions/0007-logs-are-compared.md). `None`: it follows.
 pub fn why_never_follows(found: &Inspection, view: &ObservedQuorum) -> Option<&'static str> {
     if found.committed_end() == 0 {
@@ -190,8 +191,8 @@ pub fn before_recovery(found: &Inspection, view: &ObservedQuorum) -> Option<&'st
         .then_some("holds committed changes from before the quorum was recovered or restored")
 }
 
-/// Whether the directory's own voter set is this node alone: formatted with `--standalone`, or with a
-/// static configuration that names nobody else.
+/// Whether the directory's own voter set is this node alone: formatted with `--standalone`, or with a static
+/// configuration that names no other node.
 pub fn votes_alone(found: &Inspection, id: NodeId) -> bool {
     let dynamic = found.log.voters.as_ref().map(|it| quorate_inspect::voter_ids(&it.voters));
     let ids = dynamic.or_else(|| found.log.leader.as_ref().map(|it| it.voters.clone()));

@@ -114,7 +114,7 @@ fn introduce(view: &ObservedQuorum) -> String {
     )
 }
 
-/// Finds the one quorum that works, apart from the one that the wrongly formatted directory may be itself.
+/// Finds the one working quorum. Ignores the quorum that a wrongly formatted directory may form on its own.
 fn find(
     args: &Parsed,
     file: &Path,
@@ -323,7 +323,7 @@ fn check_voter(
     let Some(old) = view.voters.get(&id) else {
         return check_former_voter(id, local, quorum, view);
     };
-    // Of a static voter the leader sees only the id, and the process on this directory may be it.
+    // The leader sees only the id of a static voter. That voter may be the process that runs on this directory.
     if view.is_static() && local.holder.is_some() {
         return Ok(());
     }
@@ -366,7 +366,7 @@ fn await_majority(id: NodeId, view: &ObservedQuorum, quorum: &Quorum) -> Result<
     }
 }
 
-/// The quorum as it is now. It was there a moment ago: without a leader it has just lost its majority.
+/// The current state of the quorum. It had a leader a moment ago, so if it has none now, it has just lost its majority.
 fn look(quorum: &Quorum) -> Result<ObservedQuorum, Failure> {
     let described = quorum.describe();
     let mut described = described.map_err(|error| {
@@ -388,7 +388,7 @@ fn addresses_of(id: NodeId, config: &StorageConfig, described: &DescribedQuorum)
     known.chain(fixed).collect()
 }
 
-/// Waits until the old voter has not fetched for a while. One that goes on fetching is alive.
+/// Waits until the old voter has not fetched for a while. One that keeps fetching is alive.
 fn await_silence(quorum: &Quorum, old: &Replica, view: &ObservedQuorum) -> Result<(), Failure> {
     let alive = || {
         let key = old.key;
@@ -413,7 +413,7 @@ fn await_silence(quorum: &Quorum, old: &Replica, view: &ObservedQuorum) -> Resul
         let now = look(quorum)?;
         let same = |it: &&Replica| it.key == old.key;
         let Some(voter) = now.voters.values().find(same) else { return Ok(()) };
-        // Ages do not depend on any clock's time of day. Another leader counts anew from its own election.
+        // Ages do not depend on any clock's time of day. A new leader counts from its own election.
         let advanced = fetched_while_watched(voter, watched);
         if now.leader_id == old.key.id || (advanced && now.leader_id == view.leader_id) {
             return Err(alive());
@@ -478,7 +478,7 @@ fn preview(
     format!("To be done:\n{}DRY RUN: nothing was changed\n", steps.collect::<String>())
 }
 
-/// Answers after which the quorum is looked at again: the change may be done, or another leads.
+/// Errors after which the quorum is observed again, because the change may be done, or another node may lead.
 const TRANSIENT: [ErrorCode; 6] = [
     ErrorCode::RequestTimedOut,
     ErrorCode::NotLeaderOrFollower,
@@ -488,7 +488,7 @@ const TRANSIENT: [ErrorCode; 6] = [
     ErrorCode::UnknownServerError,
 ];
 
-/// Until the controller is a voter: looks, does what is next, and looks again.
+/// Observes the quorum and takes the next step, until the controller is a voter.
 fn complete(args: &Parsed, quorum: &Quorum, new: &NewVoter) -> Result<(), Failure> {
     let id = new.id;
     let key = ReplicaKey { id, directory_id: Some(new.directory_id) };
@@ -563,7 +563,7 @@ fn complete(args: &Parsed, quorum: &Quorum, new: &NewVoter) -> Result<(), Failur
     }
 }
 
-/// Runs the operator's command, or asks for it.
+/// Runs the operator's command, or asks the operator to start the controller.
 fn start(args: &Parsed, id: NodeId) -> Result<(), Failure> {
     let Some(command) = args.value("start") else {
         outln!(

@@ -22,7 +22,7 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// What follows a number. A count has nothing.
+    /// The text after a number. A count has none.
     pub fn symbol(self) -> &'static str {
         match self {
             Unit::Seconds => "s",
@@ -63,7 +63,7 @@ impl Value {
         number
     }
 
-    /// Whether it is no bound.
+    /// Whether it is an exact number, not a bound.
     pub fn is_exact(self) -> bool {
         matches!(self, Value::Exactly(_))
     }
@@ -139,7 +139,7 @@ impl fmt::Display for Spread {
     }
 }
 
-/// One figure of a scenario. The lists have one entry per pair; it is empty if that run did not get so far.
+/// One figure of a scenario. The lists have one entry per pair; an entry is empty if that run ended earlier.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Row {
     pub what: String,
@@ -168,7 +168,7 @@ impl Row {
         let ratio = |(ours, theirs): (&Option<Value>, &Option<Value>)| {
             let (ours, theirs) = ((*ours)?, (*theirs)?);
             let ratio = self.unit.times_worse(theirs.number(), ours.number());
-            // A bound always means that the truth is worse.
+            // A bound always means that the true value is worse.
             match (ours.is_exact(), theirs.is_exact()) {
                 _ if !ratio.is_normal() || self.unit == Unit::Count => None,
                 (true, true) => Some(Value::Exactly(ratio)),

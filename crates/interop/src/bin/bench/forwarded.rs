@@ -38,8 +38,8 @@ pub fn run() -> TestResult<()> {
     Ok(())
 }
 
-/// Creates topics at one address, and asks the broker for each until it is there. Returns the median time of a creation,
-/// and how many topics the broker did not know at first.
+/// Creates topics at one address, and polls the broker until it knows each of them. Returns the median time of a
+/// creation, and how many topics the broker did not know at first.
 fn create(at: &str, broker: &str, prefix: &str, clients: usize) -> TestResult<(Duration, usize)> {
     let client = |number: usize| {
         let (mut creator, mut reader) = (Admin::connect(at)?, Admin::connect(broker)?);

@@ -44,7 +44,7 @@ pub fn resident_mib(pid: u32) -> TestResult<f64> {
     mib(&format!("/proc/{pid}/status"), "VmRSS")
 }
 
-/// The most resident memory that a process has had, in MiB.
+/// The peak resident memory of a process, in MiB.
 pub fn peak_mib(pid: u32) -> TestResult<f64> {
     mib(&format!("/proc/{pid}/status"), "VmHWM")
 }

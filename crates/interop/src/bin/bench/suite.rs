@@ -140,7 +140,7 @@ impl Plan {
             rows: Vec::new(),
         };
         for pair in 0..pairs {
-            // The order alternates, so that a machine that gets slower favours nobody.
+            // The order alternates, so that a machine that gets slower favours neither program.
             let mut sides = [Side::Quorate, Side::Kafka];
             sides.rotate_left(pair % 2);
             for side in sides.into_iter().filter(|side| only.is_none_or(|it| it == *side)) {

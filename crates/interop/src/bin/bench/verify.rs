@@ -128,7 +128,7 @@ fn compare(
     Ok((load, used, seconds))
 }
 
-/// Writes one batch after the other as long as `goes_on` says so.
+/// Writes one batch after the other while `goes_on` returns true.
 fn load(
     producer: &mut Producer,
     batch: &[TopicRecord],

@@ -13,7 +13,6 @@ pub(super) enum Owner {
     Principal(Str),
 }
 
-/// The connections of all owners.
 #[derive(Default)]
 pub(super) struct Owners {
     connections: HashMap<Owner, BTreeSet<u64>>,
@@ -50,7 +49,7 @@ impl Owners {
         self.connections.get(owner).map_or(0, BTreeSet::len)
     }
 
-    /// The connections of the owner with the most.
+    /// The connections of the owner that has the most of them.
     pub(super) fn most(&self) -> Option<&BTreeSet<u64>> {
         self.by_count.last().and_then(|(_, owner)| self.connections.get(owner))
     }

@@ -12,7 +12,8 @@ pub enum Curve {
 }
 
 impl Curve {
-    /// The curve that is nearest to the points, which must be positive. `None` for less than three: any curve fits those.
+    /// The curve that is nearest to the points, which must be positive. `None` for fewer than three, because any curve
+    /// fits those.
     pub fn fit(points: &[(f64, f64)]) -> Option<Curve> {
         if points.len() < 3 {
             return None;

@@ -49,7 +49,7 @@ impl Sizes {
 struct Goal {
     /// The name of its note. Goals with the same limit share it.
     name: &'static str,
-    /// The first has to be measured. The others count if they are.
+    /// The first scenario must be measured. The others count if they were measured.
     scenarios: &'static [Scenario],
     /// The end of the names of its rows. If several rows match, the worst counts.
     row: &'static str,
@@ -112,7 +112,7 @@ fn all() -> Vec<Goal> {
     goals
 }
 
-/// The names under which notes may stand.
+/// The names that notes may have.
 pub fn names() -> Vec<&'static str> {
     let mut names: Vec<&str> = all().iter().map(|it| it.name).collect();
     names.sort_unstable();
@@ -187,7 +187,7 @@ fn missed(records: &Records) -> Vec<&'static str> {
         .collect()
 }
 
-/// The missed goals whose limit nobody has named.
+/// The missed goals without a note about their limit.
 pub fn missed_without_note(records: &Records) -> Vec<&'static str> {
     missed(records).into_iter().filter(|name| !records.limits.contains_key(*name)).collect()
 }

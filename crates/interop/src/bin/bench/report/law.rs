@@ -29,7 +29,7 @@ const AXES: [Axis; 3] = [
 ];
 
 impl Axis {
-    /// The measurements that differ from the base in nothing else.
+    /// The measurements that differ from the base only on this axis.
     fn select<'a>(&self, all: &[&'a Measurement], base: Size) -> Vec<&'a Measurement> {
         let others = || AXES.iter().filter(|it| it.name != self.name);
         let is_on_axis = |size| others().all(|other| (other.of)(size) == (other.of)(base));

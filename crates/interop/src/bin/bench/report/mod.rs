@@ -92,7 +92,6 @@ impl Records {
         Ok(files)
     }
 
-    /// The measurements of one scenario.
     fn of(&self, scenario: Scenario) -> impl Iterator<Item = &Measurement> {
         self.measurements.iter().filter(move |it| it.scenario == scenario.name())
     }

@@ -136,7 +136,7 @@ fn results(page: &mut Page, measured: &Measurement) {
     page.table(&head[..columns], measured.rows.iter().map(|row| row.cells()[..columns].to_vec()));
 }
 
-/// Whether Kafka's median is at least as good. That includes a phase to which only Kafka got.
+/// Whether Kafka's median is at least as good. That includes a phase that only Kafka reached.
 fn is_kafka_as_good(row: &Row) -> bool {
     match (row.of(Side::Quorate), row.of(Side::Kafka), row.ratio()) {
         (_, None, _) => false,

@@ -26,7 +26,7 @@ pub const PARTITIONS_PER_REQUEST: u32 = TOPICS_PER_REQUEST * PARTITIONS_PER_TOPI
 const RACKS: i32 = 3;
 const CONNECTIONS: usize = 4;
 const TIMEOUT_MS: i32 = 600_000;
-/// Stands for the number of the request in the names of a template.
+/// The placeholder for the number of the request in the names of a template.
 const MARK: &str = "########";
 
 /// The brokers in the rack 0, 1 or 2.
@@ -39,7 +39,8 @@ pub fn rack(brokers: &[i32], rack: i32) -> Vec<i32> {
 pub enum Placement<'a> {
     /// The controller, among all brokers.
     Controller,
-    /// The driver: one from each rack of these brokers. So both programs get the same cluster, and the bystander nothing.
+    /// The driver: one from each rack of these brokers. So both programs get the same cluster, and the bystander gets no
+    /// replicas.
     Racks(&'a [i32]),
 }
 

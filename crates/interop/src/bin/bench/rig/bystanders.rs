@@ -116,8 +116,8 @@ impl Bystanders {
         Ok(Bystanders { heartbeats, requests, broker_epoch })
     }
 
-    /// Whether the broker was fenced since [`create_witness`] returned this topic. Its heartbeats do not tell, because
-    /// the first one after a fencing unfences it. But the epochs of its partition have risen then.
+    /// Whether the broker was fenced since [`create_witness`] returned this topic. Its heartbeats do not show that,
+    /// because the first one after a fencing unfences it. But the epochs of its partition have risen then.
     pub fn was_fenced(&self, admin: &mut Admin, witness: Uuid) -> Result<bool, ClientError> {
         let (broker_id, broker_epoch) = (BROKER, self.broker_epoch);
         let isr = vec![BrokerState { broker_id, broker_epoch, ..Default::default() }];

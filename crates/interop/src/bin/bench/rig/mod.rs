@@ -93,7 +93,7 @@ impl Setup {
 /// Whether brokers keep their sessions alive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sessions {
-    /// With heartbeats, as Kafka's defaults have it.
+    /// With heartbeats, as with Kafka's defaults.
     Usual,
     /// Sessions last a day, and brokers send only the heartbeats that they are told to.
     Endless,
@@ -239,7 +239,7 @@ impl Rig {
         })
     }
 
-    /// Waits until at least so many records are committed, and no more follow. Returns the time until the last one.
+    /// Waits until at least this many records are committed, and no more follow. Returns the time until the last one.
     pub fn await_rest(&self, start: Start, records: u32) -> Outcome<Duration> {
         let (called, deadline) = (Instant::now(), Some(start.deadline + 2 * REST));
         self.await_records(start, records)?;
@@ -249,7 +249,7 @@ impl Rig {
                 let rests = last_work.max(called).elapsed() >= REST;
                 rests.then_some(last_work).ok_or("the log still grows")
             })?;
-            // The log also stands still during a long decision. That is over when a later request has its response.
+            // The log also stops growing during a long decision. That is over when a later request has its response.
             if let Some(bystanders) = &self.bystanders {
                 self.await_two_more(deadline, || bystanders.requests.responses())?;
             }
@@ -280,7 +280,7 @@ impl Rig {
         self.watch.seen().last_work.saturating_duration_since(start.time)
     }
 
-    /// Waits until Quorate counts so many partitions without a leader. Kafka needs no such check: it decides all
+    /// Waits until Quorate counts this many partitions without a leader. Kafka needs no such check: it decides all
     /// elections for a broker at once, before it responds.
     pub fn await_offline(&self, start: Start, partitions: u32) -> Outcome<()> {
         if self.setup.side == Side::Kafka {
@@ -339,7 +339,7 @@ impl Rig {
                 let rank = (waits.len() * per_mille).div_ceil(1000);
                 if let Some(wait) = waits.get(rank.saturating_sub(1)) {
                     let millis = wait.as_micros() as f64 / 1e3;
-                    // The longest wait may still have been to come.
+                    // The longest wait may not have happened yet.
                     let value = if outcome.is_ok() {
                         Value::Exactly(millis)
                     } else {
@@ -399,7 +399,7 @@ impl Rig {
         self.largest(machine::resident_mib)
     }
 
-    /// The most resident memory that a voter has had since its start, in MiB.
+    /// The peak resident memory of any voter since its start, in MiB.
     pub fn peak_mib(&mut self) -> TestResult<f64> {
         self.largest(machine::peak_mib)
     }

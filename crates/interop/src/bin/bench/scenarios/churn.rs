@@ -9,7 +9,7 @@ pub const GROWTH: &str = "memory, last against first";
 
 /// The shortest time of a round. It limits the load.
 const ROUND: Duration = Duration::from_millis(500);
-/// After so many rounds all topics are new.
+/// After this many rounds all topics are new.
 const ROUNDS_PER_TURNOVER: u32 = 20;
 
 /// Runs the scenario once. In each round it creates topics, deletes the oldest, and fences and unfences one broker.
