@@ -241,7 +241,7 @@ mod tests {
         }
         seen.sort_unstable();
         assert_eq!(seen, (0..1000).collect::<Vec<_>>());
-        // After a long break, nobody has two turns.
+        // After a long break, no partition has two turns.
         assert_eq!(due(&targets, interval, (start, start + 9 * 3_600_000)).len(), 1000);
     }
 }

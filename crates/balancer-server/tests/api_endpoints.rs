@@ -273,7 +273,7 @@ async fn only_bodies_with_topics_are_parsed() {
     }
 }
 
-/// An operation whose record did not fit in its topic was tried again for a minute.
+/// An operation whose record did not fit in its topic was once retried for a minute.
 #[tokio::test]
 async fn long_parameters_are_refused_at_once() {
     let fixture = Fixture::start(settings()).await;

@@ -55,7 +55,7 @@ async fn silent_connections_keep_nobody_out() {
     }
     let response = timeout(Duration::from_secs(25), fixture.client.send(STATE)).await;
     assert_eq!(response.expect("others are served").expect("a response").status, 200);
-    // An older connection of an address with few is still open.
+    // An older connection of an address with few connections is still open.
     working.write_all(head.as_bytes()).await.expect("sent");
     assert_eq!(read_response(&mut working).await.expect("a response").status, 200);
 }

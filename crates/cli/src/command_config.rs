@@ -154,7 +154,7 @@ fn not_known(given: &Property) -> Option<String> {
         Some((_, known)) => format!("did you mean {known}?"),
         None => "take it out".to_owned(),
     };
-    Some(format!("{source}: {key} is no setting of Kafka's clients: {hint}"))
+    Some(format!("{source}: {key} is not a setting of Kafka's clients: {hint}"))
 }
 
 impl From<ClientError> for Failure {
@@ -212,10 +212,10 @@ mod tests {
         for (text, expected) in [
             (
                 "\nssl.trustore.location=/ca",
-                "client.properties:2: ssl.trustore.location is no setting of Kafka's clients: did you \
+                "client.properties:2: ssl.trustore.location is not a setting of Kafka's clients: did you \
                  mean ssl.truststore.location?",
             ),
-            ("pasword=hunter2", "client.properties:1: pasword is no setting"),
+            ("pasword=hunter2", "client.properties:1: pasword is not a setting"),
             ("security.protocol=TLS", "security.protocol=TLS: expected PLAINTEXT, SSL"),
             ("security.protocol=SSL", "client.properties: ssl.truststore.location: missing"),
             ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism: GSSAPI needs useKeyTab=true"),

@@ -306,7 +306,7 @@ fn target(args: &Parsed) -> Result<Target, Failure> {
             .map_err(|_| Failure::usage(format!("--offset: {offset} is no offset"))),
         (None, Some(time)) => parse_utc(time).map(Target::TimeMs).ok_or_else(|| {
             Failure::usage(format!(
-                "--time: {time} is no time: 2026-11-22T19:30:00Z (UTC), or milliseconds since 1970"
+                "--time: {time} is not a time: 2026-11-22T19:30:00Z (UTC), or milliseconds since 1970"
             ))
         }),
         (Some(_), Some(_)) => unreachable!("clap refuses the two together"),

@@ -75,7 +75,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         parsed.refuse(&["list"], "with this question: no partitions are listed")?;
     }
     if parsed.has("dir") {
-        parsed.refuse(&["command-config"], "with --dir: nothing is connected to")?;
+        parsed.refuse(&["command-config"], "with --dir: no connection is made")?;
     }
     let mut config = rules(parsed.value("config"))?;
     let state = State::load(parsed)?;
@@ -149,7 +149,7 @@ impl From<InvalidQuestion> for Failure {
 fn ids(list: &str) -> Result<Vec<NodeId>, Failure> {
     let parse = |text: &str| {
         let id = text.trim().parse::<NodeId>().ok();
-        id.ok_or_else(|| Failure::usage(format!("{text} is no node id: a number from 0")))
+        id.ok_or_else(|| Failure::usage(format!("{text} is not a node id: a number from 0")))
     };
     list.split(',').map(parse).collect()
 }
@@ -200,7 +200,7 @@ impl State {
 
     fn stop_controller(&self, id: NodeId) -> Result<StopController, InvalidQuestion> {
         let unknown =
-            || InvalidQuestion("the quorum's voters are not known; ask a live one".to_owned());
+            || InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned());
         Ok(stop_controller(self.quorum.as_ref().ok_or_else(unknown)?, id))
     }
 
@@ -340,7 +340,7 @@ impl Answer {
             text += &format!("  {feature}: {before} -> {after}\n");
         }
         if it.changes.is_empty() {
-            text += "nothing changes: these levels are finalised already\n";
+            text += "nothing changes: these levels are finalized already\n";
         }
         for blocker in &it.blockers {
             let (min, max) = blocker.supports;
@@ -394,7 +394,7 @@ impl Answer {
         let fewer_racks: Vec<TopicPartition> =
             it.moves.iter().filter(|it| it.loses_a_rack).map(|it| it.partition.clone()).collect();
         for (what, partitions) in [
-            ("then stand in fewer racks", &fewer_racks),
+            ("are then in fewer racks", &fewer_racks),
             ("are in sync only there: move them before those brokers stop", &it.only_in_sync_there),
             ("are being reassigned already: wait for that", &it.being_reassigned),
         ] {

@@ -67,7 +67,7 @@ fn a_wrong_row_is_named_by_its_line() {
     );
 }
 
-/// The command would wait for brokers without end, and without a word.
+/// The command would wait for brokers indefinitely, and print nothing.
 #[test]
 fn commands_without_a_broker_fail_at_once() {
     for command in ["status", "stop", "plan"] {

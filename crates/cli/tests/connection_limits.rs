@@ -52,7 +52,7 @@ fn controllers_find_each_other_and_the_setting_can_be_undone() {
         servers.insert(index, controller.start());
         controller.await_ready();
     }
-    // And all at once: nobody has a connection left.
+    // Then all at once, so that no node has a connection left.
     servers.iter().for_each(|it| it.signal("KILL"));
     servers.clear();
     servers.extend(controllers.iter().map(Controller::start));

@@ -9,7 +9,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// As Strimzi writes it for a controller of its own, but for addresses, folders and the password of the test's key.
+/// The file that Strimzi writes for a separate controller, except for addresses, folders and the password of the test's
+/// key.
 const SERVER_CONFIG: &str = r#"# Node ID
 node.id=3
 
@@ -41,7 +42,7 @@ config.providers.strimzisecrets.class=io.strimzi.kafka.KubernetesSecretConfigPro
 min.insync.replicas=1
 "#;
 
-/// Asked for a Secret, prints it with what the test put into `secrets`.
+/// Prints the requested Secret, with the content that the test put into `secrets`.
 const CURL: &str = r#"#!/bin/sh
 for last; do :; done
 case $last in https://kubernetes:443/api/v1/namespaces/kafka/secrets/my-cluster-*) ;; *) exit 22 ;; esac
@@ -125,7 +126,7 @@ impl Pod {
         command
     }
 
-    /// Runs the controller until it is ready; its port.
+    /// Runs the controller until it is ready. Returns its port.
     fn start(&self) -> (Child, u16) {
         let mut child = self
             .run("kafka_run.sh")
@@ -159,7 +160,7 @@ fn the_scripts_of_the_image_run_a_controller_as_strimzi_has_it_run() {
         let (mut child, port) = pod.start();
         assert!(pod.is_alive("kafka_liveness.sh", port), "{start}");
         assert!(pod.is_alive("kafka_readiness.sh", port), "{start}");
-        // The shell became the controller: it gets the signal, and ends well.
+        // The shell became the controller: it gets the signal, and exits cleanly.
         let pid = child.id().to_string();
         assert!(Command::new("kill").args(["-TERM", &pid]).status().expect("kill").success());
         let deadline = Instant::now() + Duration::from_secs(60);

@@ -17,7 +17,7 @@ fn files(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// What stands between backquotes and begins with the program's name.
+/// The texts between backquotes that begin with the program's name.
 fn commands(page: &str) -> Vec<String> {
     let quoted = page.split('`').skip(1).step_by(2).filter(|it| it.starts_with("quorate "));
     quoted.map(|it| it.split_whitespace().collect::<Vec<_>>().join(" ")).collect()

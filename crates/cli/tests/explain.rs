@@ -43,7 +43,7 @@ fn a_quorum_and_its_directory_tell_why_another_leads_and_what_a_move_waits_for()
     let format =
         quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "--standalone"]);
     assert_eq!(format.exit_code, 0, "{format:?}");
-    // No broker beats again in this test.
+    // No broker sends another heartbeat in this test.
     let settings =
         ["broker.session.timeout.ms=600000", "quorate.audit.min.free.bytes=0"].map(str::to_owned);
     let server = node.start_with(&settings);

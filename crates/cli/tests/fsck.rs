@@ -23,7 +23,7 @@ fn directory(temp: &TempDir) -> PathBuf {
     voter(temp, "node", (1, 'Q'))
 }
 
-/// The same of each of the three voters: its id, and the last letter of its directory's id.
+/// The same for each of the three voters, given its id and the last letter of its directory's id.
 fn voter(temp: &TempDir, name: &str, (id, letter): (i32, char)) -> PathBuf {
     let root = temp.path().join(name);
     let dir = root.join("__cluster_metadata-0");

@@ -68,7 +68,7 @@ fn leader(controllers: &[Controller]) -> usize {
     }
 }
 
-/// Asks as a broker that passes on what a client asked.
+/// Sends a request like a broker that forwards it for a client.
 fn ask(controller: &Controller, user: &str, request: &AnyRequest) -> Result<AnyResponse, String> {
     let options = Options { client_id: "a-broker".to_owned(), ..Options::default() };
     let mut connection =
@@ -184,7 +184,7 @@ fn each_acknowledged_change_is_found_once_across_a_failover() {
     admin.create_topic(topic).expect("a topic");
     ok(ask(&controllers[first], "admin", &scram("bob")));
     ok(ask(&controllers[first], "admin", &broker_config("ssl.keystore.password", "SECRET-pw")));
-    // Denied, in changing and in looking at what is secret to some.
+    // Denied: a change, and a read of data that not every user may see.
     let denied = codes(ask(&controllers[first], "mallory", &delete_topic("orders")));
     assert!(denied.contains(&ErrorCode::TopicAuthorizationFailed.code()), "{denied:?}");
     let denied = codes(ask(&controllers[first], "mallory", &quota("mallory", 1e9)));
@@ -246,7 +246,7 @@ fn each_acknowledged_change_is_found_once_across_a_failover() {
     let elections = entries.iter().flat_map(|it| it["changes"].as_array().unwrap());
     assert!(elections.filter(|it| it["kind"] == "leader").count() >= 2);
 
-    // Denied: each kind once, the flood as a number; suppressed ones are told when their time is over.
+    // Denials: each kind is logged once, and the flood as a number. Suppressed ones are logged when their window ends.
     let outcome = |it: &&Value| it["request"]["outcome"] == "denied";
     let denied: Vec<&Value> = entries.iter().filter(outcome).collect();
     let of_api = |api: &str| denied.iter().filter(|it| it["request"]["api"] == api).count();
@@ -256,7 +256,7 @@ fn each_acknowledged_change_is_found_once_across_a_failover() {
     assert_eq!(deleting["request"]["principal"], "User:mallory");
     assert_eq!(deleting["request"]["parameters"]["topics"][0]["name"], "orders");
 
-    // Secrets are nowhere.
+    // No secret appears anywhere.
     let mut files = text;
     for dir in &dirs {
         let path = format!("{dir}/quorate-audit.log");
@@ -266,7 +266,7 @@ fn each_acknowledged_change_is_found_once_across_a_failover() {
     assert!(files.contains("ssl.keystore.password") && files.contains("(hidden)"));
     assert!(files.contains("\"user\":\"bob\""));
 
-    // The same from the directories alone, in words, and only what is asked for.
+    // The same from the directories alone, as text, and with a filter.
     let args = [dirs[0].as_str(), &dirs[1], &dirs[2], "--topic", "orders", "--kind", "topic"];
     let told = quorate(&[&["history"], &args[..]].concat());
     assert_eq!(told.exit_code, 0, "{told:?}");
@@ -277,7 +277,7 @@ fn each_acknowledged_change_is_found_once_across_a_failover() {
     let (by_mallory, _) =
         history(&[&dirs[0], &dirs[1], &dirs[2], "--principal", "mallory", "--api", "deletetopics"]);
     assert_eq!(by_mallory.len(), 1);
-    // Without the audit of whoever led, what was changed is known all the same.
+    // Without the leader's audit log, the changes are still known.
     let (entries, _) = history(&[live, "--kind", "client quota"]);
     assert_eq!(entries.len(), 41);
     // With only an address, the users come from the controllers that run.
@@ -339,7 +339,7 @@ fn an_audit_that_cannot_be_written_stops_nobody() {
         std::thread::sleep(Duration::from_millis(20));
     }
     let _broker = register(&address);
-    // What was changed is known all the same, if not by whom.
+    // The changes are still known, but not their users.
     let (entries, _) = history(&[&address, "--kind", "broker"]);
     assert_eq!(entries.len(), 2, "{entries:?}");
     server.signal("TERM");
@@ -354,9 +354,9 @@ fn wrong_usage_is_told() {
         (&[], "a log directory or HOST:PORT of a controller is expected"),
         (&["/nowhere"], "/nowhere is neither a directory nor HOST:PORT"),
         (&["--follow", "/tmp"], "--follow needs HOST:PORT"),
-        (&["x:1", "--since", "soon"], "--since: soon is no time"),
+        (&["x:1", "--since", "soon"], "--since: soon is not a time"),
         (&["x:1", "--kind", "cheese"], "--kind: cheese is none of acl, broker"),
-        (&["x:1", "--last", "few"], "--last: few is no number"),
+        (&["x:1", "--last", "few"], "--last: few is not a number"),
         (&["x:1", "--audit", "/nowhere"], "--audit: /nowhere is not there"),
     ];
     for (args, hint) in cases {

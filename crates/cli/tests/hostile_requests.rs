@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// Long enough for a loaded machine; reached only by a failing test.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// What a hostile client may make the process grow by, all in all.
+/// The maximum total growth of the process that a hostile client may cause.
 const GROWTH_BYTES_MAX: u64 = 64 << 20;
 
 fn start(settings: &[&str]) -> (Node, Server) {
@@ -40,7 +40,7 @@ fn resident_bytes(server: &Server) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") * 1024
 }
 
-/// It leads, decides and answers.
+/// It leads, decides and responds.
 fn assert_well(server: &mut Server, after: &str) {
     assert!(server.is_running(), "it died of {after}");
     let deadline = Instant::now() + DEADLINE;
@@ -48,13 +48,13 @@ fn assert_well(server: &mut Server, after: &str) {
         let asked = Admin::connect(&address(server)).and_then(|mut it| it.describe_quorum());
         match asked {
             Ok(_) => return,
-            // A mutated request may have moved leadership; there is nobody else to have it.
+            // A mutated request may have moved leadership; no other node can take it.
             Err(error) => assert!(Instant::now() < deadline, "after {after}: {error}"),
         }
     }
 }
 
-/// Sends a frame and waits for an answer or the end; what only waits is left alone after a moment.
+/// Sends a frame, and waits for a response or for the connection to close. Stops waiting after a moment.
 fn send(address: &str, frame: &[u8]) -> Option<Vec<u8>> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_millis(100))).expect("a timeout");
@@ -96,8 +96,8 @@ fn a_snapshot_of_no_topic_or_of_two_is_refused() {
     }
 }
 
-/// CVE-2026-111108 and CVE-2026-111115: lengths of arrays and numbers of tagged fields were believed,
-/// and memory set aside for them.
+/// CVE-2026-111108 and CVE-2026-111115: lengths of arrays and numbers of tagged fields were trusted, and memory was
+/// allocated for them.
 #[test]
 fn promised_elements_cost_nothing() {
     let (_node, mut server) = start(&[]);
@@ -108,7 +108,7 @@ fn promised_elements_cost_nothing() {
         bytes.extend([0, 0, 0, 1, 0xff, 0xff]);
         bytes
     };
-    // As unsigned varint: more than two thousand million.
+    // As unsigned varint: more than two billion.
     let huge = [0xff, 0xff, 0xff, 0xff, 0x07];
     let mut tagged_header = header(ApiKey::CreateTopics, 7);
     tagged_header.extend(huge);
@@ -122,7 +122,7 @@ fn promised_elements_cost_nothing() {
     assert_eq!(tagged_body.pop(), Some(0), "the number of tagged fields");
     tagged_body.extend(huge);
     for frame in [tagged_header, compact_array, plain_array, tagged_body] {
-        // Many at once, each with a megabyte behind it.
+        // Many at once, each with a megabyte after it.
         let long = [frame.as_slice(), &vec![0; 1 << 20]].concat();
         for frame in [&frame, &long] {
             for _ in 0..20 {
@@ -135,7 +135,7 @@ fn promised_elements_cost_nothing() {
     assert!(grown < GROWTH_BYTES_MAX, "grown by {grown} bytes");
 }
 
-/// Two of them were a fifth of what an idle controller takes.
+/// Two huge pages were a fifth of an idle controller's memory.
 #[test]
 fn idle_controller_has_no_huge_pages() {
     let (_node, mut server) = start(&[]);
@@ -144,7 +144,7 @@ fn idle_controller_has_no_huge_pages() {
     let memory = read(&format!("/proc/{}/smaps_rollup", server.pid()));
     let huge = memory.lines().find_map(|line| line.strip_prefix("AnonHugePages:")).expect("a size");
     let huge_kb: u64 = huge.trim().trim_end_matches(" kB").parse().expect("a number");
-    // Where every process gets them, some are there before it can refuse.
+    // If every process gets huge pages, it has some before it can refuse them.
     let setting = read("/sys/kernel/mm/transparent_hugepage/enabled");
     let allowed_kb = if setting.contains("[always]") { 4096 } else { 0 };
     assert!(huge_kb <= allowed_kb, "{huge_kb} kB");
@@ -182,7 +182,8 @@ fn connections_that_wait_for_their_next_request_take_little_memory() {
     drop(all);
 }
 
-/// CVE-2018-1288: a client that says that it is a replica. Whoever may not act for the cluster gets nothing of the log.
+/// CVE-2018-1288: a client that says that it is a replica. A client without permission to act for the cluster cannot
+/// read the log.
 #[test]
 fn the_log_is_not_for_everybody() {
     let (_node, server) = start(&[

@@ -30,7 +30,7 @@ fn status(port: u16, query: &str) -> Value {
     serde_json::from_str(&text).expect("JSON")
 }
 
-/// Asks until the answer is as wanted; panics with the last one when it never is.
+/// Repeats a request until the response is as expected. Panics with the last response if that never happens.
 fn wait_for<T: std::fmt::Debug>(what: &str, ask: impl Fn() -> T, wanted: impl Fn(&T) -> bool) -> T {
     let deadline = Instant::now() + DEADLINE;
     loop {
@@ -39,7 +39,7 @@ fn wait_for<T: std::fmt::Debug>(what: &str, ask: impl Fn() -> T, wanted: impl Fn
             return answer;
         }
         assert!(Instant::now() < deadline, "waited in vain until {what}; at last: {answer:?}");
-        // Not a wait for something: only not to keep the machine busy with asking.
+        // This does not wait for anything. It only limits the load of the polling.
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -70,7 +70,7 @@ fn numbers_follow_the_cluster() {
     let (incarnation, directory) = (Uuid::random(&mut prng), Uuid::random(&mut prng));
     let mut broker = SimulatedBroker::register(&address, "cluster-A", 11, incarnation, directory)
         .expect("a broker");
-    // An answer may be there a moment before the image that it tells of is published.
+    // A response may arrive a moment before the image that it describes is published.
     let fenced = "kafka_controller_kafkacontroller_fencedbrokercount";
     wait_for("the broker is counted", || metrics(http).get(fenced), |it| *it == 1.0);
     broker.heartbeat().expect("unfenced");
@@ -111,7 +111,7 @@ fn numbers_follow_the_cluster() {
     }
     assert!(after.get("process_resident_memory_bytes") > 1e6);
 
-    // Rubbish on Kafka's listener is counted, and closes that connection only.
+    // Garbage on Kafka's listener is counted, and closes that connection only.
     let mut stream = TcpStream::connect(&address).expect("a connection");
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
@@ -175,7 +175,7 @@ impl Voter {
 #[test]
 fn readiness_follows_the_quorum() {
     let voters = three_voters();
-    // Alone, a voter lives but is of no use.
+    // Alone, a voter is alive but not ready.
     let first = voters[0].node.spawn(&voters[0].settings);
     wait_for(
         "the reason is that nobody leads",
@@ -214,14 +214,14 @@ fn readiness_follows_the_quorum() {
         |it| it[0].is_string() && it.iter().all(|one| *one == it[0]),
     );
 
-    // One less: the quorum goes on, and nobody else may stop.
+    // With one voter down, the quorum keeps working, and no other voter may stop.
     servers[other].as_ref().expect("runs").signal("KILL");
     servers[other] = None;
     wait_for("the loss is seen", || spare(leader), |it| *it == Some(0.0));
     assert_eq!(status(voters[leader].http, "")["safe_to_stop"]["answer"], false);
     voters[leader].await_ready(200);
 
-    // Two less: the last one says that it is of no use, and lives.
+    // With two voters down, the last one is alive but reports that it is not ready.
     servers[follower].as_ref().expect("runs").signal("KILL");
     servers[follower] = None;
     let why = voters[leader].await_ready(503);

@@ -80,7 +80,7 @@ fn wrong_usage_ends_with_2_and_says_what_is_missing() {
         (&["migrate"], "Usage: quorate migrate"),
         (&["migrate", "plan"], "name a controller or broker with --bootstrap"),
         (&["migrate", "plna"], "a similar subcommand exists: 'plan'"),
-        (&["quorum", "safe-to-stop", "x", "-b", "h:1"], "x is no node id"),
+        (&["quorum", "safe-to-stop", "x", "-b", "h:1"], "x is not a node id"),
         (&["status", "-b", "h:1", "--wait-for", "3"], "not ID=quorate"),
         (&["migrate", "plan", "-b", "h:1", "-c", "/nowhere/x"], "cannot read /nowhere/x"),
     ];

@@ -63,14 +63,14 @@ fn a_lone_controller_is_shown_as_its_own_leader() {
 fn a_silent_controller_does_not_hold_up_a_command() {
     let node = formatted();
     let server = node.start();
-    // The system accepts its connections, and nobody ever responds: so does a process that was stopped.
+    // The system accepts its connections, but nothing responds, as with a stopped process.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let silent = silent.local_addr().expect("bound");
     let bootstrap = format!("{silent},127.0.0.1:{}", server.port());
     let began = Instant::now();
     let answer = quorate(&["quorum", "--bootstrap", &bootstrap, "status"]);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
-    // Before, it took all the time that the command has, 30 s, until the second one was asked.
+    // Before the fix, the command used its whole timeout of 30 s before it tried the second address.
     assert!(began.elapsed() < Duration::from_secs(25), "took {:?}", began.elapsed());
 }
 
@@ -191,10 +191,10 @@ fn wrong_usage_ends_with_2_and_says_what_is_missing() {
         (&["-b", "x:1", "status", "now"], "unexpected argument 'now'"),
         (&remove, "--directory-id <ID>"),
         (&["-b", "x:1", "transfer-leader"], "<ID>"),
-        (&["-b", "x:1", "transfer-leader", "me"], "me is no node id"),
+        (&["-b", "x:1", "transfer-leader", "me"], "me is not a node id"),
         (&["-b", "x:1", "transfer-leader", "1", "2"], "'2'"),
-        (&["-b", "x:1", "add-controller", "--id", "3", "--directory-id", "a"], "a is no directory"),
-        (&["-b", "x:1", "--timeout-ms", "soon", "status"], "soon is no number of milliseconds"),
+        (&["-b", "x:1", "add-controller", "--id", "3", "--directory-id", "a"], "a is not a directory"),
+        (&["-b", "x:1", "--timeout-ms", "soon", "status"], "soon is not a number of milliseconds"),
     ];
     for (args, hint) in cases {
         let answer = quorate(&[&["quorum"], args].concat());

@@ -100,7 +100,7 @@ fn killed_recovery_leaves_the_old_log_or_the_new_one() {
         running.wait().expect("it ends");
         let again = text(&quorate(&["recover", path, "--no-probe"]));
         if again.contains("is a majority") {
-            // What brokers compare was raised above all that they can have seen.
+            // The numbers that brokers compare were raised above any that they can have seen.
             let log = text(&quorate(&["fsck", path]));
             assert!(log.contains("[voters-replaced]"), "{log}");
             let dump = text(&quorate(&["dump", segment.to_str().expect("text")]));

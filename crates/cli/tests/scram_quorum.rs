@@ -85,7 +85,7 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
     let others: Vec<usize> = (0..3).filter(|at| *at != first).collect();
     wait_for("another one leads", || others.iter().copied().find(leads));
 
-    // It comes back with another password: refused by the others, counted, and told in words.
+    // It comes back with another password: refused by the others, counted, and logged.
     let wrong = controllers[first].start("a-guess");
     let refusals = "quorate_connections_ended_total{reason=\"authentication\"}";
     wait_for("the refusal is counted", || {

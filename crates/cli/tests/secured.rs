@@ -122,7 +122,7 @@ fn each_protocol_and_mechanism_lets_the_commands_in() {
         assert!(answer.out.contains("cluster-A"), "{protocol}: {answer:?}");
     }
 
-    // One of each way to ask.
+    // One command for each way to send a request.
     let address = ports.of("BOTH");
     let client = files.client("SASL_SSL", &(ssl + &by("SCRAM-SHA-512")));
     let copy = files.path("copy").display().to_string();
@@ -140,7 +140,7 @@ fn each_protocol_and_mechanism_lets_the_commands_in() {
         assert_eq!(answer.exit_code, 0, "{command:?}: {answer:?}");
     }
 
-    // Said once for a session; what a command says itself counts for more.
+    // The setting applies to a whole session, but a command's own option has priority.
     let ask = ["quorum", "-b", &address, "status"];
     let answer = quorate_with(("QUORATE_COMMAND_CONFIG", &client), &ask);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
@@ -224,7 +224,7 @@ fn who_is_not_let_in_is_told_at_once_what_to_set() {
         let answer = quorate(&["diff", &address, &address, "--command-config", &client]);
         assert!(answer.err.contains(expected), "{protocol} at {listener}: {answer:?}");
     }
-    // The audit has them too, with who they said they were.
+    // The audit has them too, with the names that they claimed.
     server.signal("TERM");
     assert_eq!(server.end().0, Some(0));
     let told = quorate(&["history", "--refused", &node.dir().display().to_string()]);

@@ -17,7 +17,7 @@ fn formatted() -> Node {
     node
 }
 
-/// Asks a running server one thing.
+/// Sends one request to a running server.
 fn ask(server: &Server, request: &AnyRequest, version: i16) -> AnyResponse {
     let mut stream = TcpStream::connect(("127.0.0.1", server.port())).expect("the port accepts");
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -173,7 +173,7 @@ fn a_corrupt_log_is_refused_and_not_touched() {
 fn what_was_acknowledged_survives_a_kill() {
     let node = formatted();
     let server = node.start();
-    // Without brokers a topic cannot be created; that answer, too, comes from the whole path.
+    // Without brokers a topic cannot be created; that response, too, comes from the whole path.
     let mut create = CreateTopicsRequest { timeout_ms: 10_000, ..Default::default() };
     create.topics.push(CreatableTopic {
         name: "t".into(),

@@ -118,7 +118,7 @@ fn static_voter_restarted_without_its_setting_stops_the_roll() {
         let reason = format!("node {} does not vote: kraft.version is 0", all[first].id);
         assert!(no.out.starts_with("no: ") && no.out.contains(&reason), "{no:?}");
     }
-    // The node itself may be restarted, to be put right.
+    // The node itself may be restarted, to fix it.
     let yes = safe_to_stop(all[first].id, &[]);
     assert_eq!(yes.exit_code, 0, "{yes:?}");
     restart(&all[first], &mut servers[first], &[]);

@@ -211,7 +211,7 @@ fn options_for_a_formatted_directory_are_reported_as_without_effect() {
     assert!(levels.err.contains("--release-version, --feature had no effect"), "{levels:?}");
 }
 
-/// What Kafka's tool does not take for a voter is not taken for one here.
+/// A text that Kafka's tool does not accept as a voter is not accepted here either.
 #[test]
 fn initial_controllers_that_cannot_be_meant_are_refused() {
     let node = Node::dynamic(2);

@@ -170,7 +170,7 @@ impl World {
     }
 }
 
-/// The entries without their ids, which a new entry gets anew.
+/// The entries without their ids, because a new entry gets a new id.
 fn acls(image: &Image) -> Vec<StandardAcl> {
     let mut all: Vec<StandardAcl> =
         image.acls.iter().map(|it| StandardAcl { id: Uuid::ZERO, ..it.clone() }).collect();

@@ -458,7 +458,8 @@ fn slow_broker_is_not_awaited_in_every_partition() {
     });
 }
 
-/// A broker finds an offset in the segment that begins with it. Who reads on from an earlier one gets the rest of the old segment.
+/// A broker finds an offset in the segment that begins with it. A reader that continues from an earlier offset gets the rest of
+/// the old segment.
 #[test]
 fn bytes_behind_a_segment_are_found() {
     let stale = batch(3, keyed(99));

@@ -6,7 +6,7 @@ use quorate_client::{Admin, NewTopic};
 use quorate_testkit::SimulatedBroker;
 use std::time::{Duration, Instant};
 
-/// Brokers read the metadata as observers of the quorum do, but to stop one is not without harm.
+/// Brokers read the metadata as observers of the quorum do, but stopping a broker has consequences.
 #[test]
 fn stopping_a_node_is_judged_by_what_it_is() {
     let node = Node::dynamic(1);

@@ -22,7 +22,7 @@ pub(crate) fn activate(config: &ControllerConfig, draft: &mut Draft) -> Result<S
     }
     if draft.image().features.has_metadata_version() {
         return Ok(match left_open {
-            true => "active; aborted the metadata transaction the last controller left open",
+            true => "active; aborted the metadata transaction that the last controller left open",
             false => "active",
         }
         .to_owned());

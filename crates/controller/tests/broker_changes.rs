@@ -187,7 +187,7 @@ fn test_eligible_leader_replicas_unclean_shutdown() {
     // With ELR an ISR may become empty.
     let fenced = event(|env, draft| broker_changes::on_broker_fenced(env, draft, NodeId(3)));
     assert_eq!(fenced, (None, [vec![], vec![1, 2, 3], vec![3]]));
-    // A broker that may have lost records is no candidate any more.
+    // A broker that may have lost records is no longer a candidate.
     let restarted = event(|env, draft| broker_changes::on_unclean_shutdown(env, draft, NodeId(1)));
     assert_eq!(restarted, (None, [vec![], vec![2, 3], vec![3]]));
     let restarted = event(|env, draft| broker_changes::on_clean_restart(env, draft, NodeId(2)));

@@ -20,7 +20,7 @@ const ALLOW: i8 = 3;
 const DESCRIBE: i8 = 8;
 const CLUSTER_ACTION: i8 = 9;
 
-/// Everyone may do everything where there is no ACL. The controllers are User:controller, and no super users.
+/// Everyone may do everything where there is no ACL. The controllers are User:controller, and are not super users.
 fn desk(scram: Option<ScramMechanism>) -> Desk {
     let mut desk = Desk::guarded(30, true);
     desk.config.own_login = Some(OwnLogin { user: Principal::user("controller"), scram });
@@ -139,7 +139,8 @@ fn address_of_controller_is_not_denied() {
     }
 }
 
-/// A list of hosts in one request took the active controller out of office, and the client's retries the next ones.
+/// A list of hosts in one request once made the active controller lose its leadership. The client's retries did the
+/// same to its successors.
 #[test]
 #[expect(clippy::disallowed_types, reason = "this test measures time")]
 fn thousands_of_cluster_acls_are_checked_at_once() {

@@ -27,7 +27,8 @@ static COUNTER: Counter = Counter;
 
 /// As many as a user's request may have, and more.
 const ELEMENTS: [i32; 2] = [9_999, 50_000];
-/// The most allocated bytes for each element. A new topic needs 15,000, because the response lists its settings.
+/// The maximum number of allocated bytes for each element. A new topic needs 15,000, because the response lists its
+/// settings.
 const BYTES_MAX: u64 = 17_000;
 /// Far above what an unoptimized build on a busy machine needs, and far below a time that grows with the square of the
 /// number.

@@ -28,7 +28,7 @@ const ELEMENTS: u32 = 2_000_000;
 const ELEMENTS_COMPACT: [u8; 3] = [0x81, 0x89, 0x7a];
 /// The first array starts within this many bytes.
 const FIELD_BYTES: usize = 40;
-/// The most memory that the elements of one response may use. Without a limit it was more than 300 MiB.
+/// The maximum memory that the elements of one response may use. Without a limit it was more than 300 MiB.
 const DECODED_BYTES_MAX: usize = 48 << 20;
 
 #[test]

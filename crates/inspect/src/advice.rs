@@ -116,7 +116,7 @@ impl Kind {
                 "free some space, or move the directory to a larger disk"),
             Kind::InUse { holder } => (Note, "in-use",
                 format!("{holder} is using the directory"),
-                "what is written while this looks may seem torn",
+                "data that is written during this check may look incomplete",
                 "check again when it has stopped, if there are findings about the log's end"),
             Kind::CleanShutdown => (Note, "clean-shutdown",
                 "Kafka's mark of a clean shutdown is there".into(),
@@ -177,7 +177,7 @@ impl Kind {
                 "the log was longer once: it was truncated, or a segment is missing at the end",
                 "if a segment was lost, put it back before the node starts: the quorum may have counted on those records"),
             Kind::BadIndexSize { bytes, entry } => (Warning, "bad-index-size",
-                format!("the index has {bytes} bytes, no multiple of {entry}"),
+                format!("the index has {bytes} bytes, not a multiple of {entry}"),
                 "it was cut; indexes are made again from the log",
                 NEXT_START),
             Kind::BadIndexEntry { position, segment_bytes } => (Warning, "bad-index-entry",
@@ -236,7 +236,7 @@ impl Kind {
                     BatchFile::Segment => format!("a {name} record in the log"),
                     BatchFile::Snapshot => format!("a {name} record in a snapshot"),
                 },
-                "a snapshot's bytes stand in the log, or the other way round",
+                "a snapshot's bytes are in the log, or the other way round",
                 REBUILD),
 
             Kind::NoSegments { snapshot: None } => (Note, "no-segments",
@@ -272,7 +272,7 @@ impl Kind {
                 "every leader writes that first; the log was edited or damaged",
                 "compare with another voter's log: `quorate diff`"),
             Kind::Unreachable { segments, bytes } => (Problem, "unreachable",
-                format!("{bytes} bytes in {segments} segment(s) lie behind the damage"),
+                format!("{bytes} bytes in {segments} segment(s) come after the damage"),
                 "they were not checked, and no node reads them. Kafka truncates its log at the damage and deletes what follows",
                 "copy the directory before a Java controller starts on it"),
 
@@ -301,7 +301,7 @@ impl Kind {
                 let what = format!("{error}{}", in_snapshot(*file));
                 match error {
                     LoadError::UnknownRecord { .. } => (Problem, "unknown-record", what,
-                        "it cannot be known what the records behind it refer to",
+                        "it cannot be known what the records after it refer to",
                         "use a release that knows it"),
                     LoadError::Undecodable { .. } => (Problem, "unreadable-record", what,
                         "the checksum is right, so it was written like that: by a later release or another tool",
@@ -342,7 +342,7 @@ impl Kind {
                 "its end is lost: it does not hold everything",
                 "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
             Kind::BehindFooter => (Problem, "behind-footer",
-                "there are batches behind the footer record".into(),
+                "there are batches after the footer record".into(),
                 "two files were put together",
                 "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
             Kind::SnapshotBatchEpoch { found, name } => (Warning, "snapshot-batch-epoch",

@@ -156,7 +156,7 @@ fn parse_epochs(text: &str) -> Result<Vec<(Epoch, Offset)>, String> {
         return Err("its first line is not version 0".to_owned());
     }
     let count = lines.next().and_then(|line| line.trim().parse::<usize>().ok());
-    let count = count.ok_or("its second line is no number")?;
+    let count = count.ok_or("its second line is not a number")?;
     let mut starts = Vec::new();
     for line in lines.filter(|line| !line.trim().is_empty()) {
         let parsed = line.split_once(' ').and_then(|(epoch, start)| {

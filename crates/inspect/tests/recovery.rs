@@ -65,7 +65,7 @@ fn a_lone_survivor_becomes_the_only_voter_in_a_far_later_epoch() {
     assert_eq!(found.old_voters.len(), 3);
     assert_eq!(found.refusals, [Refusal::DataLossNotAccepted { here: 1, needed: 2 }]);
     assert_eq!(found.old_addresses.len(), 3);
-    assert!(found.may_lose[0].contains("behind offset 41"), "{:?}", found.may_lose);
+    assert!(found.may_lose[0].contains("after offset 41"), "{:?}", found.may_lose);
 
     let backups = run(&found);
     let after = look(&survivor);

@@ -79,7 +79,7 @@ fn balancer_names_setting_that_brokers_disagree_about() -> TestResult<()> {
     Ok(())
 }
 
-/// What the process knows is of no use then, so a new one begins.
+/// The process's state is invalid then, so a new one begins.
 fn deleted_topic_is_created_again(cluster: &Cluster, balancer: &Balancer) -> TestResult<()> {
     let propose = || balancer.run("POST rebalance?json=true&dryrun=true");
     let old = wait_for("the balancer has a plan", DEADLINE, propose)?;

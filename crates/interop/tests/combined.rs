@@ -141,7 +141,7 @@ pub fn await_end(broker: Pid) -> TestResult<()> {
     })
 }
 
-/// Writes to all partitions with `acks=all`, as long as somebody looks at the result.
+/// Writes to all partitions with `acks=all`, as long as the result has a receiver.
 fn produce(brokers: &[String], acknowledged: &Weak<Acknowledged>) {
     let mut producer = None;
     for number in 0.. {

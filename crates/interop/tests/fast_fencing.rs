@@ -14,7 +14,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const SESSION: (&str, &str) = ("broker.session.timeout.ms", "600000");
-/// How often a running broker closes its connection.
+/// How many times a running broker closes its connection.
 const TIMES: usize = 20;
 
 #[test]
@@ -72,7 +72,7 @@ fn a_broker_that_hangs_up_is_fenced_only_if_nobody_listens_any_more() -> TestRes
     cluster.finish()
 }
 
-/// The way of an operator: observe, look at the results, and switch it on without a restart.
+/// What an operator does: observe, look at the results, and switch it on without a restart.
 #[test]
 fn leaders_of_a_killed_broker_move_at_once() -> TestResult<()> {
     let builder = Cluster::builder("fast-fencing-kafka").controller(Controller::Quorate);

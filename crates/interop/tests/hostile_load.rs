@@ -18,7 +18,8 @@ const QUEUED_BYTES: u64 = 32 << 20;
 /// How much the process may grow: the limit above, the buffers of hundreds of connections, and what the allocator keeps
 /// of them per thread. The process reaches this size within seconds and then stays there.
 const GROWTH_BYTES_MAX: u64 = QUEUED_BYTES + (192 << 20);
-/// The most warnings that clients may cause in ten seconds, including the one that counts the suppressed rest.
+/// The maximum number of warnings that clients may cause in ten seconds, including the one that counts the suppressed
+/// rest.
 const WARNINGS_PER_WINDOW: usize = 21;
 /// The number of simulated brokers, for runs without a real one.
 const SIMULATED: i32 = 3;

@@ -131,7 +131,7 @@ fn each_fault_is_reported_and_a_healthy_cluster_is_not() -> TestResult<()> {
         reports(&cluster.check(&root, &["--json"])?, case.expected)?;
     }
     passwords_need_the_secret(&cluster, &client)?;
-    // The command names the place, if it is the wrong one.
+    // The command reports a wrong address.
     let nowhere = cluster.check("/nowhere", &[])?;
     ensure!(nowhere.code == 1 && nowhere.err.contains("no Kafka cluster"), "{nowhere:?}");
 
@@ -291,7 +291,7 @@ fn each_phase_is_recognized_and_mistakes_are_reported() -> TestResult<()> {
     Ok(())
 }
 
-/// Waits until nothing speaks against this step.
+/// Waits until nothing blocks this step.
 fn await_step(cluster: &ZooKeeperCluster, args: &[&str], step: &str) -> TestResult<ToolOutput> {
     wait_for(step, DEADLINE, || {
         cluster.check(CHROOT, args)?.ok()?.says(&format!("Next step: {step}"))

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const CHANGES: usize = 200;
 const TOPIC: i8 = 2;
 
-/// How often the broker still had the old value, and the median time of a change.
+/// How many times the broker still had the old value, and the median time of a change.
 #[derive(Debug)]
 struct Outcome {
     old: usize,

@@ -92,7 +92,7 @@ struct Drill {
     quorum: Quorum,
     ledger: VerifiableClients,
     name: String,
-    /// How often a broker was cordoned.
+    /// How many times a broker was cordoned.
     cordoned: usize,
 }
 

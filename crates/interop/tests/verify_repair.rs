@@ -20,8 +20,8 @@ const VICTIM: i32 = 2;
 /// The hosts of the brokers, for the test that cuts the network.
 const HOSTS: [&str; 3] = ["broker-1", "broker-2", "broker-3"];
 
-/// A flipped byte on the leader, lost segments, zeros behind a segment, and files without their ends: in the middle of the log, and at its end, cut while
-/// the broker is stopped or while it runs.
+/// A flipped byte on the leader, lost segments, zeros after a segment, and files without their ends: in the middle of the log,
+/// and at its end, cut while the broker is stopped or while it runs.
 #[test]
 fn planted_damage_is_repaired() -> TestResult<()> {
     let mut cluster =
@@ -119,9 +119,9 @@ fn planted_damage_is_repaired() -> TestResult<()> {
     cluster.finish()
 }
 
-/// The network isolates broker 1. It takes records as the only replica in sync, and goes on when the controller has already elected
-/// another leader, which lacks them. It returns without its list of leader epochs, so it does not notice that the others have other
-/// records.
+/// The network isolates broker 1. It takes records as the only replica in sync, and continues when the controller has already
+/// elected another leader, which lacks them. It returns without its list of leader epochs, so it does not notice that the others
+/// have other records.
 #[test]
 fn follower_with_records_of_an_old_leader_is_repaired() -> TestResult<()> {
     let Some(mut net) = Net::new()? else { return Ok(()) };
@@ -207,7 +207,7 @@ fn lose_segment(file: &Path) -> TestResult<()> {
     Ok(())
 }
 
-/// Cuts so many bytes off the end of a file.
+/// Cuts this many bytes off the end of a file.
 fn cut(file: &Path, bytes: u64) -> TestResult<()> {
     set_size(file, size(file)? - bytes)
 }

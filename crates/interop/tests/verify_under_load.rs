@@ -165,7 +165,7 @@ impl Writer {
             let mut prng = Prng::new(7);
             let mut since_success = Instant::now();
             while !stop.load(Ordering::Relaxed) {
-                // After an error, a new producer goes on with other compression.
+                // After an error, a new producer continues with another compression.
                 let compression = COMPRESSIONS[prng.below(5) as usize];
                 match write(&addresses, topic, (compression, pace), &mut prng, &stop, &count) {
                     Ok(()) => since_success = Instant::now(),

@@ -113,7 +113,7 @@ impl SnapshotStream {
 
     fn take(&mut self, batch: &Batch) -> Result<(), SnapshotError> {
         if self.footer_seen {
-            return Err(self.bad("there are batches behind the footer"));
+            return Err(self.bad("there are batches after the footer"));
         }
         if batch.base_offset() != self.due {
             let (found, due) = (batch.base_offset(), self.due);

@@ -95,7 +95,7 @@ fn fencing_tells_leaders_moved_partitions_lost_and_isrs_too_small() {
     let found = fence(&world.0, &config(), &[NodeId(1)]).expect("asked well");
     assert_eq!(shown(&found.offline), ["lonely-0"]);
     assert_eq!(shown(&found.leaders_moved), ["safe-0"]);
-    // The one replica of "lonely" stays in the ISR by name and is gone all the same.
+    // The only replica of "lonely" stays in the ISR, although its broker is gone.
     assert_eq!(shown(&found.under_min_isr), ["lonely-0", "tight-0"]);
     assert_eq!(shown(&found.at_min_isr), ["safe-0", "safe-1"]);
     assert_eq!(found.isr_shrinks, 4);

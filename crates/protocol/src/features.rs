@@ -411,7 +411,7 @@ mod tests {
         assert_eq!(MetadataVersion::MINIMUM.name(), "3.3-IV3");
     }
 
-    /// One character a level from 7 to 33, as Kafka 4.4.0 answers.
+    /// One character per level from 7 to 33, as Kafka 4.4.0 reports it.
     #[test]
     fn predicates_and_changes_equal_kafka_4_4_0() {
         type Predicate = fn(MetadataVersion) -> bool;
@@ -449,7 +449,7 @@ mod tests {
         }
     }
 
-    /// One character a level from 7 to 33, as Kafka 4.4.0 answers.
+    /// One character per level from 7 to 33, as Kafka 4.4.0 reports it.
     #[test]
     fn default_levels_equal_kafka_4_4_0() {
         let rows = [

@@ -8,7 +8,7 @@ use quorate_protocol::records::*;
 use quorate_protocol::*;
 use std::hash::BuildHasher as _;
 
-/// What a 4.4.0 controller answers to ApiVersions: key, oldest, newest, forwardable.
+/// A 4.4.0 controller's response to ApiVersions: key, oldest, newest, forwardable.
 const CONTROLLER_APIS: &[(i16, i16, i16, bool)] = &[
     (1, 4, 18, false),
     (17, 0, 1, false),
@@ -140,8 +140,8 @@ fn responses_carry_the_correlation_id_and_report_their_errors() {
     assert_eq!(frame.len(), 4 + 2 + 1 + 4 + 1, "no tags in the header");
 }
 
-/// A directory id is left out where there is no place for it; that a voter is acknowledged before
-/// the commit must not be.
+/// A version without a field for the directory id leaves it out. But the flag that acknowledges a voter before the
+/// commit must not be left out.
 #[test]
 fn what_an_older_version_cannot_say_is_left_out_or_refused() {
     let fetch = FetchRequest {
@@ -246,7 +246,7 @@ fn text_of_frames_serves_as_map_key_asked_by_str() {
     assert_eq!(hasher.hash_one(KStr::from("ä")), hasher.hash_one("ä"));
 }
 
-/// An element of four bytes costs the controller a thousand times as much to answer.
+/// An element of four bytes costs the controller a thousand times as much to respond to.
 #[test]
 fn the_elements_of_a_request_are_counted_over_all_its_arrays() {
     let ask = |topics: usize, partitions: i32| {

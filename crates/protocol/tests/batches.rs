@@ -85,7 +85,7 @@ fn every_flipped_bit_is_noticed() {
                 Some(Ok(batch)) => batch.verify().is_err(),
                 _ => true,
             };
-            // Base offset and leader epoch are outside the sum, so that a leader may assign them.
+            // Base offset and leader epoch are outside the checksum, so that a leader may assign them.
             let outside = byte < 8 || (12..16).contains(&byte);
             assert!(noticed || outside, "bit {bit} of byte {byte}");
         }

@@ -29,7 +29,7 @@ static ALLOCATOR: PeakAllocator = PeakAllocator;
 
 /// No input below is longer than this.
 const LONGEST_INPUT_BYTES: usize = 64 * 1024;
-/// A decoded element may take more memory than wire, by at most about this much.
+/// A decoded element may take more memory than its encoding, by at most about this much.
 const LARGEST_BLOCK_BYTES: usize = 512 * LONGEST_INPUT_BYTES;
 
 fn assert_no_large_block() {
@@ -41,7 +41,7 @@ fn assert_no_large_block() {
 fn every_vector_cut_short_is_an_error() {
     for v in vectors() {
         assert!(v.bytes.len() <= LONGEST_INPUT_BYTES);
-        // All cuts of short ones; of long ones those near the ends and some between.
+        // Short messages are cut at every position. Long ones are cut near both ends, and at some positions in between.
         let step = (v.bytes.len() / 200).max(1);
         for cut in (0..v.bytes.len()).step_by(step) {
             let result = (v.info.transcode)(v.bytes.slice(..cut), v.version);
@@ -79,8 +79,8 @@ fn mutated_vectors_decode_to_something_stable_or_to_an_error() {
                     _ => prng.below(256) as u8,
                 };
             }
-            // What decodes may not encode to the same bytes (bools, long varints, order of tags), but what it
-            // encodes to must then be stable.
+            // A decoded message may not encode to the same bytes (bools, long varints, order of tags). But its encoding
+            // must then be stable.
             if let Ok(once) = (v.info.transcode)(bytes.into(), v.version) {
                 decoded += 1;
                 let twice = (v.info.transcode)(once.clone(), v.version);

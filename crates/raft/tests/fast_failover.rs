@@ -261,7 +261,7 @@ fn leader_waits_for_followers_after_a_large_batch() {
     }
 }
 
-/// The candidate may win without this vote. Its log is longer then, and it would overthrow this voter in the same way.
+/// The candidate may win without this vote. Its log is longer then, and it would replace this voter in the same way.
 #[test]
 fn voter_with_longer_log_lets_a_candidate_finish() {
     let mut one = replica(epoch(4));

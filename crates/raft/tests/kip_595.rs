@@ -155,7 +155,7 @@ fn election_starts_with_pre_vote() {
         .iter()
         .filter(|a| matches!(a, Action::Send { request: PeerRequest::BeginQuorumEpoch(_), .. }));
     assert_eq!(told.count(), 2);
-    // Its own sync is no majority.
+    // Its own sync is not a majority.
     replica.step(Event::Persisted { end: at(11, 5) });
     assert_eq!(replica.raft.high_watermark(), None);
 }

@@ -344,7 +344,7 @@ impl Following {
         }
     }
 
-    /// Node 2 describes the voter with this node's id, which last fetched so many milliseconds ago, or never (-1).
+    /// Node 2 describes the voter with this node's id, which last fetched this many milliseconds ago, or never (-1).
     fn describe_namesake_until_removal(&mut self, age_ms: i64) {
         while self.others.is_empty() {
             self.pass(10_000);

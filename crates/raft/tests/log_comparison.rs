@@ -547,7 +547,7 @@ fn leader_with_invalid_response_is_compared_again() {
     assert_eq!(offset(&sent_fetch(&actions).unwrap().1), 7);
 }
 
-/// This voter doubts it before a request has failed, and goes back to it.
+/// This voter suspects it before a request has failed, and goes back to it.
 #[test]
 fn silent_leader_shows_its_log_again() {
     let mut one = restarted(Some(at(10, 4)));

@@ -130,7 +130,7 @@ fn leader_without_known_voters_is_followed_later() {
     assert!(one.ms >= 2000, "at {} ms", one.ms);
 }
 
-/// Its log is a snapshot without a record behind it, so there is no batch to compare.
+/// Its log is a snapshot without a record after it, so there is no batch to compare.
 #[test]
 fn restored_voter_does_not_pass_for_lost_one() {
     let follows = |leader_end| {

@@ -177,7 +177,8 @@ fn follower_returns_to_leader_whose_namesake_resigned() {
     assert!(!calls(&actions).is_empty(), "it fetches again: {actions:?}");
 }
 
-/// The sender could write this replica's log. A voter is called where the voter set has it, while anybody responds there.
+/// The sender could write this replica's log. A voter is called at its address in the voter set, as long as any process
+/// responds there.
 #[test]
 fn address_in_request_does_not_replace_that_of_voter() {
     let setup = || Setup { dynamic: true, state: Some(epoch(4)), ..Setup::default() };

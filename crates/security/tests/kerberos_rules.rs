@@ -16,7 +16,7 @@ fn first_matching_rule_names_the_user() {
         ("RULE:[1:$1]s/a/o/", "banana@HOME", Some("bonana")),
         ("RULE:[1:$1]s/a/o/g", "banana@HOME", Some("bonono")),
         (r"RULE:[1:$1](svc\..*)s/svc\.(.*)/$1_app/", "svc.pay@HOME", Some("pay_app")),
-        // A result that is no plain name is an error, not a reason to try the next rule.
+        // A result that is not a plain name is an error, not a reason to try the next rule.
         ("RULE:[1:$1@$0],DEFAULT", "ann@HOME", None),
     ] {
         let (name, realm) = principal.split_once('@').unwrap();

@@ -74,7 +74,7 @@ impl SnapshotReader {
         while let Some(batch) = self.next_batch()? {
             if self.footer_seen {
                 return Err(
-                    self.corrupt(batch.position, "there are batches behind the footer".into())
+                    self.corrupt(batch.position, "there are batches after the footer".into())
                 );
             }
             if batch.is_control() {

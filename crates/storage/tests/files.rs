@@ -625,7 +625,7 @@ fn format_removes_state_of_deleted_log() {
     assert_eq!((dir.committed, dir.election, dir.log_end), Default::default());
 }
 
-/// It was written with the first record. An empty log beside it was deleted.
+/// It was written with the first record. An empty log next to it was deleted.
 #[test]
 fn mark_that_only_names_voters_is_kept() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());

@@ -68,7 +68,7 @@ fn retention_removes_old_snapshots_and_their_segments() {
     assert_eq!(open(&disk, 1).unwrap().log_end.offset, end);
 }
 
-/// Nothing was deleted any more, until the disk was full.
+/// Before the fix, nothing was deleted any more, until the disk was full.
 #[test]
 fn damaged_old_snapshot_does_not_stop_retention() {
     let disk = load_fixture("4.3.0/controller-1");

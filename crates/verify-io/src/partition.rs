@@ -147,7 +147,7 @@ impl Run<'_> {
         }
         if checked.differences.is_empty() && checked.more > 0 {
             self.unfinished.push(format!(
-                "the first differences were gone at a second look, and {} more got none: compare it again",
+                "the first differences were gone at a second look, and {} more were not checked again: compare it again",
                 checked.more
             ));
             (checked.more, checked.more_odd) = Default::default();

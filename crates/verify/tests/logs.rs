@@ -233,7 +233,7 @@ proptest! {
     }
 }
 
-/// Batches with so many records each. All keys differ.
+/// Batches with this many records each. All keys differ.
 fn sized(sizes: &[usize], epoch: i32) -> Log {
     let mut base = 0;
     let one = |size: &usize| {

@@ -142,7 +142,7 @@ proptest! {
         let mut logs: [Log; 3] = partition.replicas.map(|it| it.iter().map(Stored::encode).collect());
         let batch = batch.get_mut(&mut logs[1]);
         let mut bytes = batch.to_vec();
-        // Behind the offsets, by which a broker finds the batch.
+        // After the offsets, by which a broker finds the batch.
         *byte.get_mut(&mut bytes[27..]) ^= 1u8 << bit;
         *batch = bytes.into();
         let outcome = run(&logs, (0, partition.end), Cleanup::Compact, bytes_max);

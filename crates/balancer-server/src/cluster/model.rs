@@ -298,7 +298,7 @@ mod tests {
             Usage::of(&model, &model.placement).get(0, Figure::Cpu)
         };
         assert!(cpu_of_1(&meter) < 10.0, "{}", cpu_of_1(&meter));
-        // The others do not report theirs.
+        // The others do not report their CPU usage.
         meter.set_cpu(BTreeMap::from([(NodeId(1), CpuUsage::Cores(2.0))]));
         assert!((cpu_of_1(&meter) - 200.0).abs() < 1.0, "{}", cpu_of_1(&meter));
         assert!(meter.confidence(2).to_string().ends_with("1 brokers report their CPU usage."));

@@ -32,7 +32,7 @@ impl View<'_> {
             let doubled = racks.windows(2).filter(|pair| pair[0] == pair[1]).count();
             if doubled > 0 {
                 let (topic, number) = self.cluster.name_of(partition);
-                let who = || format!("{topic}-{number}, replicas beside another in their rack");
+                let who = || format!("{topic}-{number}, replicas that share a rack with another");
                 found.check(doubled as f64, 0.0, 0.0, who);
             }
         }

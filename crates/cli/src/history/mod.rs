@@ -168,13 +168,13 @@ impl Request {
         let time = |name: &str| match parsed.value(name) {
             None => Ok(None),
             Some(text) => time_argument::parse(text, wall_ms()).map(Some).ok_or_else(|| {
-                format!("--{name}: {text} is no time, such as 2026-11-22T22:38:25Z, or 12h")
+                format!("--{name}: {text} is not a time, such as 2026-11-22T22:38:25Z, or 12h")
             }),
         };
         let number = |name: &str| match parsed.value(name) {
             None => Ok(None),
             Some(text) => {
-                text.parse::<u64>().map(Some).map_err(|_| format!("--{name}: {text} is no number"))
+                text.parse::<u64>().map(Some).map_err(|_| format!("--{name}: {text} is not a number"))
             }
         };
         let kinds: Vec<String> = parsed.values("kind").map(str::to_owned).collect();

@@ -94,7 +94,7 @@ fn text(observed: &ObservedQuorum, plan: &Plan, to_kafka: bool) -> String {
     );
     text.push_str(&plan.findings.text());
     if plan.findings.refuses() {
-        text.push_str("\nNothing should be done before what is REFUSED above is put right.\n");
+        text.push_str("\nDo nothing until you have corrected what is REFUSED above.\n");
         return text;
     }
     if plan.steps.is_empty() {

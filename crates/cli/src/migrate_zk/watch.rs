@@ -17,7 +17,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         None => Phase::Finished,
         Some(word) => Phase::from_word(word).ok_or_else(|| {
             let words = Phase::ALL.map(Phase::word).join(", ");
-            Failure::usage(format!("--until: {word} is no phase; expected one of {words}"))
+            Failure::usage(format!("--until: {word} is not a phase; expected one of {words}"))
         })?,
     };
     let (mut shown, mut last_step) = (BTreeSet::new(), String::new());

@@ -232,7 +232,7 @@ fn key(args: &Parsed) -> Result<(NodeId, Uuid), Failure> {
     let parsed = directory.parse().ok().filter(|id: &Uuid| !id.is_zero());
     let parsed = parsed.ok_or_else(|| {
         Failure::usage(format!(
-            "--directory-id: {directory} is no directory id; the node's meta.properties has it"
+            "--directory-id: {directory} is not a directory id; the node's meta.properties has it"
         ))
     })?;
     Ok((node_id(id)?, parsed))

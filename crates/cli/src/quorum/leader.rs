@@ -44,7 +44,7 @@ pub fn timeout_of(args: &Parsed, default_ms: i32) -> Result<Duration, Failure> {
     let timeout_ms: i32 = match args.value("timeout-ms") {
         None => default_ms,
         Some(text) => text.parse().ok().filter(|ms| *ms > 0).ok_or_else(|| {
-            Failure::usage(format!("--timeout-ms: {text} is no number of milliseconds"))
+            Failure::usage(format!("--timeout-ms: {text} is not a number of milliseconds"))
         })?,
     };
     Ok(Duration::from_millis(u64::from(timeout_ms.unsigned_abs())))

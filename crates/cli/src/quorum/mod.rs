@@ -148,5 +148,5 @@ fn word_id(args: &Parsed) -> Result<NodeId, Failure> {
 
 fn node_id(text: &str) -> Result<NodeId, Failure> {
     let id = text.parse::<NodeId>().ok();
-    id.ok_or_else(|| Failure::usage(format!("{text} is no node id: a number from 0")))
+    id.ok_or_else(|| Failure::usage(format!("{text} is not a node id: a number from 0")))
 }

@@ -134,7 +134,7 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
     if let Some(raise) = plan.raise() {
         writeln!(
             out,
-            "  behind it, as brokers may know more than the kept log: leader and partition epochs of {} \
+            "  after it, because brokers may know more than the kept log: leader and partition epochs of {} \
              partitions raised to {} or more, producer ids from {} on",
             raise.partitions, raise.lowest_epoch, raise.next_producer_id
         )?;

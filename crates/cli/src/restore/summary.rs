@@ -13,7 +13,7 @@ pub fn text(restored: &RestoreResult) -> String {
     let mut out = format!(
         "metadata as of {} (last record at {}), out of a backup up to {}\n\
          {} topics with {} partitions\n\
-         written as a snapshot at {}: behind anything that brokers and old controllers have seen\n\n",
+         written as a snapshot at {}: after anything that brokers and old controllers have seen\n\n",
         restored.target,
         utc_text(restored.timestamp_ms),
         restored.backup_end,
@@ -36,7 +36,7 @@ pub fn text(restored: &RestoreResult) -> String {
          unfenced\n\
          * a partition has no leader until {waits_for}. If a broker is gone or has a new disk, name it with --stale-brokers\n\
          * leader epochs are raised, so consumers and followers see a new leader\n\
-         * producer ids start behind those in use; transactions and idempotent producers go on\n\
+         * producer ids start after those in use; transactions and idempotent producers go on\n\
          * feature levels are those of the backup's end: they never go down\n\
          * old controllers must not start again: their cluster id and voters may look alike, but their log \
          is another\n",

@@ -96,7 +96,7 @@ impl Bootstrap {
 
 /// `90s`, `30m`, `12h`, `7d`.
 pub fn duration(text: &str) -> Result<Duration, Failure> {
-    let wrong = || Failure::usage(format!("{text} is no duration: a number and s, m, h or d"));
+    let wrong = || Failure::usage(format!("{text} is not a duration: a number and s, m, h or d"));
     let unit = text.chars().last().ok_or_else(wrong)?;
     let seconds = match unit {
         's' => 1,
@@ -112,7 +112,7 @@ pub fn duration(text: &str) -> Result<Duration, Failure> {
 /// A node id for an observer.
 pub fn replica_id(text: &str) -> Result<NodeId, Failure> {
     let id = text.parse::<NodeId>().ok();
-    id.ok_or_else(|| Failure::usage(format!("--replica-id: {text} is no node id")))
+    id.ok_or_else(|| Failure::usage(format!("--replica-id: {text} is not a node id")))
 }
 
 /// The settings that apply if there is no dynamic configuration: those in a controller's file, or Kafka's defaults.

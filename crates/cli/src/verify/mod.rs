@@ -78,7 +78,7 @@ fn number(
     let Some(text) = parsed.value(name) else { return Ok(default) };
     let number = text.parse().ok().filter(|it| (min..=max).contains(it));
     number
-        .ok_or_else(|| Failure::usage(format!("--{name}: {text} is no number from {min} to {max}")))
+        .ok_or_else(|| Failure::usage(format!("--{name}: {text} is not a number from {min} to {max}")))
 }
 
 /// Prints a line to standard error. The comparison goes on if nobody reads it.
@@ -104,13 +104,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let partition = parsed.value("partition").map(|text| {
         let number = text.parse().ok().filter(|it: &i32| *it >= 0);
         number
-            .ok_or_else(|| Failure::usage(format!("--partition: {text} is no partition's number")))
+            .ok_or_else(|| Failure::usage(format!("--partition: {text} is not a partition number")))
     });
     let since = parsed.value("since").map(|text| {
         let time = time_argument::parse(text, wall_ms()).filter(|it| *it <= wall_ms());
         time.ok_or_else(|| {
             Failure::usage(format!(
-                "--since: {text} is no time in the past, such as 2026-11-22T22:38 (UTC) or 12h"
+                "--since: {text} is not a time in the past, such as 2026-11-22T22:38 (UTC) or 12h"
             ))
         })
     });

@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// What a run of the binary said.
+/// The output of a run of the binary.
 #[derive(Debug)]
 pub struct Answer {
     pub exit_code: i32,
@@ -29,7 +29,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| quorate_testkit::free_port()).collect()
 }
 
-/// Asks again and again until there is an answer.
+/// Repeats a check until it has a result.
 pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + DEADLINE;
     loop {
@@ -61,7 +61,7 @@ impl Drop for Process {
 /// Whether it is the active controller, with its metadata there.
 pub fn decides(address: &str) -> bool {
     let Ok(mut admin) = Admin::connect(address) else { return false };
-    // Only the active controller tells of reassignments.
+    // Only the active controller reports reassignments.
     let request = ListPartitionReassignmentsRequest { timeout_ms: 30_000, ..Default::default() };
     let answer = admin.connection().send(&AnyRequest::ListPartitionReassignments(request));
     let is_active = answer.is_ok_and(|it| it.error_codes().iter().all(|code| *code == 0));
@@ -90,7 +90,7 @@ pub fn quorate_with((name, value): (&str, &str), args: &[&str]) -> Answer {
     answer_of(binary().env(name, value).args(args))
 }
 
-/// The same in a shell that lets no file grow beyond so many KiB.
+/// The same in a shell that lets no file grow beyond this many KiB.
 pub fn quorate_limited(kib: u32, args: &[String]) -> Answer {
     let script = format!("trap '' XFSZ; ulimit -f {kib}; exec \"$@\"");
     let mut command = Command::new("bash");
@@ -161,17 +161,17 @@ impl Node {
         ["server", &self.file(), "--override", listen].map(str::to_owned).to_vec()
     }
 
-    /// Starts a server and waits for its line.
+    /// Starts a server and waits for its ready line.
     pub fn start(&self) -> Server {
         self.start_with(&[])
     }
 
-    /// The same with settings of this start alone.
+    /// The same with settings for this start only.
     pub fn start_with(&self, settings: &[String]) -> Server {
         self.spawn(settings).await_line(self.id)
     }
 
-    /// Starts a server that need not get as far as its line.
+    /// Starts a server that may never print its ready line.
     pub fn spawn(&self, settings: &[String]) -> Server {
         let overrides = settings.iter().flat_map(|it| ["--override".to_owned(), it.clone()]);
         let child = binary()
@@ -203,7 +203,7 @@ impl Server {
 /// A running server.
 pub struct Server {
     child: Child,
-    /// Its line.
+    /// Its ready line.
     pub ready: String,
 }
 
@@ -212,7 +212,7 @@ impl Server {
         self.child.id()
     }
 
-    /// The port in its line.
+    /// The port in its ready line.
     pub fn port(&self) -> u16 {
         let after = self.ready.split("CONTROLLER://127.0.0.1:").nth(1).expect("a listener");
         after.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().expect("a port")

@@ -14,7 +14,7 @@ pub struct Controller {
     pub node: Node,
     port: u16,
     http: u16,
-    /// Of its file, besides the listeners.
+    /// The setting in its file, in addition to the listeners.
     setting: String,
 }
 

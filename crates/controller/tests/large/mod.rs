@@ -98,7 +98,7 @@ pub fn heartbeat(world: &World, broker_id: i32) -> BrokerHeartbeatRequest {
         broker_id,
         broker_epoch: registration.map_or(-1, |it| it.epoch),
         current_metadata_offset: world.controller.committed_offset() - 1,
-        // A broker never takes that back.
+        // A broker never withdraws that request.
         want_shut_down: registration.is_some_and(|it| it.in_controlled_shutdown),
         ..Default::default()
     }

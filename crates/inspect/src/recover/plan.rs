@@ -156,7 +156,7 @@ pub enum PlanError {
     #[error("{0}")]
     Wrong(String),
     /// There is no log to recover from.
-    #[error("none of the directories holds a log that can be gone on from:\n{0}")]
+    #[error("none of the directories holds a log that can be recovered:\n{0}")]
     NothingThere(String),
 }
 
@@ -337,13 +337,13 @@ fn pick_voters(
     let ids = request.voters.clone().unwrap_or(default);
     let ids: BTreeSet<NodeId> = ids.into_iter().collect();
     if !ids.contains(&target.key.id) {
-        return wrong(format!("the voters to be must include node {}, the target", target.key.id));
+        return wrong(format!("the new voters must include node {}, the target", target.key.id));
     }
     let kraft_version = kept.log.kraft_version;
     if kraft_version < 1 {
         if !request.endpoints.is_empty() {
             return wrong(
-                "this quorum is static (kraft.version 0): addresses stand in \
+                "this quorum is static (kraft.version 0): addresses are in \
                  controller.quorum.voters of every node, change them there"
                     .to_owned(),
             );
@@ -422,7 +422,7 @@ fn skipped_files(kept: &Inspection) -> Vec<String> {
     let mut out = Vec::new();
     for segment in kept.log.segments.iter().filter(|it| it.whole_bytes < it.bytes) {
         out.push(format!(
-            "{}: {} of {} bytes, behind byte {}",
+            "{}: {} of {} bytes, after byte {}",
             segment.path.display(),
             segment.bytes - segment.whole_bytes,
             segment.bytes,
@@ -536,7 +536,7 @@ fn losses(plan: &Plan, here: &BTreeSet<NodeId>) -> Vec<String> {
         .map(ToString::to_string)
         .collect();
     out.push(format!(
-        "every change of metadata behind offset {} that only the missing voters have ({}): topics, \
+        "every change of metadata after offset {} that only the missing voters have ({}): topics, \
          partitions, leaders and in-sync replicas, configurations, ACLs, credentials",
         plan.end.offset - 1,
         gone.join(", ")

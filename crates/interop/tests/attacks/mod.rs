@@ -90,7 +90,7 @@ impl Attacks {
         Attacks { stop, counts, threads }
     }
 
-    /// Stops all attacks. Returns how often each was attempted.
+    /// Stops all attacks. Returns how many times each was attempted.
     pub fn stop(mut self) -> BTreeMap<&'static str, u64> {
         self.join();
         self.counts.iter().map(|(name, count)| (*name, count.load(Ordering::Relaxed))).collect()

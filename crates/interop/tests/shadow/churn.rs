@@ -40,7 +40,7 @@ pub struct Churn {
     resting: Vec<i32>,
     topics: Vec<String>,
     made: u64,
-    /// How often each kind of change was sent.
+    /// How many times each kind of change was sent.
     pub sent: BTreeMap<&'static str, u64>,
 }
 

@@ -28,7 +28,7 @@ fn applied(mut image: Image, records: &Records) -> Image {
     image
 }
 
-/// Measures a function of so many elements. Dropping its result does not count.
+/// Measures a function with this many elements. Dropping its result does not count.
 fn measure<T>(c: &mut Criterion, name: (&str, &str), elements: usize, mut run: impl FnMut() -> T) {
     c.benchmark_group(name.0)
         .throughput(Throughput::Elements(elements as u64))

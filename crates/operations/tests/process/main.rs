@@ -321,7 +321,7 @@ fn unreadable_topic_delays_requests_and_loses_no_task() {
     assert!(matches!(driver.responses[&number], Err(Refused::Unavailable { .. })));
 }
 
-/// Plans are possible, but nothing can be executed, and a client learns why. That is so during each new attempt, too.
+/// Plans are possible, but nothing can be executed, and a client learns why. That also holds during each new attempt.
 #[test]
 fn runs_are_refused_while_kafka_has_no_transactions() {
     let mut driver = cluster_to_drain();

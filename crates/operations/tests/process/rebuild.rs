@@ -23,7 +23,7 @@ fn cluster_to_repair() -> (Driver, Call) {
     (driver, call(Request::Rebuild { replicas: vec![wrong], returns: true }))
 }
 
-/// The repair of that cluster, when so many of its moves have ended.
+/// The repair of that cluster, when this many of its moves have ended.
 fn repair_after(moves: usize) -> Driver {
     let (mut driver, call) = cluster_to_repair();
     driver.holds_moves = true;

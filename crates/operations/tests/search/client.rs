@@ -87,7 +87,7 @@ fn approve(world: &World, out: &mut Steps<'_>) {
         let it = &world.cluster.partitions[&planned.partition];
         it.target.is_none() && it.replicas.iter().any(|id| !planned.from.contains(id))
     });
-    // A broker that is only dead may return. It is no reason for another plan.
+    // A broker that is only dead may return. That is not a reason for another plan.
     let is_gone = |id: &NodeId| world.cluster.gone.contains(id);
     // A late request may undo a removal.
     let is_undone = out.scenario.is_late

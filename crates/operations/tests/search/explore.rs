@@ -11,7 +11,7 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 pub struct Found {
     pub states: usize,
     pub good_ends: usize,
-    /// How often each fault was found, and the shortest way to it.
+    /// How many times each fault was found, and the shortest way to it.
     pub faults: BTreeMap<Fault, (usize, String)>,
 }
 

@@ -195,8 +195,9 @@ pub fn execute(
     (responses, fault)
 }
 
-/// Moves that a process can take for the balancer's own: requested ones, and for any but the owner that stops an operation also the
-/// targets of that operation, which may have ended since. It may not have the owner's newest record.
+/// Moves that a process can mistake for the balancer's own. These are the requested ones. For a process that stops an operation
+/// and is not the owner, they also include the targets of that operation, which may have ended since. Such a process may not have
+/// the owner's newest record.
 fn known_moves(world: &World, slot: &Slot) -> BTreeSet<RequestedMove> {
     let mut known = world.owner().map(|it| it.requested.clone()).unwrap_or_default();
     let has_begun = |it: &&Operation| it.phase != OperationPhase::Refused;

@@ -114,7 +114,7 @@ fn process_steps(world: &World, slot: usize, out: &mut Steps<'_>) {
     let is_active =
         |it: &Slot| it.is_latest && (it.process.is_owner() || it.pending != Pending::Nothing);
     let owner_lives = world.slots.iter().any(is_active);
-    // A frozen process goes on with what it did, whether it is still the owner or not.
+    // A frozen process continues its work, whether it is still the owner or not.
     let is_fenced = !it.is_latest && it.process.is_owner();
     if it.has_timer && it.pending != Pending::Nothing {
         let mut next = world.clone();

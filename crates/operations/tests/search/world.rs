@@ -74,7 +74,7 @@ pub struct Slot {
     pub has_timer: bool,
     /// It initialised the transactional id last.
     pub is_latest: bool,
-    /// Another administrator changed what its pending requests name, after it looked.
+    /// Another administrator changed the subject of its pending requests after its last observation.
     pub is_overtaken: bool,
     /// Requests that it sent after another process took over.
     pub late_sends: u8,

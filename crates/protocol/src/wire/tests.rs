@@ -32,7 +32,7 @@ fn lengths_beyond_the_frame_are_refused_before_allocation() {
     assert_eq!(r.array(false, 4, Reader::i32), Err(WireError::BadLength(0x7fff_ffff)));
     let mut r = reader(&[0x80, 0x80, 0x80, 0x80, 0x08, 0]);
     assert_eq!(r.array(true, 4, Reader::i32), Err(WireError::BadLength(0x7fff_ffff)));
-    // The largest varint is no length in Kafka either.
+    // The largest varint is not a valid length in Kafka either.
     let mut r = reader(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
     assert_eq!(r.bytes(true), Err(WireError::BadLength(0xffff_fffe)));
     let mut r = reader(&[0xff, 0xfe]);
@@ -153,14 +153,15 @@ fn unknown_tags_are_kept_and_merged_in_order() {
     .unwrap();
     assert_eq!(tags, [0, 1, 5, 100, 300]);
     assert_eq!(decode_exact::<PartitionChangeRecord>(bytes, 0), Ok(record.clone()));
-    // Written into one older than the tag: a conflict, not two fields of one number.
+    // Written in a version that is older than the tag. That is a conflict, not two fields with one number.
     record.unknown_tags.insert(1, Bytes::new());
     assert_eq!(encode_to_bytes(&record, 0), Err(WireError::TagConflict { tag: 1 }));
 }
 
 #[test]
 fn unknown_tags_between_known_ones_are_written_between_them() {
-    // Tag 0 and 2 known to FetchResponse's partition at 12; 1 too. A tag 7 sits above, none below.
+    // FetchResponse's partition knows the tags 0, 1 and 2 at version 12. The unknown tag 7 is above them, and none is
+    // below.
     let mut partition = fetch_response::PartitionData::default();
     partition.snapshot_id.epoch = 1;
     partition.unknown_tags.insert(7, Bytes::from_static(b"seven"));

@@ -14,7 +14,7 @@ fn settle(world: &mut World) -> Vec<Change> {
     for _ in 0..100 {
         let seen = world.complete(world.truth.clone());
         let mut changes = plan(&seen, Now::default());
-        // A request that gets the same response again and again is no progress.
+        // A request that gets the same response again and again does not count as progress.
         let responses = world.responses.clone();
         changes.retain(|it| !matches!(it, Change::Request(_)) || !world.balancer.is_down);
         if changes.is_empty() {

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// Each address responds after so many milliseconds, and accepts or refuses.
+    /// Each address responds after this many milliseconds, and accepts or refuses.
     async fn winner(addresses: &[(u64, bool)]) -> io::Result<u64> {
         let attempt = |(ms, accepts): (u64, bool)| async move {
             tokio::time::sleep(Duration::from_millis(ms)).await;

@@ -43,7 +43,7 @@ fn well_formed(partition: &Partition, offset: Offset) {
         && partition.elr().iter().all(on)
         && partition.elr().iter().all(|id| !isr.contains(id))
         && partition.leader().is_none_or(|leader| isr.contains(&leader));
-    assert!(ok, "PARTITIONS: before offset {offset}: {partition:?} is not lawful");
+    assert!(ok, "PARTITIONS: before offset {offset}: {partition:?} is not valid");
 }
 
 /// With `min.insync.replicas` in the ISR, no other replica is sure to have all that is committed.
