@@ -1,5 +1,5 @@
-//! Would controllers with this file refuse each other, if they started on older metadata? Credentials and ACLs go back
-//! with it, and the file does not.
+//! Checks whether controllers with this file would refuse each other if they started on older metadata. Credentials and
+//! ACLs go back with the metadata, but the file does not.
 
 use crate::storage_tool::scram::is_password;
 use quorate_base::Incident;

@@ -1,5 +1,5 @@
 //! Standard output of the commands. `println!` panics if nobody reads it any more (`quorate … | head -1`) or if the disk is
-//! full. A command may then be halfway through a change, so it goes on, and the process reports the failure at its end.
+//! full. A command may then be halfway through a change, so it continues, and the process reports the failure at its end.
 
 use std::fmt::Arguments;
 use std::io::{self, Write};

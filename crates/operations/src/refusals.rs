@@ -1,4 +1,5 @@
-//! Requests that Kafka has refused, that were not sent, or that got no response. An operation does not repeat them for ever.
+//! Requests that Kafka has refused, that were not sent, or that got no response. An operation does not repeat them
+//! indefinitely.
 
 use crate::event::{Failure, KafkaResponse};
 use crate::record::KafkaRequest;

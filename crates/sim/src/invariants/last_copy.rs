@@ -1,12 +1,12 @@
-//! What was acknowledged survives as long as a majority of the voters' disks has it. Beyond that, a node that
-//! knows that a record was committed never deletes it, though no leader has it any more, and says so.
+//! What was acknowledged survives as long as a majority of the voters' disks has it. Beyond that, a node that knows
+//! that a record was committed never deletes it, even if no leader has it any more, and logs a warning.
 //!
 //! That can only happen where an operator put an older disk back, and the quorum then elected a leader without
 //! what that disk had. After that, there is no single committed log to compare with, so only this invariant is checked.
 //!
-//! The same holds after two mistakes that no rule of Raft survives: a copy of a voter's directory runs next to the
-//! original, and a voter is recovered alone while the others work. There, no node cuts off what its own file says is
-//! committed.
+//! The same holds after two mistakes that no rule of Raft can protect against: a copy of a voter's directory runs next
+//! to the original, and a voter is recovered alone while the others work. There, no node truncates records that its own
+//! file marks as committed.
 
 use crate::world::{Host, ROOT};
 use quorate_base::{NodeId, Offset};
