@@ -42,7 +42,7 @@ pub(crate) struct Postponed(pub(crate) NodeId);
 pub(crate) struct Pace {
     /// How many partitions a step looks at.
     pub(crate) step: usize,
-    /// It has waited for its turn.
+    /// It has waited already, for its turn or for earlier jobs, and must not wait again.
     pub(crate) has_turn: bool,
     pub(crate) leaving: Arc<Leaving>,
     /// Earlier steps have changed all partitions for this departure.

@@ -1,4 +1,4 @@
-//! Applies pending broker removals to one partition. The result is the same as if each removal had been atomic.
+//! Applies unfinished departures and elections to one partition. The result is the same as if each had been one decision.
 
 use crate::cluster_view::{ClusterView, ElectionConfigCache, TopicElectionConfig, push_all};
 use crate::decide::broker_changes::{Known, departure_change, first_leader};
