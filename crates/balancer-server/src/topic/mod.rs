@@ -36,7 +36,7 @@ fn partition() -> (String, i32) {
     (TOPIC.to_owned(), 0)
 }
 
-/// What any broker knows of a topic. The error code in it says whether the topic exists.
+/// A topic's metadata, from any broker. The error code in it says whether the topic exists.
 fn metadata(brokers: &Brokers, name: &str) -> Result<Option<MetadataResponseTopic>, ClientError> {
     let topic =
         metadata_request::MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
@@ -58,7 +58,6 @@ fn topic_id(brokers: &Brokers, name: &str) -> Result<Option<Uuid>, ClientError> 
     Ok(Some(topic.topic_id))
 }
 
-/// Whether the topic exists.
 fn exists(brokers: &Brokers, name: &str) -> Result<bool, ClientError> {
     Ok(topic_id(brokers, name)?.is_some())
 }
