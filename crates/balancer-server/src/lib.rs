@@ -23,6 +23,7 @@ mod planner;
 mod rebuild;
 mod run;
 mod settings;
+mod settings_reader;
 pub mod strimzi;
 mod supervisor;
 pub mod topic;

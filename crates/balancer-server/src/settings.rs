@@ -4,25 +4,23 @@ use crate::api::ApiSettings;
 use crate::capacity::Capacities;
 use crate::comparisons::ComparisonSettings;
 use crate::pattern::whole_name;
+use crate::settings_reader::Reader;
 use crate::strimzi;
 use quorate_balancer::detect::{Healing, Kind, Rules};
-use quorate_balancer::{Goal, LeaderInRule, Settings as PlanSettings};
+use quorate_balancer::{LeaderInRule, Settings as PlanSettings};
 use quorate_client::Options;
 use quorate_config::properties::{Properties, Property};
-use quorate_operations::Settings as OperationSettings;
+use quorate_operations::{MoveLimits, Settings as OperationSettings};
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::settings::{Protocol, Unusable};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for responses of brokers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
-const COMPARED_BYTES_PER_SECOND: u64 = 50_000_000;
 
 /// The configuration of the balancer.
 #[derive(Clone, Debug)]
@@ -89,20 +87,27 @@ impl Tracked {
 impl Settings {
     /// Default settings for the cluster with these brokers.
     pub fn new(bootstrap: Vec<String>, client: Options) -> Settings {
+        let defaults = &mut Reader { get: &|_| None, problems: &mut Vec::new() };
+        Settings::with_values(bootstrap, client, defaults)
+    }
+
+    /// Reads all settings that need no file.
+    fn with_values(bootstrap: Vec<String>, client: Options, read: &mut Reader<'_>) -> Settings {
+        let plans = plans(read);
         Settings {
             bootstrap,
             client,
             capacities: Capacities::default(),
-            plans: PlanSettings::default(),
-            operations: OperationSettings::default(),
-            measure_interval: MEASURE_INTERVAL,
-            cpu_port: None,
-            is_predictive: false,
-            comparisons: None,
-            detection: Rules::default(),
-            healing: Healing::default(),
-            api: ApiSettings::default(),
-            excluded_topics: None,
+            operations: operations(read),
+            measure_interval: read.millis("quorate.balancer.measure.interval.ms"),
+            cpu_port: read.optional("quorate.balancer.cpu.exporter.port"),
+            is_predictive: read.value("quorate.balancer.predictive.enable"),
+            comparisons: comparisons(read),
+            detection: detection(read, &plans),
+            plans,
+            healing: healing(read),
+            api: ApiSettings::read(read.get, read.problems),
+            excluded_topics: excluded_topics(read),
             ignored: Vec::new(),
         }
     }
@@ -147,46 +152,13 @@ impl Settings {
             problems.push(why);
             Capacities::default()
         });
-        let plans = plans(&properties, &mut problems);
-        let operations = operations(&properties, &mut problems);
-        let mut measure_ms = u64::try_from(MEASURE_INTERVAL.as_millis()).unwrap_or(u64::MAX);
-        let key = "quorate.balancer.measure.interval.ms";
-        read(&properties, key, |it| *it >= 1000, &mut measure_ms, &mut problems);
-        let mut cpu_port = 0;
-        let key = "quorate.balancer.cpu.exporter.port";
-        read(&properties, key, |it| *it > 0, &mut cpu_port, &mut problems);
-        let mut is_predictive = false;
-        let key = "quorate.balancer.predictive.enable";
-        read(&properties, key, |_| true, &mut is_predictive, &mut problems);
-        let comparisons = comparisons(&properties, &mut problems);
-        let detection = detection(&properties, &plans, &mut problems);
-        let healing = healing(&properties, &mut problems);
         let get = |key: &str| properties.get(key).map(|it| it.value.trim().to_owned());
         let mut unusable = Vec::new();
-        let api = ApiSettings::read(&get, &mut unusable);
-        let key = "topics.excluded.from.partition.movement";
-        let excluded_topics = get(key).filter(|it| !it.is_empty());
-        if let Some(Err(why)) = excluded_topics.as_deref().map(whole_name) {
-            unusable.push(Unusable::new(key, &why));
-        }
+        let read = &mut Reader { get: &get, problems: &mut unusable };
+        let settings = Settings::with_values(bootstrap, client, read);
         problems.extend(unusable.into_iter().map(|it| describe(it, &properties)));
         if problems.is_empty() {
-            return Ok(Settings {
-                bootstrap,
-                client,
-                capacities,
-                plans,
-                operations,
-                measure_interval: Duration::from_millis(measure_ms),
-                cpu_port: Some(cpu_port).filter(|it| *it > 0),
-                is_predictive,
-                comparisons,
-                detection,
-                healing,
-                api,
-                excluded_topics,
-                ignored: properties.ignored(),
-            });
+            return Ok(Settings { capacities, ignored: properties.ignored(), ..settings });
         }
         Err(problems.join("\n"))
     }
@@ -251,113 +223,75 @@ fn capacities(properties: &Tracked) -> Result<Capacities, String> {
     Capacities::parse(&text).map_err(at)
 }
 
-fn plans(properties: &Tracked, problems: &mut Vec<String>) -> PlanSettings {
-    let mut plans = PlanSettings::default();
-    let mut share = |key: &str, value: &mut f64| {
-        read(properties, key, |it: &f64| (0.0..=1.0).contains(it), value, problems);
-    };
-    share("disk.capacity.threshold", &mut plans.disk_max);
-    share("cpu.capacity.threshold", &mut plans.cpu_max);
-    share("network.inbound.capacity.threshold", &mut plans.network_max);
-    let mut band = 1.0 + plans.band;
-    read(properties, "disk.balance.threshold", |it| (1.0..=10.0).contains(it), &mut band, problems);
-    plans.band = band - 1.0;
-    let replicas = &mut plans.replicas_max;
-    read(properties, "max.replicas.per.broker", |it| *it > 0, replicas, problems);
-    let mut evenly = false;
-    read(properties, "quorate.balancer.leader.in.evenly", |_| true, &mut evenly, problems);
-    plans.leader_in = if evenly { LeaderInRule::Evenly } else { LeaderInRule::ByCapacity };
-    plans
+fn excluded_topics(read: &mut Reader<'_>) -> Option<String> {
+    let key = "topics.excluded.from.partition.movement";
+    let topics = read.optional::<String>(key).filter(|it| !it.is_empty())?;
+    if let Err(why) = whole_name(&topics) {
+        read.problems.push(Unusable::new(key, &why));
+    }
+    Some(topics)
 }
 
-fn operations(properties: &Tracked, problems: &mut Vec<String>) -> OperationSettings {
-    let mut operations = OperationSettings::default();
-    let limits = &mut operations.limits;
-    let mut number = |key: &str, limit: &mut Option<u32>| {
-        let mut given = limit.unwrap_or_default();
-        read(properties, key, |it| *it > 0, &mut given, problems);
-        *limit = Some(given).filter(|it| *it > 0);
-    };
-    number("num.concurrent.partition.movements.per.broker", &mut limits.moves_per_broker);
-    let disk_moves = &mut limits.disk_moves_per_broker;
-    number("num.concurrent.intra.broker.partition.movements", disk_moves);
-    number("num.concurrent.leader.movements", &mut limits.leader_moves);
-    let mut throttle = 0;
-    read(properties, "default.replication.throttle", |it| *it > 0, &mut throttle, problems);
-    limits.throttle_bytes_per_second = Some(throttle).filter(|it| *it > 0);
-    let mut millis = |key: &str, value: &mut Duration, min: u64| {
-        let mut ms = u64::try_from(value.as_millis()).unwrap_or(u64::MAX);
-        read(properties, key, |it| *it >= min, &mut ms, problems);
-        *value = Duration::from_millis(ms);
-    };
-    millis("quorate.balancer.send.limit.ms", &mut operations.send_limit, 1000);
-    millis("quorate.balancer.take.over.ms", &mut operations.take_over_after, 1000);
-    millis("quorate.balancer.dead.broker.ms", &mut operations.dead_broker_after, 0);
-    operations
+fn plans(read: &mut Reader<'_>) -> PlanSettings {
+    let is_even = read.value("quorate.balancer.leader.in.evenly");
+    PlanSettings {
+        disk_max: read.value("disk.capacity.threshold"),
+        cpu_max: read.value("cpu.capacity.threshold"),
+        network_max: read.value("network.inbound.capacity.threshold"),
+        band: read.value::<f64>("disk.balance.threshold") - 1.0,
+        replicas_max: read.value("max.replicas.per.broker"),
+        leader_in: if is_even { LeaderInRule::Evenly } else { LeaderInRule::ByCapacity },
+        ..PlanSettings::default()
+    }
 }
 
-fn comparisons(properties: &Tracked, problems: &mut Vec<String>) -> Option<ComparisonSettings> {
-    let (mut interval_ms, mut bytes_per_second) = (0, COMPARED_BYTES_PER_SECOND);
-    let key = "quorate.balancer.verify.interval.ms";
-    read(properties, key, |it| *it >= 10_000, &mut interval_ms, problems);
-    let key = "quorate.balancer.verify.throttle";
-    read(properties, key, |it| *it > 0, &mut bytes_per_second, problems);
-    let interval = Duration::from_millis(interval_ms);
-    (interval_ms > 0).then_some(ComparisonSettings { interval, bytes_per_second })
+fn operations(read: &mut Reader<'_>) -> OperationSettings {
+    OperationSettings {
+        limits: MoveLimits {
+            moves_per_broker: read.optional("num.concurrent.partition.movements.per.broker"),
+            disk_moves_per_broker: read.optional("num.concurrent.intra.broker.partition.movements"),
+            leader_moves: read.optional("num.concurrent.leader.movements"),
+            throttle_bytes_per_second: read.optional("default.replication.throttle"),
+        },
+        send_limit: read.millis("quorate.balancer.send.limit.ms"),
+        take_over_after: read.millis("quorate.balancer.take.over.ms"),
+        dead_broker_after: read.millis("quorate.balancer.dead.broker.ms"),
+        ..OperationSettings::default()
+    }
+}
+
+fn comparisons(read: &mut Reader<'_>) -> Option<ComparisonSettings> {
+    let interval = read.optional("quorate.balancer.verify.interval.ms").map(Duration::from_millis);
+    let bytes_per_second = read.value("quorate.balancer.verify.throttle");
+    Some(ComparisonSettings { interval: interval?, bytes_per_second })
 }
 
 /// The rules that define a problem, with Cruise Control's names.
-fn detection(properties: &Tracked, plans: &PlanSettings, problems: &mut Vec<String>) -> Rules {
-    let mut rules = Rules::default();
-    let mut goals = std::mem::take(&mut rules.plans.goals);
-    if let Some(Property { value, .. }) = properties.get("anomaly.detection.goals") {
-        // Goals that the balancer does not have are ignored.
-        let names = value.split(',').filter_map(|it| it.trim().rsplit('.').next());
-        let known: Vec<Goal> = names.filter_map(Goal::named).collect();
-        goals = if known.is_empty() { goals } else { known };
+fn detection(read: &mut Reader<'_>, plans: &PlanSettings) -> Rules {
+    let goals = read.goals("anomaly.detection.goals").filter(|it| !it.is_empty());
+    let goals = goals.unwrap_or_else(|| Rules::default().plans.goals);
+    Rules {
+        plans: PlanSettings { goals, ..plans.clone() },
+        replication: read.optional("self.healing.target.topic.replication.factor"),
     }
-    rules.plans = PlanSettings { goals, ..plans.clone() };
-    let mut factor = 0;
-    let key = "self.healing.target.topic.replication.factor";
-    read(properties, key, |it| *it > 0, &mut factor, problems);
-    rules.replication = Some(factor).filter(|it| *it > 0);
-    rules
 }
 
 /// `self.healing.enabled` for all kinds, `self.healing.KIND.enabled` for one kind, and
 /// `KIND.self.healing.threshold.ms`.
-fn healing(properties: &Tracked, problems: &mut Vec<String>) -> Healing {
-    let mut for_all = false;
-    read(properties, "self.healing.enabled", |_| true, &mut for_all, problems);
+fn healing(read: &mut Reader<'_>) -> Healing {
+    let for_all: bool = read.value("self.healing.enabled");
     let mut healing = Healing::default();
     for kind in Kind::ALL {
         let name = kind.name().replace('_', ".");
-        let mut is_enabled = for_all || kind.is_repaired_by_default();
-        let key = format!("self.healing.{name}.enabled");
-        read(properties, &key, |_| true, &mut is_enabled, problems);
-        let mut delay_ms = u64::try_from(kind.default_delay().as_millis()).unwrap_or(u64::MAX);
-        let key = format!("{name}.self.healing.threshold.ms");
-        read(properties, &key, |_| true, &mut delay_ms, problems);
-        if is_enabled {
-            healing.delays.insert(kind, Duration::from_millis(delay_ms));
+        let is_enabled = read.optional(&format!("self.healing.{name}.enabled"));
+        let delay_ms = read.optional(&format!("{name}.self.healing.threshold.ms"));
+        if is_enabled.unwrap_or(for_all || kind.is_repaired_by_default()) {
+            healing
+                .delays
+                .insert(kind, delay_ms.map_or(kind.default_delay(), Duration::from_millis));
         }
     }
     healing
-}
-
-/// Replaces `value` if the setting exists and is valid.
-fn read<T: FromStr>(
-    properties: &Tracked,
-    key: &str,
-    is_valid: impl Fn(&T) -> bool,
-    value: &mut T,
-    problems: &mut Vec<String>,
-) {
-    let Some(Property { value: text, source, .. }) = properties.get(key) else { return };
-    match text.trim().parse().ok().filter(is_valid) {
-        Some(given) => *value = given,
-        None => problems.push(format!("{source}: {key}={text}: not a value that fits here")),
-    }
 }
 
 #[cfg(test)]
@@ -381,6 +315,32 @@ mod tests {
         assert_eq!((read.plans.disk_max, read.plans.replicas_max), (0.6, 500));
         assert!((read.plans.band - 0.2).abs() < 1e-9);
         assert_eq!(read.plans.leader_in, LeaderInRule::Evenly);
+    }
+
+    /// The pure crates have defaults too, for plans without a file.
+    #[test]
+    fn table_has_defaults_of_pure_crates() {
+        let read = Settings::new(Vec::new(), Options::default());
+        let band = PlanSettings::default().band;
+        assert!((read.plans.band - band).abs() < 1e-9);
+        let from_table = (PlanSettings { band, ..read.plans }, read.operations);
+        let own = (PlanSettings::default(), OperationSettings::default());
+        assert_eq!(format!("{from_table:?}"), format!("{own:?}"));
+    }
+
+    #[test]
+    fn every_row_of_the_table_is_read() {
+        let asked = RefCell::new(BTreeSet::from(["bootstrap.servers", "capacity.config.file"]));
+        let get = |key: &str| {
+            let row = quorate_config::table::find_for_balancer(key)?;
+            asked.borrow_mut().insert(row.name);
+            // Some settings are only read if a feature is on.
+            (row.default == Some("false")).then(|| "true".to_owned())
+        };
+        let read = &mut Reader { get: &get, problems: &mut Vec::new() };
+        Settings::with_values(Vec::new(), Options::default(), read);
+        let all = quorate_config::table::read_by_balancers().map(|it| it.name);
+        assert_eq!(asked.take(), all.collect());
     }
 
     /// `quorate.balancer.enable`: the balancer logs in to the brokers like the controller does to other controllers.

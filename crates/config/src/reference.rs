@@ -1,7 +1,7 @@
 //! Generates the documentation page of all settings.
 
 use super::setting::Allowed;
-use super::table::CHAPTERS;
+use super::table::{BALANCER, CHAPTERS};
 use std::fmt::Write;
 
 /// The whole page `docs/reference/configuration.md`.
@@ -10,9 +10,10 @@ pub fn markdown() -> String {
         "# Configuration\n\nA Quorate controller reads Kafka's `server.properties`. This page is generated from the \
          table that the\nprogram uses; do not edit it by hand. Kafka's other settings are accepted and have no effect \
          on a controller.\nUnknown names are logged once at the start. An invalid value stops the start with exit code \
-         2. The message\ncontains its place in the file and the allowed values.\n",
+         2. The message\ncontains its place in the file and the allowed values.\n\nThe last chapters are for the file of the \
+         [balancer](../guide/balance.md).\n",
     );
-    for chapter in CHAPTERS {
+    for chapter in CHAPTERS.iter().chain(BALANCER) {
         let title = chapter.title;
         let _ = write!(
             page,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::str::FromStr;
 
 /// The type of a value, with the numbers that DescribeConfigs uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,13 +77,13 @@ pub struct Setting {
     pub limit: Limit,
     /// The default value, written as in a file, if there is one.
     pub default: Option<&'static str>,
-    /// Whether a controller needs it to start.
+    /// Whether a controller or the balancer needs it to start.
     pub is_required: bool,
     /// Whether IncrementalAlterConfigs can change it while the node runs.
     pub is_dynamic: bool,
     /// Whether DescribeConfigs lists it.
     pub listing: Listing,
-    /// How a Quorate controller uses it. `None`: only Kafka's brokers read it.
+    /// How Quorate uses it. `None`: only Kafka's brokers read it.
     pub doc: Option<&'static str>,
     /// Node settings that provide a topic's value if it has none, first one first, each with the factor from its unit
     /// to this one's.
@@ -258,6 +259,17 @@ impl Setting {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The value as `T`: the given one, or else the default, if there is one. The error says what is allowed.
+    pub fn parse<T: FromStr>(&self, given: Option<&str>) -> Result<Option<T>, String> {
+        let Some(text) = given.or(self.default) else { return Ok(None) };
+        let parsed = match self.config_type {
+            ConfigType::Boolean => text.to_lowercase().parse(),
+            _ => text.parse(),
+        };
+        let parsed = parsed.ok().filter(|_| self.check(text).is_ok());
+        parsed.map(Some).ok_or_else(|| format!("expected {}, got {text}", Allowed(self)))
     }
 
     fn check_text(&self, value: &str) -> Result<(), String> {

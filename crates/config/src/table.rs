@@ -1,5 +1,6 @@
 //! The only table of settings. The parser, the defaults, DescribeConfigs, messages and the reference page use it.
 
+mod balancer;
 mod brokers;
 mod controllers;
 mod resources;
@@ -9,6 +10,7 @@ use brokers::BROKERS;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+pub use balancer::BALANCER;
 pub use controllers::{CHAPTERS, Chapter};
 pub use resources::{CLIENT_METRICS, GROUP, TOPIC};
 
@@ -16,7 +18,7 @@ pub use resources::{CLIENT_METRICS, GROUP, TOPIC};
 const RETIRED: &str = include_str!("table/retired.txt");
 
 /// Prefixes of settings that belong to plug-ins, or to a single listener.
-const FAMILIES: [&str; 17] = [
+const FAMILIES: [&str; 12] = [
     "listener.name.",
     "config.providers.",
     "rlmm.config.",
@@ -30,11 +32,6 @@ const FAMILIES: [&str; 17] = [
     "webserver.",
     "self.healing.",
     "anomaly.detection.",
-    "capacity.config.file",
-    "disk.",
-    "cpu.capacity.threshold",
-    "num.concurrent.",
-    "max.replicas.per.broker",
 ];
 
 static NODES: LazyLock<BTreeMap<&str, &Setting>> =
@@ -53,6 +50,26 @@ pub fn nodes() -> impl Iterator<Item = &'static Setting> {
 /// The node setting with this name.
 pub fn find(name: &str) -> Option<&'static Setting> {
     NODES.get(name).copied()
+}
+
+/// The settings that the balancer reads, in the order of the reference page.
+pub fn read_by_balancers() -> impl Iterator<Item = &'static Setting> {
+    BALANCER.iter().flat_map(|chapter| chapter.settings)
+}
+
+/// The balancer's setting with this name. `KIND` in a row stands for any text.
+pub fn find_for_balancer(name: &str) -> Option<&'static Setting> {
+    let is_of_kind = |(before, after): (&str, &str)| {
+        name.strip_prefix(before).is_some_and(|rest| rest.ends_with(after))
+    };
+    read_by_balancers()
+        .find(|it| it.name == name || it.name.split_once("KIND").is_some_and(is_of_kind))
+}
+
+/// The setting of a node or of the balancer, for a name that the program itself reads or writes. Panics if the table lacks it.
+pub fn row(name: &str) -> &'static Setting {
+    let found = find(name).or_else(|| find_for_balancer(name));
+    found.unwrap_or_else(|| panic!("{name} is not in the table of settings"))
 }
 
 /// The node setting with this name, if Kafka defines it too.
@@ -92,7 +109,10 @@ pub fn is_read_by_controllers(name: &str) -> bool {
 pub fn is_ignored(name: &str) -> bool {
     match find(name) {
         Some(setting) => setting.doc.is_none(),
-        None => is_retired(name) || FAMILIES.iter().any(|family| name.starts_with(family)),
+        None => {
+            let has_family = FAMILIES.iter().any(|family| name.starts_with(family));
+            is_retired(name) || has_family || find_for_balancer(name).is_some()
+        }
     }
 }
 
@@ -151,7 +171,7 @@ mod tests {
 
     #[test]
     fn every_default_is_an_allowed_value() {
-        for setting in nodes() {
+        for setting in nodes().chain(read_by_balancers()) {
             if let Some(default) = setting.default {
                 assert_eq!(setting.check(default), Ok(()), "{}", setting.name);
             }
@@ -160,7 +180,7 @@ mod tests {
 
     #[test]
     fn only_broker_settings_have_no_doc() {
-        assert!(read_by_controllers().all(|it| it.doc.is_some()));
+        assert!(read_by_controllers().chain(read_by_balancers()).all(|it| it.doc.is_some()));
         assert!(BROKERS.iter().all(|it| it.doc.is_none()));
     }
 

@@ -2,7 +2,7 @@
 
 use super::properties::{Properties, Property};
 use super::setting::{Allowed, Setting};
-use super::table;
+use super::table::{self, row};
 use std::fmt;
 use std::time::Duration;
 
@@ -143,8 +143,4 @@ impl<'a> Values<'a> {
     pub fn millis(&mut self, name: &str) -> Duration {
         Duration::from_millis(self.number::<u64>(name))
     }
-}
-
-fn row(name: &str) -> &'static Setting {
-    table::find(name).unwrap_or_else(|| panic!("{name} is not in the table of settings"))
 }

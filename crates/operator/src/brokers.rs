@@ -118,7 +118,7 @@ pub fn cordon(addresses: &Addresses, broker: NodeId, is_cordoned: bool) -> Resul
     let missing = || ClientError::Unexpected(format!("broker {broker} has no address"));
     let mut admin = connect(addresses.get(&broker).ok_or_else(missing)?)?;
     let config = incremental_alter_configs_request::AlterableConfig {
-        name: CORDONED_DIRECTORIES.into(),
+        name: quorate_config::table::row(CORDONED_DIRECTORIES).name.into(),
         // 0 sets the value, 1 deletes it.
         config_operation: i8::from(!is_cordoned),
         value: is_cordoned.then(|| "*".into()),

@@ -2,6 +2,7 @@
 
 use crate::objects::{CLUSTER, COMPONENT, REPLICATION, REST_API, has_role};
 use quorate_base::{NodeId, Prng, Uuid};
+use quorate_config::table::row;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -193,10 +194,12 @@ impl ClusterSpec<'_> {
     fn balancer(&self) -> [Value; 2] {
         let name = format!("{}-cruise-control", self.name);
         let brokers = self.addresses("broker", REPLICATION_PORT);
-        let text = format!(
-            "bootstrap.servers={}\nwebserver.http.address=0.0.0.0\nwebserver.http.port={BALANCER_PORT}\n",
-            brokers.join(",")
-        );
+        let settings = [
+            ("bootstrap.servers", brokers.join(",")),
+            ("webserver.http.address", "0.0.0.0".to_owned()),
+            ("webserver.http.port", BALANCER_PORT.to_string()),
+        ];
+        let text = settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
         let file = format!("{CONFIGURATION}/balancer.properties");
         let container = json!({
             "name": "cruise-control",
@@ -333,7 +336,7 @@ impl ClusterSpec<'_> {
             listeners.push(("REPLICATION".to_owned(), REPLICATION_PORT));
             let clients = self.listeners();
             listeners.extend(clients.map(|it| (it.name.to_uppercase(), it.port)));
-            all.insert("inter.broker.listener.name".to_owned(), "REPLICATION".to_owned());
+            all.insert(row("inter.broker.listener.name").name.to_owned(), "REPLICATION".to_owned());
         }
         let at = |host: &str| {
             let texts = listeners.iter().map(|(name, port)| format!("{name}://{host}:{port}"));
@@ -359,7 +362,7 @@ impl ClusterSpec<'_> {
             ("listener.security.protocol.map", protocols.join(",")),
             ("log.dirs", directories.join(",")),
         ];
-        all.extend(own.map(|(key, value)| (key.to_owned(), value)));
+        all.extend(own.map(|(key, value)| (row(key).name.to_owned(), value)));
         all.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 }

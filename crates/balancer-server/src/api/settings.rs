@@ -1,5 +1,6 @@
 //! The settings of the REST API, with the names from Cruise Control.
 
+use crate::settings_reader::Reader;
 use quorate_balancer::Goal;
 use quorate_config::connection::{Lookup, TlsSettings, Unusable};
 use std::path::PathBuf;
@@ -50,23 +51,9 @@ pub struct CorsSettings {
     pub headers: String,
 }
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-
 impl Default for ApiSettings {
     fn default() -> ApiSettings {
-        ApiSettings {
-            host: "127.0.0.1".into(),
-            port: 9090,
-            prefix: "/kafkacruisecontrol/".into(),
-            tls: None,
-            accounts_file: None,
-            reviews: None,
-            cors: None,
-            metrics: None,
-            hard_goals: Goal::DEFAULT.into_iter().filter(|it| it.is_hard()).collect(),
-            // Strimzi's topic operator has a timeout of 60 s. Its cluster operator has none.
-            wait_max: Duration::from_secs(50),
-        }
+        ApiSettings::read(&|_| None, &mut Vec::new())
     }
 }
 
@@ -80,108 +67,62 @@ impl ApiSettings {
 
     /// Reads the settings. Adds errors to `problems`.
     pub fn read(get: Lookup<'_>, problems: &mut Vec<Unusable>) -> ApiSettings {
-        let text = |key: &str| get(key).filter(|value| !value.is_empty());
-        // A typing error must not switch a protection off.
-        let [has_tls, has_accounts, has_reviews, has_cors] = [
-            "webserver.ssl.enable",
-            "webserver.security.enable",
-            "two.step.verification.enabled",
-            "webserver.http.cors.enabled",
-        ]
-        .map(|key| {
-            let value = text(key).map_or(Ok(false), |it| it.to_lowercase().parse());
-            value.unwrap_or_else(|_| {
-                problems.push(Unusable::new(key, "expected true or false"));
-                false
-            })
-        });
-        let mut settings = ApiSettings::default();
-        if let Some(host) = text("webserver.http.address") {
-            settings.host = host;
+        let read = &mut Reader { get: &|key| get(key).filter(|it| !it.is_empty()), problems };
+        let prefix: String = read.value("webserver.api.urlprefix");
+        let prefix = prefix.trim_end_matches('*').trim_matches('/');
+        let hard_goals = Goal::DEFAULT.into_iter().filter(|it| it.is_hard());
+        ApiSettings {
+            host: read.value("webserver.http.address"),
+            port: read.value("webserver.http.port"),
+            prefix: if prefix.is_empty() { "/".into() } else { format!("/{prefix}/") },
+            tls: read.value::<bool>("webserver.ssl.enable").then(|| tls(get, read.problems)),
+            accounts_file: accounts_file(read),
+            reviews: read.value::<bool>("two.step.verification.enabled").then(|| ReviewSettings {
+                retention: read.millis("two.step.purgatory.retention.time.ms"),
+                requests_max: read.value("two.step.purgatory.max.requests"),
+            }),
+            cors: read.value::<bool>("webserver.http.cors.enabled").then(|| CorsSettings {
+                origin: read.value("webserver.http.cors.origin"),
+                methods: read.value("webserver.http.cors.allowmethods"),
+                headers: read.value("webserver.http.cors.exposeheaders"),
+            }),
+            metrics: metrics(read),
+            hard_goals: read.goals("hard.goals").unwrap_or_else(|| hard_goals.collect()),
+            wait_max: read.millis("webserver.request.maxBlockTimeMs"),
         }
-        if let Some(port) = number(get, "webserver.http.port", problems) {
-            settings.port = port;
-        }
-        if let Some(listener) = text("quorate.http.listener") {
-            let parsed = listener.rsplit_once(':').and_then(|(host, port)| {
-                let host = host.trim_start_matches('[').trim_end_matches(']');
-                Some((host.to_owned(), port.parse().ok()?))
-            });
-            if parsed.is_none() {
-                let why = format!("expected HOST:PORT, got {listener}");
-                problems.push(Unusable::new("quorate.http.listener", &why));
-            }
-            settings.metrics = parsed;
-        }
-        if let Some(ms) = number(get, "webserver.request.maxBlockTimeMs", problems) {
-            settings.wait_max = Duration::from_millis(ms);
-        }
-        if let Some(goals) = text("hard.goals") {
-            // Ignores goals that the balancer does not have, because requests cannot list them either.
-            let names = goals.split(',').filter_map(|it| it.trim().rsplit('.').next());
-            settings.hard_goals = names.filter_map(Goal::named).collect();
-        }
-        if let Some(prefix) = text("webserver.api.urlprefix") {
-            settings.prefix = format!("/{}/", prefix.trim_end_matches('*').trim_matches('/'));
-            if settings.prefix == "//" {
-                settings.prefix = "/".into();
-            }
-        }
-        if has_tls {
-            let of_server = |key: &str| get(&format!("webserver.{key}"));
-            let before = problems.len();
-            let tls = TlsSettings::read(&of_server, problems);
-            if tls.keys.is_none() && problems.len() == before {
-                problems.push(Unusable::new(
-                    "ssl.keystore.location",
-                    "missing: TLS needs a certificate",
-                ));
-            }
-            for problem in &mut problems[before..] {
-                problem.key = format!("webserver.{}", problem.key);
-            }
-            settings.tls = Some(tls);
-        }
-        if has_accounts {
-            let key = "webserver.auth.credentials.file";
-            settings.accounts_file = text(key).map(PathBuf::from);
-            if settings.accounts_file.is_none() {
-                let why = "missing: webserver.security.enable needs a file with users, passwords and roles";
-                problems.push(Unusable::new(key, why));
-            }
-        }
-        if has_reviews {
-            let retention = number(get, "two.step.purgatory.retention.time.ms", problems);
-            let requests_max = number(get, "two.step.purgatory.max.requests", problems);
-            settings.reviews = Some(ReviewSettings {
-                retention: retention.map_or(14 * DAY, Duration::from_millis),
-                requests_max: requests_max.unwrap_or(25),
-            });
-        }
-        if has_cors {
-            let or = |key: &str, default: &str| text(key).unwrap_or_else(|| default.to_owned());
-            settings.cors = Some(CorsSettings {
-                origin: or("webserver.http.cors.origin", "*"),
-                methods: or("webserver.http.cors.allowmethods", "OPTIONS,GET,POST"),
-                headers: or("webserver.http.cors.exposeheaders", "User-Task-ID"),
-            });
-        }
-        settings
     }
 }
 
-fn number<T: std::str::FromStr>(
-    get: Lookup<'_>,
-    key: &str,
-    problems: &mut Vec<Unusable>,
-) -> Option<T> {
-    let value = get(key).filter(|value| !value.is_empty())?;
-    let parsed = value.trim().parse().ok();
+fn tls(get: Lookup<'_>, problems: &mut Vec<Unusable>) -> TlsSettings {
+    let mut found = Vec::new();
+    let tls = TlsSettings::read(&|key| get(&format!("webserver.{key}")), &mut found);
+    if tls.keys.is_none() && found.is_empty() {
+        found.push(Unusable::new("ssl.keystore.location", "missing: TLS needs a certificate"));
+    }
+    problems
+        .extend(found.iter().map(|it| Unusable::new(&format!("webserver.{}", it.key), &it.why)));
+    tls
+}
+
+fn accounts_file(read: &mut Reader<'_>) -> Option<PathBuf> {
+    let key = "webserver.auth.credentials.file";
+    let file = read.value::<bool>("webserver.security.enable").then(|| read.optional(key))?;
+    if file.is_none() {
+        let why = "missing: webserver.security.enable needs a file with users, passwords and roles";
+        read.problems.push(Unusable::new(key, why));
+    }
+    file
+}
+
+fn metrics(read: &mut Reader<'_>) -> Option<(String, u16)> {
+    let key = "quorate.http.listener";
+    let listener: String = read.optional(key)?;
+    let parsed = listener.rsplit_once(':').and_then(|(host, port)| {
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        Some((host.to_owned(), port.parse().ok()?))
+    });
     if parsed.is_none() {
-        problems.push(Unusable::new(
-            key,
-            &format!("expected a number that is not too large, got {value}"),
-        ));
+        read.problems.push(Unusable::new(key, &format!("expected HOST:PORT, got {listener}")));
     }
     parsed
 }
