@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("server", &["node-io", "client", "ops", "allocator"]),
     ("inspect", &["metadata", "storage", "client"]),
     ("shadow", &["controller", "storage", "client"]),
-    ("operations", &["balancer"]),
+    ("operations", &["balancer", "placement"]),
     ("reconciler", &["base"]),
     ("balancer-server", &["operations", "verify-io"]),
     ("operator", &["reconciler", "client"]),

@@ -12,6 +12,7 @@ use crate::settings::Settings;
 use crate::task::TaskId;
 use quorate_balancer::Request;
 use quorate_base::NodeId;
+use quorate_placement::Broker;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -170,14 +171,14 @@ impl<'a> View<'a> {
         let rack = |id: &NodeId| self.cluster.brokers.get(id).map(|it| it.rack.as_str());
         let mut chosen: Vec<NodeId> = replicas.iter().copied().filter(stays).collect();
         while chosen.len() < replicas.len() {
-            let racks: BTreeSet<_> = chosen.iter().map(rack).collect();
+            let racks = chosen.iter().filter_map(rack).collect();
             let free =
-                |id: &NodeId| self.is_alive(*id) && !banned.contains(id) && !chosen.contains(id);
-            let candidates: Vec<NodeId> =
-                self.cluster.brokers.keys().copied().filter(free).collect();
-            let first = partition.partition as usize % candidates.len().max(1);
-            let rotated = candidates.iter().cycle().skip(first).take(candidates.len());
-            chosen.push(*rotated.min_by_key(|id| racks.contains(&rack(id)))?);
+                |id: &&NodeId| self.is_alive(**id) && !banned.contains(id) && !chosen.contains(id);
+            let broker = |id: &NodeId| Broker { id: *id, rack: rack(id), is_fenced: false };
+            let candidates: Vec<_> = self.cluster.brokers.keys().filter(free).map(broker).collect();
+            let first = candidates.get(partition.partition as usize % candidates.len().max(1))?.id;
+            let turn = |id| usize::from(id < first);
+            chosen.push(quorate_placement::replace(candidates.iter(), &racks, turn)?);
         }
         Some(chosen)
     }
