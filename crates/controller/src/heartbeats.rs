@@ -222,15 +222,11 @@ impl Heartbeats {
         }
     }
 
-    /// The offset that every active broker (neither fenced nor shutting down) has replayed;
-    /// `Offset::MAX` if there is none.
-    pub fn lowest_active_offset(&self) -> Offset {
-        self.states
-            .values()
-            .filter(|it| !it.fenced && it.controlled_shutdown_offset.is_none())
-            .map(|it| it.metadata_offset.unwrap_or(-1))
-            .min()
-            .unwrap_or(Offset::MAX)
+    /// Whether every active broker (neither fenced nor shutting down) has replayed this offset.
+    pub fn have_active_replayed(&self, offset: Offset) -> bool {
+        let states = self.states.values();
+        let mut active = states.filter(|it| !it.fenced && it.controlled_shutdown_offset.is_none());
+        active.all(|it| it.metadata_offset >= Some(offset))
     }
 
     /// Whether this broker counts as fenced. One without any heartbeat does.
@@ -298,20 +294,20 @@ mod tests {
     }
 
     #[test]
-    fn lowest_active_offset_ignores_inactive_brokers() {
+    fn replayed_offset_ignores_inactive_brokers() {
         let mut beats = three();
-        assert_eq!(beats.lowest_active_offset(), -1);
+        assert!(!beats.have_active_replayed(0));
         beats.touch(NodeId(2), false, 20);
         beats.touch(NodeId(3), false, 15);
-        assert_eq!(beats.lowest_active_offset(), 15);
+        assert!(beats.have_active_replayed(15) && !beats.have_active_replayed(16));
         beats.begin_controlled_shutdown(NodeId(3), 30);
         beats.begin_controlled_shutdown(NodeId(3), 40);
         assert_eq!(beats.controlled_shutdown_offset(NodeId(3)), Some(30), "the first one counts");
-        assert_eq!(beats.lowest_active_offset(), 20);
+        assert!(beats.have_active_replayed(20) && !beats.have_active_replayed(21));
         beats.touch(NodeId(3), true, 50);
         assert_eq!(beats.controlled_shutdown_offset(NodeId(3)), None);
         beats.fence(NodeId(2));
-        assert_eq!(beats.lowest_active_offset(), Offset::MAX);
+        assert!(beats.have_active_replayed(Offset::MAX));
         beats.begin_controlled_shutdown(NodeId(1), 9);
         assert!(!beats.is_shutting_down(NodeId(1)), "a fenced broker leads nothing");
     }

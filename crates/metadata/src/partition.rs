@@ -83,7 +83,9 @@ enum Stored {
 /// Unused entries are zero, so that the derived equality works.
 #[derive(Clone, PartialEq, Eq)]
 struct Compact {
+    /// With `has_leader`, an `Option` that needs three bytes less.
     leader: NodeId,
+    has_leader: bool,
     leader_epoch: i32,
     partition_epoch: i32,
     replicas: [NodeId; INLINE],
@@ -105,7 +107,6 @@ impl Ends {
     }
 }
 
-const NO_LEADER: NodeId = NodeId(-1);
 const _: () = assert!(size_of::<Stored>() == 88, "two million of these must fit the memory goal");
 
 impl Partition {
@@ -191,7 +192,7 @@ impl Partition {
     /// The leader, if there is one.
     pub fn leader(&self) -> Option<NodeId> {
         match &self.0 {
-            Stored::Compact(it) => (it.leader != NO_LEADER).then_some(it.leader),
+            Stored::Compact(it) => it.has_leader.then_some(it.leader),
             Stored::Full(it) => it.leader,
         }
     }
@@ -401,7 +402,8 @@ impl Compact {
         let Some((members, member_ends)) = members else { return Ok(None) };
         let mut after = Compact { members, member_ends, ..self.clone() };
         if change.leader != LEADER_UNCHANGED {
-            after.leader = leader(change.leader)?.unwrap_or(NO_LEADER);
+            let leader = leader(change.leader)?;
+            (after.leader, after.has_leader) = (leader.unwrap_or(NodeId(0)), leader.is_some());
             after.leader_epoch = next(self.leader_epoch, "leaderEpoch")?;
         }
         if change.leader_recovery_state != RECOVERY_UNCHANGED {
@@ -427,8 +429,10 @@ impl Compact {
         let Some((members, member_ends)) = members.filter(|_| is_usual) else { return Ok(None) };
         let mut directories = [Uuid::ZERO; INLINE];
         directories[..count].copy_from_slice(&record.directories);
+        let leader = leader(record.leader)?;
         Ok(Some(Compact {
-            leader: leader(record.leader)?.unwrap_or(NO_LEADER),
+            leader: leader.unwrap_or(NodeId(0)),
+            has_leader: leader.is_some(),
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
             replicas: ids(record.replicas.iter().copied().map(NodeId)),
@@ -453,7 +457,8 @@ impl Compact {
         let mut directories = [Uuid::ZERO; INLINE];
         directories[..state.directories.len()].copy_from_slice(&state.directories);
         Some(Compact {
-            leader: state.leader.unwrap_or(NO_LEADER),
+            leader: state.leader.unwrap_or(NodeId(0)),
+            has_leader: state.leader.is_some(),
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
             replicas: ids(state.replicas.iter().copied()),

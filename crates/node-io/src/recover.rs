@@ -7,7 +7,7 @@ use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::{Batch, Record, batches};
 use quorate_protocol::control::{ControlRecord, Voter, control_records};
 use quorate_raft::{BatchId, LogSummary, VoterSet};
-use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader, NodeDir, Snapshots, StorageError};
+use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader, NodeDir, StorageError};
 
 /// The size of one read from the log.
 const READ_BYTES: usize = 4 * 1024 * 1024;
@@ -20,11 +20,14 @@ pub fn recover(dir: &NodeDir) -> Result<quorate_node::Recovered, StorageError> {
     let mut found = Found::default();
     let mut recovered = quorate_node::Recovered::nothing();
     if ids.contains(&BOOTSTRAP_SNAPSHOT_ID) {
-        found.note_header(&dir.snapshots, BOOTSTRAP_SNAPSHOT_ID, -1)?;
+        let reader = dir.snapshots.open(BOOTSTRAP_SNAPSHOT_ID)?;
+        let version = reader.kraft_version().and_then(|version| u16::try_from(version).ok());
+        found.note(None, version, reader.voters());
     }
     if let Some(id) = newest {
         let loaded = load_snapshot(&dir.snapshots, id)?;
-        found.note(id.offset - 1, Some(loaded.kraft_version), loaded.voters.as_deref());
+        let last = (id.offset > 0).then(|| id.offset - 1);
+        found.note(last, Some(loaded.kraft_version), loaded.voters.as_deref());
         recovered.image = loaded.image;
         recovered.image_id = id;
         recovered.image_timestamp_ms = loaded.last_contained_log_timestamp_ms;
@@ -49,8 +52,8 @@ pub fn recover(dir: &NodeDir) -> Result<quorate_node::Recovered, StorageError> {
 /// Raft's records in the log, by offset.
 #[derive(Default)]
 struct Found {
-    voters: Vec<(Offset, VoterSet)>,
-    kraft_versions: Vec<(Offset, u16)>,
+    voters: Vec<(Option<Offset>, VoterSet)>,
+    kraft_versions: Vec<(Option<Offset>, u16)>,
     leader_voters: Vec<(Offset, Vec<NodeId>)>,
     /// All records below are known to be committed.
     committed: Offset,
@@ -60,19 +63,7 @@ struct Found {
 }
 
 impl Found {
-    fn note_header(
-        &mut self,
-        snapshots: &Snapshots,
-        id: OffsetAndEpoch,
-        offset: Offset,
-    ) -> Result<(), StorageError> {
-        let reader = snapshots.open(id)?;
-        let version = reader.kraft_version().and_then(|version| u16::try_from(version).ok());
-        self.note(offset, version, reader.voters());
-        Ok(())
-    }
-
-    fn note(&mut self, offset: Offset, version: Option<u16>, voters: Option<&[Voter]>) {
+    fn note(&mut self, offset: Option<Offset>, version: Option<u16>, voters: Option<&[Voter]>) {
         if let Some(voters) = voters {
             self.voters.push((offset, voter_set(voters)));
         }
@@ -132,9 +123,9 @@ impl Found {
                     self.leader_voters.dedup_by(|next, last| next.1 == last.1);
                 }
                 _ if in_header => {}
-                ControlRecord::Voters(voters) => self.note(offset, None, Some(&voters)),
+                ControlRecord::Voters(voters) => self.note(Some(offset), None, Some(&voters)),
                 ControlRecord::KRaftVersion(version) => {
-                    self.note(offset, u16::try_from(version).ok(), None);
+                    self.note(Some(offset), u16::try_from(version).ok(), None);
                 }
                 _ => {}
             }

@@ -98,10 +98,10 @@ pub struct RecoveredState {
     /// ends after the log (asserted): the log must be reset to such a snapshot first.
     pub snapshots: Vec<OffsetAndEpoch>,
     /// Voter sets by the offset of their control record, or of the last record in the snapshot whose header held them;
-    /// -1 for the bootstrap checkpoint (0, 0).
-    pub voters: Vec<(Offset, VoterSet)>,
+    /// `None` for the bootstrap checkpoint (0, 0).
+    pub voters: Vec<(Option<Offset>, VoterSet)>,
     /// kraft.version levels, by the same offsets.
-    pub kraft_versions: Vec<(Offset, u16)>,
+    pub kraft_versions: Vec<(Option<Offset>, u16)>,
     /// The voters named by LeaderChange records, by offset, ascending. A record that repeats the previous voters may be
     /// left out.
     pub leader_voters: Vec<(Offset, Vec<NodeId>)>,

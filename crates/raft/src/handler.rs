@@ -15,6 +15,7 @@ use crate::peers::{Outstanding, Peers, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::{Election, Follower, Resigned, RoleState, Unattached};
 use crate::same_quorum::KnownVoters;
+use crate::snapshot::SnapshotPause;
 use crate::static_lists::StaticLists;
 use crate::transfer::TransferRequest;
 use crate::voter_set::VoterHistory;
@@ -137,6 +138,7 @@ impl AsFollower<'_> {
         history_mut: history as VoterHistory,
         static_lists_mut: static_lists as StaticLists,
         installing_mut: installing as Option<OffsetAndEpoch>,
+        snapshot_pause_mut: snapshot_pause as Option<SnapshotPause>,
         mark_mut: mark as CommittedMark,
         passes_mut: passes as Passes,
         clock_mut: clock as ClockDifference,

@@ -13,7 +13,6 @@ use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::transfer::LeadershipTransfer;
 use crate::voter_change::VoterChange;
-use crate::voter_set::BOOTSTRAP_OFFSET;
 use crate::{Action, BatchId, LogBatch, Voter, VoterSet};
 use quorate_base::{Epoch, NodeId, Now, Offset, ReplicaKey, Time, Uuid};
 use quorate_protocol::batch::encode_control_batch;
@@ -183,14 +182,14 @@ impl Raft {
     /// leader's own entry is out of date.
     fn voters_to_write_at_epoch_start(&self) -> Vec<ControlRecord> {
         let level = self.history.kraft_version();
-        let (set, offset) = self.history.last();
+        let set = self.history.last();
         if level == 0 {
             return Vec::new();
         }
         let own = self.own_voter();
         // An entry with this id and another directory belongs to another disk.
         let stale = set.contains(own.key) && set.get(own.key.id) != Some(&own);
-        if offset != Some(BOOTSTRAP_OFFSET) && !stale {
+        if !self.history.is_bootstrap() && !stale {
             return Vec::new();
         }
         let set = if stale { set.with(own) } else { set.clone() };
@@ -213,11 +212,11 @@ impl Raft {
     pub(crate) fn apply_control(&mut self, offset: Offset, record: &ControlRecord) {
         match record {
             ControlRecord::KRaftVersion(level) => {
-                self.history.put_kraft_version(offset, u16::try_from(*level).unwrap_or(0));
+                self.history.put_kraft_version(Some(offset), u16::try_from(*level).unwrap_or(0));
             }
             ControlRecord::Voters(voters) => {
                 let set = VoterSet::new(voters.iter().map(Voter::from));
-                self.history.put_voters(offset, set);
+                self.history.put_voters(Some(offset), set);
             }
             ControlRecord::LeaderChange { voters, .. } => {
                 self.static_lists.put(offset, voters.clone());

@@ -245,7 +245,9 @@ impl Raft {
                 self.log.add_snapshot(id);
             }
             Event::ElectionStateSaved { took } => self.election_state_saved(now.time, took),
-            Event::ResponseArriving { rpc } => self.response_is_arriving(now.time, rpc),
+            Event::ResponseArriving { rpc } => {
+                self.as_follower().response_is_arriving(now.time, rpc)
+            }
             Event::SnapshotDeleted { id } => self.log.remove_snapshot(id),
             Event::LogStartMoved { start } => {
                 self.log.move_start(start);
@@ -254,7 +256,7 @@ impl Raft {
             Event::SnapshotInstalled { id, voters, kraft_version } => {
                 self.snapshot_installed(&mut cx, id, voters, kraft_version);
             }
-            Event::SnapshotRejected { id } => self.snapshot_rejected(&mut cx, id),
+            Event::SnapshotRejected { id } => self.as_follower().snapshot_rejected(&mut cx, id),
             Event::PeerDown { node } => self.as_follower().peer_down(&mut cx, node),
             Event::PartitionsCounted { count } => {
                 self.has_topics |= count > 0;
@@ -428,7 +430,7 @@ impl Raft {
 
     /// Whether this very replica (id and directory) is in the voter set.
     pub fn is_voter(&self) -> bool {
-        self.config.is_controller && self.history.last().0.contains(self.config.local_key())
+        self.config.is_controller && self.history.last().contains(self.config.local_key())
     }
 
     /// True while this voter may have lost its disk and therefore does not vote.
@@ -468,7 +470,7 @@ impl Raft {
 
     /// The current voter set, committed or not.
     pub fn voters(&self) -> &VoterSet {
-        self.history.last().0
+        self.history.last()
     }
 
     /// The voter set for a snapshot that ends at `end`.

@@ -2,9 +2,7 @@
 //! longer than the timeouts, the leader would be replaced, and the client would send the same request to the next one.
 
 use crate::RpcId;
-use crate::handler::AsLeader;
-use crate::raft::Raft;
-use crate::role::RoleState;
+use crate::handler::{AsFollower, AsLeader};
 use quorate_base::Time;
 use std::time::Duration;
 
@@ -13,16 +11,16 @@ const LARGE_BATCH_BYTES: usize = 1024 * 1024;
 /// How long the leader waits for each megabyte. Its link is shared by all controllers and brokers.
 const TIME_PER_MEGABYTE: Duration = Duration::from_secs(2);
 
-impl Raft {
+impl AsFollower<'_> {
     /// A peer whose response is arriving is alive.
     pub(crate) fn response_is_arriving(&mut self, now: Time, rpc: RpcId) {
-        let Some(call) = self.peers.note_progress(rpc, now, self.config.request_timeout) else {
+        let (timeout, deadline) = (self.config.request_timeout, now + self.config.fetch_timeout);
+        let Some(call) = self.peers_mut().note_progress(rpc, now, timeout) else {
             return;
         };
-        if let RoleState::Follower(state) = &mut self.role
-            && call.to.node == Some(state.leader)
-        {
-            state.fetch_deadline = state.fetch_deadline.max(now + self.config.fetch_timeout);
+        let sender = call.to.node;
+        if let Some(state) = self.state_mut().filter(|it| sender == Some(it.leader)) {
+            state.fetch_deadline = state.fetch_deadline.max(deadline);
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::pass::Pass;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::responses::{TOPIC, respond};
-use crate::role::{Download, RoleState};
+use crate::role::Download;
 use crate::voter_set::known_directory;
 use crate::{Action, PeerRequest, PeerResponse, RequestId, RpcFailure, SnapshotRead, VoterSet};
 use quorate_base::{NodeId, OffsetAndEpoch, ReplicaKey, Time};
@@ -214,6 +214,43 @@ impl AsFollower<'_> {
             cx.push(Action::InstallSnapshot { id });
         }
     }
+
+    /// The downloaded snapshot has replaced the log on disk.
+    fn continue_from_snapshot(
+        &mut self,
+        id: OffsetAndEpoch,
+        voters: Option<VoterSet>,
+        kraft_version: u16,
+    ) {
+        *self.installing_mut() = None;
+        *self.snapshot_pause_mut() = None;
+        self.log_mut().reset_to(id);
+        self.history_mut().reset(id.offset, voters, kraft_version);
+        self.static_lists_mut().reset();
+        let epoch = self.epoch;
+        let Some(state) = self.state_mut() else { return };
+        if state.download.take().is_some() {
+            // This log now is the leader's snapshot.
+            state.leader_log = LeaderLog::Same;
+            state.snapshot_offered = false;
+            *self.compared_mut() = Some((state.leader, epoch));
+        } else if let LeaderLog::AgreesUntil(until) = &mut state.leader_log {
+            // The snapshot came from an earlier leader.
+            *until = id.offset;
+        }
+    }
+
+    /// The snapshot was damaged or could not be stored. Each pause is twice as long as the last one: on a full disk,
+    /// each attempt transfers a whole snapshot from the leader.
+    pub(crate) fn snapshot_rejected(&mut self, cx: &mut Cx, id: OffsetAndEpoch) {
+        self.installing_mut().take_if(|it| *it == id);
+        if let Some(state) = self.state_mut() {
+            state.download.take_if(|it| it.id == id);
+        }
+        let length = self.snapshot_pause.map_or(self.config.retry_backoff, |last| last.length * 2);
+        let length = length.min(LONGEST_PAUSE);
+        *self.snapshot_pause_mut() = Some(SnapshotPause { length, until: cx.now.time + length });
+    }
 }
 
 impl Raft {
@@ -254,44 +291,10 @@ impl Raft {
         let known = self.high_watermark.unwrap_or(0);
         assert!(id.offset >= known, "a snapshot at {id} ends before the high watermark {known}");
         assert!(!self.is_leader(), "a leader does not install snapshots");
-        self.installing = None;
-        self.snapshot_pause = None;
-        self.log.reset_to(id);
-        self.history.reset(id.offset, voters, kraft_version);
-        self.static_lists.reset();
-        if let RoleState::Follower(state) = &mut self.role
-            && state.download.take().is_some()
-        {
-            // This log now is the leader's snapshot.
-            state.leader_log = LeaderLog::Same;
-            state.snapshot_offered = false;
-            self.compared = Some((state.leader, self.epoch));
-        }
-        if let RoleState::Follower(state) = &mut self.role
-            && let LeaderLog::AgreesUntil(until) = &mut state.leader_log
-        {
-            // The snapshot came from an earlier leader.
-            *until = id.offset;
-        }
+        self.as_follower().continue_from_snapshot(id, voters, kraft_version);
         if self.high_watermark.is_none_or(|hw| hw < id.offset) {
             self.high_watermark = Some(id.offset);
             cx.push(Action::HighWatermark { offset: id.offset });
         }
-    }
-
-    /// The snapshot was damaged or could not be stored. Each pause is twice as long as the last one: on a full disk,
-    /// each attempt transfers a whole snapshot from the leader.
-    pub(crate) fn snapshot_rejected(&mut self, cx: &mut Cx, id: OffsetAndEpoch) {
-        if self.installing == Some(id) {
-            self.installing = None;
-        }
-        if let RoleState::Follower(state) = &mut self.role
-            && state.download.is_some_and(|d| d.id == id)
-        {
-            state.download = None;
-        }
-        let length = self.snapshot_pause.map_or(self.config.retry_backoff, |last| last.length * 2);
-        let length = length.min(LONGEST_PAUSE);
-        self.snapshot_pause = Some(SnapshotPause { length, until: cx.now.time + length });
     }
 }

@@ -11,7 +11,6 @@ use crate::mutant::mutated;
 use crate::quorum::{Tally, majority_offset};
 use crate::raft::{Cx, Raft};
 use crate::role::Election;
-use crate::voter_set::BOOTSTRAP_OFFSET;
 use crate::{Action, LogLevel, RecoveredState};
 use quorate_base::{NodeId, Offset};
 use std::collections::BTreeMap;
@@ -20,8 +19,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StaticLists {
     /// By offset of the LeaderChange record, only where the list changed. The first one is the current list: the last
-    /// that is known to be committed, or the oldest known.
-    by_offset: BTreeMap<Offset, Vec<NodeId>>,
+    /// that is known to be committed, or the oldest known. `None`: the list is only known from the saved vote.
+    by_offset: BTreeMap<Option<Offset>, Vec<NodeId>>,
     /// The lists in the last log line about them.
     reported: Vec<Vec<NodeId>>,
 }
@@ -42,7 +41,7 @@ impl StaticLists {
             // The saved list was the current one, so older lists do not count.
             Some((&from, _)) => lists.by_offset.retain(|offset, _| *offset >= from),
             None => {
-                lists.by_offset.insert(BOOTSTRAP_OFFSET, saved.clone());
+                lists.by_offset.insert(None, saved.clone());
             }
         }
         lists
@@ -52,13 +51,13 @@ impl StaticLists {
         ids.sort_unstable();
         ids.dedup();
         if self.by_offset.last_key_value().is_none_or(|(_, last)| *last != ids) {
-            self.by_offset.insert(offset, ids);
+            self.by_offset.insert(Some(offset), ids);
         }
     }
 
     /// Removes the lists at and above `end`.
     pub fn truncate(&mut self, end: Offset) {
-        self.by_offset.retain(|offset, _| *offset < end);
+        self.by_offset.retain(|offset, _| *offset < Some(end));
     }
 
     /// A snapshot replaced the log: uncommitted lists are gone.
@@ -70,7 +69,8 @@ impl StaticLists {
 
     /// All records below `high_watermark` are committed. True if that changed the current list.
     pub fn committed(&mut self, high_watermark: Offset) -> bool {
-        let newest = self.by_offset.range(..high_watermark).next_back().map(|(offset, _)| *offset);
+        let newest =
+            self.by_offset.range(..Some(high_watermark)).next_back().map(|(offset, _)| *offset);
         let Some(newest) = newest else { return false };
         let before = self.by_offset.len();
         self.by_offset.retain(|offset, _| *offset >= newest);
@@ -96,7 +96,7 @@ pub(crate) fn majorities_meet(one: &[NodeId], other: &[NodeId]) -> bool {
 
 impl Raft {
     fn is_static(&self) -> bool {
-        self.history.last().1.is_none() && !self.voters().is_empty()
+        self.history.is_static() && !self.voters().is_empty()
     }
 
     /// The current voter list, to be saved with the vote. The configured list may not have taken effect yet. An

@@ -138,34 +138,39 @@ pub(crate) fn known_directory(id: Uuid) -> Option<Uuid> {
 #[derive(Clone, Debug)]
 pub(crate) struct VoterHistory {
     static_voters: VoterSet,
-    sets: BTreeMap<Offset, VoterSet>,
-    kraft_versions: BTreeMap<Offset, u16>,
+    /// By the offset of their record. `None`, which sorts first, is for the bootstrap checkpoint.
+    sets: BTreeMap<Option<Offset>, VoterSet>,
+    kraft_versions: BTreeMap<Option<Offset>, u16>,
 }
-
-/// The offset for the voter set of the bootstrap checkpoint.
-pub(crate) const BOOTSTRAP_OFFSET: Offset = -1;
 
 impl VoterHistory {
     pub fn new(static_voters: VoterSet) -> VoterHistory {
         VoterHistory { static_voters, sets: BTreeMap::new(), kraft_versions: BTreeMap::new() }
     }
 
-    /// The current set, and the offset of its record (`None` for the static set).
-    pub fn last(&self) -> (&VoterSet, Option<Offset>) {
-        match self.sets.last_key_value() {
-            Some((offset, set)) => (set, Some(*offset)),
-            None => (&self.static_voters, None),
-        }
+    /// The current set.
+    pub fn last(&self) -> &VoterSet {
+        self.sets.last_key_value().map_or(&self.static_voters, |(_, set)| set)
+    }
+
+    /// Whether the current set is the one from the configuration.
+    pub fn is_static(&self) -> bool {
+        self.sets.is_empty()
+    }
+
+    /// Whether the current set is the one from the bootstrap checkpoint.
+    pub fn is_bootstrap(&self) -> bool {
+        self.sets.last_key_value().is_some_and(|(offset, _)| offset.is_none())
     }
 
     /// The set after all records below `end`.
     pub fn at(&self, end: Offset) -> &VoterSet {
-        self.sets.range(..end).next_back().map_or(&self.static_voters, |(_, set)| set)
+        self.sets.range(..Some(end)).next_back().map_or(&self.static_voters, |(_, set)| set)
     }
 
     /// The voters of all sets in the records below `end`, the oldest set first. A voter of several sets occurs as often.
     pub fn until(&self, end: Offset) -> impl Iterator<Item = &Voter> {
-        self.sets.range(..end).flat_map(|(_, set)| set.iter())
+        self.sets.range(..Some(end)).flat_map(|(_, set)| set.iter())
     }
 
     pub fn kraft_version(&self) -> u16 {
@@ -173,21 +178,21 @@ impl VoterHistory {
     }
 
     pub fn kraft_version_at(&self, end: Offset) -> u16 {
-        self.kraft_versions.range(..end).next_back().map_or(0, |(_, level)| *level)
+        self.kraft_versions.range(..Some(end)).next_back().map_or(0, |(_, level)| *level)
     }
 
     /// Offset of the last kraft.version or voters record.
     pub fn last_change(&self) -> Option<Offset> {
-        let sets = self.sets.last_key_value().map(|(offset, _)| *offset);
-        let levels = self.kraft_versions.last_key_value().map(|(offset, _)| *offset);
+        let sets = self.sets.last_key_value().and_then(|(offset, _)| *offset);
+        let levels = self.kraft_versions.last_key_value().and_then(|(offset, _)| *offset);
         sets.max(levels)
     }
 
-    pub fn put_voters(&mut self, offset: Offset, set: VoterSet) {
+    pub fn put_voters(&mut self, offset: Option<Offset>, set: VoterSet) {
         self.sets.insert(offset, set);
     }
 
-    pub fn put_kraft_version(&mut self, offset: Offset, level: u16) {
+    pub fn put_kraft_version(&mut self, offset: Option<Offset>, level: u16) {
         self.kraft_versions.insert(offset, level);
     }
 
@@ -210,7 +215,7 @@ impl VoterHistory {
             }
             // Without a high watermark the last two sets count: there is one change at a time.
             rest -= 1;
-            if high_watermark.is_some_and(|hw| *offset < hw) || rest == 0 {
+            if high_watermark.is_some_and(|hw| *offset < Some(hw)) || rest == 0 {
                 return false;
             }
             next = Some(set);
@@ -225,17 +230,17 @@ impl VoterHistory {
 
     /// Removes everything at and above `end`.
     pub fn truncate(&mut self, end: Offset) {
-        self.sets.retain(|offset, _| *offset < end);
-        self.kraft_versions.retain(|offset, _| *offset < end);
+        self.sets.retain(|offset, _| *offset < Some(end));
+        self.kraft_versions.retain(|offset, _| *offset < Some(end));
     }
 
     /// Removes entries below `start`, except for those that are current at `start`.
     pub fn forget_before(&mut self, start: Offset) {
-        if let Some((keep, _)) = self.sets.range(..start).next_back() {
+        if let Some((keep, _)) = self.sets.range(..Some(start)).next_back() {
             let keep = *keep;
             self.sets.retain(|offset, _| *offset >= keep);
         }
-        if let Some((keep, _)) = self.kraft_versions.range(..start).next_back() {
+        if let Some((keep, _)) = self.kraft_versions.range(..Some(start)).next_back() {
             let keep = *keep;
             self.kraft_versions.retain(|offset, _| *offset >= keep);
         }
@@ -245,11 +250,12 @@ impl VoterHistory {
     pub fn reset(&mut self, end: Offset, set: Option<VoterSet>, kraft_version: u16) {
         self.sets.clear();
         self.kraft_versions.clear();
+        let last = (end > 0).then(|| end - 1);
         if let Some(set) = set {
-            self.sets.insert(end - 1, set);
+            self.sets.insert(last, set);
         }
         if kraft_version > 0 {
-            self.kraft_versions.insert(end - 1, kraft_version);
+            self.kraft_versions.insert(last, kraft_version);
         }
     }
 }
@@ -346,13 +352,13 @@ mod tests {
         let key = |id, directory| ReplicaKey { id, directory_id: Some(Uuid::from_u128(directory)) };
         let three = set(&[(NodeId(1), 1), (NodeId(2), 2), (NodeId(3), 3)]);
         let listed = [(NodeId(3), "n3".to_owned(), 9093)];
-        let with = |sets: &[(Offset, &VoterSet)]| {
+        let with = |sets: &[(Option<Offset>, &VoterSet)]| {
             let mut history =
                 VoterHistory::new(VoterSet::from_static(&listed, "CONTROLLER", (0, 1)));
             sets.iter().for_each(|(offset, set)| history.put_voters(*offset, (*set).clone()));
             history
         };
-        let removed = with(&[(5, &three), (9, &three.without(NodeId(3)))]);
+        let removed = with(&[(Some(5), &three), (Some(9), &three.without(NodeId(3)))]);
         assert!(removed.is_voter_until_committed(key(NodeId(3), 3), None));
         assert!(removed.is_voter_until_committed(key(NodeId(3), 3), Some(9)));
         assert!(!removed.is_voter_until_committed(key(NodeId(3), 3), Some(10)));
@@ -363,9 +369,9 @@ mod tests {
             [("another disk", key(NodeId(3), 33)), ("another id", key(NodeId(4), 4))]
         {
             let own = set(&[(stranger.id, stranger.directory_id.unwrap().as_u128())]);
-            let joined = with(&[(BOOTSTRAP_OFFSET, &own), (5, &three)]);
+            let joined = with(&[(None, &own), (Some(5), &three)]);
             assert!(!joined.is_voter_until_committed(stranger, None), "{why}");
-            assert!(!with(&[(5, &three)]).is_voter_until_committed(stranger, None), "{why}");
+            assert!(!with(&[(Some(5), &three)]).is_voter_until_committed(stranger, None), "{why}");
         }
         assert!(
             with(&[]).is_voter_until_committed(key(NodeId(3), 33), None),
@@ -381,23 +387,27 @@ mod tests {
             set(&[(NodeId(1), 1), (NodeId(2), 2), (NodeId(3), 3)]),
         );
         let mut history = VoterHistory::new(VoterSet::default());
-        assert_eq!(history.last(), (&VoterSet::default(), None));
-        history.put_voters(BOOTSTRAP_OFFSET, bootstrap.clone());
-        history.put_voters(5, first.clone());
-        history.put_kraft_version(5, 1);
-        history.put_voters(9, second.clone());
-        assert_eq!(history.last(), (&second, Some(9)));
+        assert_eq!((history.last(), history.is_static()), (&VoterSet::default(), true));
+        history.put_voters(None, bootstrap.clone());
+        assert!(history.is_bootstrap() && !history.is_static());
+        history.put_voters(Some(5), first.clone());
+        history.put_kraft_version(Some(5), 1);
+        history.put_voters(Some(9), second.clone());
+        assert_eq!((history.last(), history.last_change()), (&second, Some(9)));
         assert_eq!((history.at(0), history.at(5), history.at(6)), (&bootstrap, &bootstrap, &first));
         history.truncate(9);
-        assert_eq!((history.last(), history.last_change()), ((&first, Some(5)), Some(5)));
+        assert_eq!((history.last(), history.last_change()), (&first, Some(5)));
         history.forget_before(7);
         assert_eq!((history.at(7), history.kraft_version_at(7)), (&first, 1), "still current");
         history.truncate(5);
-        assert_eq!(history.last(), (&VoterSet::default(), None));
+        assert_eq!((history.last(), history.is_static()), (&VoterSet::default(), true));
         // The snapshot that ends at 20 decides. One without voters leaves the static ones.
         history.reset(20, Some(second.clone()), 1);
-        assert_eq!((history.last(), history.kraft_version()), ((&second, Some(19)), 1));
+        assert_eq!(
+            (history.last(), history.last_change(), history.kraft_version()),
+            (&second, Some(19), 1)
+        );
         history.reset(30, None, 0);
-        assert_eq!((history.last(), history.kraft_version()), ((&VoterSet::default(), None), 0));
+        assert_eq!((history.is_static(), history.kraft_version()), (true, 0));
     }
 }

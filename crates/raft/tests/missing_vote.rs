@@ -98,8 +98,8 @@ fn voter_on_other_directory_is_reported() {
                 .chain(three),
         );
         RecoveredState {
-            voters: vec![(1, set)],
-            kraft_versions: vec![(0, 1)],
+            voters: vec![(Some(1), set)],
+            kraft_versions: vec![(Some(0), 1)],
             ..recovered(&[], &[1, 2, 3].map(NodeId))
         }
     };

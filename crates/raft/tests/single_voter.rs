@@ -282,8 +282,8 @@ fn first_batch_contains_bootstrap_voters() {
         kraft_version_range: (0, 1),
     };
     let recovered = RecoveredState {
-        voters: vec![(-1, VoterSet::new([voter.clone()]))],
-        kraft_versions: vec![(-1, 1)],
+        voters: vec![(None, VoterSet::new([voter.clone()]))],
+        kraft_versions: vec![(None, 1)],
         ..Default::default()
     };
     let (single, actions) = Single::start(config.clone(), recovered);
@@ -316,8 +316,8 @@ fn first_batch_contains_bootstrap_voters() {
                 ..Default::default()
             }),
             log: LogSummary { start: 0, end: at(3, 1), epoch_starts: vec![(1, 0)] },
-            voters: vec![(2, VoterSet::new([voter.clone()]))],
-            kraft_versions: vec![(1, 1)],
+            voters: vec![(Some(2), VoterSet::new([voter.clone()]))],
+            kraft_versions: vec![(Some(1), 1)],
             ..Default::default()
         };
         Single::start(config, recovered).0

@@ -437,7 +437,7 @@ impl BrokerControlState {
             (BrokerControlState::ControlledShutdown | BrokerControlState::ShutdownNow, _, _) => {
                 let handed_over = heartbeats.controlled_shutdown_offset(NodeId(request.broker_id));
                 let everybody_knows =
-                    handed_over.is_none_or(|it| it <= heartbeats.lowest_active_offset());
+                    handed_over.is_none_or(|it| heartbeats.have_active_replayed(it));
                 match everybody_knows && !has_leaderships {
                     true => BrokerControlState::ShutdownNow,
                     false => BrokerControlState::ControlledShutdown,

@@ -158,8 +158,8 @@ impl Setup {
         let mut voters = Vec::new();
         let mut kraft_versions = Vec::new();
         if self.dynamic {
-            voters.push((1, VoterSet::new(self.voters.iter().map(|id| voter(*id)))));
-            kraft_versions.push((0, 1));
+            voters.push((Some(1), VoterSet::new(self.voters.iter().map(|id| voter(*id)))));
+            kraft_versions.push((Some(0), 1));
         } else {
             let address = |id: &NodeId| (*id, format!("n{id}"), 9093);
             config.static_voters = Some(self.voters.iter().map(address).collect());

@@ -126,18 +126,18 @@ impl Disk {
         snapshots: &BTreeMap<OffsetAndEpoch, (VoterSet, u16, Bytes)>,
     ) -> RecoveredState {
         let mut epoch_starts: Vec<(i32, Offset)> = Vec::new();
-        let mut voters: BTreeMap<Offset, VoterSet> = BTreeMap::new();
-        let mut levels: BTreeMap<Offset, u16> = BTreeMap::new();
+        let mut voters: BTreeMap<Option<Offset>, VoterSet> = BTreeMap::new();
+        let mut levels: BTreeMap<Option<Offset>, u16> = BTreeMap::new();
         let mut leader_voters = Vec::new();
         if let Some(set) = &self.bootstrap {
-            voters.insert(-1, set.clone());
-            levels.insert(-1, 1);
+            voters.insert(None, set.clone());
+            levels.insert(None, 1);
         }
         for id in &self.snapshots {
             let (set, level, _) = &snapshots[id];
             if *level > 0 {
-                voters.insert(id.offset - 1, set.clone());
-                levels.insert(id.offset - 1, *level);
+                voters.insert(Some(id.offset - 1), set.clone());
+                levels.insert(Some(id.offset - 1), *level);
             }
         }
         for batch in &self.batches {
@@ -151,10 +151,10 @@ impl Disk {
             for (offset, record) in control_records(&parsed).expect("control records") {
                 match record {
                     ControlRecord::Voters(set) => {
-                        voters.insert(offset, VoterSet::new(set.iter().map(Voter::from)));
+                        voters.insert(Some(offset), VoterSet::new(set.iter().map(Voter::from)));
                     }
                     ControlRecord::KRaftVersion(level) => {
-                        levels.insert(offset, level as u16);
+                        levels.insert(Some(offset), level as u16);
                     }
                     ControlRecord::LeaderChange { voters, .. } => {
                         leader_voters.push((offset, voters))
