@@ -7,6 +7,8 @@ pub mod changes;
 mod findings;
 pub mod hashes;
 pub mod health;
+pub mod history;
+pub mod levels;
 pub mod migration;
 pub mod names;
 pub mod quorum;

@@ -2,13 +2,13 @@
 
 use crate::failure::Failure;
 use crate::history::audit::Audits;
-use crate::history::entry::asker_text;
 use crate::history::furthest;
 use quorate_base::OffsetAndEpoch;
 use quorate_client::{LiveImage, LiveOptions};
 use quorate_controller::explain::{LogPosition, PartitionHistory, Scope};
 use quorate_inspect::history::read_directory;
 use quorate_metadata::{ApplyError, LogEvent, LogEventKind};
+use quorate_ops::history::asker_text;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ impl Source {
         let mut audits = Audits::new(self.audits.clone());
         audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
         told.chronicle.attach_requesters(|at| {
-            let line = audits.of((at.offset, at.offset, at.epoch), at.time_ms)?;
+            let line = audits.audit.of((at.offset, at.offset, at.epoch), at.time_ms)?;
             Some(asker_text(&line.value()))
         });
         Ok(told)

@@ -1,7 +1,6 @@
 //! `quorate history`: who changed what and when, with what was there before and after.
 
 pub mod audit;
-pub mod entry;
 mod gather;
 pub mod sources;
 pub mod time_argument;
@@ -14,12 +13,12 @@ use crate::quorum::{observe, questions};
 use crate::shadow::arguments::{Bootstrap, wall_ms};
 use audit::Audits;
 use clap::Command;
-use entry::{Entry, Filter, may_hide_topics};
 use gather::Gathered;
 use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controller_addresses};
 use quorate_config::address::parse_host_port;
 use quorate_inspect::history::{log_end, read_directory};
 use quorate_metadata::{LogEvent, LogEventKind};
+use quorate_ops::history::{Entry, Filter, REQUESTED, in_order, may_hide_topics};
 use quorate_protocol::ApiKey;
 use quorate_server::audit::line;
 use std::collections::VecDeque;
@@ -83,9 +82,6 @@ const KINDS: [&str; 14] = [
     "topic",
     "voters",
 ];
-
-/// The kinds of changes that a user usually requests.
-const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
 
 /// How many incomplete lines of the audit are named.
 const DOUBTS_NAMED: usize = 3;
@@ -251,7 +247,7 @@ impl Request {
             }
         }
         history.print_all()?;
-        let unreadable = history.audits.unreadable;
+        let unreadable = history.audits.audit.unreadable;
         if unreadable > 0 {
             eprintln!("{unreadable} line(s) of the audit could not be read");
         }
@@ -307,39 +303,13 @@ impl<'a> History<'a> {
                 );
             } else {
                 // The audit logs usually reach further back than the metadata log.
-                for (records, line) in self.audits.take_before(event.first) {
-                    self.keep(Entry {
-                        hidden: 0,
-                        time_ms: line.time_ms,
-                        records: Some(records),
-                        asked: Some(line),
-                        changes: Vec::new(),
-                    });
+                for entry in self.audits.audit.take_before(event.first) {
+                    self.keep(entry);
                 }
             }
-            return;
+        } else if let Some(entry) = self.audits.audit.entry(event) {
+            self.keep(entry);
         }
-        let changes = quorate_ops::changes::changes(event);
-        if changes.is_empty() {
-            return;
-        }
-        // The settings of a topic come and go with it.
-        let is_of_topic = changes.iter().any(|it| it.kind == "topic");
-        let kinds = REQUESTED.into_iter().filter(|kind| changes.iter().any(|it| it.kind == *kind));
-        let kinds: Vec<&str> = kinds.filter(|it| !is_of_topic || *it == "topic").collect();
-        let counted = || self.audits.counting(event.first, event.time_ms, &kinds);
-        let entry = Entry {
-            hidden: 0,
-            time_ms: event.time_ms,
-            records: Some((event.first, event.last, event.epoch)),
-            asked: self
-                .audits
-                .of((event.first, event.last, event.epoch), event.time_ms)
-                .or_else(counted)
-                .cloned(),
-            changes,
-        };
-        self.keep(entry);
     }
 
     fn keep(&mut self, entry: Entry) {
@@ -442,39 +412,14 @@ impl<'a> History<'a> {
         self.audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
         for (entry, _) in &mut self.entries {
             if let (None, Some(records)) = (&entry.asked, entry.records) {
-                entry.asked = self.audits.of(records, entry.time_ms).cloned();
+                entry.asked = self.audits.audit.of(records, entry.time_ms).cloned();
             }
         }
-        for line in self.audits.take_others() {
-            let time_ms = line.time_ms;
-            self.keep(Entry {
-                hidden: 0,
-                time_ms,
-                records: None,
-                asked: Some(line),
-                changes: Vec::new(),
-            });
+        for entry in self.audits.audit.take_others() {
+            self.keep(entry);
         }
         Ok(())
     }
-}
-
-/// Sorts entries by offset. Those without records come between them by their time. Clocks of controllers differ, so
-/// a later record may have an earlier time.
-fn in_order(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
-    let mut latest = i64::MIN;
-    let mut timed: Vec<(i64, Entry)> = entries
-        .map(|entry| match entry.records {
-            None => (entry.time_ms, entry),
-            Some(_) => {
-                latest = latest.max(entry.time_ms);
-                (latest, entry)
-            }
-        })
-        .collect();
-    // Stable: records of the same time keep their order.
-    timed.sort_by_key(|(time_ms, _)| *time_ms);
-    timed.into_iter().map(|(_, entry)| entry).collect()
 }
 
 fn follow(live: &mut LiveImage, history: &mut History<'_>) -> Result<(), Stop> {
@@ -500,25 +445,4 @@ fn print(entries: &[Entry], json: bool) -> Result<(), Stop> {
         written.map_err(Stop::Output)?;
     }
     out.flush().map_err(Stop::Output)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn records_stay_in_the_order_of_their_offsets() {
-        let entry = |time_ms, offset: Option<i64>| Entry {
-            hidden: 0,
-            time_ms,
-            records: offset.map(|at| (at, at, 1)),
-            asked: None,
-            changes: Vec::new(),
-        };
-        // The clock of the second leader is behind. A refused request was logged in between.
-        let all = [entry(900, Some(5)), entry(400, Some(6)), entry(950, Some(7)), entry(920, None)];
-        let sorted = in_order(all.into_iter());
-        let offsets: Vec<Option<i64>> = sorted.iter().map(|it| it.records.map(|it| it.0)).collect();
-        assert_eq!(offsets, [Some(5), Some(6), None, Some(7)]);
-    }
 }

@@ -1,6 +1,6 @@
 //! `quorate storage format`.
 
-use super::{existing, levels, lost_properties, scram};
+use super::{existing, lost_properties, scram};
 use crate::args::Parsed;
 use crate::combined;
 use crate::failure::Failure;
@@ -9,6 +9,7 @@ use quorate_base::{NodeId, Prng, ReplicaKey, Uuid};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_host_port;
 use quorate_config::combined::{CombinedNode, controller_id};
+use quorate_ops::levels;
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_protocol::features::{MetadataVersion, record_version};
@@ -40,7 +41,8 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let replaces_disk = !is_formatted
         && !args.has("no-probe")
         && existing::check(args, Path::new(file), &config, cluster_id, &voters)?;
-    let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)?;
+    let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)
+        .map_err(Failure::usage)?;
     let mut records = levels.records();
     for argument in args.values("add-scram") {
         let record = scram::credential(argument, random::fill).map_err(Failure::usage)?;
@@ -136,7 +138,8 @@ pub fn format_to_join(
              a later one"
         ))
     })?;
-    let levels = levels::decide(Some(version.name()), std::iter::empty(), dynamic)?;
+    let levels = levels::decide(Some(version.name()), std::iter::empty(), dynamic)
+        .map_err(Failure::usage)?;
     let framed = |record: &MetadataRecord| {
         let framed = record.encode_framed(record_version(record, version));
         framed.map_err(|error| Failure::failed(error.to_string()))

@@ -2,7 +2,6 @@
 
 mod existing;
 mod format;
-mod levels;
 mod lost_properties;
 pub mod scram;
 
@@ -13,6 +12,7 @@ use crate::failure::Failure;
 use clap::Command;
 use quorate_base::{Prng, Uuid};
 use quorate_config::StorageConfig;
+use quorate_ops::levels;
 use quorate_server::random;
 use quorate_storage::{FileDisk, MetaProperties, read_properties};
 use std::path::Path;
@@ -79,7 +79,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         ("format", args) => args.run(format::run),
         ("info", args) => args.run(info),
         ("version-mapping", args) => {
-            out!("{}", levels::mapping(args.value("release-version"))?);
+            out!("{}", levels::mapping(args.value("release-version")).map_err(Failure::usage)?);
             Ok(())
         }
         ("feature-dependencies", args) => args.run(feature_dependencies),
@@ -96,7 +96,7 @@ fn feature_dependencies(args: &Parsed) -> Result<(), Failure> {
         return Err(Failure::usage("argument --feature/-f is required"));
     }
     for text in args.values("feature") {
-        out!("{}", levels::dependencies(text)?);
+        out!("{}", levels::dependencies(text).map_err(Failure::usage)?);
     }
     Ok(())
 }

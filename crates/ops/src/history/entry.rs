@@ -1,12 +1,14 @@
 //! One entry of a history: a part of the log with who asked for it, or a request that changed nothing.
 
 use super::audit::Line;
-use quorate_base::{Epoch, Offset};
-use quorate_ops::changes::Change;
-use quorate_ops::names::printable;
-use quorate_server::audit::line;
+use crate::changes::Change;
+use crate::names::printable;
+use quorate_base::{Epoch, Offset, utc_text};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
+
+/// The kinds of changes that a user usually requests.
+pub const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
 
 /// Changes told one by one in a text.
 const CHANGES_TOLD: usize = 20;
@@ -93,7 +95,7 @@ impl Filter {
 }
 
 fn requested(changes: &[Change]) -> usize {
-    changes.iter().filter(|it| super::REQUESTED.contains(&it.kind)).count()
+    changes.iter().filter(|it| REQUESTED.contains(&it.kind)).count()
 }
 
 /// The kind of change that a request is for. It is needed when the metadata log no longer has the records.
@@ -137,11 +139,34 @@ fn mentions(value: &Value, topic: &str) -> bool {
     }
 }
 
+/// Sorts entries by offset. Those without records come between them by their time. Clocks of controllers differ, so
+/// a later record may have an earlier time.
+pub fn in_order(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
+    let mut latest = i64::MIN;
+    let mut timed: Vec<(i64, Entry)> = entries
+        .map(|entry| match entry.records {
+            None => (entry.time_ms, entry),
+            Some(_) => {
+                latest = latest.max(entry.time_ms);
+                (latest, entry)
+            }
+        })
+        .collect();
+    // Stable: records of the same time keep their order.
+    timed.sort_by_key(|(time_ms, _)| *time_ms);
+    timed.into_iter().map(|(_, entry)| entry).collect()
+}
+
 impl Entry {
+    /// A request whose changes are unknown, or that has none.
+    pub(super) fn of_line(records: Option<(Offset, Offset, Epoch)>, line: Line) -> Entry {
+        Entry { hidden: 0, time_ms: line.time_ms, records, asked: Some(line), changes: Vec::new() }
+    }
+
     /// One JSON object.
     pub fn to_json(&self) -> Value {
         let mut shown = Map::new();
-        shown.insert("time".to_owned(), json!(line::time(self.time_ms)));
+        shown.insert("time".to_owned(), json!(utc_text(self.time_ms)));
         if let Some((first, last, epoch)) = self.records {
             shown.insert("offset".to_owned(), json!(first));
             shown.insert("lastOffset".to_owned(), json!(last));
@@ -158,7 +183,7 @@ impl Entry {
 
     /// Lines for people.
     pub fn to_text(&self) -> String {
-        let mut out = line::time(self.time_ms);
+        let mut out = utc_text(self.time_ms);
         if let Some((first, last, epoch)) = self.records {
             let _ = match first == last {
                 true => write!(out, "  offset {first} epoch {epoch}"),
@@ -352,6 +377,22 @@ mod tests {
             "denied": [{ "operation": "DELETE", "resource": "TOPIC:orders" }],
             "results": [{ "item": "TOPIC:orders", "error": "TOPIC_AUTHORIZATION_FAILED" }],
         })
+    }
+
+    #[test]
+    fn records_stay_in_the_order_of_their_offsets() {
+        let entry = |time_ms, offset: Option<i64>| Entry {
+            hidden: 0,
+            time_ms,
+            records: offset.map(|at| (at, at, 1)),
+            asked: None,
+            changes: Vec::new(),
+        };
+        // The clock of the second leader is behind. A refused request was logged in between.
+        let all = [entry(900, Some(5)), entry(400, Some(6)), entry(950, Some(7)), entry(920, None)];
+        let sorted = in_order(all.into_iter());
+        let offsets: Vec<Option<i64>> = sorted.iter().map(|it| it.records.map(|it| it.0)).collect();
+        assert_eq!(offsets, [Some(5), Some(6), None, Some(7)]);
     }
 
     #[test]

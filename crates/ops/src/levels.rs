@@ -1,6 +1,5 @@
-//! Which feature levels a cluster is formatted with, and the look-up commands about them.
+//! Which feature levels a cluster is formatted with, and the look-up commands about them. Errors are for the user.
 
-use crate::failure::Failure;
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::features::{Feature, MetadataVersion, default_level, level_name};
 use quorate_protocol::records::FeatureLevelRecord;
@@ -19,13 +18,13 @@ pub struct Levels {
 }
 
 /// Parses `NAME=LEVEL`.
-pub fn parse_feature(text: &str) -> Result<(&str, i16), Failure> {
+fn parse_feature(text: &str) -> Result<(&str, i16), String> {
     let (name, level) = text.split_once('=').ok_or_else(|| {
-        Failure::usage(format!("Can't parse feature=level string {text}: equals sign not found."))
+        format!("Can't parse feature=level string {text}: equals sign not found.")
     })?;
     let level = level.trim().parse().map_err(|_| {
         let why = format!("unable to parse {} as a short.", level.trim());
-        Failure::usage(format!("Can't parse feature=level string {text}: {why}"))
+        format!("Can't parse feature=level string {text}: {why}")
     })?;
     Ok((name.trim(), level))
 }
@@ -36,7 +35,7 @@ pub fn decide<'a>(
     release: Option<&str>,
     features: impl Iterator<Item = &'a str>,
     dynamic: bool,
-) -> Result<Levels, Failure> {
+) -> Result<Levels, String> {
     let mut asked: BTreeMap<Feature, i16> = BTreeMap::new();
     for text in features {
         let (name, level) = parse_feature(text)?;
@@ -44,20 +43,18 @@ pub fn decide<'a>(
     }
     let metadata_version = match (release, asked.remove(&Feature::MetadataVersion)) {
         (Some(_), Some(_)) => {
-            return Err(Failure::usage(
-                "Use --release-version instead of --feature metadata.version=X to avoid ambiguity.",
-            ));
+            return Err("Use --release-version instead of --feature metadata.version=X to avoid ambiguity.".to_owned());
         }
         (Some(release), None) => {
-            MetadataVersion::from_name(release).map_err(|error| Failure::usage(error.to_string()))?
+            MetadataVersion::from_name(release).map_err(|error| error.to_string())?
         }
         (None, Some(level)) => MetadataVersion::from_level(level).ok_or_else(|| {
             let levels = MetadataVersion::supported_levels();
-            Failure::usage(format!(
+            format!(
                 "No MetadataVersion with feature level {level}. Valid feature levels are from {} to {}.",
                 levels.start(),
                 levels.end()
-            ))
+            )
         })?,
         (None, None) => MetadataVersion::FORMAT_DEFAULT,
     };
@@ -84,40 +81,36 @@ fn ordinary() -> impl Iterator<Item = Feature> {
     Feature::ALL.into_iter().filter(move |feature| !special(feature))
 }
 
-fn find(name: &str) -> Result<Feature, Failure> {
+fn find(name: &str) -> Result<Feature, String> {
     Feature::from_name(name).ok_or_else(|| {
         let mut names: Vec<&str> = Feature::ALL.iter().map(|feature| feature.name()).collect();
         names.sort_unstable();
         let names = names.join(", ");
-        Failure::usage(format!("Unsupported feature: {name}. Supported features are: {names}"))
+        format!("Unsupported feature: {name}. Supported features are: {names}")
     })
 }
 
-fn check(feature: Feature, level: i16) -> Result<i16, Failure> {
+fn check(feature: Feature, level: i16) -> Result<i16, String> {
     if feature.supported_levels().contains(&level) {
         return Ok(level);
     }
     let (name, levels) = (feature.name(), feature.supported_levels());
-    Err(Failure::usage(format!(
+    Err(format!(
         "No feature:{name} with feature level {level}; levels are {} to {}",
         levels.start(),
         levels.end()
-    )))
+    ))
 }
 
-fn kraft_version(asked: Option<i16>, dynamic: bool) -> Result<i16, Failure> {
+fn kraft_version(asked: Option<i16>, dynamic: bool) -> Result<i16, String> {
     let implied = i16::from(dynamic);
     let Some(asked) = asked else { return Ok(implied) };
     match (check(Feature::KRaftVersion, asked)?, dynamic) {
-        (1, false) => Err(Failure::usage(
-            "Cannot set kraft.version to 1 unless controller.quorum.voters is empty and one of the flags \
-             --standalone, --initial-controllers, or --no-initial-controllers is used.",
-        )),
-        (0, true) => Err(Failure::usage(
-            "Cannot set kraft.version to 0 if controller.quorum.voters is empty and one of the flags \
+        (1, false) => Err("Cannot set kraft.version to 1 unless controller.quorum.voters is empty and one of the flags \
+             --standalone, --initial-controllers, or --no-initial-controllers is used.".to_owned()),
+        (0, true) => Err("Cannot set kraft.version to 0 if controller.quorum.voters is empty and one of the flags \
              --standalone, --initial-controllers, or --no-initial-controllers is used. \
-             Remove the --feature flag for kraft.version.",
-        )),
+             Remove the --feature flag for kraft.version.".to_owned()),
         (level, _) => Ok(level),
     }
 }
@@ -131,18 +124,18 @@ impl Levels {
         }
     }
 
-    fn check_dependencies(&self) -> Result<(), Failure> {
+    fn check_dependencies(&self) -> Result<(), String> {
         for feature in ordinary() {
             let level = self.level(feature);
             for needed in feature.dependencies(level) {
                 if self.level(needed.feature) < needed.level {
-                    return Err(Failure::usage(format!(
+                    return Err(format!(
                         "{}={level} needs {} at least {}, but it is {}",
                         feature.name(),
                         needed.feature.name(),
                         needed.level,
                         self.level(needed.feature)
-                    )));
+                    ));
                 }
             }
         }
@@ -191,10 +184,9 @@ impl std::fmt::Display for Levels {
 }
 
 /// `version-mapping`: the levels that come with a release.
-pub fn mapping(release: Option<&str>) -> Result<String, Failure> {
+pub fn mapping(release: Option<&str>) -> Result<String, String> {
     let version = match release {
-        Some(release) => MetadataVersion::from_name(release)
-            .map_err(|error| Failure::usage(error.to_string()))?,
+        Some(release) => MetadataVersion::from_name(release).map_err(|error| error.to_string())?,
         None => MetadataVersion::LATEST_PRODUCTION,
     };
     let shown = release.unwrap_or(version.name());
@@ -206,13 +198,12 @@ pub fn mapping(release: Option<&str>) -> Result<String, Failure> {
 }
 
 /// `feature-dependencies`: what a level needs of other features.
-pub fn dependencies(text: &str) -> Result<String, Failure> {
+pub fn dependencies(text: &str) -> Result<String, String> {
     let (name, level) = parse_feature(text)?;
-    let feature = Feature::from_name(name)
-        .ok_or_else(|| Failure::usage(format!("Unknown feature: {name}")))?;
+    let feature = Feature::from_name(name).ok_or_else(|| format!("Unknown feature: {name}"))?;
     if !feature.supported_levels().contains(&level) {
         let why = format!("Feature level {level} is not supported for feature {name}");
-        return Err(Failure::usage(why));
+        return Err(why);
     }
     let shown = match (feature, level_name(level)) {
         (Feature::MetadataVersion, Some(known)) => format!("{name}={level} ({known})"),
@@ -238,9 +229,7 @@ mod tests {
     use super::*;
 
     fn decided(release: Option<&str>, features: &[&str], dynamic: bool) -> Result<String, String> {
-        decide(release, features.iter().copied(), dynamic)
-            .map(|levels| levels.to_string())
-            .map_err(|failure| failure.message)
+        decide(release, features.iter().copied(), dynamic).map(|levels| levels.to_string())
     }
 
     #[test]
@@ -265,14 +254,13 @@ mod tests {
     /// A first cluster must not lock out brokers of a supported release.
     #[test]
     fn default_levels_accept_every_supported_broker() {
-        let default =
-            decide(None, [].into_iter(), true).map_err(|failure| failure.message).unwrap();
+        let default = decide(None, [].into_iter(), true).unwrap();
         assert_eq!(default.to_string(), "metadata.version=21 (3.9-IV0)");
         assert_eq!(default.kraft_version, 1);
         let advice = default.advice();
         assert!(advice.starts_with("Brokers of Kafka 3.9 and newer can join"), "{advice}");
         assert!(advice.contains("upgrade --release-version 4.4"), "{advice}");
-        let newest = decide(Some("4.4"), [].into_iter(), true).map_err(|it| it.message).unwrap();
+        let newest = decide(Some("4.4"), [].into_iter(), true).unwrap();
         assert!(newest.advice().starts_with("Brokers of Kafka 4.4 and newer can join"));
     }
 
@@ -298,11 +286,10 @@ mod tests {
     #[test]
     fn look_ups_print_what_kafkas_tool_prints() {
         assert_eq!(
-            mapping(Some("3.9")).map_err(|e| e.message).unwrap(),
+            mapping(Some("3.9")).unwrap(),
             "metadata.version=21 (3.9)\nkraft.version=1\ntransaction.version=0\ngroup.version=0\n\
              eligible.leader.replicas.version=0\nshare.version=0\nstreams.version=0\n"
         );
-        let dependencies = |text| dependencies(text).map_err(|failure| failure.message);
         assert_eq!(
             dependencies("group.version=1").unwrap(),
             "group.version=1 has no dependencies.\n"

@@ -1,0 +1,9 @@
+//! Who changed what: matches the lines of audit logs to the records of the metadata log, and filters the result.
+
+mod audit;
+mod entry;
+mod time;
+
+pub use audit::{Audit, Line};
+pub use entry::{Entry, Filter, REQUESTED, asker_text, in_order, may_hide_topics};
+pub use time::parse_utc;
