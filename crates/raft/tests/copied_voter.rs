@@ -1,7 +1,6 @@
 //! A copy of a voter's directory runs next to the original, at another address.
 
 use crate::replica::*;
-use quorate_protocol::messages::{UpdateRaftVoterRequest, update_raft_voter_request as update};
 
 /// Node 1 leads 2 and 3, and has committed its whole log.
 fn leader() -> Replica {
@@ -20,39 +19,19 @@ fn commit(leader: &mut Replica) {
 
 /// Voter 2 reports this host. Returns the error and the leader's log messages.
 fn report(leader: &mut Replica, host: &str) -> (ErrorCode, String) {
-    let request = UpdateRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        current_leader_epoch: leader.raft.epoch(),
-        voter_id: 2,
-        voter_directory_id: key(2).directory_id.unwrap_or_default(),
-        listeners: vec![update::Listener {
-            name: "CONTROLLER".into(),
-            host: host.into(),
-            port: 9093,
-            ..Default::default()
-        }],
-        kraft_version_feature: update::KRaftVersionFeature {
-            max_supported_version: 1,
-            ..Default::default()
-        },
-        ..Default::default()
-    };
+    let mut request = update_request(2, leader.raft.epoch());
+    request.listeners[0].host = host.into();
     // One request at a time is sent to each address.
     leader.confirm_directory(2);
     let mut actions = leader.ask(0, PeerRequest::UpdateRaftVoter(request.clone()));
     let called = sent(&actions, |r| matches!(r, PeerRequest::ApiVersions(_)).then_some(()));
     if let [(rpc, NodeId(2), ())] = called[..] {
         // A controller responds at the new address, and the voter reports it again.
-        let result = Ok(PeerResponse::ApiVersions(Default::default()));
-        leader.step(Event::Response { rpc, result });
+        leader.respond(rpc, PeerResponse::ApiVersions(Default::default()));
         actions = leader.ask(0, PeerRequest::UpdateRaftVoter(request));
     }
     let AnyResponse::UpdateRaftVoter(response) = answered(&actions) else { panic!("{actions:?}") };
-    let lines = actions.iter().filter_map(|it| match it {
-        Action::Log { message, .. } => Some(message.as_str()),
-        _ => None,
-    });
-    (ErrorCode::from_code(response.error_code).expect("known"), lines.collect())
+    (ErrorCode::from_code(response.error_code).expect("known"), warnings(&actions))
 }
 
 fn host(leader: &Replica) -> String {

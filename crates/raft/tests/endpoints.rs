@@ -3,8 +3,7 @@
 use crate::replica::*;
 use quorate_protocol::messages::{BeginQuorumEpochResponse, EndQuorumEpochResponse};
 use quorate_protocol::messages::{
-    FetchSnapshotResponse, begin_quorum_epoch_response, end_quorum_epoch_response,
-    fetch_snapshot_response as snapshot,
+    begin_quorum_epoch_response, end_quorum_epoch_response, fetch_snapshot_response as snapshot,
 };
 
 const MOVED: (&str, u16) = ("moved", 7);
@@ -21,10 +20,7 @@ fn leader_reports_its_own_listeners() {
     let second = Endpoint { name: "SECOND".into(), host: "s1".into(), port: 8 };
     let setup = Setup { more_listeners: vec![second], state: Some(epoch(4)), ..Setup::default() };
     let (mut leader, _) = setup.start();
-    let actions = leader.until(Role::Prospective);
-    let actions = leader.votes_for_me(&actions);
-    let actions = leader.votes_for_me(&actions);
-    assert_eq!(leader.raft.role(), Role::Leader);
+    let actions = leader.lead();
     let begins = sent(&actions, |r| match r {
         PeerRequest::BeginQuorumEpoch(r) => Some(r.leader_endpoints.clone()),
         _ => None,
@@ -68,20 +64,7 @@ fn end_quorum_epoch_contains_no_endpoints() {
         ..Default::default()
     };
     for endpoints in [vec![endpoint], vec![]] {
-        let request = EndQuorumEpochRequest {
-            cluster_id: Some(CLUSTER.into()),
-            topics: vec![end::TopicData {
-                topic_name: TOPIC.into(),
-                partitions: vec![end::PartitionData {
-                    leader_id: 3,
-                    leader_epoch: 5,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            leader_endpoints: endpoints,
-            ..Default::default()
-        };
+        let request = EndQuorumEpochRequest { leader_endpoints: endpoints, ..end_request(3, 5) };
         let mut follower = replica(epoch(4));
         let actions = follower.ask(1, PeerRequest::EndQuorumEpoch(request));
         let AnyResponse::EndQuorumEpoch(response) = answered(&actions) else { panic!() };
@@ -102,21 +85,9 @@ fn vote_and_fetch_responses_contain_leader_endpoint() {
             port: MOVED.1,
             ..Default::default()
         };
-        let refused = VoteResponse {
-            topics: vec![vote_response::TopicData {
-                topic_name: TOPIC.into(),
-                partitions: vec![vote_response::PartitionData {
-                    leader_id: 3,
-                    leader_epoch: 5,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            node_endpoints: if told { vec![node] } else { vec![] },
-            ..Default::default()
-        };
-        let result = Ok(PeerResponse::Vote(refused));
-        asking.step(Event::Response { rpc: sent_votes(&requested)[0].0, result });
+        let node_endpoints = if told { vec![node] } else { vec![] };
+        let refused = VoteResponse { node_endpoints, ..vote_refusal(3, 5) };
+        asking.respond(sent_votes(&requested)[0].0, PeerResponse::Vote(refused));
         assert_eq!(leader_of(&asking), Some((NodeId(3), known.0, known.1)));
 
         let mut follower = replica(epoch(4));
@@ -127,20 +98,13 @@ fn vote_and_fetch_responses_contain_leader_endpoint() {
             port: MOVED.1.into(),
             ..Default::default()
         };
-        let response = FetchResponse {
-            responses: vec![fetch_response::FetchableTopicResponse {
-                topic_id: Uuid::METADATA_TOPIC,
-                partitions: vec![fetch_response::PartitionData {
-                    error_code: ErrorCode::FencedLeaderEpoch.code(),
-                    current_leader: leader_is(3, 6),
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            node_endpoints: if told { vec![node] } else { vec![] },
+        let mut response = fetch_answer(fetch_response::PartitionData {
+            error_code: ErrorCode::FencedLeaderEpoch.code(),
+            current_leader: leader_is(3, 6),
             ..Default::default()
-        };
-        follower.step(Event::Response { rpc, result: Ok(PeerResponse::Fetch(response)) });
+        });
+        response.node_endpoints.extend(told.then_some(node));
+        follower.respond(rpc, PeerResponse::Fetch(response));
         assert_eq!(leader_of(&follower), Some((NodeId(3), known.0, known.1)));
     }
 }
@@ -166,25 +130,17 @@ fn snapshot_responses_contain_leader_endpoint() {
             port: MOVED.1,
             ..Default::default()
         };
-        let response = FetchSnapshotResponse {
-            topics: vec![snapshot::TopicSnapshot {
-                name: TOPIC.into(),
-                partitions: vec![snapshot::PartitionSnapshot {
-                    error_code: ErrorCode::FencedLeaderEpoch.code(),
-                    current_leader: snapshot::LeaderIdAndEpoch {
-                        leader_id: 3,
-                        leader_epoch: 6,
-                        ..Default::default()
-                    },
-                    ..Default::default()
-                }],
+        let mut response = chunk_answer(snapshot::PartitionSnapshot {
+            error_code: ErrorCode::FencedLeaderEpoch.code(),
+            current_leader: snapshot::LeaderIdAndEpoch {
+                leader_id: 3,
+                leader_epoch: 6,
                 ..Default::default()
-            }],
-            node_endpoints: if told { vec![node] } else { vec![] },
+            },
             ..Default::default()
-        };
-        let result = Ok(PeerResponse::FetchSnapshot(response));
-        follower.step(Event::Response { rpc: requested[0].0, result });
+        });
+        response.node_endpoints.extend(told.then_some(node));
+        follower.respond(requested[0].0, PeerResponse::FetchSnapshot(response));
         assert_eq!(leader_of(&follower), Some((NodeId(3), known.0, known.1)));
     }
 }
@@ -195,9 +151,7 @@ fn snapshot_responses_contain_leader_endpoint() {
 fn epoch_responses_contain_leader_endpoint_only() {
     for resigns in [false, true] {
         let mut leader = replica(epoch(4));
-        let actions = leader.until(Role::Prospective);
-        let actions = leader.votes_for_me(&actions);
-        let mut actions = leader.votes_for_me(&actions);
+        let mut actions = leader.lead();
         if resigns {
             actions = leader.step(Event::Shutdown);
         }
@@ -231,7 +185,7 @@ fn epoch_responses_contain_leader_endpoint_only() {
                 refused!(BeginQuorumEpoch, BeginQuorumEpochResponse, begin_quorum_epoch_response)
             }
         };
-        leader.step(Event::Response { rpc, result: Ok(result) });
+        leader.respond(rpc, result);
         assert_eq!(leader.raft.epoch(), 6);
         if !resigns {
             assert_eq!(leader_of(&leader), Some((NodeId(3), LISTED.0, LISTED.1)));

@@ -2,22 +2,6 @@
 //! elections that end as soon as they are decided.
 
 use crate::replica::*;
-use quorate_protocol::messages::{VoteResponse, vote_response};
-
-fn refused(leader: i32, epoch: i32) -> PeerResponse {
-    PeerResponse::Vote(VoteResponse {
-        topics: vec![vote_response::TopicData {
-            topic_name: TOPIC.into(),
-            partitions: vec![vote_response::PartitionData {
-                leader_id: leader,
-                leader_epoch: epoch,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
-}
 
 /// A follower of 2 in epoch 5 whose first fetch got a response; the next one is outstanding.
 fn following() -> (Replica, RpcId) {
@@ -82,7 +66,7 @@ fn leader_response_ends_suspicion() {
     let actions = (0..5).map(|_| follower.timeout()).find(|a| !sent_votes(a).is_empty());
     let votes = sent_votes(&actions.expect("it asks the others"));
     let rpc = to(&votes, 3).expect("3 is asked");
-    let actions = follower.step(Event::Response { rpc, result: Ok(refused(2, 5)) });
+    let actions = follower.respond(rpc, refused(2, 5));
     assert_eq!(follower.raft.role(), Role::Follower, "the election does not wait for its vote");
     let (rpc, fetch) = sent_fetch(&actions).expect("the leader is asked at once");
     assert_eq!(fetch.max_wait_ms, 0, "any response counts, and has to come soon");
@@ -105,7 +89,7 @@ fn suspicion_returns_while_leader_is_silent() {
     assert_eq!(follower.raft.role(), Role::Prospective);
     let first = follower.ms;
     let rpc = to(&votes, 3).expect("3 is asked");
-    follower.step(Event::Response { rpc, result: Ok(refused(2, 5)) });
+    follower.respond(rpc, refused(2, 5));
     assert_eq!(follower.raft.role(), Role::Follower);
     follower.until(Role::Prospective);
     let pause = follower.ms - first;
@@ -123,7 +107,7 @@ fn early_pre_vote_is_sent_again() {
     let (mut prospective, _) = setup.start();
     let votes = sent_votes(&prospective.until(Role::Prospective));
     let rpc = to(&votes, 3).expect("3 is asked");
-    prospective.step(Event::Response { rpc, result: Ok(refused(-1, 4)) });
+    prospective.respond(rpc, refused(-1, 4));
     let (response, actions) = prospective.vote(Ask { log: at(9, 4), ..pre_vote(3, 4) });
     assert!(!response.vote_granted, "its log is shorter");
     assert!(to(&sent_votes(&actions), 3).is_some(), "but now it will support this one");
@@ -146,13 +130,13 @@ fn rejected_election_ends_before_timeout() {
     };
     assert!(deadline(&prospective) >= 1000);
     let rpc = to(&votes, 3).expect("3 is asked");
-    prospective.step(Event::Response { rpc, result: Ok(refused(-1, 4)) });
+    prospective.respond(rpc, refused(-1, 4));
     assert_eq!(prospective.raft.role(), Role::Prospective, "it could still be won");
     let first = deadline(&prospective);
     assert!((125..=250).contains(&first), "{first} ms");
     let again = (0..20).find_map(|_| to(&sent_votes(&prospective.timeout()), 3));
     let rpc = again.expect("3 is asked again");
-    prospective.step(Event::Response { rpc, result: Ok(refused(-1, 4)) });
+    prospective.respond(rpc, refused(-1, 4));
     let second = deadline(&prospective);
     assert!((250..=500).contains(&second), "{second} ms: the others may be far away");
 }
@@ -164,7 +148,7 @@ fn election_ends_without_reachable_majority() {
     let (two, three) = (to(&votes, 2).expect("2 is asked"), to(&votes, 3).expect("3 is asked"));
     prospective.step(Event::Response { rpc: two, result: Err(RpcFailure::Refused) });
     assert_eq!(prospective.raft.role(), Role::Prospective, "3 has not answered");
-    prospective.step(Event::Response { rpc: three, result: Ok(refused(-1, 4)) });
+    prospective.respond(three, refused(-1, 4));
     assert_eq!(prospective.raft.role(), Role::Unattached);
     let (at, _) = prospective.raft.next_timeout().expect("a timeout");
     assert!(at.as_nanos() / 1_000_000 - prospective.ms <= 80, "and it is tried again soon");

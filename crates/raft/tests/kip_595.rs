@@ -176,24 +176,10 @@ fn newer_epoch_ends_leadership_and_parked_fetches() {
     let mut replica = replica(epoch(4));
     replica.lead();
     let parked = FetchRequest {
+        cluster_id: None,
         max_wait_ms: 500,
         max_bytes: 1000,
-        replica_state: quorate_protocol::messages::fetch_request::ReplicaState {
-            replica_id: 2,
-            ..Default::default()
-        },
-        topics: vec![quorate_protocol::messages::fetch_request::FetchTopic {
-            topic_id: Uuid::METADATA_TOPIC,
-            partitions: vec![quorate_protocol::messages::fetch_request::FetchPartition {
-                current_leader_epoch: 5,
-                fetch_offset: 11,
-                last_fetched_epoch: 5,
-                high_watermark: i64::MAX,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
+        ..fetch_by(on_disk(2, 0), 5, 11, 5)
     };
     let actions = replica.ask(17, PeerRequest::Fetch(parked));
     assert!(!actions.iter().any(|a| matches!(a, Action::Respond { .. })), "parked");

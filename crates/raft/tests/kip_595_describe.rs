@@ -1,21 +1,12 @@
 //! A leader's response to DescribeQuorum (KIP-595, KIP-836, KIP-853): the progress of each replica, and since when.
 
 use crate::replica::*;
-use quorate_protocol::messages::{
-    DescribeQuorumRequest, describe_quorum_request as describe,
-    describe_quorum_response::PartitionData,
-};
+use quorate_protocol::messages::describe_quorum_response::PartitionData;
 
 const WALL: i64 = 1_700_000_000_000;
 
 fn ask(replica: &mut Replica) -> PartitionData {
-    let topics = vec![describe::TopicData {
-        topic_name: TOPIC.into(),
-        partitions: vec![Default::default()],
-        ..Default::default()
-    }];
-    let request = DescribeQuorumRequest { topics, ..Default::default() };
-    let actions = replica.ask(2, PeerRequest::DescribeQuorum(request));
+    let actions = replica.ask(2, PeerRequest::DescribeQuorum(describe_request()));
     let AnyResponse::DescribeQuorum(response) = answered(&actions) else { panic!("{actions:?}") };
     assert_eq!(response.error_code, 0);
     response.topics[0].partitions[0].clone()
@@ -24,9 +15,9 @@ fn ask(replica: &mut Replica) -> PartitionData {
 /// Node id, whether there is a directory id, log end, last fetch and last caught up (since the start of the clock).
 type Row = (i32, bool, i64, i64, i64);
 
-fn rows(list: &[quorate_protocol::messages::describe_quorum_response::ReplicaState]) -> Vec<Row> {
+fn rows(list: &[describe::ReplicaState]) -> Vec<Row> {
     let since = |ms: i64| if ms < 0 { ms } else { ms - WALL };
-    let row = |r: &quorate_protocol::messages::describe_quorum_response::ReplicaState| {
+    let row = |r: &describe::ReplicaState| {
         let known = r.replica_directory_id != Uuid::ZERO;
         let (fetched, caught_up) = (r.last_fetch_timestamp, r.last_caught_up_timestamp);
         (r.replica_id, known, r.log_end_offset, since(fetched), since(caught_up))

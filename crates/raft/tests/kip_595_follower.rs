@@ -3,9 +3,7 @@
 
 use crate::replica::*;
 use quorate_base::Prng;
-use quorate_protocol::messages::{
-    DescribeQuorumRequest, FetchSnapshotRequest, fetch_snapshot_request as snapshot,
-};
+use quorate_protocol::messages::{DescribeQuorumRequest, FetchSnapshotRequest};
 
 fn from_leader(high_watermark: i64) -> fetch_response::PartitionData {
     fetch_response::PartitionData {
@@ -111,9 +109,9 @@ fn vote_after_timeout_does_not_count() {
         }
         let (second, again) = sent_votes(&actions)[0].clone();
         assert_eq!(again, request, "the same question");
-        let late = replica.step(Event::Response { rpc: first, result: Ok(granted(epoch)) });
+        let late = replica.respond(first, granted(epoch));
         assert_eq!((late, replica.raft.role()), (vec![], role));
-        replica.step(Event::Response { rpc: second, result: Ok(granted(epoch)) });
+        replica.respond(second, granted(epoch));
         let next = if pre { Role::Candidate } else { Role::Leader };
         assert_eq!(replica.raft.role(), next);
     }
@@ -128,7 +126,7 @@ fn one_voter_without_pre_vote_starts_real_election() {
     replica.step(Event::Response { rpc: votes(&requested, 2), result });
     assert_eq!((replica.raft.role(), replica.raft.epoch()), (Role::Candidate, 5));
     let rpc = votes(&requested, 3);
-    assert_eq!(replica.step(Event::Response { rpc, result: Ok(granted(4)) }), vec![]);
+    assert_eq!(replica.respond(rpc, granted(4)), vec![]);
     assert_eq!((replica.raft.role(), replica.raft.epoch()), (Role::Candidate, 5));
     let requested = sent_votes(&replica.until(Role::Prospective));
     assert!(requested.iter().all(|(_, r)| r.topics[0].partitions[0].pre_vote));
@@ -250,26 +248,18 @@ fn bootstrap_servers_are_asked_in_turn() {
         actions = observer.timeout();
     }
     let (rpc, _) = sent_fetch(&actions).expect("a fetch");
-    let response = FetchResponse {
-        responses: vec![fetch_response::FetchableTopicResponse {
-            topic_id: Uuid::METADATA_TOPIC,
-            partitions: vec![fetch_response::PartitionData {
-                error_code: ErrorCode::FencedLeaderEpoch.code(),
-                current_leader: leader_is(7, 5),
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        node_endpoints: vec![fetch_response::NodeEndpoint {
-            node_id: 7,
-            host: "n7".into(),
-            port: 9093,
-            ..Default::default()
-        }],
+    let mut response = fetch_answer(fetch_response::PartitionData {
+        error_code: ErrorCode::FencedLeaderEpoch.code(),
+        current_leader: leader_is(7, 5),
         ..Default::default()
-    };
-    let result = Ok(PeerResponse::Fetch(response));
-    let actions = observer.step(Event::Response { rpc, result });
+    });
+    response.node_endpoints = vec![fetch_response::NodeEndpoint {
+        node_id: 7,
+        host: "n7".into(),
+        port: 9093,
+        ..Default::default()
+    }];
+    let actions = observer.respond(rpc, PeerResponse::Fetch(response));
     assert_eq!(observer.raft.leader(), Some((NodeId(7), 5)));
     assert!(sent_fetch(&actions).is_some(), "it fetches from there");
 }
@@ -361,33 +351,11 @@ fn request_with_other_cluster_id_is_rejected() {
             ..Ask { log: at(10, 4), ..pre_vote(2, 5) }.request()
         };
         let begin = BeginQuorumEpochRequest { cluster_id: named(cluster), ..begin_request(2, 5) };
-        let end = EndQuorumEpochRequest {
-            cluster_id: named(cluster),
-            topics: vec![end::TopicData {
-                topic_name: TOPIC.into(),
-                partitions: vec![end::PartitionData {
-                    leader_id: 2,
-                    leader_epoch: 5,
-                    preferred_successors: vec![3, 1],
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let mut end = EndQuorumEpochRequest { cluster_id: named(cluster), ..end_request(2, 5) };
+        end.topics[0].partitions[0].preferred_successors = vec![3, 1];
         let fetch = FetchRequest { cluster_id: named(cluster), ..fetch_by(key(3), 5, 10, 4) };
-        let chunk = FetchSnapshotRequest {
-            cluster_id: named(cluster),
-            topics: vec![snapshot::TopicSnapshot {
-                name: TOPIC.into(),
-                partitions: vec![snapshot::PartitionSnapshot {
-                    current_leader_epoch: 5,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let chunk =
+            FetchSnapshotRequest { cluster_id: named(cluster), ..chunk_request(5, at(0, 0)) };
         vec![
             PeerRequest::Vote(vote),
             PeerRequest::Vote(requested),
@@ -432,19 +400,7 @@ fn request_with_other_cluster_id_is_rejected() {
 fn errors_contain_leader_and_epoch() {
     let mut follower = replica(epoch(4));
     follower.follow(2, 5);
-    let chunk = |epoch: i32| {
-        PeerRequest::FetchSnapshot(FetchSnapshotRequest {
-            topics: vec![snapshot::TopicSnapshot {
-                name: TOPIC.into(),
-                partitions: vec![snapshot::PartitionSnapshot {
-                    current_leader_epoch: epoch,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        })
-    };
+    let chunk = |epoch| PeerRequest::FetchSnapshot(chunk_request(epoch, at(0, 0)));
     for (epoch, error) in [
         (4, ErrorCode::FencedLeaderEpoch),
         (5, ErrorCode::NotLeaderOrFollower),

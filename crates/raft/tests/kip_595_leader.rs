@@ -1,10 +1,7 @@
 //! KIP-595 for leaders: how they notify voters, what keeps them in office, and how they resign.
 
 use crate::replica::*;
-use quorate_protocol::messages::{
-    EndQuorumEpochResponse, FetchSnapshotRequest, end_quorum_epoch_response as end_answer,
-    fetch_snapshot_request as snapshot,
-};
+use quorate_protocol::messages::{EndQuorumEpochResponse, end_quorum_epoch_response as end_answer};
 
 /// Node 1 leads epoch 5 of these voters; its log ends at 11.
 fn leading(voters: &[NodeId]) -> Replica {
@@ -17,7 +14,7 @@ fn leading(voters: &[NodeId]) -> Replica {
         for (rpc, _) in requested {
             if replica.raft.role() == in_advance {
                 let response = granted(replica.raft.epoch());
-                actions = replica.step(Event::Response { rpc, result: Ok(response) });
+                actions = replica.respond(rpc, response);
             }
         }
     }
@@ -62,25 +59,23 @@ fn names(told: &[(RpcId, NodeId)]) -> Vec<NodeId> {
 #[test]
 fn silent_voter_gets_begin_quorum_epoch_regularly() {
     let (mut leader, _) = Setup { state: Some(epoch(4)), ..Setup::default() }.start();
-    let actions = leader.until(Role::Prospective);
-    let actions = leader.votes_for_me(&actions);
-    let actions = leader.votes_for_me(&actions);
+    let actions = leader.lead();
     let told = begin_requests(&actions);
     assert_eq!(names(&told), [2, 3].map(NodeId));
     for (rpc, _) in told {
-        leader.step(Event::Response { rpc, result: Ok(begin_acknowledged(1, 5)) });
+        leader.respond(rpc, begin_acknowledged(1, 5));
     }
     assert_eq!(begin_requests(&pass(&mut leader, 999)), []);
     let told = begin_requests(&pass(&mut leader, 1));
     assert_eq!(names(&told), [2, 3].map(NodeId));
     for (rpc, _) in told {
-        leader.step(Event::Response { rpc, result: Ok(begin_acknowledged(1, 5)) });
+        leader.respond(rpc, begin_acknowledged(1, 5));
     }
     pass(&mut leader, 333);
     leader.fetched(2, 10);
     let told = begin_requests(&pass(&mut leader, 667));
     assert_eq!(names(&told), [3].map(NodeId), "2 has fetched");
-    leader.step(Event::Response { rpc: told[0].0, result: Ok(begin_acknowledged(1, 5)) });
+    leader.respond(told[0].0, begin_acknowledged(1, 5));
     leader.fetched(2, 10);
     assert_eq!(names(&begin_requests(&pass(&mut leader, 1000))), [2, 3].map(NodeId));
 }
@@ -106,9 +101,7 @@ fn fetch_acknowledges_the_leader() {
 #[test]
 fn lost_begin_quorum_epoch_is_sent_again() {
     let (mut leader, _) = Setup { state: Some(epoch(4)), ..Setup::default() }.start();
-    let actions = leader.until(Role::Prospective);
-    let actions = leader.votes_for_me(&actions);
-    let actions = leader.votes_for_me(&actions);
+    let actions = leader.lead();
     let start = leader.ms;
     let timeout = actions.iter().find_map(|a| match a {
         Action::Send { request: PeerRequest::BeginQuorumEpoch(_), timeout, .. } => Some(*timeout),
@@ -133,26 +126,11 @@ fn lost_begin_quorum_epoch_is_sent_again() {
 #[test]
 fn leader_without_fetching_majority_resigns() {
     let chunk = |id: NodeId| {
-        PeerRequest::FetchSnapshot(FetchSnapshotRequest {
-            cluster_id: Some(CLUSTER.into()),
-            replica_id: id.0,
-            max_bytes: 1000,
-            topics: vec![snapshot::TopicSnapshot {
-                name: TOPIC.into(),
-                partitions: vec![snapshot::PartitionSnapshot {
-                    current_leader_epoch: 5,
-                    snapshot_id: snapshot::SnapshotId {
-                        end_offset: 10,
-                        epoch: 4,
-                        ..Default::default()
-                    },
-                    replica_directory_id: key(id).directory_id.unwrap_or_default(),
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        })
+        let mut request = chunk_request(5, at(10, 4));
+        request.cluster_id = Some(CLUSTER.into());
+        (request.replica_id, request.max_bytes) = (id.0, 1000);
+        request.topics[0].partitions[0].replica_directory_id = directory(id);
+        PeerRequest::FetchSnapshot(request)
     };
     for by_snapshot in [false, true] {
         let setup = Setup { snapshots: vec![at(10, 4)], state: Some(epoch(4)), ..Setup::default() };
@@ -221,7 +199,7 @@ fn resigned_leader_notifies_successors_until_they_respond() {
         assert_eq!(candidates, [3, 2]);
     }
     let (rpc, ..) = told[0];
-    let actions = leader.step(Event::Response { rpc, result: Ok(end_acknowledged(5)) });
+    let actions = leader.respond(rpc, end_acknowledged(5));
     assert_eq!(end_requests(&actions).len(), 0);
     // 2 does not respond; 3 is not notified twice.
     leader.ms += 500;
@@ -231,7 +209,7 @@ fn resigned_leader_notifies_successors_until_they_respond() {
     again.extend(end_requests(&pass(&mut leader, 100)));
     assert_eq!(again.iter().map(|(_, id, _)| *id).collect::<Vec<_>>(), [2].map(NodeId));
     let (rpc, ..) = again[0];
-    leader.step(Event::Response { rpc, result: Ok(end_acknowledged(5)) });
+    leader.respond(rpc, end_acknowledged(5));
     assert_eq!(end_requests(&pass(&mut leader, 200)).len(), 0, "all have responded");
     assert_eq!(leader.raft.role(), Role::Resigned);
 }
@@ -241,7 +219,7 @@ fn resigned_leader_notifies_successors_until_they_respond() {
 fn resigned_leader_serves_no_fetches() {
     let mut resigned = leading(&[1, 2].map(NodeId));
     let told = end_requests(&resigned.step(Event::TransferLeader { to: None }));
-    resigned.step(Event::Response { rpc: told[0].0, result: Ok(end_acknowledged(5)) });
+    resigned.respond(told[0].0, end_acknowledged(5));
     let anonymous = ReplicaKey { id: NodeId(-1), directory_id: None };
     let actions = resigned.ask(18, PeerRequest::Fetch(fetch_by(anonymous, 5, 0, 0)));
     let AnyResponse::Fetch(response) = answered(&actions) else { panic!("{actions:?}") };
@@ -340,7 +318,7 @@ fn first_batch_contains_granting_voters() {
     let requested = sent_votes(&actions);
     let (rpc, request) = requested[1].clone();
     let voter = request.voter_id;
-    let actions = replica.step(Event::Response { rpc, result: Ok(granted(5)) });
+    let actions = replica.respond(rpc, granted(5));
     let batch = actions.iter().find_map(|a| match a {
         Action::AppendLog { batch } => Some(batch.clone()),
         _ => None,

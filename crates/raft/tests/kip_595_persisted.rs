@@ -307,20 +307,7 @@ fn leader_without_address_is_remembered() {
         let requested = kept.until(Role::Prospective);
         assert_eq!(kept.disk, (5, Some(NodeId(9)), None));
         for (rpc, _) in sent_votes(&requested) {
-            let refusal = VoteResponse {
-                topics: vec![vote_response::TopicData {
-                    topic_name: TOPIC.into(),
-                    partitions: vec![vote_response::PartitionData {
-                        leader_id: -1,
-                        leader_epoch: 5,
-                        ..Default::default()
-                    }],
-                    ..Default::default()
-                }],
-                ..Default::default()
-            };
-            let result = Ok(PeerResponse::Vote(refusal));
-            let actions = kept.replica.step(Event::Response { rpc, result });
+            let actions = kept.replica.respond(rpc, refused(-1, 5));
             kept.take(&actions);
         }
         assert_eq!(kept.replica.raft.role(), Role::Unattached);

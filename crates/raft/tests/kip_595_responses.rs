@@ -2,8 +2,8 @@
 
 use crate::replica::*;
 use quorate_protocol::messages::{
-    BeginQuorumEpochResponse, EndQuorumEpochResponse, FetchSnapshotResponse,
-    begin_quorum_epoch_response as begin, fetch_snapshot_response as snapshot,
+    BeginQuorumEpochResponse, EndQuorumEpochResponse, begin_quorum_epoch_response as begin,
+    fetch_snapshot_response as snapshot,
 };
 
 fn lines<'a>(actions: &'a [Action]) -> Vec<&'a str> {
@@ -145,7 +145,7 @@ fn top_level_errors_are_logged() {
     let mut follower = replica(epoch(4));
     let (rpc, _) = follower.follow(2, 5);
     let denied = PeerResponse::Fetch(FetchResponse { error_code: code, ..Default::default() });
-    let actions = follower.step(Event::Response { rpc, result: Ok(denied) });
+    let actions = follower.respond(rpc, denied);
     assert!(lines(&actions)[0].contains("CLUSTER_AUTHORIZATION_FAILED"), "{actions:?}");
     assert_eq!(follower.raft.role(), Role::Follower, "it keeps following, and fetches again");
 
@@ -159,20 +159,17 @@ fn top_level_errors_are_logged() {
     let actions = asking.until(Role::Prospective);
     let (rpc, _) = sent_votes(&actions)[0].clone();
     let denied = PeerResponse::Vote(VoteResponse { error_code: code, ..Default::default() });
-    let actions = asking.step(Event::Response { rpc, result: Ok(denied) });
+    let actions = asking.respond(rpc, denied);
     assert!(lines(&actions)[0].contains("Vote request to"), "{actions:?}");
 
     let mut leader = replica(epoch(4));
-    let actions = leader.until(Role::Prospective);
-    let actions = leader.votes_for_me(&actions);
-    let actions = leader.votes_for_me(&actions);
+    let actions = leader.lead();
     let begin = actions.iter().find_map(|a| match a {
         Action::Send { rpc, request: PeerRequest::BeginQuorumEpoch(_), .. } => Some(*rpc),
         _ => None,
     });
     let denied = BeginQuorumEpochResponse { error_code: code, ..Default::default() };
-    let result = Ok(PeerResponse::BeginQuorumEpoch(denied));
-    let actions = leader.step(Event::Response { rpc: begin.expect("told"), result });
+    let actions = leader.respond(begin.expect("told"), PeerResponse::BeginQuorumEpoch(denied));
     assert!(lines(&actions)[0].contains("BeginQuorumEpoch request to"), "{actions:?}");
     assert_eq!(leader.raft.role(), Role::Leader);
 
@@ -186,8 +183,7 @@ fn top_level_errors_are_logged() {
         _ => None,
     });
     let denied = EndQuorumEpochResponse { error_code: code, ..Default::default() };
-    let result = Ok(PeerResponse::EndQuorumEpoch(denied));
-    let actions = resigned.step(Event::Response { rpc: end.expect("told"), result });
+    let actions = resigned.respond(end.expect("told"), PeerResponse::EndQuorumEpoch(denied));
     assert!(lines(&actions)[0].contains("EndQuorumEpoch request to"), "{actions:?}");
     let again = resigned.timeout();
     assert!(
@@ -208,7 +204,7 @@ fn impossible_epoch_is_ignored_and_logged_once() {
     assert_eq!(requested.len(), 2);
     let told: Vec<Action> = requested
         .into_iter()
-        .flat_map(|(rpc, _)| replica.step(Event::Response { rpc, result: Ok(granted(i32::MAX)) }))
+        .flat_map(|(rpc, _)| replica.respond(rpc, granted(i32::MAX)))
         .collect();
     assert_eq!((replica.raft.role(), replica.raft.epoch()), (Role::Prospective, before));
     let lines = lines(&told);
@@ -219,28 +215,16 @@ fn impossible_epoch_is_ignored_and_logged_once() {
 #[test]
 fn begin_response_with_later_epoch_ends_leadership() {
     let mut leader = replica(epoch(4));
-    let actions = leader.until(Role::Prospective);
-    let actions = leader.votes_for_me(&actions);
-    let actions = leader.votes_for_me(&actions);
+    let actions = leader.lead();
     let rpc = actions.iter().find_map(|a| match a {
         Action::Send { rpc, request: PeerRequest::BeginQuorumEpoch(_), .. } => Some(*rpc),
         _ => None,
     });
-    let response = BeginQuorumEpochResponse {
-        topics: vec![begin::TopicData {
-            topic_name: TOPIC.into(),
-            partitions: vec![begin::PartitionData {
-                error_code: ErrorCode::FencedLeaderEpoch.code(),
-                leader_id: -1,
-                leader_epoch: 9,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
+    let PeerResponse::BeginQuorumEpoch(mut response) = begin_acknowledged(-1, 9) else {
+        unreachable!()
     };
-    let result = Ok(PeerResponse::BeginQuorumEpoch(response));
-    let actions = leader.step(Event::Response { rpc: rpc.expect("told"), result });
+    response.topics[0].partitions[0].error_code = ErrorCode::FencedLeaderEpoch.code();
+    let actions = leader.respond(rpc.expect("told"), PeerResponse::BeginQuorumEpoch(response));
     assert!(actions.contains(&Action::LostLeadership { epoch: 5 }));
     assert_eq!((leader.raft.role(), leader.raft.epoch()), (Role::Unattached, 9));
 }
@@ -256,42 +240,8 @@ fn downloading() -> (Replica, RpcId) {
     (replica, rpc)
 }
 
-fn sent_chunk_request(actions: &[Action]) -> Option<RpcId> {
-    actions.iter().find_map(|a| match a {
-        Action::Send { rpc, request: PeerRequest::FetchSnapshot(_), .. } => Some(*rpc),
-        _ => None,
-    })
-}
-
 fn chunk(position: i64, bytes: &'static [u8], size: i64) -> snapshot::PartitionSnapshot {
-    snapshot::PartitionSnapshot {
-        snapshot_id: snapshot::SnapshotId { end_offset: 20, epoch: 5, ..Default::default() },
-        current_leader: snapshot::LeaderIdAndEpoch {
-            leader_id: 2,
-            leader_epoch: 5,
-            ..Default::default()
-        },
-        size,
-        position,
-        unaligned_records: Bytes::from_static(bytes),
-        ..Default::default()
-    }
-}
-
-fn respond_with_chunk(
-    replica: &mut Replica,
-    rpc: RpcId,
-    chunk: snapshot::PartitionSnapshot,
-) -> Vec<Action> {
-    let response = FetchSnapshotResponse {
-        topics: vec![snapshot::TopicSnapshot {
-            name: TOPIC.into(),
-            partitions: vec![chunk],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    replica.step(Event::Response { rpc, result: Ok(PeerResponse::FetchSnapshot(response)) })
+    snapshot::PartitionSnapshot { size, position, ..whole_chunk(at(20, 5), bytes) }
 }
 
 const ID: OffsetAndEpoch = OffsetAndEpoch { offset: 20, epoch: 5 };
@@ -299,11 +249,11 @@ const ID: OffsetAndEpoch = OffsetAndEpoch { offset: 20, epoch: 5 };
 #[test]
 fn snapshot_is_installed_after_last_chunk() {
     let (mut replica, rpc) = downloading();
-    let actions = respond_with_chunk(&mut replica, rpc, chunk(0, b"abcd", 6));
+    let actions = replica.respond_with_chunk(rpc, chunk(0, b"abcd", 6));
     let written = Action::WriteSnapshotChunk { id: ID, position: 0, bytes: Bytes::from("abcd") };
     assert_eq!(actions[0], written);
     let rpc = sent_chunk_request(&actions).expect("the rest");
-    let actions = respond_with_chunk(&mut replica, rpc, chunk(4, b"ef", 6));
+    let actions = replica.respond_with_chunk(rpc, chunk(4, b"ef", 6));
     let written = Action::WriteSnapshotChunk { id: ID, position: 4, bytes: Bytes::from("ef") };
     assert_eq!(actions, vec![written, Action::InstallSnapshot { id: ID }]);
     assert_eq!(replica.raft.log_end(), at(10, 4), "not before it is checked");
@@ -320,7 +270,7 @@ fn deleted_snapshot_ends_download() {
     for code in [ErrorCode::SnapshotNotFound, ErrorCode::PositionOutOfRange] {
         let (mut replica, rpc) = downloading();
         let gone = snapshot::PartitionSnapshot { error_code: code.code(), ..chunk(0, b"", 0) };
-        let actions = respond_with_chunk(&mut replica, rpc, gone);
+        let actions = replica.respond_with_chunk(rpc, gone);
         assert_eq!(actions[0], Action::DiscardSnapshot { id: ID }, "{code}");
         assert!(sent_fetch(&replica.timeout()).is_some(), "{code}");
     }
@@ -333,7 +283,7 @@ fn response_without_snapshot_id_ends_download() {
         let (mut replica, rpc) = downloading();
         let none = snapshot::SnapshotId { end_offset, epoch, ..Default::default() };
         let response = snapshot::PartitionSnapshot { snapshot_id: none, ..chunk(0, b"", 0) };
-        let actions = respond_with_chunk(&mut replica, rpc, response);
+        let actions = replica.respond_with_chunk(rpc, response);
         assert_eq!(actions, vec![Action::DiscardSnapshot { id: ID }]);
         let (_, fetch) = sent_fetch(&replica.timeout()).expect("a fetch instead");
         let p = &fetch.topics[0].partitions[0];
@@ -352,7 +302,7 @@ fn unrequested_snapshot_chunk_is_not_written() {
         (chunk(-1, b"ab", -4), "negative numbers"),
     ] {
         let (mut replica, rpc) = downloading();
-        let actions = respond_with_chunk(&mut replica, rpc, wrong);
+        let actions = replica.respond_with_chunk(rpc, wrong);
         assert_eq!(lines(&actions).len(), 1, "{what}: {actions:?}");
         assert_eq!(actions.len(), 1, "{what}: {actions:?}");
         assert!(sent_chunk_request(&replica.timeout()).is_some(), "{what}: asked again");
@@ -370,7 +320,7 @@ fn snapshot_response_with_later_epoch_ends_download() {
             current_leader: leader,
             ..chunk(0, b"", 0)
         };
-        let actions = respond_with_chunk(&mut replica, rpc, news);
+        let actions = replica.respond_with_chunk(rpc, news);
         assert_eq!((replica.raft.role(), replica.raft.epoch()), (role, 9));
         assert!(actions.contains(&Action::DiscardSnapshot { id: ID }));
         let (_, fetch) = sent_fetch(&actions).expect("it asks for records again");
@@ -386,11 +336,11 @@ fn snapshot_response_with_later_epoch_ends_download() {
         current_leader: leader,
         ..chunk(0, b"", 0)
     };
-    respond_with_chunk(&mut replica, rpc, old);
+    replica.respond_with_chunk(rpc, old);
     assert_eq!(replica.raft.leader(), Some((NodeId(2), 5)));
     assert!(sent_chunk_request(&replica.timeout()).is_some(), "it asks for the same again");
     // So is one that arrives when this replica is not a follower any more.
     let (mut replica, rpc) = downloading();
     replica.vote(vote(3, 9));
-    assert_eq!(respond_with_chunk(&mut replica, rpc, chunk(0, b"ab", 2)), vec![]);
+    assert_eq!(replica.respond_with_chunk(rpc, chunk(0, b"ab", 2)), vec![]);
 }

@@ -1,11 +1,6 @@
 //! KIP-595: the role in which a replica starts, and the changes between roles.
 
 use crate::replica::*;
-use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-
-fn started(state: ElectionState) -> Replica {
-    replica(state)
-}
 
 fn only(state: ElectionState) -> (Replica, Vec<Action>) {
     Setup { voters: vec![NodeId(1)], state: Some(state), ..Setup::default() }.start()
@@ -27,23 +22,23 @@ fn leader() -> Replica {
 
 #[test]
 fn replica_starts_in_safe_role() {
-    let unattached = started(epoch(5));
+    let unattached = replica(epoch(5));
     assert_eq!((unattached.raft.role(), unattached.raft.epoch()), (Role::Unattached, 5));
-    let voted = started(ElectionState { voted: Some(key(2)), ..epoch(5) });
+    let voted = replica(ElectionState { voted: Some(key(2)), ..epoch(5) });
     assert_eq!(voted.raft.role(), Role::Unattached);
-    let follower = started(ElectionState { leader: Some(NodeId(2)), ..epoch(5) });
+    let follower = replica(ElectionState { leader: Some(NodeId(2)), ..epoch(5) });
     assert_eq!(follower.raft.leader(), Some((NodeId(2), 5)), "the leader is known by name");
     let both = ElectionState { leader: Some(NodeId(2)), voted: Some(key(3)), ..epoch(5) };
-    let mut both = started(both);
+    let mut both = replica(both);
     assert!(!both.vote(vote(2, 5)).0.vote_granted, "the epoch has its leader");
     assert!(both.vote(vote(3, 5)).0.vote_granted, "that vote was given before");
     // It was a candidate: the epoch is used up, and the election is not resumed.
-    let stood = started(ElectionState { voted: Some(key(1)), ..epoch(5) });
+    let stood = replica(ElectionState { voted: Some(key(1)), ..epoch(5) });
     assert_eq!((stood.raft.role(), stood.raft.epoch()), (Role::Unattached, 5));
-    let led = started(ElectionState { leader: Some(NodeId(1)), voted: Some(key(1)), ..epoch(5) });
+    let led = replica(ElectionState { leader: Some(NodeId(1)), voted: Some(key(1)), ..epoch(5) });
     assert_eq!(led.raft.role(), Role::Resigned);
     // The saved state was lost, and the log is ahead of it.
-    let old = started(epoch(2));
+    let old = replica(epoch(2));
     assert_eq!(old.raft.epoch(), 4);
 }
 
@@ -76,10 +71,10 @@ fn resigned_leader_notifies_others_then_starts_election() {
     assert!(!resigned.vote(vote(2, 5)).0.vote_granted, "it led this epoch");
     resigned.until(Role::Prospective);
     assert_eq!(resigned.raft.epoch(), 5);
-    let mut resigned = started(ElectionState { leader: Some(NodeId(1)), ..epoch(5) });
+    let mut resigned = replica(ElectionState { leader: Some(NodeId(1)), ..epoch(5) });
     assert!(resigned.vote(vote(2, 6)).0.vote_granted, "a later epoch");
     assert_eq!((resigned.raft.role(), resigned.raft.epoch()), (Role::Unattached, 6));
-    let mut resigned = started(ElectionState { leader: Some(NodeId(1)), ..epoch(5) });
+    let mut resigned = replica(ElectionState { leader: Some(NodeId(1)), ..epoch(5) });
     assert_eq!(resigned.begin(3, 6).0, ErrorCode::None);
     assert_eq!(resigned.raft.leader(), Some((NodeId(3), 6)));
 }
@@ -102,7 +97,7 @@ fn candidate_yields_to_leader_or_later_epoch() {
     assert!(!same.vote(vote(2, 5)).0.vote_granted, "it has voted for itself");
     assert_eq!(same.begin(2, 5).0, ErrorCode::None);
     assert_eq!(same.raft.leader(), Some((NodeId(2), 5)));
-    let late = same.step(Event::Response { rpc: RpcId(2), result: Ok(granted(5)) });
+    let late = same.respond(RpcId(2), granted(5));
     assert_eq!((late, same.raft.role()), (vec![], Role::Follower), "a late vote");
 
     let mut later = candidate();
@@ -318,23 +313,10 @@ fn leader_shutdown_ends_after_request_timeout() {
 }
 
 fn voter_fetch(id: impl Into<NodeId>, epoch: i32, offset: i64, last_epoch: i32) -> PeerRequest {
-    let id = id.into();
-    PeerRequest::Fetch(FetchRequest {
-        max_bytes: 1_000_000,
-        replica_state: ReplicaState { replica_id: id.0, ..Default::default() },
-        topics: vec![FetchTopic {
-            topic_id: Uuid::METADATA_TOPIC,
-            partitions: vec![FetchPartition {
-                current_leader_epoch: epoch,
-                fetch_offset: offset,
-                last_fetched_epoch: last_epoch,
-                high_watermark: -1,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
+    let mut request = fetch_by(on_disk(id, 0), epoch, offset, last_epoch);
+    request.cluster_id = None;
+    request.topics[0].partitions[0].high_watermark = -1;
+    PeerRequest::Fetch(request)
 }
 
 #[test]
@@ -405,24 +387,14 @@ fn only_silent_voters_get_begin_quorum_epoch() {
 /// The responses of followers, and responses to requests for another cluster or another voter.
 #[test]
 fn wrong_replica_rejects_requests() {
-    use quorate_protocol::messages::{
-        DescribeQuorumRequest, FetchSnapshotRequest, describe_quorum_request as describe,
-        fetch_snapshot_request as snapshot,
-    };
     let answer = |actions: &[Action]| match actions {
         [.., Action::Respond { response, .. }] => response.clone(),
         other => panic!("{other:?}"),
     };
     let mut follower = replica(epoch(4));
     follower.follow(2, 5);
-    let topics = vec![describe::TopicData {
-        topic_name: TOPIC.into(),
-        partitions: vec![Default::default()],
-        ..Default::default()
-    }];
-    let request = DescribeQuorumRequest { topics, ..Default::default() };
     let AnyResponse::DescribeQuorum(told) =
-        answer(&follower.ask(2, PeerRequest::DescribeQuorum(request)))
+        answer(&follower.ask(2, PeerRequest::DescribeQuorum(describe_request())))
     else {
         panic!("another answer")
     };
@@ -434,18 +406,9 @@ fn wrong_replica_rejects_requests() {
     assert_eq!(why.as_deref(), Some(ErrorCode::NotLeaderOrFollower.message()));
 
     let chunk = |cluster: &'static str, topic: &'static str| {
-        PeerRequest::FetchSnapshot(FetchSnapshotRequest {
-            cluster_id: Some(cluster.into()),
-            topics: vec![snapshot::TopicSnapshot {
-                name: topic.into(),
-                partitions: vec![snapshot::PartitionSnapshot {
-                    current_leader_epoch: 5,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        })
+        let mut request = chunk_request(5, at(0, 0));
+        (request.cluster_id, request.topics[0].name) = (Some(cluster.into()), topic.into());
+        PeerRequest::FetchSnapshot(request)
     };
     let other = "AAAAAAAAAAAAAAAAAAAAAA";
     for (request, whole, partition) in [

@@ -1,70 +1,26 @@
 //! KIP-853: when the voter set may change, and the responses to such requests. The flows themselves are in
 //! `transcripts/kip_853_*.txt`.
 
-use crate::support::{CLUSTER, Kind, World, directory};
+use crate::replica::{add_request, remove_request, update_request};
+use crate::support::{Kind, World, directory, settled};
 use quorate_base::{NodeId, Uuid};
 use quorate_protocol::messages::{
-    AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request,
-    update_raft_voter_request,
+    AddRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request, update_raft_voter_request,
 };
 use quorate_protocol::{AnyResponse, ErrorCode};
 use quorate_raft::PeerRequest;
 use std::time::Duration;
 
 fn add(id: impl Into<NodeId>, listener: &str) -> AddRaftVoterRequest {
-    let id = id.into();
-    AddRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        timeout_ms: 1000,
-        voter_id: id.0,
-        voter_directory_id: directory(id),
-        listeners: vec![add_raft_voter_request::Listener {
-            name: listener.into(),
-            host: format!("n{id}").into(),
-            port: 9093,
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
-}
-
-fn remove(id: impl Into<NodeId>) -> RemoveRaftVoterRequest {
-    let id = id.into();
-    RemoveRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        voter_id: id.0,
-        voter_directory_id: directory(id),
-        ..Default::default()
-    }
+    let mut request = AddRaftVoterRequest { timeout_ms: 1000, ..add_request(id) };
+    request.listeners[0].name = listener.into();
+    request
 }
 
 fn update(id: NodeId, epoch: i32, port: u16) -> UpdateRaftVoterRequest {
-    UpdateRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        current_leader_epoch: epoch,
-        voter_id: id.0,
-        voter_directory_id: directory(id),
-        listeners: vec![update_raft_voter_request::Listener {
-            name: "CONTROLLER".into(),
-            host: format!("n{id}").into(),
-            port,
-            ..Default::default()
-        }],
-        kraft_version_feature: update_raft_voter_request::KRaftVersionFeature {
-            min_supported_version: 0,
-            max_supported_version: 1,
-            ..Default::default()
-        },
-        ..Default::default()
-    }
-}
-
-fn settled(kind: Kind, voters: &[NodeId]) -> (World, NodeId) {
-    let mut world = World::new(kind, voters, 1);
-    world.start_all();
-    assert!(world.run_until(Duration::from_secs(20), World::is_settled));
-    let leader = world.leader().expect("a leader");
-    (world, leader)
+    let mut request = update_request(id, epoch);
+    request.listeners[0].port = port;
+    request
 }
 
 /// Sends a request, waits, and returns the response's error code.
@@ -126,20 +82,20 @@ fn voter_that_does_not_fetch_is_not_added() {
 #[test]
 fn invalid_remove_voter_requests_are_rejected() {
     let (mut world, leader) = settled(Kind::Dynamic, &[1, 2, 3].map(NodeId));
-    let mut foreign = remove(2);
+    let mut foreign = remove_request(2);
     foreign.cluster_id = Some("AAAAAAAAAAAAAAAAAAAAAA".into());
-    let mut other_disk = remove(2);
+    let mut other_disk = remove_request(2);
     other_disk.voter_directory_id = Uuid::from_u128(0xbad);
     for (request, error) in [
         (foreign, ErrorCode::InconsistentClusterId),
-        (remove(NodeId(-1)), ErrorCode::InvalidRequest),
-        (remove(9), ErrorCode::VoterNotFound),
+        (remove_request(NodeId(-1)), ErrorCode::InvalidRequest),
+        (remove_request(9), ErrorCode::VoterNotFound),
         (other_disk, ErrorCode::VoterNotFound),
     ] {
         assert_eq!(code(&mut world, leader, PeerRequest::RemoveRaftVoter(request)), error);
     }
     let (mut alone, leader) = settled(Kind::Dynamic, &[NodeId(1)]);
-    let request = PeerRequest::RemoveRaftVoter(remove(1));
+    let request = PeerRequest::RemoveRaftVoter(remove_request(1));
     assert_eq!(code(&mut alone, leader, request), ErrorCode::VoterNotFound);
 }
 
@@ -149,8 +105,8 @@ fn voters_change_one_at_a_time() {
     let others: Vec<NodeId> = (1..=3).map(NodeId).filter(|id| *id != leader).collect();
     others.iter().for_each(|id| world.crash(*id));
     // With two of three voters offline, the first change waits. Until its timeout is over, no other change is possible.
-    let first = world.request(leader, 0, PeerRequest::RemoveRaftVoter(remove(others[0])));
-    let second = PeerRequest::RemoveRaftVoter(remove(others[1]));
+    let first = world.request(leader, 0, PeerRequest::RemoveRaftVoter(remove_request(others[0])));
+    let second = PeerRequest::RemoveRaftVoter(remove_request(others[1]));
     assert_eq!(code(&mut world, leader, second.clone()), ErrorCode::RequestTimedOut);
     assert!(!world.client_responses.contains_key(&first));
     world.run(Duration::from_millis(2100));
@@ -164,11 +120,11 @@ fn removal_waits_for_majority_of_remaining_voters() {
     let (mut world, leader) = settled(Kind::Dynamic, &[1, 2, 3].map(NodeId));
     let others: Vec<NodeId> = (1..=3).map(NodeId).filter(|id| *id != leader).collect();
     world.crash(others[0]);
-    let request = PeerRequest::RemoveRaftVoter(remove(others[1]));
+    let request = PeerRequest::RemoveRaftVoter(remove_request(others[1]));
     assert_eq!(code(&mut world, leader, request), ErrorCode::InvalidRequest);
     assert_eq!(world.raft(leader).voters().len(), 3);
     // The dead one can be removed.
-    let request = PeerRequest::RemoveRaftVoter(remove(others[0]));
+    let request = PeerRequest::RemoveRaftVoter(remove_request(others[0]));
     assert_eq!(code(&mut world, leader, request), ErrorCode::None);
 }
 
@@ -198,7 +154,7 @@ fn no_change_before_the_new_leader_has_committed() {
     let leader = world.leader().expect("a leader");
     let raft = world.raft(leader);
     assert!(raft.high_watermark() < Some(raft.log_end().offset), "nothing is committed yet");
-    let request = PeerRequest::RemoveRaftVoter(remove(if leader == NodeId(1) {
+    let request = PeerRequest::RemoveRaftVoter(remove_request(if leader == NodeId(1) {
         NodeId(2)
     } else {
         NodeId(1)
@@ -210,9 +166,10 @@ fn no_change_before_the_new_leader_has_committed() {
 #[test]
 fn static_quorum_rejects_voter_changes() {
     let (mut world, leader) = settled(Kind::Static, &[1, 2, 3].map(NodeId));
-    for request in
-        [PeerRequest::AddRaftVoter(add(4, "CONTROLLER")), PeerRequest::RemoveRaftVoter(remove(2))]
-    {
+    for request in [
+        PeerRequest::AddRaftVoter(add(4, "CONTROLLER")),
+        PeerRequest::RemoveRaftVoter(remove_request(2)),
+    ] {
         assert_eq!(code(&mut world, leader, request), ErrorCode::UnsupportedVersion);
     }
     // Kafka 4.3 also accepts the report of a voter's endpoints, and keeps it in memory.
@@ -337,7 +294,7 @@ fn lost_leadership_ends_pending_voter_change() {
                 ..add(4, "CONTROLLER")
             })
         } else {
-            PeerRequest::RemoveRaftVoter(remove(others[0]))
+            PeerRequest::RemoveRaftVoter(remove_request(others[0]))
         };
         let number = world.request(leader, 0, request);
         let answered = |w: &World| w.client_responses.contains_key(&number);
@@ -368,7 +325,7 @@ fn voter_update_waits_for_previous_change() {
         world.cut.insert((*other, leader));
     }
     let epoch = world.raft(leader).epoch();
-    world.request(leader, 0, PeerRequest::RemoveRaftVoter(remove(others[0])));
+    world.request(leader, 0, PeerRequest::RemoveRaftVoter(remove_request(others[0])));
     let request = PeerRequest::UpdateRaftVoter(update(others[1], epoch, 19093));
     assert_eq!(code(&mut world, leader, request), ErrorCode::RequestTimedOut);
     let mut foreign = update(others[1], epoch, 19093);
@@ -418,14 +375,14 @@ fn pending_addition_blocks_other_changes() {
     let epoch = world.raft(leader).epoch();
     for request in [
         PeerRequest::AddRaftVoter(add(5, "CONTROLLER")),
-        PeerRequest::RemoveRaftVoter(remove(NodeId(follower))),
+        PeerRequest::RemoveRaftVoter(remove_request(NodeId(follower))),
         PeerRequest::UpdateRaftVoter(update(NodeId(follower), epoch, 19093)),
     ] {
         assert_eq!(code(&mut world, leader, request), ErrorCode::RequestTimedOut);
     }
     assert!(!world.client_responses.contains_key(&number), "the first one still waits");
     assert_eq!(world.raft(leader).voters().ids(), [1, 2, 3].map(NodeId));
-    let request = PeerRequest::RemoveRaftVoter(remove(3));
+    let request = PeerRequest::RemoveRaftVoter(remove_request(3));
     assert_eq!(code(&mut world, NodeId(follower), request), ErrorCode::NotLeaderOrFollower);
 }
 

@@ -1,36 +1,16 @@
 //! Special cases of KIP-853: nodes that cannot become voters, information that only leaders have, and the voter set
 //! that counts.
 
-use crate::support::{CLUSTER, Kind, World, directory};
+use crate::replica::add_request;
+use crate::support::{Kind, World, directory, settled};
 use quorate_base::NodeId;
-use quorate_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request};
+use quorate_protocol::messages::AddRaftVoterRequest;
 use quorate_protocol::{AnyResponse, ErrorCode};
 use quorate_raft::{PeerRequest, PeerResponse};
 use std::time::Duration;
 
-fn settled(kind: Kind, voters: &[NodeId]) -> (World, NodeId) {
-    let mut world = World::new(kind, voters, 1);
-    world.start_all();
-    assert!(world.run_until(Duration::from_secs(20), World::is_settled));
-    let leader = world.leader().expect("a leader");
-    (world, leader)
-}
-
 fn add(id: impl Into<NodeId>, timeout_ms: i32) -> PeerRequest {
-    let id = id.into();
-    PeerRequest::AddRaftVoter(AddRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        timeout_ms,
-        voter_id: id.0,
-        voter_directory_id: directory(id),
-        listeners: vec![add_raft_voter_request::Listener {
-            name: "CONTROLLER".into(),
-            host: format!("n{id}").into(),
-            port: 9093,
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
+    PeerRequest::AddRaftVoter(AddRaftVoterRequest { timeout_ms, ..add_request(id) })
 }
 
 #[test]
@@ -105,8 +85,7 @@ fn bootstrap_checkpoint_overrides_static_voters() {
         let voter = |id: NodeId| (id, format!("n{id}"), 9093);
         node.config.static_voters = Some(vec![voter(NodeId(7)), voter(NodeId(8))]);
     }
-    world.start_all();
-    assert!(world.run_until(Duration::from_secs(20), World::is_settled));
+    world.settle();
     for id in 1..=3 {
         assert_eq!(
             (world.raft(NodeId(id)).voters().ids(), world.raft(NodeId(id)).kraft_version()),
@@ -175,8 +154,7 @@ fn new_disk_with_voter_id_gets_no_vote() {
         let voter = |id: NodeId| (id, format!("n{id}"), 9093);
         node.config.static_voters = Some([1, 2, 3].map(NodeId).map(voter).to_vec());
     }
-    world.start_all();
-    assert!(world.run_until(Duration::from_secs(20), World::is_settled));
+    world.settle();
     let listed = world.nodes[&NodeId(3)].config.static_voters.clone();
     world.crash(3);
     world.add_node(3, directory(33));

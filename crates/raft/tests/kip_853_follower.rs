@@ -5,9 +5,8 @@ use crate::replica::*;
 use quorate_protocol::batch::encode_control_batch;
 use quorate_protocol::control::ControlRecord;
 use quorate_protocol::messages::{
-    AddRaftVoterRequest, AddRaftVoterResponse, FetchSnapshotResponse, RemoveRaftVoterRequest,
-    RemoveRaftVoterResponse, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
-    fetch_snapshot_response as chunk, update_raft_voter_response as update,
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+    UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response as update,
 };
 use quorate_raft::{Voter, VoterSet};
 
@@ -79,7 +78,7 @@ impl Following {
     }
 
     fn respond(&mut self, rpc: RpcId, response: PeerResponse) {
-        let actions = self.replica.step(Event::Response { rpc, result: Ok(response) });
+        let actions = self.replica.respond(rpc, response);
         self.take(&actions);
     }
 
@@ -187,8 +186,7 @@ fn report_response_may_name_next_leader() {
     });
     voter.pass(10_000);
     let (rpc, _) = voter.update();
-    let result = Ok(updated(ErrorCode::NotLeaderOrFollower, 3, 6));
-    let actions = voter.replica.step(Event::Response { rpc, result });
+    let actions = voter.replica.respond(rpc, updated(ErrorCode::NotLeaderOrFollower, 3, 6));
     assert_eq!(voter.replica.raft.leader(), Some((NodeId(3), 6)));
     let actions = voter.replica.identify_leader(actions);
     let fetches = sent(&actions, |r| match r {
@@ -246,27 +244,7 @@ fn snapshot_voters_count_until_log_changes_them() {
         let actions = follower.respond_to_fetch(rpc, offer);
         let requested =
             sent(&actions, |r| matches!(r, PeerRequest::FetchSnapshot(_)).then_some(()));
-        let chunk = chunk::PartitionSnapshot {
-            snapshot_id: chunk::SnapshotId { end_offset: 20, epoch: 5, ..Default::default() },
-            current_leader: chunk::LeaderIdAndEpoch {
-                leader_id: 2,
-                leader_epoch: 5,
-                ..Default::default()
-            },
-            size: 4,
-            unaligned_records: Bytes::from_static(b"abcd"),
-            ..Default::default()
-        };
-        let whole = FetchSnapshotResponse {
-            topics: vec![chunk::TopicSnapshot {
-                name: TOPIC.into(),
-                partitions: vec![chunk],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let result = Ok(PeerResponse::FetchSnapshot(whole));
-        let actions = follower.step(Event::Response { rpc: requested[0].0, result });
+        let actions = follower.respond_with_chunk(requested[0].0, whole_chunk(at(20, 5), b"abcd"));
         let id = at(20, 5);
         assert!(actions.contains(&Action::InstallSnapshot { id }));
         let kraft_version = u16::from(held.is_some());
@@ -301,11 +279,11 @@ fn snapshot_voters_count_until_log_changes_them() {
             sent(&actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
         if let Some((rpc, ..)) = requested.first() {
             // The committed voters are static ones, or those of the snapshot.
-            let result = Ok(match kraft_version {
+            let response = match kraft_version {
                 0 => described(2, 6, None),
                 _ => described_with_known_voters(2, 6),
-            });
-            actions = follower.step(Event::Response { rpc: *rpc, result });
+            };
+            actions = follower.respond(*rpc, response);
         }
         assert!(actions.contains(&Action::TruncateLog { to: id }));
         assert_eq!(in_force(&follower), (then.0.to_vec(), then.1));
@@ -507,8 +485,7 @@ fn saved_state_may_contradict_voter_set() {
                 actions = replica.timeout();
             }
             let (rpc, _) = sent_fetch(&actions).expect("a fetch");
-            let result = Ok(leader_named(NodeId(leader), epoch));
-            let actions = replica.step(Event::Response { rpc, result });
+            let actions = replica.respond(rpc, leader_named(NodeId(leader), epoch));
             assert_eq!(
                 replica.raft.leader(),
                 Some((NodeId(leader), epoch)),

@@ -6,8 +6,7 @@ use quorate_protocol::batch::batches;
 use quorate_protocol::control::{ControlRecord, control_records};
 use quorate_protocol::messages::{
     AddRaftVoterRequest, ApiVersionsResponse, RemoveRaftVoterRequest, UpdateRaftVoterRequest,
-    add_raft_voter_request as add, api_versions_response as versions,
-    update_raft_voter_request as update,
+    api_versions_response as versions,
 };
 use quorate_raft::VoterSet;
 
@@ -32,55 +31,16 @@ fn committed(voters: &[NodeId]) -> Replica {
     leader
 }
 
-fn add_request(id: impl Into<NodeId>) -> AddRaftVoterRequest {
-    let id = id.into();
-    AddRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        timeout_ms: 5000,
-        voter_id: id.0,
-        voter_directory_id: key(id).directory_id.unwrap_or_default(),
-        listeners: vec![add::Listener {
-            name: "CONTROLLER".into(),
-            host: format!("n{id}").into(),
-            port: 9093,
-            ..Default::default()
-        }],
-        ack_when_committed: true,
-        ..Default::default()
-    }
-}
-
 fn remove(id: impl Into<NodeId>) -> PeerRequest {
-    let id = id.into();
-    PeerRequest::RemoveRaftVoter(RemoveRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        voter_id: id.0,
-        voter_directory_id: key(id).directory_id.unwrap_or_default(),
-        ..Default::default()
-    })
+    PeerRequest::RemoveRaftVoter(remove_request(id))
 }
 
-fn update_request(id: impl Into<NodeId>, epoch: i32) -> UpdateRaftVoterRequest {
-    let id = id.into();
-    let listener = |name: &str, port| update::Listener {
-        name: name.into(),
-        host: format!("n{id}").into(),
-        port,
-        ..Default::default()
-    };
-    UpdateRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        current_leader_epoch: epoch,
-        voter_id: id.0,
-        voter_directory_id: key(id).directory_id.unwrap_or_default(),
-        listeners: vec![listener("CONTROLLER", 9093), listener("SECOND", 9094)],
-        kraft_version_feature: update::KRaftVersionFeature {
-            min_supported_version: 0,
-            max_supported_version: 1,
-            ..Default::default()
-        },
-        ..Default::default()
-    }
+fn second_listener(id: impl Into<NodeId>, epoch: i32) -> UpdateRaftVoterRequest {
+    let mut request = update_request(id, epoch);
+    let mut second = request.listeners[0].clone();
+    (second.name, second.port) = ("SECOND".into(), 9094);
+    request.listeners.push(second);
+    request
 }
 
 /// A node's response with its kraft.version range.
@@ -112,8 +72,7 @@ fn probe(actions: &[Action]) -> Option<RpcId> {
 fn request_to_add_4(leader: &mut Replica) -> Vec<Action> {
     let actions = leader.ask(1, PeerRequest::AddRaftVoter(add_request(4)));
     let rpc = probe(&actions).expect("4 is asked what it supports");
-    let result = Ok(supports(ErrorCode::None, Some((0, 1))));
-    leader.step(Event::Response { rpc, result })
+    leader.respond(rpc, supports(ErrorCode::None, Some((0, 1))))
 }
 
 /// These voters fetch twice from these offsets, which shows that they work.
@@ -427,7 +386,7 @@ fn update_responses_contain_leader_and_epoch() {
         let error = ErrorCode::from_code(response.error_code).expect("a known code");
         (error, by.leader_id, by.leader_epoch)
     };
-    let good = || update_request(2, 5);
+    let good = || second_listener(2, 5);
     let nowhere = UpdateRaftVoterRequest { listeners: vec![], ..good() };
     let other = UpdateRaftVoterRequest { voter_directory_id: Uuid::from_u128(7), ..good() };
     for (request, error) in [
@@ -453,7 +412,7 @@ fn update_responses_contain_leader_and_epoch() {
         ),
         (nowhere, ErrorCode::InvalidRequest),
         (other, ErrorCode::VoterNotFound),
-        (update_request(9, 5), ErrorCode::VoterNotFound),
+        (second_listener(9, 5), ErrorCode::VoterNotFound),
     ] {
         assert_eq!(ask(&mut leader, request.clone()), (error, 1, 5), "{request:?}");
     }
@@ -530,7 +489,7 @@ fn kraft_version_upgrade_keeps_fetch_progress() {
     };
     assert_eq!(upgrade(&mut leader).0, ErrorCode::InvalidUpdateVersion, "none has reported");
     for (id, then) in [(2, ErrorCode::InvalidUpdateVersion), (3, ErrorCode::None)] {
-        let request = PeerRequest::UpdateRaftVoter(update_request(NodeId(id), 5));
+        let request = PeerRequest::UpdateRaftVoter(second_listener(NodeId(id), 5));
         let AnyResponse::UpdateRaftVoter(response) = answered(&leader.ask(0, request)) else {
             panic!("another answer")
         };
@@ -556,8 +515,8 @@ fn kraft_version_upgrade_keeps_fetch_progress() {
     assert_eq!(leader.raft.high_watermark(), Some(13), "counted under its directory now");
     // An update of a voter is still possible.
     let moved = UpdateRaftVoterRequest {
-        listeners: update_request(2, 5).listeners[..1].to_vec(),
-        ..update_request(2, 5)
+        listeners: second_listener(2, 5).listeners[..1].to_vec(),
+        ..second_listener(2, 5)
     };
     let actions = leader.ask(0, PeerRequest::UpdateRaftVoter(moved));
     assert!(matches!(controls(&actions)[..], [ControlRecord::Voters(_)]));
@@ -594,8 +553,7 @@ fn removed_voter_may_still_respond_and_fetch() {
     );
     // The acknowledgement of a node that has just been removed from the voters.
     let (rpc, _) = told.iter().find(|(_, id)| *id == NodeId(3)).copied().expect("3 was told");
-    let result = Ok(begin_acknowledged(1, 5));
-    assert_eq!(leader.step(Event::Response { rpc, result }), vec![]);
+    assert_eq!(leader.respond(rpc, begin_acknowledged(1, 5)), vec![]);
     assert_eq!(leader.raft.role(), Role::Leader);
     leader.append(1);
     leader.synced();

@@ -14,19 +14,8 @@ fn refused(leader: i32, epoch: i32) -> PeerResponse {
         port: 9093,
         ..Default::default()
     };
-    PeerResponse::Vote(VoteResponse {
-        topics: vec![vote_response::TopicData {
-            topic_name: TOPIC.into(),
-            partitions: vec![vote_response::PartitionData {
-                leader_id: leader,
-                leader_epoch: epoch,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        node_endpoints: if leader >= 0 { vec![node] } else { vec![] },
-        ..Default::default()
-    })
+    let node_endpoints = if leader >= 0 { vec![node] } else { vec![] };
+    PeerResponse::Vote(VoteResponse { node_endpoints, ..vote_refusal(leader, epoch) })
 }
 
 fn prospective() -> (Replica, Vec<(RpcId, VoteRequest)>) {
@@ -132,7 +121,7 @@ fn malformed_pre_votes_are_refused() {
 fn lost_pre_vote_is_repeated_later() {
     let (mut replica, votes) = prospective();
     for (rpc, _) in votes {
-        replica.step(Event::Response { rpc, result: Ok(refused(-1, 4)) });
+        replica.respond(rpc, refused(-1, 4));
     }
     assert_eq!((replica.raft.role(), replica.raft.epoch()), (Role::Unattached, 4));
     replica.until(Role::Prospective);
@@ -161,14 +150,14 @@ fn unanswered_pre_votes_use_up_no_epochs() {
 #[test]
 fn prospective_follows_leader_named_in_rejection() {
     let (mut same, votes) = prospective();
-    let actions = same.step(Event::Response { rpc: votes[0].0, result: Ok(refused(3, 4)) });
+    let actions = same.respond(votes[0].0, refused(3, 4));
     assert_eq!(same.raft.leader(), Some((NodeId(3), 4)));
     assert!(sent_fetch(&actions).is_some());
     let (mut later, votes) = prospective();
-    later.step(Event::Response { rpc: votes[0].0, result: Ok(refused(3, 9)) });
+    later.respond(votes[0].0, refused(3, 9));
     assert_eq!(later.raft.leader(), Some((NodeId(3), 9)));
     let (mut nobody, votes) = prospective();
-    nobody.step(Event::Response { rpc: votes[0].0, result: Ok(refused(-1, 9)) });
+    nobody.respond(votes[0].0, refused(-1, 9));
     assert_eq!((nobody.raft.role(), nobody.raft.epoch()), (Role::Unattached, 9));
 }
 
@@ -179,7 +168,7 @@ fn prospective_returns_to_suspected_leader() {
     let actions = replica.until(Role::Prospective);
     for (rpc, _) in sent_votes(&actions) {
         if replica.raft.role() == Role::Prospective {
-            replica.step(Event::Response { rpc, result: Ok(refused(2, 5)) });
+            replica.respond(rpc, refused(2, 5));
         }
     }
     assert_eq!(
@@ -207,13 +196,13 @@ fn prospective_with_leader_becomes_follower() {
     let (mut refused_by_all, votes) = doubting();
     let mut actions = Vec::new();
     for (rpc, _) in votes {
-        actions.extend(refused_by_all.step(Event::Response { rpc, result: Ok(refused(-1, 5)) }));
+        actions.extend(refused_by_all.respond(rpc, refused(-1, 5)));
     }
     assert_eq!(refused_by_all.raft.role(), Role::Follower);
     assert_eq!(refused_by_all.raft.leader(), Some((NodeId(2), 5)));
     assert!(sent_fetch(&actions).is_some());
     let (mut told, votes) = doubting();
-    let actions = told.step(Event::Response { rpc: votes[0].0, result: Ok(refused(3, 6)) });
+    let actions = told.respond(votes[0].0, refused(3, 6));
     assert_eq!((told.raft.role(), told.raft.leader()), (Role::Follower, Some((NodeId(3), 6))));
     let states: Vec<_> = persisted(&actions).iter().map(|s| (s.epoch, s.leader)).collect();
     assert_eq!(states, [(6, Some(NodeId(3)))]);
@@ -224,7 +213,7 @@ fn begin_quorum_epoch_ends_prospective_role() {
     let (mut replica, votes) = prospective();
     assert_eq!(replica.begin(2, 4).0, ErrorCode::None);
     assert_eq!(replica.raft.leader(), Some((NodeId(2), 4)));
-    let late = replica.step(Event::Response { rpc: votes[0].0, result: Ok(granted(4)) });
+    let late = replica.respond(votes[0].0, granted(4));
     assert_eq!(late, vec![], "late pre-votes are ignored");
     assert_eq!(replica.raft.role(), Role::Follower);
 }
@@ -314,7 +303,7 @@ fn election_of_two_voters_needs_both() {
     assert_eq!(two.raft.role(), Role::Candidate);
     let (rpc, _) = sent_votes(&actions)[0].clone();
     let epoch = two.raft.epoch();
-    two.step(Event::Response { rpc, result: Ok(refused(-1, epoch)) });
+    two.respond(rpc, refused(-1, epoch));
     assert_eq!(two.raft.role(), Role::Candidate, "lost: it waits, and leads nothing");
     two.until(Role::Prospective);
 }
@@ -338,7 +327,7 @@ fn recovering_voter_fetches_anonymously_at_first() {
     let (mut replica, actions) = Setup { state: None, log: empty(), ..Setup::default() }.start();
     let probes = sent_votes(&actions);
     // Node 2 reports itself as the leader of epoch 5.
-    let leader = replica.step(Event::Response { rpc: probes[0].0, result: Ok(refused(2, 5)) });
+    let leader = replica.respond(probes[0].0, refused(2, 5));
     assert_eq!(replica.raft.leader(), Some((NodeId(2), 5)));
     let recovering = persisted(&leader).iter().all(|s| s.recovering);
     assert!(recovering, "after a restart it still knows that it is recovering");
@@ -348,7 +337,7 @@ fn recovering_voter_fetches_anonymously_at_first() {
     let (rpc, to_three) =
         sent_votes(&leader).into_iter().find(|(_, r)| r.voter_id == 3).expect("3 is asked again");
     assert_eq!(to_three.topics[0].partitions[0].replica_epoch, 5);
-    replica.step(Event::Response { rpc, result: Ok(refused(2, 5)) });
+    replica.respond(rpc, refused(2, 5));
     replica.step(Event::Response { rpc: anonymous, result: Err(RpcFailure::Timeout) });
     let mut named = None;
     for _ in 0..20 {

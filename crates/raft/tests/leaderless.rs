@@ -1,10 +1,10 @@
 //! While there is no leader, the log reports since when, how the other controllers respond, and what to do.
 
+use crate::replica::describe_request;
 use crate::support;
 use crate::support::{Kind, Node, World, directory};
 use quorate_base::NodeId;
 use quorate_protocol::AnyResponse;
-use quorate_protocol::messages::{DescribeQuorumRequest, describe_quorum_request as describe};
 use quorate_raft::{PeerRequest, Voter, VoterSet};
 use std::time::Duration;
 
@@ -21,13 +21,7 @@ fn node(world: &mut World, id: i32) -> &mut Node {
 
 /// The error message of a follower or candidate in its response to DescribeQuorum.
 fn refusal(world: &mut World, id: i32) -> String {
-    let topics = vec![describe::TopicData {
-        topic_name: "__cluster_metadata".into(),
-        partitions: vec![Default::default()],
-        ..Default::default()
-    }];
-    let request = DescribeQuorumRequest { topics, ..Default::default() };
-    let number = world.request(NodeId(id), 2, PeerRequest::DescribeQuorum(request));
+    let number = world.request(NodeId(id), 2, PeerRequest::DescribeQuorum(describe_request()));
     assert!(world.run_until(Duration::from_secs(1), |w| w.client_responses.contains_key(&number)));
     let Some(AnyResponse::DescribeQuorum(response)) = world.client_responses.remove(&number) else {
         panic!("another answer")
@@ -39,8 +33,7 @@ fn refusal(world: &mut World, id: i32) -> String {
 #[test]
 fn unreachable_voters_are_logged_after_ten_seconds() {
     let mut world = World::new(Kind::Dynamic, &[1, 2, 3].map(NodeId), 1);
-    world.start_all();
-    assert!(world.run_until(Duration::from_secs(20), World::is_settled));
+    world.settle();
     world.crash(2);
     world.crash(3);
     world.run(Duration::from_secs(9));
@@ -121,8 +114,7 @@ fn swapped_addresses_are_reported_without_formatting() {
 #[test]
 fn swapped_addresses_are_reported_while_there_is_a_leader() {
     let mut world = World::new(Kind::Static, &[1, 2, 3].map(NodeId), 1);
-    world.start_all();
-    assert!(world.run_until(Duration::from_secs(20), World::is_settled));
+    world.settle();
     let leader = world.leader().expect("settled");
     let follower = if leader == NodeId(3) { NodeId(2) } else { NodeId(3) };
     world.crash(follower);

@@ -125,14 +125,13 @@ fn only_known_leader_replaces_committed_records() {
     let downloads = |one: &mut Replica, actions: &[Action], leader| {
         let Some((rpc, _)) = sent_fetch(actions) else { return false };
         let actions = one.respond_to_fetch(rpc, offer(leader));
-        !sent(&actions, |r| matches!(r, PeerRequest::FetchSnapshot(_)).then_some(())).is_empty()
+        sent_chunk_request(&actions).is_some()
     };
     let answer = |one: &mut Replica, rpc, leader, directory| {
-        one.step(Event::Response { rpc, result: Ok(described(leader, 6, directory)) })
+        one.respond(rpc, described(leader, 6, directory))
     };
     let (mut one, rpc) = offered_by(NodeId(2));
-    let result = Ok(described_with_known_voters(2, 6));
-    let actions = one.step(Event::Response { rpc, result });
+    let actions = one.respond(rpc, described_with_known_voters(2, 6));
     assert!(downloads(&mut one, &actions, NodeId(2)), "a voter that it knows");
     for (leader, directory, what) in [
         (2, Some(Uuid::from_u128(0xbad)), "another disk under the id of a voter"),
@@ -163,8 +162,7 @@ fn refused_log_stays_refused_behind_snapshot() {
         let (rpc, _) = one.follow(2, 6);
         let actions = one.respond_to_fetch(rpc, snapshot(50));
         let asked = sent(&actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
-        let result = Ok(described(2, 6, key(2).directory_id));
-        let actions = one.step(Event::Response { rpc: asked[0].0, result });
+        let actions = one.respond(asked[0].0, described(2, 6, key(2).directory_id));
         assert!(warnings(&actions).contains("does not follow"), "{actions:?}");
         assert_eq!((one.raft.leader(), one.raft.log_end()), (None, at(10, 4)));
     }
@@ -203,8 +201,7 @@ fn last_copy_survives_restart_and_snapshot_of_next_leader() {
             _ => actions = one.timeout(),
         }
     };
-    let result = Ok(described(2, 6, key(2).directory_id));
-    one.step(Event::Response { rpc: asked, result });
+    one.respond(asked, described(2, 6, key(2).directory_id));
     assert_eq!(one.saved_mark.refused_epoch, Some(6));
 
     let snapshot_id = SnapshotId { end_offset: 50, epoch: 7, ..Default::default() };
@@ -216,8 +213,7 @@ fn last_copy_survives_restart_and_snapshot_of_next_leader() {
             PartitionData { snapshot_id: snapshot_id.clone(), ..from(NodeId(3), 7) },
         );
         let asked = sent(&actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
-        let result = Ok(described_with_known_voters(3, 7));
-        let actions = two.step(Event::Response { rpc: asked[0].0, result });
+        let actions = two.respond(asked[0].0, described_with_known_voters(3, 7));
         assert_eq!(warnings(&actions).contains("does not follow"), !follows, "{actions:?}");
         assert_eq!(two.raft.leader().is_some(), follows);
     }
@@ -241,8 +237,7 @@ fn observer_continues_no_other_quorums_log() {
     let snapshot_id = SnapshotId { end_offset: 50, epoch: 6, ..Default::default() };
     let actions = one.respond_to_fetch(rpc, PartitionData { snapshot_id, ..from(NodeId(2), 6) });
     let asked = sent(&actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
-    let result = Ok(described(2, 6, key(2).directory_id));
-    let actions = one.step(Event::Response { rpc: asked[0].0, result });
+    let actions = one.respond(asked[0].0, described(2, 6, key(2).directory_id));
     assert_eq!(truncated(&actions), Some(0), "{actions:?}");
     let (_, request) = sent_fetch(&actions).expect("the next fetch");
     assert_eq!(request.topics[0].partitions[0].fetch_offset, 0);
@@ -334,7 +329,7 @@ fn lost_vote_files_cause_no_second_vote() {
             let other = if request.voter_id == 2 { 3 } else { 2 };
             assert!(request.topics[0].partitions[0].pre_vote, "asked by {other}");
             let response = granted(one.raft.epoch());
-            open.extend(sent_votes(&one.step(Event::Response { rpc, result: Ok(response) })));
+            open.extend(sent_votes(&one.respond(rpc, response)));
         }
         if !one.raft.is_recovering() {
             break;

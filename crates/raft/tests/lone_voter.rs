@@ -1,24 +1,6 @@
 //! The only voter of a quorum finds another quorum of its cluster: one of the two is a mistake.
 
 use crate::replica::*;
-use quorate_protocol::messages::fetch_response::PartitionData;
-
-fn from(leader: NodeId, epoch: i32) -> PartitionData {
-    PartitionData {
-        high_watermark: 3,
-        current_leader: leader_is(leader, epoch),
-        records: Some(Bytes::new()),
-        ..Default::default()
-    }
-}
-
-fn warnings(actions: &[Action]) -> String {
-    let lines = actions.iter().filter_map(|action| match action {
-        Action::Log { message, .. } => Some(message.as_str()),
-        _ => None,
-    });
-    lines.collect::<Vec<_>>().join("\n")
-}
 
 /// The directory of node 1 was formatted as a quorum of its own. Node 2 leads the real one.
 fn formatted_alone(configured: &[NodeId]) -> (Replica, Vec<Action>) {
@@ -38,15 +20,7 @@ fn alone(configured: &[NodeId], has_topics: bool) -> (Replica, Vec<Action>) {
 }
 
 fn leads(leader: impl Into<NodeId>, epoch: i32) -> PeerResponse {
-    let leader = leader.into();
-    PeerResponse::Fetch(FetchResponse {
-        responses: vec![fetch_response::FetchableTopicResponse {
-            topic_id: Uuid::METADATA_TOPIC,
-            partitions: vec![from(leader, epoch)],
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
+    PeerResponse::Fetch(fetch_answer(from(leader.into(), epoch)))
 }
 
 fn quorum_of(leader: impl Into<NodeId>, epoch: i32, high_watermark: i64) -> PeerResponse {
@@ -58,11 +32,6 @@ fn quorum_of(leader: impl Into<NodeId>, epoch: i32, high_watermark: i64) -> Peer
     response
 }
 
-fn sent_describe(actions: &[Action]) -> Option<RpcId> {
-    let requested = sent(actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
-    requested.first().map(|(rpc, ..)| *rpc)
-}
-
 fn stops(actions: &[Action]) -> bool {
     actions.iter().any(|action| matches!(action, Action::Stop { .. }))
 }
@@ -72,9 +41,9 @@ fn lone_voter_asks_configured_controllers_first() {
     let (mut one, actions) = formatted_alone(&[1, 2].map(NodeId));
     assert_eq!(one.raft.role(), Role::Unattached);
     let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
-    let actions = one.step(Event::Response { rpc, result: Ok(leads(2, 7)) });
+    let actions = one.respond(rpc, leads(2, 7));
     let rpc = sent_describe(&actions).expect("it asks the leader itself");
-    let actions = one.step(Event::Response { rpc, result: Ok(quorum_of(2, 7, 500)) });
+    let actions = one.respond(rpc, quorum_of(2, 7, 500));
     let Some(Action::Stop { reason }) = actions.iter().find(|a| matches!(a, Action::Stop { .. }))
     else {
         panic!("{actions:?}")
@@ -111,13 +80,13 @@ fn requests_alone_never_stop_lone_leader() {
     assert_eq!(one.raft.role(), Role::Leader);
     let (rpc, _) = sent_fetch(&actions).expect("it looks at once");
     // The others know no other quorum.
-    let actions = one.step(Event::Response { rpc, result: Ok(leads(1, 5)) });
+    let actions = one.respond(rpc, leads(1, 5));
     assert!(!stops(&actions) && sent_describe(&actions).is_none(), "{actions:?}");
     // Later it finds another quorum, which has more records.
     let rpc = (0..20).find_map(|_| sent_fetch(&one.timeout())).expect("it looks again").0;
-    let actions = one.step(Event::Response { rpc, result: Ok(leads(2, 7)) });
+    let actions = one.respond(rpc, leads(2, 7));
     let rpc = sent_describe(&actions).expect("it asks the leader itself");
-    let actions = one.step(Event::Response { rpc, result: Ok(quorum_of(2, 7, 500)) });
+    let actions = one.respond(rpc, quorum_of(2, 7, 500));
     assert!(stops(&actions), "{actions:?}");
 }
 
@@ -128,9 +97,9 @@ fn quorum_with_more_committed_records_keeps_running() {
     one.step(Event::Response { rpc, result: Err(RpcFailure::Refused) });
     one.synced();
     let rpc = (0..20).find_map(|_| sent_fetch(&one.timeout())).expect("it looks again").0;
-    let actions = one.step(Event::Response { rpc, result: Ok(leads(2, 7)) });
+    let actions = one.respond(rpc, leads(2, 7));
     let rpc = sent_describe(&actions).expect("it asks the leader itself");
-    let actions = one.step(Event::Response { rpc, result: Ok(quorum_of(2, 7, 3)) });
+    let actions = one.respond(rpc, quorum_of(2, 7, 3));
     assert!(!stops(&actions), "{actions:?}");
     assert!(warnings(&actions).contains("stop the wrong one"), "{actions:?}");
 }
@@ -161,14 +130,14 @@ fn recovered_node_yields_to_working_voters() {
     };
     let told = &answer.topics[0].partitions[0];
     assert_eq!((told.leader_id, told.leader_epoch), (-1, 3), "they learn no epoch from it");
-    let actions = one.step(Event::Response { rpc, result: Ok(leads(2, 3)) });
+    let actions = one.respond(rpc, leads(2, 3));
     let rpc = sent_describe(&actions).expect("it asks the leader itself");
     let mut quorum = quorum_of(2, 3, 5);
     if let PeerResponse::DescribeQuorum(response) = &mut quorum {
         let voters = &mut response.topics[0].partitions[0].current_voters;
         voters.push(voters[0].clone());
     }
-    assert!(stops(&one.step(Event::Response { rpc, result: Ok(quorum) })));
+    assert!(stops(&one.respond(rpc, quorum)));
 }
 
 /// The real quorum has one voter. While it was down, new voters were formatted with its cluster id, or a backup was
@@ -178,14 +147,14 @@ fn lone_voter_with_topics_ignores_unrelated_quorum() {
     for high_watermark in [5, 1_000_000_000] {
         let (mut one, actions) = alone(&[NodeId(2)], true);
         let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
-        let actions = one.step(Event::Response { rpc, result: Ok(leads(2, 7)) });
+        let actions = one.respond(rpc, leads(2, 7));
         let rpc = sent_describe(&actions).expect("it asks the leader itself");
         let mut quorum = quorum_of(2, 7, high_watermark);
         if let PeerResponse::DescribeQuorum(response) = &mut quorum {
             let voters = &mut response.topics[0].partitions[0].current_voters;
             voters.push(describe::ReplicaState { replica_id: 3, ..voters[0].clone() });
         }
-        let actions = one.step(Event::Response { rpc, result: Ok(quorum) });
+        let actions = one.respond(rpc, quorum);
         assert!(!stops(&actions), "{actions:?}");
         assert!(warnings(&actions).contains("stop the wrong one"), "{actions:?}");
         one.until(Role::Leader);

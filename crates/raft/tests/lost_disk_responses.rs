@@ -9,7 +9,7 @@ fn recovering() -> (Replica, RpcId) {
     let state = ElectionState { epoch: 4, recovering: true, ..Default::default() };
     let (mut replica, actions) = Setup { state: Some(state), ..Setup::default() }.start();
     for (rpc, _) in sent_votes(&actions) {
-        replica.step(Event::Response { rpc, result: Ok(refused(4)) });
+        replica.respond(rpc, refused(-1, 4));
     }
     let (error, actions) = replica.begin(2, 5);
     assert_eq!(error, ErrorCode::None);
@@ -19,12 +19,6 @@ fn recovering() -> (Replica, RpcId) {
     };
     assert_eq!(request.replica_state.replica_id, 1, "both were heard: it may acknowledge");
     (replica, rpc)
-}
-
-fn refused(epoch: i32) -> PeerResponse {
-    let PeerResponse::Vote(mut response) = granted(epoch) else { unreachable!() };
-    response.topics[0].partitions[0].vote_granted = false;
-    PeerResponse::Vote(response)
 }
 
 fn ends_recovery(actions: &[Action]) -> bool {

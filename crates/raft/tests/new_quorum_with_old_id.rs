@@ -44,8 +44,7 @@ fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {
                 PeerRequest::FetchSnapshot(_) => return true,
                 PeerRequest::Fetch(_) => next.extend(one.respond_to_fetch(rpc, offer.clone())),
                 PeerRequest::DescribeQuorum(_) => {
-                    let result = Ok(describes_three(known));
-                    next.extend(one.step(Event::Response { rpc, result }));
+                    next.extend(one.respond(rpc, describes_three(known)));
                 }
                 _ => {}
             }

@@ -41,7 +41,7 @@ fn respond(one: &mut Replica, mut actions: Vec<Action>, leader: i32, voters: &[i
                 PeerResponse::DescribeQuorum(it)
             }
         };
-        actions.extend(one.step(Event::Response { rpc, result: Ok(response) }));
+        actions.extend(one.respond(rpc, response));
     }
 }
 
@@ -102,29 +102,18 @@ fn known_directory_id_alone_stops_no_single_controller() {
 fn voter_without_leader_names_its_voters_to_controllers() {
     let setup = Setup { dynamic: true, state: Some(epoch(4)), ..Setup::default() };
     let (mut voter, _) = setup.start();
-    let mut request = quorate_protocol::messages::DescribeQuorumRequest::default();
+    let mut request = describe_request();
     for names_voters in [false, true] {
         let mut tags = quorate_protocol::UnknownTags::default();
         if names_voters {
             tags.insert(20_480, Bytes::new());
         }
-        request.topics = vec![ask_for(tags)];
+        request.topics[0].partitions[0].unknown_tags = tags;
         let actions = voter.ask(2, PeerRequest::DescribeQuorum(request.clone()));
         let AnyResponse::DescribeQuorum(response) = answered(&actions) else { panic!() };
         let partition = &response.topics[0].partitions[0];
         assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
         let voters: Vec<i32> = partition.current_voters.iter().map(|it| it.replica_id).collect();
         assert_eq!(voters, if names_voters { vec![1, 2, 3] } else { Vec::new() });
-    }
-}
-
-fn ask_for(
-    unknown_tags: quorate_protocol::UnknownTags,
-) -> quorate_protocol::messages::describe_quorum_request::TopicData {
-    use quorate_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-    TopicData {
-        topic_name: TOPIC.into(),
-        partitions: vec![PartitionData { partition_index: 0, unknown_tags }],
-        ..Default::default()
     }
 }

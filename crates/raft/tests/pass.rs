@@ -21,10 +21,7 @@ fn passes(actions: &[Action]) -> Passes {
 /// Node 1 leads 2 and 3. All records are on its own disk.
 fn leader(dynamic: bool) -> (Replica, Passes) {
     let (mut leader, _) = Setup { dynamic, state: Some(epoch(4)), ..Setup::default() }.start();
-    let actions = leader.until(Role::Prospective);
-    let actions = leader.votes_for_me(&actions);
-    let actions = leader.votes_for_me(&actions);
-    assert_eq!(leader.raft.role(), Role::Leader);
+    let actions = leader.lead();
     leader.synced();
     (leader, passes(&actions))
 }
@@ -45,7 +42,7 @@ fn accept(leader: &mut Replica, rpc: RpcId, tags: UnknownTags) {
     if let PeerResponse::BeginQuorumEpoch(it) = &mut response {
         it.topics[0].partitions[0].unknown_tags = tags;
     }
-    leader.step(Event::Response { rpc, result: Ok(response) });
+    leader.respond(rpc, response);
 }
 
 #[test]
@@ -185,8 +182,7 @@ fn other_process_reports_nothing_for_voter() {
             let probe =
                 sent(&actions, |it| matches!(it, PeerRequest::ApiVersions(_)).then_some(()));
             for (rpc, ..) in probe {
-                let result = Ok(PeerResponse::ApiVersions(Default::default()));
-                leader.step(Event::Response { rpc, result });
+                leader.respond(rpc, PeerResponse::ApiVersions(Default::default()));
             }
             let actions = leader.ask(0, request(tags));
             let AnyResponse::UpdateRaftVoter(response) = answered(&actions) else { panic!() };
@@ -224,19 +220,9 @@ fn resignation_with_pass_counts_at_once() {
     let mut voter = replica(epoch(4));
     let (rpc, _) = voter.follow(2, 5);
     let resigns = |voter: &mut Replica, unknown_tags| {
-        let partition = end::PartitionData {
-            leader_id: 2,
-            leader_epoch: 5,
-            preferred_successors: vec![1],
-            unknown_tags,
-            ..Default::default()
-        };
-        let topic = end::TopicData {
-            topic_name: TOPIC.into(),
-            partitions: vec![partition],
-            ..Default::default()
-        };
-        let request = EndQuorumEpochRequest { topics: vec![topic], ..Default::default() };
+        let mut request = EndQuorumEpochRequest { cluster_id: None, ..end_request(2, 5) };
+        let partition = &mut request.topics[0].partitions[0];
+        (partition.preferred_successors, partition.unknown_tags) = (vec![1], unknown_tags);
         voter.ask(1, PeerRequest::EndQuorumEpoch(request));
         voter.raft.role()
     };

@@ -106,11 +106,11 @@ fn trouble(seed: u64) {
     if !settled && replace_nodes_that_refuse_the_leader(&mut world) {
         settled = world.run_until(Duration::from_secs(60), World::is_settled);
     }
-    assert!(settled, "the quorum does not settle: {:#?}", last_lines(&world));
+    assert!(settled, "the quorum does not settle: {:#?}", world.last_lines());
     let leader = world.leader().expect("a leader");
     assert!(world.append(leader, 3));
     let settled = world.run_until(Duration::from_secs(5), World::is_settled);
-    assert!(settled, "an append does not commit: {:#?}", last_lines(&world));
+    assert!(settled, "an append does not commit: {:#?}", world.last_lines());
     for id in &ids {
         world.check_voters(*id);
     }
@@ -139,14 +139,6 @@ fn replace_nodes_that_refuse_the_leader(world: &mut World) -> bool {
         world.start(id);
     }
     replaced
-}
-
-fn last_lines(world: &World) -> Vec<String> {
-    let skip = world.trace.len().saturating_sub(60);
-    let line = |(at, text): &(quorate_base::Time, String)| {
-        format!("{:.3} {text}", at.as_nanos() as f64 / 1e9)
-    };
-    world.trace[skip..].iter().map(line).collect()
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn describe_by_leader(one: &mut Replica, actions: &[Action], told: Option<i32>) 
         let tags = &mut response.topics[0].partitions[0].unknown_tags;
         tags.insert(LAST_RECOVERY, Bytes::copy_from_slice(&epoch.to_be_bytes()));
     }
-    one.step(Event::Response { rpc, result: Ok(response) })
+    one.respond(rpc, response)
 }
 
 /// Node 1 finds node 2 as the leader, which has only a snapshot of what node 1 lacks.
@@ -54,14 +54,13 @@ fn follow_with_snapshot(one: &mut Replica, told: Option<i32>) -> Vec<Action> {
         return actions;
     }
     let asked = sent(&actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
-    let result = Ok(described_with_known_voters(2, LATER));
-    let actions = one.step(Event::Response { rpc: asked[0].0, result });
+    let actions = one.respond(asked[0].0, described_with_known_voters(2, LATER));
     let (rpc, _) = sent_fetch(&actions).expect("it follows");
     one.respond_to_fetch(rpc, offered)
 }
 
 fn downloads(actions: &[Action]) -> bool {
-    !sent(actions, |r| matches!(r, PeerRequest::FetchSnapshot(_)).then_some(())).is_empty()
+    sent_chunk_request(actions).is_some()
 }
 
 #[test]

@@ -7,9 +7,7 @@ use std::time::Duration;
 /// The time from the end of the network cut to that voter's first fetch at the leader.
 fn back_after(cut_ms: u64, seed: u64) -> Duration {
     let mut world = World::new(Kind::Static, &[1, 2, 3].map(NodeId), seed);
-    world.start_all();
-    assert!(world.run_until(Duration::from_secs(20), World::is_settled));
-    let leader = world.leader().expect("a leader");
+    let leader = world.settle();
     let lost = if leader == NodeId(3) { NodeId(2) } else { NodeId(3) };
     let rest = (1..=3).map(NodeId).filter(|id| *id != lost).collect();
     world.partition(&[vec![lost], rest]);

@@ -3,26 +3,12 @@
 use crate::replica::*;
 use quorate_protocol::batch::batches;
 use quorate_protocol::control::{ControlRecord, control_records};
-use quorate_protocol::messages::{UpdateRaftVoterRequest, update_raft_voter_request as update};
+use quorate_protocol::messages::UpdateRaftVoterRequest;
 
 fn report(id: NodeId, directory: Uuid, epoch: i32) -> PeerRequest {
     PeerRequest::UpdateRaftVoter(UpdateRaftVoterRequest {
-        cluster_id: Some(CLUSTER.into()),
-        current_leader_epoch: epoch,
-        voter_id: id.0,
         voter_directory_id: directory,
-        listeners: vec![update::Listener {
-            name: "CONTROLLER".into(),
-            host: format!("n{id}").into(),
-            port: 9093,
-            ..Default::default()
-        }],
-        kraft_version_feature: update::KRaftVersionFeature {
-            min_supported_version: 0,
-            max_supported_version: 1,
-            ..Default::default()
-        },
-        ..Default::default()
+        ..update_request(id, epoch)
     })
 }
 

@@ -8,14 +8,9 @@ use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
 /// The tagged field in which Quorate's leaders send the directories of static voters.
 const VOTER_DIRECTORIES: u32 = 20_480;
 
-fn disk(id: impl Into<NodeId>, directory: u128) -> ReplicaKey {
-    let id = id.into();
-    ReplicaKey { id, directory_id: Some(Uuid::from_u128(directory)) }
-}
-
 /// Node 1 of voters 1, 2 and 3, with records up to 10. It knows the disks 22 and 33.
 fn away_for_long() -> Replica {
-    let known_voters = vec![disk(2, 22), disk(3, 33)];
+    let known_voters = vec![on_disk(2, 22), on_disk(3, 33)];
     let setup = Setup { committed: Some(at(10, 4)), known_voters, ..Setup::default() };
     let setup = Setup { state: Some(epoch(4)), ..setup };
     let (mut one, _) = setup.start();
@@ -49,11 +44,6 @@ fn describes(named: &[ReplicaKey]) -> PeerResponse {
     PeerResponse::DescribeQuorum(response)
 }
 
-fn asks(actions: &[Action]) -> Option<RpcId> {
-    let requested = sent(actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
-    requested.first().map(|(rpc, ..)| *rpc)
-}
-
 /// Follows 2 in epoch 6, which has a snapshot for it and these voters. Returns whether the snapshot is fetched within
 /// two seconds, and the log messages.
 fn takes_snapshot(one: &mut Replica, named: &[ReplicaKey]) -> (bool, String) {
@@ -79,11 +69,7 @@ fn takes_snapshot(one: &mut Replica, named: &[ReplicaKey]) -> (bool, String) {
                         next.extend(one.respond_to_fetch(rpc, offer.clone()));
                         continue;
                     }
-                    _ => {
-                        let PeerResponse::Vote(mut refused) = granted(6) else { unreachable!() };
-                        refused.topics[0].partitions[0].vote_granted = false;
-                        (rpc, Ok(PeerResponse::Vote(refused)))
-                    }
+                    _ => (rpc, Ok(refused(-1, 6))),
                 },
                 _ => continue,
             };
@@ -96,16 +82,20 @@ fn takes_snapshot(one: &mut Replica, named: &[ReplicaKey]) -> (bool, String) {
 
 #[test]
 fn leader_with_known_disk_may_replace_log() {
-    assert!(takes_snapshot(&mut away_for_long(), &[disk(2, 222), disk(3, 33)]).0, "3 is the same");
-    assert!(takes_snapshot(&mut away_for_long(), &[disk(1, 0xd001)]).0, "it knows this node");
-    let replaced = [disk(2, 222), disk(3, 333), disk(3, 33)];
+    assert!(
+        takes_snapshot(&mut away_for_long(), &[on_disk(2, 222), on_disk(3, 33)]).0,
+        "3 is the same"
+    );
+    assert!(takes_snapshot(&mut away_for_long(), &[on_disk(1, 0xd001)]).0, "it knows this node");
+    let replaced = [on_disk(2, 222), on_disk(3, 333), on_disk(3, 33)];
     assert!(takes_snapshot(&mut away_for_long(), &replaced).0, "it remembers the former disk of 3");
 }
 
 #[test]
 fn other_quorum_with_same_ids_replaces_nothing() {
     let mut one = away_for_long();
-    let (taken, said) = takes_snapshot(&mut one, &[disk(1, 610), disk(2, 620), disk(3, 630)]);
+    let (taken, said) =
+        takes_snapshot(&mut one, &[on_disk(1, 610), on_disk(2, 620), on_disk(3, 630)]);
     assert!(!taken);
     assert!(said.contains("another quorum") && said.contains("replace-controller"), "{said}");
     assert_eq!(one.raft.log_end(), at(10, 4));
@@ -114,11 +104,11 @@ fn other_quorum_with_same_ids_replaces_nothing() {
 /// This replica may have acknowledged them, and the leader that committed them is gone.
 #[test]
 fn possibly_committed_records_are_kept() {
-    let known_voters = vec![disk(2, 22), disk(3, 33)];
+    let known_voters = vec![on_disk(2, 22), on_disk(3, 33)];
     let setup = Setup { committed: Some(at(0, 0)), known_voters, ..Setup::default() };
     let (mut one, _) = Setup { state: Some(epoch(4)), ..setup }.start();
     one.ignores_describe = true;
-    assert!(!takes_snapshot(&mut one, &[disk(1, 610), disk(2, 620), disk(3, 630)]).0);
+    assert!(!takes_snapshot(&mut one, &[on_disk(1, 610), on_disk(2, 620), on_disk(3, 630)]).0);
     assert_eq!(one.raft.log_end(), at(10, 4));
 }
 
@@ -126,7 +116,7 @@ fn possibly_committed_records_are_kept() {
 #[test]
 fn leader_without_known_voters_is_followed_later() {
     let mut one = away_for_long();
-    assert!(takes_snapshot(&mut one, &[disk(2, 222)]).0);
+    assert!(takes_snapshot(&mut one, &[on_disk(2, 222)]).0);
     assert!(one.ms >= 2000, "at {} ms", one.ms);
 }
 
@@ -135,7 +125,7 @@ fn leader_without_known_voters_is_followed_later() {
 fn restored_voter_does_not_pass_for_lost_one() {
     let follows = |leader_end| {
         let leader_epoch = 6;
-        let known_voters = vec![disk(2, 22), disk(3, 33)];
+        let known_voters = vec![on_disk(2, 22), on_disk(3, 33)];
         let log = LogSummary { start: 10, end: at(10, 4), epoch_starts: Vec::new() };
         let snapshots = vec![at(10, 4)];
         let setup =
@@ -147,17 +137,14 @@ fn restored_voter_does_not_pass_for_lost_one() {
             if let Some((_, request)) = sent_fetch(&actions) {
                 return request.topics[0].partitions[0].fetch_offset == 10;
             }
-            actions = match asks(&actions) {
+            actions = match sent_describe(&actions) {
                 Some(rpc) => {
-                    let PeerResponse::DescribeQuorum(mut response) = describes(&[disk(2, 222)])
+                    let PeerResponse::DescribeQuorum(mut response) = describes(&[on_disk(2, 222)])
                     else {
                         unreachable!()
                     };
                     response.topics[0].partitions[0].current_voters[1].log_end_offset = leader_end;
-                    one.step(Event::Response {
-                        rpc,
-                        result: Ok(PeerResponse::DescribeQuorum(response)),
-                    })
+                    one.respond(rpc, PeerResponse::DescribeQuorum(response))
                 }
                 None => one.timeout(),
             };
@@ -177,7 +164,7 @@ fn new_disk_follows_leader_naming_former_disk() {
     let setup = Setup { committed: Some(at(10, 4)), state: Some(epoch(4)), ..Setup::default() };
     let (mut one, _) = setup.start();
     one.ignores_describe = true;
-    assert!(takes_snapshot(&mut one, &[disk(1, 11), disk(2, 22), disk(3, 33)]).0);
+    assert!(takes_snapshot(&mut one, &[on_disk(1, 11), on_disk(2, 22), on_disk(3, 33)]).0);
 }
 
 /// Kafka's leaders send no directories in a static quorum.
@@ -197,9 +184,9 @@ fn follower_saves_directories_named_by_leader() {
         records: Some(Bytes::new()),
         ..Default::default()
     };
-    let rpc = asks(&one.respond_to_fetch(rpc, first)).expect("it asks for the voters");
-    one.step(Event::Response { rpc, result: Ok(describes(&[disk(2, 22), disk(3, 33)])) });
-    for known in [disk(2, 22), disk(3, 33)] {
+    let rpc = sent_describe(&one.respond_to_fetch(rpc, first)).expect("it asks for the voters");
+    one.respond(rpc, describes(&[on_disk(2, 22), on_disk(3, 33)]));
+    for known in [on_disk(2, 22), on_disk(3, 33)] {
         assert!(one.saved_mark.voters.contains(&known), "{:?}", one.saved_mark);
     }
 }
@@ -208,7 +195,7 @@ fn follower_saves_directories_named_by_leader() {
 #[test]
 fn voter_without_log_accepts_own_quorums_snapshot() {
     let lost = |named: &[ReplicaKey]| {
-        let known_voters = vec![disk(2, 22), disk(3, 33)];
+        let known_voters = vec![on_disk(2, 22), on_disk(3, 33)];
         let log = LogSummary::default();
         let setup = Setup { committed: Some(at(70, 4)), known_voters, log, ..Setup::default() };
         let (mut one, _) = Setup { state: Some(epoch(4)), ..setup }.start();
@@ -216,8 +203,8 @@ fn voter_without_log_accepts_own_quorums_snapshot() {
         assert_eq!((one.saved_mark.end, one.saved_mark.held), (at(70, 4), Some(0)));
         takes_snapshot(&mut one, named).0
     };
-    assert!(lost(&[disk(2, 22), disk(3, 33)]));
-    assert!(!lost(&[disk(1, 610), disk(2, 620), disk(3, 630)]));
+    assert!(lost(&[on_disk(2, 22), on_disk(3, 33)]));
+    assert!(!lost(&[on_disk(1, 610), on_disk(2, 620), on_disk(3, 630)]));
 }
 
 /// It knows one voter's disk only, and that was replaced since. An observer without committed records loses nothing if it starts again.
@@ -226,10 +213,10 @@ fn one_replaced_disk_does_not_stop_observer() {
     for (committed, follows) in [(at(0, 0), true), (at(10, 4), false)] {
         let setup =
             Setup { voters: vec![NodeId(2), NodeId(3)], state: Some(epoch(4)), ..Setup::default() };
-        let known_voters = vec![disk(3, 33)];
+        let known_voters = vec![on_disk(3, 33)];
         let (mut one, _) = Setup { committed: Some(committed), known_voters, ..setup }.start();
         one.ignores_describe = true;
-        let (taken, said) = takes_snapshot(&mut one, &[disk(2, 222), disk(3, 333)]);
+        let (taken, said) = takes_snapshot(&mut one, &[on_disk(2, 222), on_disk(3, 333)]);
         assert_eq!(taken, follows, "{committed}: {said}");
     }
 }
@@ -243,10 +230,12 @@ fn static_voter_gives_up_no_records_for_leader_of_another_list() {
     let (rpc, _) = one.follow(2, 6);
     let first = encode_data_batch(0, 5, 0, &vec![Bytes::from_static(b"x"); 10]);
     let actions = one.respond_to_fetch(rpc, showing(2, 6, first));
-    let PeerResponse::DescribeQuorum(mut response) = describes(&[disk(2, 222)]) else { panic!() };
+    let PeerResponse::DescribeQuorum(mut response) = describes(&[on_disk(2, 222)]) else {
+        panic!()
+    };
     response.topics[0].partitions[0].current_voters.retain(|voter| voter.replica_id == 2);
     let result = Ok(PeerResponse::DescribeQuorum(response));
-    let rpc = asks(&actions).expect("which quorum?");
+    let rpc = sent_describe(&actions).expect("which quorum?");
     let actions = one.step(Event::Response { rpc, result });
     assert!(truncated(&actions).is_none(), "{actions:?}");
     assert_eq!((one.raft.leader(), one.raft.log_end()), (None, at(10, 4)));

@@ -3,7 +3,7 @@
 //! action.
 
 use crate::support::{Kind, World, directory};
-use quorate_base::{Epoch, NodeId, Offset, Prng, Time};
+use quorate_base::{Epoch, NodeId, Offset, Prng};
 use quorate_raft::Event;
 use std::time::Duration;
 
@@ -41,18 +41,12 @@ fn high_watermark(world: &World, ids: &[NodeId]) -> Offset {
     known.filter_map(|id| world.raft(*id).high_watermark()).max().unwrap_or(0)
 }
 
-fn last_lines(world: &World) -> Vec<String> {
-    let skip = world.trace.len().saturating_sub(60);
-    let line = |(at, text): &(Time, String)| format!("{:.3} {text}", at.as_nanos() as f64 / 1e9);
-    world.trace[skip..].iter().map(line).collect()
-}
-
 /// The leader keeps appending until all of these nodes know that `offset` is committed.
 fn write_until_committed(world: &mut World, ids: &[NodeId], offset: Offset) {
     let end = world.now + LIMIT;
     let reached = |w: &World| ids.iter().all(|id| w.raft(*id).high_watermark() >= Some(offset));
     while !reached(world) {
-        assert!(world.now < end, "{ids:?} do not reach {offset}: {:#?}", last_lines(world));
+        assert!(world.now < end, "{ids:?} do not reach {offset}: {:#?}", world.last_lines());
         if let Some(leader) = world.leader() {
             world.append(leader, 1);
         }
@@ -223,7 +217,7 @@ fn partly_connected_voters_elect_one_stable_leader() {
         world.start_all();
         let before = world.last_leader;
         let done = world.run_until(LIMIT, |w| w.last_leader != before);
-        assert!(done, "seed {seed}, nobody is elected: {:#?}", last_lines(&world));
+        assert!(done, "seed {seed}, nobody is elected: {:#?}", world.last_lines());
         let elected = world.last_leader;
         let leader = world.leader().expect("a leader");
         let reached: &[NodeId] = match leader {

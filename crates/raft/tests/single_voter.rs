@@ -1,21 +1,16 @@
 //! One voter with observers: the smallest quorum, and what Kafka's brokers get from it.
 
+use crate::replica::{CLUSTER, at, chunk_request, describe_request, fetch_by, on_disk};
 use bytes::Bytes;
-use quorate_base::{NodeId, Now, OffsetAndEpoch, ReplicaKey, Time, Uuid};
+use quorate_base::{NodeId, Now, ReplicaKey, Time, Uuid};
 use quorate_protocol::batch::{batches, encode_data_batch};
 use quorate_protocol::control::{ControlRecord, control_records};
-use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use quorate_protocol::messages::{
-    DescribeQuorumRequest, FetchRequest, FetchResponse, FetchSnapshotRequest,
-    describe_quorum_request, fetch_snapshot_request,
-};
+use quorate_protocol::messages::{FetchRequest, FetchResponse};
 use quorate_protocol::{AnyResponse, ErrorCode};
 use quorate_raft::{
     Action, Config, ElectionState, Endpoint, Event, LogBatch, LogRead, LogSummary, PeerRequest,
     Raft, RecoveredState, RequestId, Role, SnapshotRead, Voter, VoterSet,
 };
-
-const CLUSTER: &str = "Kb3vZ0aYTnWq1g7cQ2m5xA";
 
 struct Single {
     raft: Raft,
@@ -35,8 +30,17 @@ fn config() -> Config {
     config
 }
 
-fn at(offset: i64, epoch: i32) -> OffsetAndEpoch {
-    OffsetAndEpoch { offset, epoch }
+/// The disk of the leader of epoch 4.
+fn former_leader() -> RecoveredState {
+    RecoveredState {
+        quorum_state: Some(ElectionState {
+            epoch: 4,
+            leader: Some(NodeId(1)),
+            ..Default::default()
+        }),
+        log: LogSummary { start: 0, end: at(10, 4), epoch_starts: vec![(2, 0), (4, 7)] },
+        ..Default::default()
+    }
 }
 
 impl Single {
@@ -79,6 +83,12 @@ impl Single {
         self.ask(fetch.version, PeerRequest::Fetch(fetch.request()))
     }
 
+    /// The immediate response to a fetch, and the records that belong into it.
+    fn fetched(&mut self, fetch: Fetch) -> (FetchResponse, Option<LogRead>) {
+        let (_, response, read) = fetch_response(only(&self.fetch(fetch).1));
+        (response, read)
+    }
+
     fn append(&mut self, records: usize) -> Vec<Action> {
         let end = self.raft.log_end();
         let values = vec![Bytes::from_static(b"value"); records];
@@ -96,14 +106,8 @@ impl Single {
     }
 
     fn describe(&mut self, version: i16, topic: &str) -> AnyResponse {
-        let request = DescribeQuorumRequest {
-            topics: vec![describe_quorum_request::TopicData {
-                topic_name: topic.into(),
-                partitions: vec![Default::default()],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let mut request = describe_request();
+        request.topics[0].topic_name = topic.into();
         let (_, actions) = self.ask(version, PeerRequest::DescribeQuorum(request));
         match actions.as_slice() {
             [Action::Respond { response, .. }] => response.clone(),
@@ -141,26 +145,12 @@ impl Fetch {
     }
 
     fn request(&self) -> FetchRequest {
-        FetchRequest {
-            cluster_id: self.cluster.map(Into::into),
-            replica_state: ReplicaState { replica_id: self.replica.0, ..Default::default() },
-            max_wait_ms: self.wait_ms,
-            min_bytes: 0,
-            max_bytes: 8_388_608,
-            topics: vec![FetchTopic {
-                topic_id: Uuid::METADATA_TOPIC,
-                partitions: vec![FetchPartition {
-                    current_leader_epoch: self.epoch,
-                    fetch_offset: self.offset,
-                    last_fetched_epoch: self.last_epoch,
-                    partition_max_bytes: 0,
-                    high_watermark: self.high_watermark,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        }
+        let mut request =
+            fetch_by(on_disk(self.replica, 0), self.epoch, self.offset, self.last_epoch);
+        request.cluster_id = self.cluster.map(Into::into);
+        (request.max_wait_ms, request.max_bytes) = (self.wait_ms, 8_388_608);
+        request.topics[0].partitions[0].high_watermark = self.high_watermark;
+        request
     }
 }
 
@@ -242,15 +232,7 @@ fn record_is_committed_only_after_sync() {
 
 #[test]
 fn restarted_leader_never_resumes_its_epoch() {
-    let recovered = RecoveredState {
-        quorum_state: Some(ElectionState {
-            epoch: 4,
-            leader: Some(NodeId(1)),
-            ..Default::default()
-        }),
-        log: LogSummary { start: 0, end: at(10, 4), epoch_starts: vec![(2, 0), (4, 7)] },
-        ..Default::default()
-    };
+    let recovered = former_leader();
     let (mut single, actions) = Single::start(config(), recovered);
     assert_eq!(single.raft.leader(), Some((NodeId(1), 5)));
     assert!(actions.contains(&Action::BecameLeader { epoch: 5, start_offset: 10 }));
@@ -331,8 +313,7 @@ fn first_batch_contains_bootstrap_voters() {
 #[test]
 fn broker_finds_the_leader_by_its_first_fetch() {
     let mut single = Single::leading();
-    let (_, actions) = single.fetch(Fetch::by(5, 0, 0, 0));
-    let (_, response, read) = fetch_response(only(&actions));
+    let (response, read) = single.fetched(Fetch::by(5, 0, 0, 0));
     assert_eq!(read, None);
     assert_eq!(response.error_code, 0);
     let partition = &response.responses[0].partitions[0];
@@ -350,8 +331,7 @@ fn broker_finds_the_leader_by_its_first_fetch() {
     let (_, actions) = single.fetch(Fetch { version: 16, ..Fetch::by(5, 0, 0, 0) });
     assert_eq!(fetch_response(only(&actions)).1.node_endpoints, []);
 
-    let (_, actions) = single.fetch(Fetch::by(5, 1, 0, 0));
-    let (_, response, read) = fetch_response(only(&actions));
+    let (response, read) = single.fetched(Fetch::by(5, 1, 0, 0));
     assert_eq!(read, Some(LogRead { from: 0, max_bytes: 8_388_608, end: 1 }));
     assert_eq!(response.responses[0].partitions[0].high_watermark, 1);
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
@@ -429,8 +409,7 @@ fn fetch_with_old_high_watermark_is_not_parked() {
     let fetch = |known| Fetch { version: 18, high_watermark: known, ..Fetch::by(5, 1, 1, 1) };
     assert_eq!(single.fetch(fetch(1)).1, vec![], "up to date: parked");
     for known in [-1, 0] {
-        let (_, actions) = single.fetch(fetch(known));
-        let (_, response, read) = fetch_response(only(&actions));
+        let (response, read) = single.fetched(fetch(known));
         assert_eq!(read, None);
         assert_eq!(response.responses[0].partitions[0].high_watermark, 1);
     }
@@ -443,26 +422,16 @@ fn fetch_with_old_high_watermark_is_not_parked() {
 fn uncommitted_records_are_served_but_not_committed() {
     let mut single = Single::leading();
     single.append(4);
-    let (_, actions) = single.fetch(Fetch::by(5, 1, 1, 1));
-    let (_, response, read) = fetch_response(only(&actions));
+    let (response, read) = single.fetched(Fetch::by(5, 1, 1, 1));
     assert_eq!(read.map(|r| (r.from, r.end)), Some((1, 5)));
     assert_eq!(response.responses[0].partitions[0].high_watermark, 1);
 }
 
 #[test]
 fn diverging_fetch_gets_truncation_point() {
-    let recovered = RecoveredState {
-        quorum_state: Some(ElectionState {
-            epoch: 4,
-            leader: Some(NodeId(1)),
-            ..Default::default()
-        }),
-        log: LogSummary { start: 0, end: at(10, 4), epoch_starts: vec![(2, 0), (4, 7)] },
-        ..Default::default()
-    };
+    let recovered = former_leader();
     let (mut single, _) = Single::start(config(), recovered);
-    let (_, actions) = single.fetch(Fetch::by(5, 5, 9, 3));
-    let (_, response, read) = fetch_response(only(&actions));
+    let (response, read) = single.fetched(Fetch::by(5, 5, 9, 3));
     let partition = &response.responses[0].partitions[0];
     assert_eq!(read, None);
     assert_eq!(partition.error_code, 0);
@@ -472,44 +441,23 @@ fn diverging_fetch_gets_truncation_point() {
 #[test]
 fn fetch_from_zero_gets_the_snapshot() {
     let recovered = RecoveredState {
-        quorum_state: Some(ElectionState {
-            epoch: 4,
-            leader: Some(NodeId(1)),
-            ..Default::default()
-        }),
         log: LogSummary { start: 5, end: at(10, 4), epoch_starts: vec![(2, 5), (4, 7)] },
         snapshots: vec![at(0, 0), at(5, 2), at(9, 4)],
-        ..Default::default()
+        ..former_leader()
     };
     let (mut single, _) = Single::start(config(), recovered);
     assert_eq!(single.raft.high_watermark(), Some(9), "a snapshot holds committed records only");
     for (offset, epoch) in [(0, 0), (3, 2)] {
-        let (_, actions) = single.fetch(Fetch::by(5, 5, offset, epoch));
-        let (_, response, _) = fetch_response(only(&actions));
+        let (response, _) = single.fetched(Fetch::by(5, 5, offset, epoch));
         let partition = &response.responses[0].partitions[0];
         assert_eq!((partition.snapshot_id.end_offset, partition.snapshot_id.epoch), (9, 4));
         assert_eq!(partition.error_code, 0);
     }
     let ask = |id: (i64, i32), position: i64, epoch: i32| {
-        PeerRequest::FetchSnapshot(FetchSnapshotRequest {
-            replica_id: 5,
-            max_bytes: 1000,
-            topics: vec![fetch_snapshot_request::TopicSnapshot {
-                name: "__cluster_metadata".into(),
-                partitions: vec![fetch_snapshot_request::PartitionSnapshot {
-                    current_leader_epoch: epoch,
-                    snapshot_id: fetch_snapshot_request::SnapshotId {
-                        end_offset: id.0,
-                        epoch: id.1,
-                        ..Default::default()
-                    },
-                    position,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        })
+        let mut request = chunk_request(epoch, at(id.0, id.1));
+        (request.replica_id, request.max_bytes) = (5, 1000);
+        request.topics[0].partitions[0].position = position;
+        PeerRequest::FetchSnapshot(request)
     };
     let (token, actions) = single.ask(1, ask((9, 4), 77, 5));
     let Action::RespondSnapshotChunk { token: answered, response, read } = only(&actions) else {
@@ -541,16 +489,7 @@ fn fetch_from_zero_gets_the_snapshot() {
 /// followers, until it has committed a record in its own epoch.
 #[test]
 fn new_leader_reports_no_high_watermark_at_first() {
-    let recovered = RecoveredState {
-        quorum_state: Some(ElectionState {
-            epoch: 4,
-            leader: Some(NodeId(1)),
-            ..Default::default()
-        }),
-        log: LogSummary { start: 0, end: at(10, 4), epoch_starts: vec![(2, 0), (4, 7)] },
-        snapshots: vec![at(9, 4)],
-        ..Default::default()
-    };
+    let recovered = RecoveredState { snapshots: vec![at(9, 4)], ..former_leader() };
     let (mut single, _) = Single::start(config(), recovered);
     let named = |single: &mut Single| {
         let (_, actions) = single.fetch(Fetch { wait_ms: 0, ..Fetch::by(5, 5, 10, 4) });
@@ -565,8 +504,7 @@ fn new_leader_reports_no_high_watermark_at_first() {
 fn malformed_fetches_are_refused_in_kafkas_order() {
     let mut single = Single::leading();
     let foreign = Fetch { cluster: Some("AAAAAAAAAAAAAAAAAAAAAA"), ..Fetch::by(5, 1, 0, 0) };
-    let (_, actions) = single.fetch(foreign);
-    let (_, response, _) = fetch_response(only(&actions));
+    let (response, _) = single.fetched(foreign);
     assert_eq!(response.error_code, ErrorCode::InconsistentClusterId.code());
     assert!(response.responses.is_empty());
 
@@ -587,14 +525,12 @@ fn malformed_fetches_are_refused_in_kafkas_order() {
         Fetch::by(5, 1, 0, 2),
         Fetch { wait_ms: -1, ..Fetch::by(5, 1, 0, 0) },
     ] {
-        let (_, actions) = single.fetch(bad);
-        let (_, response, _) = fetch_response(only(&actions));
+        let (response, _) = single.fetched(bad);
         assert_eq!(response.error_code, 0);
         let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, ErrorCode::InvalidRequest.code());
     }
-    let (_, actions) = single.fetch(Fetch::by(5, 2, 0, 0));
-    let (_, response, _) = fetch_response(only(&actions));
+    let (response, _) = single.fetched(Fetch::by(5, 2, 0, 0));
     let partition = &response.responses[0].partitions[0];
     assert_eq!(partition.error_code, ErrorCode::UnknownLeaderEpoch.code());
 }
@@ -661,8 +597,7 @@ fn every_response_encodes_at_requested_version() {
         for fetch in [Fetch::by(5, 0, 0, 0), Fetch::by(5, 1, 0, 0), Fetch::by(5, 1, 9, 1)] {
             let high_watermark = if version < 18 { i64::MAX } else { -1 };
             let fetch = Fetch { version, high_watermark, wait_ms: 0, ..fetch };
-            let (_, actions) = single.fetch(fetch);
-            let (_, response, _) = fetch_response(only(&actions));
+            let (response, _) = single.fetched(fetch);
             let encoded = AnyResponse::Fetch(response).encode(version);
             assert!(encoded.is_ok(), "version {version}: {encoded:?}");
         }

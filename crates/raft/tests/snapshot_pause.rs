@@ -2,9 +2,6 @@
 
 use crate::replica::*;
 use fetch_response::{LeaderIdAndEpoch, PartitionData, SnapshotId};
-use quorate_protocol::messages::{
-    FetchSnapshotRequest, FetchSnapshotResponse, fetch_snapshot_response as chunk,
-};
 
 const SNAPSHOT: OffsetAndEpoch = OffsetAndEpoch { offset: 5000, epoch: 4 };
 
@@ -22,42 +19,6 @@ fn take_the_snapshot() -> PartitionData {
     }
 }
 
-/// The whole snapshot.
-fn whole() -> PeerResponse {
-    let partition = chunk::PartitionSnapshot {
-        snapshot_id: chunk::SnapshotId {
-            end_offset: SNAPSHOT.offset,
-            epoch: SNAPSHOT.epoch,
-            ..Default::default()
-        },
-        current_leader: chunk::LeaderIdAndEpoch {
-            leader_id: 2,
-            leader_epoch: 5,
-            ..Default::default()
-        },
-        size: 3,
-        position: 0,
-        unaligned_records: Bytes::from_static(b"abc"),
-        ..Default::default()
-    };
-    PeerResponse::FetchSnapshot(FetchSnapshotResponse {
-        topics: vec![chunk::TopicSnapshot {
-            name: TOPIC.into(),
-            partitions: vec![partition],
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
-}
-
-fn requested_snapshot(actions: &[Action]) -> Option<(RpcId, FetchSnapshotRequest)> {
-    let requested = sent(actions, |request| match request {
-        PeerRequest::FetchSnapshot(request) => Some(request.clone()),
-        _ => None,
-    });
-    requested.into_iter().next().map(|(rpc, _, request)| (rpc, request))
-}
-
 /// Follows 2, which offers only a snapshot, until `until`. Returns the times of the snapshot fetches. Each snapshot is
 /// rejected.
 fn fetch_in_vain(node: &mut Replica, mut actions: Vec<Action>, until: u64) -> Vec<u64> {
@@ -66,9 +27,9 @@ fn fetch_in_vain(node: &mut Replica, mut actions: Vec<Action>, until: u64) -> Ve
         assert_eq!(node.raft.leader(), Some((NodeId(2), 5)), "it keeps fetching from its leader");
         actions = if let Some((rpc, _)) = sent_fetch(&actions) {
             node.respond_to_fetch(rpc, take_the_snapshot())
-        } else if let Some((rpc, _)) = requested_snapshot(&actions) {
+        } else if let Some(rpc) = sent_chunk_request(&actions) {
             attempts.push(node.ms);
-            let actions = node.step(Event::Response { rpc, result: Ok(whole()) });
+            let actions = node.respond_with_chunk(rpc, whole_chunk(SNAPSHOT, b"abc"));
             assert!(actions.iter().any(|it| matches!(it, Action::InstallSnapshot { .. })));
             node.step(Event::SnapshotRejected { id: SNAPSHOT })
         } else {

@@ -5,9 +5,7 @@ use crate::support::{Kind, World, directory};
 use quorate_base::{NodeId, Time};
 use quorate_protocol::AnyResponse;
 use quorate_protocol::ErrorCode;
-use quorate_protocol::messages::{
-    DescribeQuorumRequest, TransferLeadershipRequest, describe_quorum_request,
-};
+use quorate_protocol::messages::TransferLeadershipRequest;
 use quorate_raft::{Event, PeerRequest, RequestId};
 use std::fmt::Write;
 use std::time::Duration;
@@ -217,14 +215,7 @@ impl Script {
 
     fn describe(&mut self, out: &mut String) {
         let leader = self.node("leader");
-        let request = DescribeQuorumRequest {
-            topics: vec![describe_quorum_request::TopicData {
-                topic_name: "__cluster_metadata".into(),
-                partitions: vec![Default::default()],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let request = crate::replica::describe_request();
         let number = self.world.request(leader, 2, PeerRequest::DescribeQuorum(request));
         let Some(AnyResponse::DescribeQuorum(response)) =
             self.world.client_responses.remove(&number)

@@ -1,9 +1,7 @@
 //! Records that a replica has only in memory must never count as acknowledged.
 
 use crate::replica::*;
-use crate::support;
 use crate::support::{Kind, World, directory};
-use quorate_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request};
 use std::time::Duration;
 
 /// Node 2 has just made node 1 a voter, but node 1 has not fetched that record yet. Its disk stalls for longer than the
@@ -48,32 +46,13 @@ fn named_fetch_never_claims_unsynced_records() {
     }
 }
 
-fn add(id: impl Into<NodeId>) -> AddRaftVoterRequest {
-    let id = id.into();
-    AddRaftVoterRequest {
-        cluster_id: Some(support::CLUSTER.into()),
-        timeout_ms: 5000,
-        voter_id: id.0,
-        voter_directory_id: directory(id),
-        listeners: vec![add_raft_voter_request::Listener {
-            name: "CONTROLLER".into(),
-            host: format!("n{id}").into(),
-            port: 9093,
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
-}
-
 /// The same in a whole quorum. It would violate the simulation's own rule ("committed records are synced on a
 /// majority").
 #[test]
 fn stalled_disk_never_counts_as_synced() {
     for seed in 0..8 {
         let mut world = World::new(Kind::Dynamic, &[1, 2].map(NodeId), seed);
-        world.start_all();
-        assert!(world.run_until(Duration::from_secs(20), World::is_settled));
-        let leader = world.leader().expect("a leader");
+        let leader = world.settle();
         world.add_node(3, directory(3));
         world.start(3);
         assert!(world.run_until(Duration::from_secs(20), World::is_settled));
@@ -85,15 +64,9 @@ fn stalled_disk_never_counts_as_synced() {
         // After two seconds it considers node 3 lost, and looks for a leader. As an observer, it does no harm yet.
         world.run(Duration::from_millis(2200));
         // Now it becomes a voter.
-        world.request(leader, 1, PeerRequest::AddRaftVoter(add(3)));
+        world.request(leader, 1, PeerRequest::AddRaftVoter(add_request(3)));
         world.run(Duration::from_millis(4000));
     }
-}
-
-fn refused(epoch: i32) -> PeerResponse {
-    let PeerResponse::Vote(mut response) = granted(epoch) else { unreachable!() };
-    response.topics[0].partitions[0].vote_granted = false;
-    PeerResponse::Vote(response)
 }
 
 fn claims(actions: &[Action]) -> Option<i64> {
@@ -108,7 +81,7 @@ fn recovering_voter_never_claims_unsynced_records() {
     let state = ElectionState { epoch: 4, recovering: true, ..Default::default() };
     let (mut replica, actions) = Setup { state: Some(state), ..Setup::default() }.start();
     for (rpc, _) in sent_votes(&actions) {
-        replica.step(Event::Response { rpc, result: Ok(refused(4)) });
+        replica.respond(rpc, refused(-1, 4));
     }
     let (_, actions) = replica.begin(2, 5);
     let (rpc, _) =

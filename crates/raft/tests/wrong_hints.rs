@@ -3,7 +3,6 @@
 
 use crate::replica::*;
 use quorate_protocol::messages::fetch_response::{EpochEndOffset, PartitionData, SnapshotId};
-use quorate_protocol::messages::{FetchSnapshotResponse, fetch_snapshot_response as snapshot};
 
 fn observer() -> Replica {
     let setup = Setup {
@@ -70,20 +69,9 @@ fn observer_returns_to_epoch_of_snapshot_that_is_being_installed() {
     let snapshot_id = SnapshotId { end_offset: 20, epoch: 5, ..Default::default() };
     let actions = one.respond_to_fetch(rpc, PartitionData { snapshot_id, ..from(NodeId(2), 5) });
     let asked = sent(&actions, |r| matches!(r, PeerRequest::FetchSnapshot(_)).then_some(()));
-    let whole = snapshot::PartitionSnapshot {
-        snapshot_id: snapshot::SnapshotId { end_offset: 20, epoch: 5, ..Default::default() },
-        size: 4,
-        unaligned_records: Bytes::from_static(b"abcd"),
-        ..Default::default()
-    };
-    let topic = snapshot::TopicSnapshot {
-        name: TOPIC.into(),
-        partitions: vec![whole],
-        ..Default::default()
-    };
-    let response = FetchSnapshotResponse { topics: vec![topic], ..Default::default() };
-    let result = Ok(PeerResponse::FetchSnapshot(response));
-    let actions = one.step(Event::Response { rpc: asked[0].0, result });
+    let whole =
+        PartitionSnapshot { current_leader: Default::default(), ..whole_chunk(id, b"abcd") };
+    let actions = one.respond_with_chunk(asked[0].0, whole);
     assert!(actions.contains(&Action::InstallSnapshot { id }), "{actions:?}");
     one.begin(3, 60);
     one.vote(vote(2, 61));
@@ -186,7 +174,7 @@ fn address_in_request_does_not_replace_that_of_voter() {
     let actions = one.ask(1, begin_at(3, 5, "elsewhere"));
     let [(rpc, ref host)] = calls(&actions)[..] else { panic!("{actions:?}") };
     assert_eq!(host, "n3");
-    let actions = one.step(Event::Response { rpc, result: Ok(leader_named(NodeId(-1), 4)) });
+    let actions = one.respond(rpc, leader_named(NodeId(-1), 4));
     assert!(calls(&actions).iter().all(|(_, host)| host != "elsewhere"), "voter 3 responds");
     // The voter may have moved.
     setup().start().0.follow_moved(NodeId(3), 5, "elsewhere");
@@ -260,8 +248,7 @@ fn address_that_works_is_called_again() {
         port: 9093,
         ..Default::default()
     }];
-    let result = Ok(PeerResponse::Vote(refused));
-    let mut actions = node.step(Event::Response { rpc: sent_votes(&requested)[0].0, result });
+    let mut actions = node.respond(sent_votes(&requested)[0].0, PeerResponse::Vote(refused));
     let mut called = Vec::new();
     while called.len() < 20 {
         let mut next = Vec::new();

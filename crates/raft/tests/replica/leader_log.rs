@@ -91,22 +91,15 @@ pub fn described_with_known_voters(leader: impl Into<NodeId>, epoch: i32) -> Pee
 
 /// A controller's response to the question who leads.
 pub fn leader_named(leader: NodeId, epoch: i32) -> PeerResponse {
+    let error_code = ErrorCode::NotLeaderOrFollower.code();
     PeerResponse::Fetch(FetchResponse {
-        responses: vec![fetch_response::FetchableTopicResponse {
-            topic_id: Uuid::METADATA_TOPIC,
-            partitions: vec![PartitionData {
-                error_code: ErrorCode::NotLeaderOrFollower.code(),
-                ..from(leader, epoch)
-            }],
-            ..Default::default()
-        }],
         node_endpoints: vec![fetch_response::NodeEndpoint {
             node_id: leader.0,
             host: format!("n{leader}").into(),
             port: 9093,
             ..Default::default()
         }],
-        ..Default::default()
+        ..fetch_answer(PartitionData { error_code, ..from(leader, epoch) })
     })
 }
 

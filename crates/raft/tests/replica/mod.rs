@@ -1,14 +1,18 @@
 //! One of three voters. The test plays the other two.
 
 mod leader_log;
+mod messages;
 
 pub use leader_log::*;
+pub use messages::*;
 
+pub use crate::support::{CLUSTER, directory, endpoint};
 pub use bytes::Bytes;
 pub use quorate_base::{
     CommittedMark, NodeId, Now, OffsetAndEpoch, RECOVERY_EPOCH_GAP, ReplicaKey, Time, Uuid,
 };
 pub use quorate_protocol::batch::encode_data_batch;
+pub use quorate_protocol::messages::fetch_snapshot_response::PartitionSnapshot;
 pub use quorate_protocol::messages::{
     BeginQuorumEpochRequest, BeginQuorumEpochResponse, DescribeQuorumResponse,
     EndQuorumEpochRequest, FetchRequest, FetchResponse, VoteRequest, VoteResponse,
@@ -22,7 +26,6 @@ pub use quorate_raft::{
     Raft, RecoveredState, RequestId, Role, RpcFailure, RpcId, Voter, VoterSet,
 };
 
-pub const CLUSTER: &str = "Kb3vZ0aYTnWq1g7cQ2m5xA";
 pub const TOPIC: &str = "__cluster_metadata";
 
 pub fn at(offset: i64, epoch: i32) -> OffsetAndEpoch {
@@ -31,43 +34,12 @@ pub fn at(offset: i64, epoch: i32) -> OffsetAndEpoch {
 
 pub fn key(id: impl Into<NodeId>) -> ReplicaKey {
     let id = id.into();
-    ReplicaKey { id, directory_id: Some(Uuid::from_u128(0xd000 + u128::from(id.0.unsigned_abs()))) }
+    ReplicaKey { id, directory_id: Some(directory(id)) }
 }
 
-/// A leader's BeginQuorumEpoch to this voter, without endpoints.
-pub fn begin_request(leader: impl Into<NodeId>, epoch: i32) -> BeginQuorumEpochRequest {
-    let leader = leader.into();
-    BeginQuorumEpochRequest {
-        cluster_id: Some(CLUSTER.into()),
-        voter_id: 1,
-        topics: vec![begin::TopicData {
-            topic_name: TOPIC.into(),
-            partitions: vec![begin::PartitionData {
-                leader_id: leader.0,
-                leader_epoch: epoch,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
-}
-
-/// A voter's response to BeginQuorumEpoch.
-pub fn begin_acknowledged(leader: impl Into<NodeId>, epoch: i32) -> PeerResponse {
-    let leader = leader.into();
-    PeerResponse::BeginQuorumEpoch(BeginQuorumEpochResponse {
-        topics: vec![begin_response::TopicData {
-            topic_name: TOPIC.into(),
-            partitions: vec![begin_response::PartitionData {
-                leader_id: leader.0,
-                leader_epoch: epoch,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
+/// That node with another directory.
+pub fn on_disk(id: impl Into<NodeId>, directory: u128) -> ReplicaKey {
+    ReplicaKey { id: id.into(), directory_id: Some(Uuid::from_u128(directory)) }
 }
 
 pub struct Replica {
@@ -140,10 +112,6 @@ impl Default for Setup {
             last_recovery: None,
         }
     }
-}
-
-pub fn endpoint(id: NodeId) -> Endpoint {
-    Endpoint { name: "CONTROLLER".into(), host: format!("n{id}"), port: 9093 }
 }
 
 /// A voter as in a dynamic voter set.
@@ -243,6 +211,11 @@ impl Replica {
         });
     }
 
+    /// A peer responds to that request.
+    pub fn respond(&mut self, rpc: RpcId, response: PeerResponse) -> Vec<Action> {
+        self.step(Event::Response { rpc, result: Ok(response) })
+    }
+
     pub fn ask(&mut self, version: i16, request: PeerRequest) -> Vec<Action> {
         self.token += 1;
         self.step(Event::Request {
@@ -290,7 +263,7 @@ impl Replica {
             && let Some(rpc) = self.last_fetch.take()
         {
             let refusal = leader_named(NodeId(-1), epoch);
-            actions.extend(self.step(Event::Response { rpc, result: Ok(refusal) }));
+            actions.extend(self.respond(rpc, refusal));
         }
         actions
     }
@@ -302,26 +275,13 @@ impl Replica {
         epoch: i32,
         successors: &[NodeId],
     ) -> Vec<Action> {
-        let leader = leader.into();
         let candidates = successors.iter().map(|id| end::ReplicaInfo {
             candidate_id: id.0,
             candidate_directory_id: key(*id).directory_id.unwrap_or_default(),
             ..Default::default()
         });
-        let request = EndQuorumEpochRequest {
-            cluster_id: Some(CLUSTER.into()),
-            topics: vec![end::TopicData {
-                topic_name: TOPIC.into(),
-                partitions: vec![end::PartitionData {
-                    leader_id: leader.0,
-                    leader_epoch: epoch,
-                    preferred_candidates: candidates.collect(),
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let mut request = end_request(leader, epoch);
+        request.topics[0].partitions[0].preferred_candidates = candidates.collect();
         self.ask(1, PeerRequest::EndQuorumEpoch(request))
     }
 
@@ -335,7 +295,7 @@ impl Replica {
                 actions = self.timeout();
             }
             let (rpc, _) = sent_fetch(&actions).expect("the search for the leader");
-            actions = self.step(Event::Response { rpc, result: Ok(leader_named(leader, epoch)) });
+            actions = self.respond(rpc, leader_named(leader, epoch));
         }
         assert_eq!(self.raft.role(), Role::Follower);
         sent_fetch(&self.identify_leader(actions)).expect("a fetch")
@@ -350,7 +310,7 @@ impl Replica {
         let directory = key(*leader).directory_id.filter(|_| self.raft.kraft_version() > 0);
         let response = described(*leader, self.raft.epoch(), directory);
         actions.retain(|it| !matches!(it, Action::Send { rpc: requested, .. } if requested == rpc));
-        actions.extend(self.step(Event::Response { rpc: *rpc, result: Ok(response) }));
+        actions.extend(self.respond(*rpc, response));
         actions
     }
 
@@ -359,15 +319,11 @@ impl Replica {
         rpc: RpcId,
         p: fetch_response::PartitionData,
     ) -> Vec<Action> {
-        let response = FetchResponse {
-            responses: vec![fetch_response::FetchableTopicResponse {
-                topic_id: Uuid::METADATA_TOPIC,
-                partitions: vec![p],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        self.step(Event::Response { rpc, result: Ok(PeerResponse::Fetch(response)) })
+        self.respond(rpc, PeerResponse::Fetch(fetch_answer(p)))
+    }
+
+    pub fn respond_with_chunk(&mut self, rpc: RpcId, chunk: PartitionSnapshot) -> Vec<Action> {
+        self.respond(rpc, PeerResponse::FetchSnapshot(chunk_answer(chunk)))
     }
 
     /// Advances the clock to the next timeout.
@@ -412,8 +368,7 @@ impl Replica {
         let id = id.into();
         let mut actions = Vec::new();
         while let Some((rpc, _)) = self.told.remove(&id).filter(|_| self.raft.is_leader()) {
-            let result = Ok(begin_acknowledged(1, self.raft.epoch()));
-            actions.extend(self.step(Event::Response { rpc, result }));
+            actions.extend(self.respond(rpc, begin_acknowledged(1, self.raft.epoch())));
         }
         actions
     }
@@ -438,7 +393,7 @@ impl Replica {
     pub fn votes_for_me(&mut self, actions: &[Action]) -> Vec<Action> {
         let (rpc, _) = sent_votes(actions)[0].clone();
         let epoch = self.raft.epoch();
-        self.step(Event::Response { rpc, result: Ok(granted(epoch)) })
+        self.respond(rpc, granted(epoch))
     }
 
     /// Starts elections for a minute, or until it leads. Only the voters `friends` respond, and grant their votes.
@@ -448,8 +403,7 @@ impl Replica {
             let requested = sent(&actions, |it| matches!(it, PeerRequest::Vote(_)).then_some(()));
             actions = Vec::new();
             for (rpc, _, ()) in requested.into_iter().filter(|(_, to, ())| friends.contains(to)) {
-                let result = Ok(granted(self.raft.epoch()));
-                actions.extend(self.step(Event::Response { rpc, result }));
+                actions.extend(self.respond(rpc, granted(self.raft.epoch())));
             }
             if actions.is_empty() {
                 actions = self.timeout();
@@ -457,37 +411,14 @@ impl Replica {
         }
     }
 
-    pub fn lead(&mut self) {
+    /// Wins an election. Returns the actions of its last step.
+    pub fn lead(&mut self) -> Vec<Action> {
         let actions = self.until(Role::Prospective);
         let actions = self.votes_for_me(&actions);
         assert_eq!(self.raft.role(), Role::Candidate);
-        self.votes_for_me(&actions);
+        let actions = self.votes_for_me(&actions);
         assert_eq!(self.raft.role(), Role::Leader);
-    }
-}
-
-/// A fetch without a wait time.
-pub fn fetch_by(replica: ReplicaKey, epoch: i32, offset: i64, last_epoch: i32) -> FetchRequest {
-    FetchRequest {
-        cluster_id: Some(CLUSTER.into()),
-        max_bytes: 1_000_000,
-        replica_state: fetch_request::ReplicaState {
-            replica_id: replica.id.0,
-            ..Default::default()
-        },
-        topics: vec![fetch_request::FetchTopic {
-            topic_id: Uuid::METADATA_TOPIC,
-            partitions: vec![fetch_request::FetchPartition {
-                current_leader_epoch: epoch,
-                fetch_offset: offset,
-                last_fetched_epoch: last_epoch,
-                high_watermark: i64::MAX,
-                replica_directory_id: replica.directory_id.unwrap_or_default(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
+        actions
     }
 }
 
@@ -532,27 +463,21 @@ pub fn end_requests(actions: &[Action]) -> Vec<(RpcId, NodeId, EndQuorumEpochReq
     })
 }
 
-pub fn granted(epoch: i32) -> PeerResponse {
-    PeerResponse::Vote(VoteResponse {
-        topics: vec![vote_response::TopicData {
-            topic_name: TOPIC.into(),
-            partitions: vec![vote_response::PartitionData {
-                leader_id: -1,
-                leader_epoch: epoch,
-                vote_granted: true,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
-}
-
 pub fn sent_fetch(actions: &[Action]) -> Option<(RpcId, FetchRequest)> {
     actions.iter().find_map(|a| match a {
         Action::Send { rpc, request: PeerRequest::Fetch(r), .. } => Some((*rpc, r.clone())),
         _ => None,
     })
+}
+
+pub fn sent_describe(actions: &[Action]) -> Option<RpcId> {
+    let requested = sent(actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
+    requested.first().map(|(rpc, ..)| *rpc)
+}
+
+pub fn sent_chunk_request(actions: &[Action]) -> Option<RpcId> {
+    let requested = sent(actions, |r| matches!(r, PeerRequest::FetchSnapshot(_)).then_some(()));
+    requested.first().map(|(rpc, ..)| *rpc)
 }
 
 pub fn sent_votes(actions: &[Action]) -> Vec<(RpcId, VoteRequest)> {

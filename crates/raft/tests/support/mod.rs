@@ -15,7 +15,8 @@ use quorate_raft::{
     Action, Config, Event, LogBatch, PeerAddress, PeerRequest, PeerResponse, Raft, RequestId, Role,
     RpcFailure, RpcId, Voter, VoterSet,
 };
-use requests::{api_versions, endpoint, host, newest_version};
+pub use requests::endpoint;
+use requests::{api_versions, host, newest_version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -87,6 +88,13 @@ pub struct World {
     snapshots: BTreeMap<OffsetAndEpoch, (VoterSet, u16, Bytes)>,
     /// Epoch and node of the last leader elected.
     pub last_leader: Option<(i32, NodeId)>,
+}
+
+/// A running quorum, and its leader.
+pub fn settled(kind: Kind, voters: &[NodeId]) -> (World, NodeId) {
+    let mut world = World::new(kind, voters, 1);
+    let leader = world.settle();
+    (world, leader)
 }
 
 pub fn directory(id: impl Into<NodeId>) -> Uuid {
@@ -166,6 +174,13 @@ impl World {
             sync_pending: false,
         };
         self.nodes.insert(id, node);
+    }
+
+    /// Starts all nodes, and returns the leader once the quorum has settled.
+    pub fn settle(&mut self) -> NodeId {
+        self.start_all();
+        assert!(self.run_until(Duration::from_secs(20), World::is_settled));
+        self.leader().expect("a leader")
     }
 
     pub fn start_all(&mut self) {
@@ -256,6 +271,13 @@ impl World {
     fn wall(&self, time: Time) -> Now {
         let ms = time.as_nanos() / 1_000_000;
         Now { time, wall_ms: 1_780_000_000_000 + ms as i64 }
+    }
+
+    /// The end of the trace, for the message of a failed test.
+    pub fn last_lines(&self) -> Vec<String> {
+        let line =
+            |(at, text): &(Time, String)| format!("{:.3} {text}", at.as_nanos() as f64 / 1e9);
+        self.trace[self.trace.len().saturating_sub(60)..].iter().map(line).collect()
     }
 
     pub fn note(&mut self, line: String) {

@@ -1,10 +1,11 @@
 //! Administrators' requests, and a node's supported versions.
 
 use super::{CLUSTER, PORT, World, directory};
+use crate::replica::{add_request, remove_request};
 use quorate_base::{Epoch, NodeId};
 use quorate_protocol::AnyResponse;
 use quorate_protocol::messages::{
-    AddRaftVoterRequest, RemoveRaftVoterRequest, VoteRequest, add_raft_voter_request, vote_request,
+    AddRaftVoterRequest, RemoveRaftVoterRequest, VoteRequest, vote_request,
 };
 use quorate_raft::{Endpoint, PeerRequest};
 
@@ -12,20 +13,7 @@ impl World {
     /// Sends a node the request to add node `id` to the voters.
     pub fn add_voter(&mut self, at: NodeId, id: NodeId) -> u64 {
         let own = self.nodes.get(&id).map_or(directory(id), |n| n.config.directory_id);
-        let request = AddRaftVoterRequest {
-            cluster_id: Some(CLUSTER.into()),
-            timeout_ms: 5000,
-            voter_id: id.0,
-            voter_directory_id: own,
-            listeners: vec![add_raft_voter_request::Listener {
-                name: "CONTROLLER".into(),
-                host: host(id).into(),
-                port: PORT,
-                ..Default::default()
-            }],
-            ack_when_committed: true,
-            ..Default::default()
-        };
+        let request = AddRaftVoterRequest { voter_directory_id: own, ..add_request(id) };
         self.request(at, 1, PeerRequest::AddRaftVoter(request))
     }
 
@@ -52,12 +40,8 @@ impl World {
     /// Sends a node the request to remove that voter, with the directory id that the leader knows.
     pub fn remove_voter(&mut self, at: NodeId, id: NodeId) -> u64 {
         let known = self.leader().and_then(|l| self.raft(l).voters().get(id)?.key.directory_id);
-        let request = RemoveRaftVoterRequest {
-            cluster_id: Some(CLUSTER.into()),
-            voter_id: id.0,
-            voter_directory_id: known.unwrap_or_else(|| directory(id)),
-            ..Default::default()
-        };
+        let voter_directory_id = known.unwrap_or_else(|| directory(id));
+        let request = RemoveRaftVoterRequest { voter_directory_id, ..remove_request(id) };
         self.request(at, 0, PeerRequest::RemoveRaftVoter(request))
     }
 }
