@@ -9,21 +9,14 @@ use std::path::Path;
 
 /// A controller that is a quorum of its own. All of them have the same cluster id.
 fn lone_quorum(id: i32) -> (Node, Server) {
-    let node = Node::dynamic(id);
-    let file = node.file();
-    let answer = quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-s"]);
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
+    let node = Node::standalone(id);
     let server = node.start();
     (node, server)
 }
 
-fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port())
-}
-
 fn committed(server: &Server) -> Option<i64> {
     let options = LiveOptions::client();
-    let quorum = Quorum::new(vec![address(server)], options, support::DEADLINE);
+    let quorum = Quorum::new(vec![server.address()], options, support::DEADLINE);
     Some(quorum.describe().ok()?.quorum.high_watermark)
 }
 
@@ -42,33 +35,31 @@ fn backup_is_not_continued_from_another_log() {
     let (node, first) = lone_quorum(1);
     let (_other_node, other) = lone_quorum(3);
     let to = node.dir().with_file_name("backup");
-    let answer = backup(&address(&first), &to);
+    let answer = backup(&first.address(), &to);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
     let before = size(&to);
 
     // The other log also has records in epoch 1 after the end of the backup.
     let end = committed(&first).expect("it leads");
     wait_for("the other log is longer", || committed(&other).filter(|it| *it > end));
-    let answer = backup(&address(&other), &to);
+    let answer = backup(&other.address(), &to);
     assert_eq!(answer.exit_code, 3, "{answer:?}");
     for part in
-        [&format!("controller 3 at {}", address(&other)), "Keep this copy", "empty directory"]
+        [&format!("controller 3 at {}", other.address()), "Keep this copy", "empty directory"]
     {
         assert!(answer.err.contains(part), "no {part:?} in {answer:?}");
     }
     assert_eq!(size(&to), before);
 
     // Its own quorum is chosen, whoever responds first.
-    let both = format!("{},{}", address(&other), address(&first));
+    let both = format!("{},{}", other.address(), first.address());
     let answer = backup(&both, &to);
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
-    assert!(answer.err.contains("--bootstrap names controllers of 2 quorums"), "{answer:?}");
+    answer.assert_err(0, "--bootstrap names controllers of 2 quorums");
     let answer = quorate(&["quorum", "status", "--bootstrap", &both]);
     assert!(answer.err.contains("there are 2 quorums with this cluster id"), "{answer:?}");
     assert!(size(&to) > before);
     let answer = backup(&both, &node.dir().with_file_name("new"));
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.err.contains("Nothing was copied"), "{answer:?}");
+    answer.assert_err(3, "Nothing was copied");
 }
 
 /// The first attempt restored the wrong state, and brokers have seen it.
@@ -77,7 +68,7 @@ fn later_restore_has_higher_epoch_and_belongs_to_the_service() {
     const USER: u32 = 4321;
     let (node, first) = lone_quorum(1);
     let to = node.dir().with_file_name("backup");
-    let answer = backup(&address(&first), &to);
+    let answer = backup(&first.address(), &to);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
     drop(first);
     let from = to.display().to_string();

@@ -25,8 +25,7 @@ fn a_new_broker_is_filled_and_the_plan_is_a_file() {
     fs::write(path("cluster.tsv"), cluster()).unwrap();
     let (file, out) = (path("cluster.tsv"), path("plan.tsv"));
     let made = quorate(&["balance", "plan", "--file", &file, "--out", &out, "--add", "3"]);
-    assert_eq!(made.exit_code, 0, "{made:?}");
-    assert!(made.out.contains("No plan that"), "{made:?}");
+    made.assert_out(0, "No plan that");
     let plan = fs::read_to_string(&out).unwrap();
     assert!(plan.lines().count() >= 10, "{plan}");
     for line in plan.lines() {
@@ -72,8 +71,7 @@ fn a_wrong_row_is_named_by_its_line() {
 fn commands_without_a_broker_fail_at_once() {
     for command in ["status", "stop", "plan"] {
         let failed = quorate(&["balance", command, "--bootstrap-server", "127.0.0.1:1"]);
-        assert_eq!(failed.exit_code, 1, "{failed:?}");
-        assert!(failed.err.contains("no broker responds"), "{failed:?}");
+        failed.assert_err(1, "no broker responds");
     }
 }
 

@@ -360,8 +360,7 @@ fn safe_to_stop_considers_the_broker() {
         broker
     });
     says(ask("10001"), 0, "all partitions keep working");
-    let topic =
-        NewTopic { name: "orders".to_owned(), assignment: vec![vec![1, 2]], ..Default::default() };
+    let topic = NewTopic::assigned("orders", vec![vec![1, 2]]);
     Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
     says(ask("10001"), 0, "1 partition(s) would stop working, such as orders-0 (accepted");
     says(

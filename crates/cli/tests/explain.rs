@@ -1,8 +1,8 @@
 //! `quorate explain` over a running quorum and over its directory: the same answers, with who asked where an
 //! audit is.
 
-use crate::support::{Answer, Node, decides, quorate};
-use quorate_base::{NodeId, Prng, Uuid};
+use crate::support::{Answer, Node, quorate, register};
+use quorate_base::NodeId;
 use quorate_client::{Admin, NewTopic};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::AlterPartitionReassignmentsRequest;
@@ -11,13 +11,6 @@ use quorate_protocol::messages::alter_partition_reassignments_request::{
 };
 use quorate_testkit::SimulatedBroker;
 use serde_json::Value;
-use std::time::{Duration, Instant};
-
-fn register(address: &str, id: NodeId) -> SimulatedBroker {
-    let mut prng = Prng::new(id.0.unsigned_abs().into());
-    let (incarnation, directory) = (Uuid::random(&mut prng), Uuid::random(&mut prng));
-    SimulatedBroker::register(address, "cluster-A", id.0, incarnation, directory).expect("a broker")
-}
 
 fn reassign(admin: &mut Admin, replicas: &[NodeId]) {
     let partition = ReassignablePartition {
@@ -39,35 +32,23 @@ fn reassign(admin: &mut Admin, replicas: &[NodeId]) {
 
 #[test]
 fn a_quorum_and_its_directory_tell_why_another_leads_and_what_a_move_waits_for() {
-    let node = Node::dynamic(1);
-    let format =
-        quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "--standalone"]);
-    assert_eq!(format.exit_code, 0, "{format:?}");
+    let node = Node::standalone(1);
     // No broker beats again in this test.
     let settings =
         ["broker.session.timeout.ms=600000", "quorate.audit.min.free.bytes=0"].map(str::to_owned);
     let server = node.start_with(&settings);
-    let address = format!("127.0.0.1:{}", server.port());
+    let address = server.address();
     let dir = node.dir().display().to_string();
     // It leads before it can register anybody.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !decides(&address) {
-        assert!(Instant::now() < deadline, "it does not become active");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    server.await_active();
 
     let mut brokers: Vec<SimulatedBroker> =
-        [11, 12, 13].into_iter().map(|id| register(&address, NodeId(id))).collect();
+        [11, 12, 13].into_iter().map(|id| register(&address, id)).collect();
     for broker in &mut brokers[..2] {
         broker.heartbeat().expect("unfenced");
     }
     let mut admin = Admin::connect(&address).expect("a connection");
-    let topic = NewTopic {
-        name: "orders".to_owned(),
-        partitions: Some(2),
-        replication_factor: Some(2),
-        ..NewTopic::default()
-    };
+    let topic = NewTopic::new("orders", 2, 2);
     admin.create_topic(topic).expect("created");
     // Both may lead at first: the one that does leaves.
     let both = |words: &[&str]| -> [Answer; 2] {
@@ -110,8 +91,7 @@ fn a_quorum_and_its_directory_tell_why_another_leads_and_what_a_move_waits_for()
         assert!(answer.out.contains("nothing is being reassigned"), "{answer:?}");
     }
     for answer in both(&["topic", "orders"]) {
-        assert_eq!(answer.exit_code, 1, "{answer:?}");
-        assert!(answer.err.contains("there is no topic orders"), "{answer:?}");
+        answer.assert_err(1, "there is no topic orders");
     }
 }
 

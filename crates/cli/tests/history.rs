@@ -1,30 +1,25 @@
 //! The audit of three controllers and `quorate history` over it, across a failover: who changed what is
 //! found once, what was denied is found, what is secret is not.
 
-use crate::support::{Node, Process, Server, decides, free_ports, quorate};
+use crate::support::requests::quota;
+use crate::support::running::AUTHORIZER;
+use crate::support::{Node, Process, Server, active_broker, decides, quorate, three, wait_for};
 use bytes::Bytes;
-use quorate_base::{Prng, Uuid};
 use quorate_client::{Admin, Connection, NewTopic, Options};
 use quorate_protocol::header::{decode_response, encode_request};
-use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use quorate_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use quorate_protocol::messages::delete_topics_request::DeleteTopicState;
 use quorate_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use quorate_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, DeleteTopicsRequest,
-    EnvelopeRequest, IncrementalAlterConfigsRequest,
+    AlterUserScramCredentialsRequest, DeleteTopicsRequest, EnvelopeRequest,
+    IncrementalAlterConfigsRequest,
 };
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode, Principal};
-use quorate_testkit::SimulatedBroker;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
-
-/// Long enough for a loaded machine; reached only by a failing test.
-const DEADLINE: Duration = Duration::from_secs(60);
 
 struct Controller {
     node: Node,
@@ -33,39 +28,19 @@ struct Controller {
 }
 
 fn start_three() -> Vec<Controller> {
-    let ports = free_ports(3);
-    let voters: Vec<String> =
-        (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-    let voters = voters.join(",");
-    let start = |(id, port): (i32, &u16)| {
-        let node = Node::voter(id, &voters);
-        let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file()]);
-        assert_eq!(format.exit_code, 0, "{format:?}");
-        let settings: Vec<String> = [
-            &format!("listeners=CONTROLLER://127.0.0.1:{port}"),
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "super.users=User:ANONYMOUS;User:admin",
-            "quorate.audit.min.free.bytes=0",
-        ]
-        .map(ToString::to_string)
-        .to_vec();
-        let server = Some(node.spawn(&settings));
-        Controller { node, address: format!("127.0.0.1:{port}"), server }
+    let settings =
+        [AUTHORIZER, "super.users=User:ANONYMOUS;User:admin", "quorate.audit.min.free.bytes=0"];
+    let start = |it: three::Controller| {
+        let server = Some(it.start());
+        Controller { node: it.node, address: it.address, server }
     };
-    (1..).zip(&ports).map(start).collect()
+    three::three_with(&[], &settings).into_iter().map(start).collect()
 }
 
 /// The position of the leader, once there is one that decides.
 fn leader(controllers: &[Controller]) -> usize {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        let mut running = controllers.iter().zip(0..).filter(|(it, _)| it.server.is_some());
-        if let Some((_, at)) = running.find(|(it, _)| decides(&it.address)) {
-            return at;
-        }
-        assert!(Instant::now() < deadline, "nobody leads");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let leads = |it: &Controller| it.server.is_some() && decides(&it.address);
+    wait_for("one leads", || controllers.iter().position(leads))
 }
 
 /// Asks as a broker that passes on what a client asked.
@@ -88,18 +63,6 @@ fn ask(controller: &Controller, user: &str, request: &AnyRequest) -> Result<AnyR
         Some(data) => Ok(decode_response(request.api_key(), version, data).unwrap().1),
         None => Err(format!("error {}", answer.error_code)),
     }
-}
-
-fn quota(user: &str, rate: f64) -> AnyRequest {
-    let entity = EntityData {
-        entity_type: "user".into(),
-        entity_name: Some(user.into()),
-        ..Default::default()
-    };
-    let op = OpData { key: "producer_byte_rate".into(), value: rate, ..Default::default() };
-    let entry = EntryData { entity: vec![entity], ops: vec![op], ..Default::default() };
-    let entries = vec![entry];
-    AnyRequest::AlterClientQuotas(AlterClientQuotasRequest { entries, ..Default::default() })
 }
 
 fn broker_config(name: &str, value: &str) -> AnyRequest {
@@ -163,21 +126,12 @@ fn of_key<'a>(entries: &'a [Value], kind: &str, key: &str) -> Vec<&'a Value> {
     entries.iter().filter(has).collect()
 }
 
-fn register(address: &str) -> SimulatedBroker {
-    let mut prng = Prng::new(1);
-    let (incarnation, directory) = (Uuid::random(&mut prng), Uuid::random(&mut prng));
-    let mut broker = SimulatedBroker::register(address, "cluster-A", 11, incarnation, directory)
-        .expect("a broker");
-    broker.heartbeat().expect("unfenced");
-    broker
-}
-
 #[test]
 fn each_acknowledged_change_is_found_once_across_a_failover() {
     let mut controllers = start_three();
     let first = leader(&controllers);
     let ok = |answer| assert!(codes(answer).iter().all(|code| *code == 0));
-    let _broker = register(&controllers[first].address);
+    let _broker = active_broker(&controllers[first].address);
     let mut admin = Admin::connect(&controllers[first].address).expect("a connection");
     let (name, partitions, replication_factor) = ("orders".to_owned(), Some(3), Some(1));
     let topic = NewTopic { name, partitions, replication_factor, ..NewTopic::default() };
@@ -294,25 +248,19 @@ fn each_acknowledged_change_is_found_once_across_a_failover() {
 
 #[test]
 fn what_happens_is_told_as_it_happens() {
-    let node = Node::dynamic(1);
-    let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-s"]);
-    assert_eq!(format.exit_code, 0, "{format:?}");
+    let node = Node::standalone(1);
     let server = node.start_with(&["quorate.audit.min.free.bytes=0".to_owned()]);
-    let address = format!("127.0.0.1:{}", server.port());
+    let address = server.address();
     let dir = node.dir().display().to_string();
     let arguments = ["history", "--follow", "--json", "--kind", "broker", &address, &dir];
-    let deadline = Instant::now() + DEADLINE;
-    while !decides(&address) {
-        assert!(Instant::now() < deadline, "it does not decide");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    server.await_active();
     let following = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(arguments)
         .stdout(Stdio::piped())
         .spawn()
         .expect("the binary runs");
     let mut following = Process(following);
-    let _broker = register(&address);
+    let _broker = active_broker(&address);
     let mut lines = BufReader::new(following.0.stdout.take().expect("a pipe")).lines();
     let mut next = || -> Value {
         serde_json::from_str(&lines.next().expect("a line").expect("text")).expect("JSON")
@@ -328,17 +276,10 @@ fn what_happens_is_told_as_it_happens() {
 
 #[test]
 fn an_audit_that_cannot_be_written_stops_nobody() {
-    let node = Node::dynamic(1);
-    let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-s"]);
-    assert_eq!(format.exit_code, 0, "{format:?}");
+    let node = Node::standalone(1);
     let server = node.start_with(&["quorate.audit.dir=/nowhere".to_owned()]);
-    let address = format!("127.0.0.1:{}", server.port());
-    let deadline = Instant::now() + DEADLINE;
-    while !decides(&address) {
-        assert!(Instant::now() < deadline, "it does not decide");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    let _broker = register(&address);
+    let address = server.await_active();
+    let _broker = active_broker(&address);
     // What was changed is known all the same, if not by whom.
     let (entries, _) = history(&[&address, "--kind", "broker"]);
     assert_eq!(entries.len(), 2, "{entries:?}");

@@ -1,7 +1,7 @@
 //! What Kafka's controllers died of, and every request as Kafka writes it with bytes changed, against a
 //! running controller: it answers or closes that connection, goes on, and stays small.
 
-use crate::support::{Node, Server, quorate};
+use crate::support::{Node, Server};
 use quorate_base::Prng;
 use quorate_client::{Admin, Connection, Options};
 use quorate_protocol::header::encode_request;
@@ -22,16 +22,10 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const GROWTH_BYTES_MAX: u64 = 64 << 20;
 
 fn start(settings: &[&str]) -> (Node, Server) {
-    let node = Node::dynamic(1);
-    let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-s"]);
-    assert_eq!(format.exit_code, 0, "{format:?}");
+    let node = Node::standalone(1);
     let settings: Vec<String> = settings.iter().map(ToString::to_string).collect();
     let server = node.start_with(&settings);
     (node, server)
-}
-
-fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port())
 }
 
 fn resident_bytes(server: &Server) -> u64 {
@@ -45,7 +39,7 @@ fn assert_well(server: &mut Server, after: &str) {
     assert!(server.is_running(), "it died of {after}");
     let deadline = Instant::now() + DEADLINE;
     loop {
-        let asked = Admin::connect(&address(server)).and_then(|mut it| it.describe_quorum());
+        let asked = Admin::connect(&server.address()).and_then(|mut it| it.describe_quorum());
         match asked {
             Ok(_) => return,
             // A mutated request may have moved leadership; there is nobody else to have it.
@@ -87,7 +81,7 @@ fn a_snapshot_of_no_topic_or_of_two_is_refused() {
     ];
     for topics in shapes {
         let request = FetchSnapshotRequest { topics: topics.clone(), ..Default::default() };
-        let mut connection = Connection::connect(&address(&server), Options::default()).unwrap();
+        let mut connection = Connection::connect(&server.address(), Options::default()).unwrap();
         let answer = connection.send(&AnyRequest::FetchSnapshot(request));
         let Ok(AnyResponse::FetchSnapshot(answer)) = answer else { panic!("{answer:?}") };
         let codes = AnyResponse::FetchSnapshot(answer).error_codes();
@@ -126,7 +120,7 @@ fn promised_elements_cost_nothing() {
         let long = [frame.as_slice(), &vec![0; 1 << 20]].concat();
         for frame in [&frame, &long] {
             for _ in 0..20 {
-                assert_eq!(send(&address(&server), frame), None, "it was believed");
+                assert_eq!(send(&server.address(), frame), None, "it was believed");
             }
         }
     }
@@ -158,7 +152,7 @@ fn silent_connections_take_little_memory() {
     let (_node, mut server) = start(&[]);
     assert_well(&mut server, "its start");
     let before = resident_bytes(&server);
-    let connect = |_| TcpStream::connect(address(&server)).expect("it listens");
+    let connect = |_| TcpStream::connect(server.address()).expect("it listens");
     let silent: Vec<TcpStream> = (0..CONNECTIONS).map(connect).collect();
     assert_well(&mut server, "silent connections");
     let grown = resident_bytes(&server).saturating_sub(before);
@@ -174,7 +168,7 @@ fn connections_that_wait_for_their_next_request_take_little_memory() {
     let (_node, mut server) = start(&[]);
     assert_well(&mut server, "its start");
     let before = resident_bytes(&server);
-    let connect = |_| Connection::connect(&address(&server), Options::default());
+    let connect = |_| Connection::connect(&server.address(), Options::default());
     let all: Vec<Connection> =
         (0..CONNECTIONS).map(|it| connect(it).expect("it responds")).collect();
     let grown = resident_bytes(&server).saturating_sub(before);
@@ -196,7 +190,7 @@ fn the_log_is_not_for_everybody() {
         let topic_id = quorate_base::Uuid::METADATA_TOPIC;
         let partitions = vec![partition];
         request.topics.push(FetchTopic { topic_id, partitions, ..Default::default() });
-        let mut connection = Connection::connect(&address(&server), Options::default()).unwrap();
+        let mut connection = Connection::connect(&server.address(), Options::default()).unwrap();
         let answer = connection.send(&AnyRequest::Fetch(request));
         let Ok(AnyResponse::Fetch(answer)) = answer else { panic!("{answer:?}") };
         assert_eq!(answer.error_code, ErrorCode::ClusterAuthorizationFailed.code());
@@ -241,7 +235,7 @@ fn every_request_in_every_version_with_bytes_changed_harms_nobody() {
                     frame.truncate(body + prng.below((frame.len() - body) as u64) as usize);
                 }
             }
-            answered += usize::from(send(&address(&server), &frame).is_some());
+            answered += usize::from(send(&server.address(), &frame).is_some());
             sent += 1;
             assert!(server.is_running(), "it died of {api} version {}: {frame:?}", vector.version);
         }
@@ -251,7 +245,7 @@ fn every_request_in_every_version_with_bytes_changed_harms_nobody() {
     assert_well(&mut server, "changed requests");
     let versions = AnyRequest::ApiVersions(ApiVersionsRequest::default());
     let frame = encode_request(&versions, 3, 7, None).unwrap();
-    assert!(send(&address(&server), &frame).is_some());
+    assert!(send(&server.address(), &frame).is_some());
     let grown = resident_bytes(&server).saturating_sub(before);
     assert!(grown < GROWTH_BYTES_MAX, "grown by {grown} bytes");
     server.signal("TERM");

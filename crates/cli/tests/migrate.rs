@@ -4,12 +4,9 @@
 use crate::support::{Node, Server, quorate};
 
 fn lone() -> (Node, Server, String) {
-    let node = Node::dynamic(1);
-    let file = node.file();
-    let answer = quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-s"]);
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
+    let node = Node::standalone(1);
     let server = node.start();
-    let bootstrap = format!("127.0.0.1:{}", server.port());
+    let bootstrap = server.address();
     (node, server, bootstrap)
 }
 
@@ -22,11 +19,9 @@ fn a_lone_controller_is_not_spared_without_consent() {
     assert!(answer.out.starts_with("no: node 1 is one of 1 voter(s)"), "{answer:?}");
     assert_eq!(answer.err, "");
     let answer = quorate(&[&ask[..], &["--accept-outage", "--json"]].concat());
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
-    assert!(answer.out.contains("\"safeToStop\":true"), "{answer:?}");
+    answer.assert_out(0, "\"safeToStop\":true");
     let answer = quorate(&["quorum", "safe-to-stop", "7", "--bootstrap", &bootstrap]);
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.out.contains("node 7 is unknown to the quorum"), "{answer:?}");
+    answer.assert_out(3, "node 7 is unknown to the quorum");
 }
 
 #[test]
@@ -39,8 +34,7 @@ fn status_names_the_program_and_waits_for_it() {
     assert!(line.contains("Quorate") && line.contains("leader"), "{answer:?}");
     let wait = ["--wait-for", "1=kafka", "--timeout-ms", "300"];
     let answer = quorate(&[&status[..], &wait].concat());
-    assert_eq!(answer.exit_code, 1, "{answer:?}");
-    assert!(answer.err.contains("node 1 is not run by Kafka: it is run by Quorate"), "{answer:?}");
+    answer.assert_err(1, "node 1 is not run by Kafka: it is run by Quorate");
 }
 
 #[test]
@@ -49,8 +43,7 @@ fn a_plan_refuses_what_is_unsafe_and_says_what_is_done_otherwise() {
     let file = node.file();
     let plan = ["migrate", "plan", "--to-kafka", "--bootstrap", &bootstrap];
     let answer = quorate(&[&plan[..], &["-c", &file]].concat());
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.out.contains("REFUSED the quorum: 1 voter(s)"), "{answer:?}");
+    answer.assert_out(3, "REFUSED the quorum: 1 voter(s)");
     assert!(!answer.out.contains("Steps:"), "{answer:?}");
 
     let answer = quorate(&[&plan[..], &["-c", &file, "--accept-outage"]].concat());
@@ -70,8 +63,7 @@ fn a_plan_refuses_what_is_unsafe_and_says_what_is_done_otherwise() {
     assert!(answer.out.contains("cannot run Java classes"), "{answer:?}");
     std::fs::write(&file, text).unwrap();
     let answer = quorate(&[&plan[..], &["-c", &file, "--accept-outage"]].concat());
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.out.contains("belongs to cluster cluster-B"), "{answer:?}");
+    answer.assert_out(3, "belongs to cluster cluster-B");
 }
 
 #[test]

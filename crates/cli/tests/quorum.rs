@@ -8,19 +8,11 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-fn formatted() -> Node {
-    let node = Node::dynamic(1);
-    let file = node.file();
-    let answer = quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-s"]);
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
-    node
-}
-
 #[test]
 fn a_lone_controller_is_shown_as_its_own_leader() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
-    let bootstrap = format!("127.0.0.1:{}", server.port());
+    let bootstrap = server.address();
     let answer = quorate(&["quorum", "--bootstrap", &bootstrap, "status"]);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
     let value = |name: &str| {
@@ -61,7 +53,7 @@ fn a_lone_controller_is_shown_as_its_own_leader() {
 
 #[test]
 fn a_silent_controller_does_not_hold_up_a_command() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
     // The system accepts its connections, and nobody ever responds: so does a process that was stopped.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -77,7 +69,7 @@ fn a_silent_controller_does_not_hold_up_a_command() {
 /// Two silent controllers once cost 10 s each, whenever a leader was looked for.
 #[test]
 fn silent_controllers_do_not_hold_up_a_backup_which_knows_what_was_committed() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
     let silent = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
     let silent = silent.each_ref().map(|it| it.local_addr().expect("bound").to_string());
@@ -99,9 +91,7 @@ fn status_without_a_leader_names_the_voters_that_are_missing() {
     let ports = support::free_ports(3);
     let ids = ["JEXY6aqzQY-32P5TStzaFg", "MvDxzVmcRsaTz33bUuRU6A", "07R5amHmR32VDA6jHkGbTA"];
     let voter = |at: usize| format!("{}@127.0.0.1:{}:{}", at + 1, ports[at], ids[at]);
-    let (file, voters) = (node.file(), [0, 1, 2].map(voter).join(","));
-    let answer = quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-I", &voters]);
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
+    let node = node.formatted(&["-I", &[0, 1, 2].map(voter).join(",")]);
     let _server = node.spawn(&[format!("listeners=CONTROLLER://127.0.0.1:{}", ports[0])]);
     let bootstrap = format!("127.0.0.1:{}", ports[0]);
     let answer = quorate(&["quorum", "-b", &bootstrap, "--timeout-ms", "8000", "status"]);
@@ -118,14 +108,13 @@ fn status_without_a_leader_names_the_voters_that_are_missing() {
 
 #[test]
 fn a_refused_change_says_why_and_changes_nothing() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
-    let bootstrap = format!("127.0.0.1:{}", server.port());
+    let bootstrap = server.address();
     let stranger = ["--id", "7", "--directory-id", "JEXY6aqzQY-32P5TStzaFg"];
     let remove = [&["quorum", "-b", &bootstrap, "remove-controller"], &stranger[..]].concat();
     let answer = quorate(&remove);
-    assert_eq!(answer.exit_code, 1, "{answer:?}");
-    assert!(answer.err.contains("cannot remove controller 7"), "{answer:?}");
+    answer.assert_err(1, "cannot remove controller 7");
     assert!(answer.err.contains("VOTER_NOT_FOUND"), "{answer:?}");
 
     let add = ["quorum", "-b", &bootstrap, "add-controller", "-c", &node.file(), "--dry-run"];
@@ -137,15 +126,14 @@ fn a_refused_change_says_why_and_changes_nothing() {
 
 #[test]
 fn a_transfer_to_the_leader_is_done_and_one_to_a_stranger_refused() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
-    let bootstrap = format!("127.0.0.1:{}", server.port());
+    let bootstrap = server.address();
     let answer = quorate(&["quorum", "-b", &bootstrap, "transfer-leader", "1"]);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
     assert_eq!(answer.out.trim_end(), "Controller 1 leads already, in epoch 1");
     let answer = quorate(&["quorum", "-b", &bootstrap, "transfer-leader", "7"]);
-    assert_eq!(answer.exit_code, 1, "{answer:?}");
-    assert!(answer.err.contains("7 is not one of the voters [1]"), "{answer:?}");
+    answer.assert_err(1, "7 is not one of the voters [1]");
 }
 
 #[test]
@@ -153,15 +141,14 @@ fn nobody_at_the_bootstrap_addresses_is_named_with_each_address() {
     // Port 1 of loopback: nobody listens there.
     let line = ["quorum", "-b", "127.0.0.1:1,localhost:1", "--timeout-ms", "300", "status"];
     let answer = quorate(&line);
-    assert_eq!(answer.exit_code, 1, "{answer:?}");
-    assert!(answer.err.contains("no leader was found within 300 ms"), "{answer:?}");
+    answer.assert_err(1, "no leader was found within 300 ms");
     assert!(answer.err.contains("127.0.0.1:1: ") && answer.err.contains("localhost:1: "));
 }
 
 /// An empty disk was put first in `log.dirs`: nothing is lost, and nothing may be formatted.
 #[test]
 fn replacement_is_refused_while_another_directory_holds_the_log() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let new = node.dir().with_file_name("newdisk");
     let file = node.dir().with_file_name("both.properties");
     let text = std::fs::read_to_string(node.file()).unwrap();

@@ -1,43 +1,17 @@
 //! `quorate recover` that is interrupted, and `quorate restore` from a copy of a backup that is not complete.
 
+use crate::support::killed::voter;
+use crate::support::{Answer, DEADLINE, binary, quorate};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Instant;
 use tempfile::TempDir;
 
-const DEADLINE: Duration = Duration::from_secs(60);
 const LOG: &str = "__cluster_metadata-0/00000000000000000000.log";
 
-fn quorate(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_quorate")).args(args).output().expect("it starts")
-}
-
-fn text(output: &Output) -> String {
-    format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    )
-}
-
-/// A directory of one of three voters, as Kafka left it when it was killed.
-fn survivor(temp: &TempDir, name: &str) -> PathBuf {
-    let root = temp.path().join(name);
-    let dir = root.join("__cluster_metadata-0");
-    fs::create_dir_all(&dir).expect("can be made");
-    let meta = "version=1\ncluster.id=AAAAAAAAQACAAAAAAAAAAA\nnode.id=1\n\
-                directory.id=wAAAAAAAQACAAAAAAAAAAQ\n";
-    fs::write(root.join("meta.properties"), meta).expect("can be written");
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let logs = here.join("../metadata/tests/fixtures/4.3.0-3controllers-killed9/c1");
-    for entry in fs::read_dir(logs).expect("fixtures are there") {
-        let from = entry.expect("readable").path();
-        let name = from.file_name().expect("has a name");
-        let to = if name == "bootstrap.checkpoint" { &root } else { &dir };
-        fs::write(to.join(name), fs::read(&from).expect("readable")).expect("can be written");
-    }
-    root
+fn text(answer: &Answer) -> String {
+    format!("{}{}", answer.out, answer.err)
 }
 
 /// Every file of a directory and its bytes.
@@ -62,14 +36,14 @@ fn content(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 #[test]
 fn one_directory_is_not_two_voters() {
     let temp = TempDir::new().expect("a temporary folder");
-    let root = survivor(&temp, "node");
+    let root = voter(&temp, "node", (1, 'Q'));
     let link = temp.path().join("link");
     std::os::unix::fs::symlink(&root, &link).expect("a link");
     let inner = root.join("__cluster_metadata-0");
     for other in [&root, &link, &inner] {
         let args = ["recover", root.to_str().expect("text"), other.to_str().expect("text")];
         let refused = quorate(&args);
-        assert_eq!(refused.status.code(), Some(2), "{}", text(&refused));
+        assert_eq!(refused.exit_code, 2, "{}", text(&refused));
         assert!(text(&refused).contains("are the same directory"), "{}", text(&refused));
     }
 }
@@ -81,10 +55,10 @@ fn killed_recovery_leaves_the_old_log_or_the_new_one() {
     let temp = TempDir::new().expect("a temporary folder");
     let (mut old, mut new) = (0, 0);
     for round in 0..16 {
-        let root = survivor(&temp, &format!("node-{round}"));
+        let root = voter(&temp, &format!("node-{round}"), (1, 'Q'));
         let path = root.to_str().expect("text");
         let segment = root.join("__cluster_metadata-0/00000000000000000042.log");
-        let mut running = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        let mut running = binary()
             .args(["recover", path, "--no-probe", "--execute", "--accept-loss"])
             .stdout(Stdio::null())
             .spawn()
@@ -110,7 +84,7 @@ fn killed_recovery_leaves_the_old_log_or_the_new_one() {
             assert!(again.contains("Could be lost"), "{again}");
             assert!(!segment.exists(), "{again}");
             let done = quorate(&["recover", path, "--no-probe", "--execute", "--accept-loss"]);
-            assert_eq!(done.status.code(), Some(0), "{}", text(&done));
+            assert_eq!(done.exit_code, 0, "{}", text(&done));
             assert!(!unfinished.exists() && segment.exists());
             old += 1;
         }
@@ -122,7 +96,7 @@ fn killed_recovery_leaves_the_old_log_or_the_new_one() {
 #[test]
 fn restore_from_half_a_backup_is_refused_and_changes_nothing() {
     let temp = TempDir::new().expect("a temporary folder");
-    let backup = survivor(&temp, "backup");
+    let backup = voter(&temp, "backup", (1, 'Q'));
     fs::remove_file(backup.join("meta.properties")).expect("is there");
     let manifest = "{\"format\":1,\"cluster_id\":\"AAAAAAAAQACAAAAAAAAAAA\"}\n";
     fs::write(backup.join("mirror.json"), manifest).expect("can be written");
@@ -133,13 +107,13 @@ fn restore_from_half_a_backup_is_refused_and_changes_nothing() {
     fs::write(&log, half).expect("can be written");
     let before = content(&backup);
     let refused = quorate(&["restore", "--from", from, "--dry-run"]);
-    assert_eq!(refused.status.code(), Some(3), "{}", text(&refused));
+    assert_eq!(refused.exit_code, 3, "{}", text(&refused));
     assert!(text(&refused).contains("incomplete"), "{}", text(&refused));
     assert!(content(&backup) == before, "a dry run has changed the backup");
     // What is there can still be restored, if that is asked for.
     let end = text(&refused);
     let end = end.split("--offset ").nth(1).and_then(|it| it.split_whitespace().next());
     let part = quorate(&["restore", "--from", from, "--dry-run", "--offset", end.expect("named")]);
-    assert_eq!(part.status.code(), Some(0), "{}", text(&part));
+    assert_eq!(part.exit_code, 0, "{}", text(&part));
     assert!(content(&backup) == before, "a dry run has changed the backup");
 }

@@ -77,11 +77,7 @@ fn start(files: &Files) -> (Node, Server) {
     let node = Node::fixed(1);
     let scram = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
         .map(|mechanism| format!("{mechanism}=[name=admin,password=admin-secret]"));
-    let file = node.file();
-    let format = ["storage", "format", "-t", "cluster-A", "-c", &file];
-    let format = [&format[..], &["--add-scram", &scram[0], "--add-scram", &scram[1]]].concat();
-    let formatted = quorate(&format);
-    assert_eq!(formatted.exit_code, 0, "{formatted:?}");
+    let node = node.formatted(&["--add-scram", &scram[0], "--add-scram", &scram[1]]);
     let listeners = ["CONTROLLER", "CERTIFIED", "LOGIN", "BOTH"];
     let at = listeners.map(|name| format!("{name}://127.0.0.1:0")).join(",");
     let mut settings = vec![
@@ -158,13 +154,11 @@ fn a_quorum_that_does_not_let_recover_in_is_not_taken_for_a_lost_one() {
     let (dir, address) = (node.dir().display().to_string(), Ports(&server).of("BOTH"));
     let recover = ["recover", &dir, "--probe", &address];
     let answer = quorate(&recover);
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.err.contains("rejected this command"), "{answer:?}");
+    answer.assert_err(3, "rejected this command");
     let settings = files.ssl("ca", "admin.pem") + &login("PLAIN", "admin-secret");
     let client = files.client("SASL_SSL", &settings);
     let answer = quorate(&[&recover[..], &["--command-config", &client]].concat());
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.err.contains("a leader exists"), "{answer:?}");
+    answer.assert_err(3, "a leader exists");
 }
 
 #[test]
@@ -250,12 +244,10 @@ fn wrong_settings_are_told_before_anybody_is_asked() {
         ("TLS", "", "client.properties:1: security.protocol=TLS: expected PLAINTEXT"),
     ] {
         let answer = status(nobody, &files.client(protocol, settings));
-        assert_eq!(answer.exit_code, 2, "{answer:?}");
-        assert!(answer.err.contains(expected), "{answer:?}");
+        answer.assert_err(2, expected);
     }
     let answer = status(nobody, "/absent.properties");
-    assert_eq!(answer.exit_code, 2, "{answer:?}");
-    assert!(answer.err.contains("/absent.properties"), "{answer:?}");
+    answer.assert_err(2, "/absent.properties");
 }
 
 fn ssl_at(trust: &Path) -> String {

@@ -3,19 +3,12 @@
 use crate::support::{Node, Server, quorate, quorate_limited};
 use quorate_protocol::header::{decode_response, encode_request};
 use quorate_protocol::messages::create_topics_request::CreatableTopic;
-use quorate_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest};
+use quorate_protocol::messages::{CreateTopicsRequest, DescribeClusterRequest};
 use quorate_protocol::{AnyRequest, AnyResponse};
+use quorate_testkit::requests::api_versions;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
-
-fn formatted() -> Node {
-    let node = Node::dynamic(1);
-    let file = node.file();
-    let answer = quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-s"]);
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
-    node
-}
 
 /// Asks a running server one thing.
 fn ask(server: &Server, request: &AnyRequest, version: i16) -> AnyResponse {
@@ -49,7 +42,7 @@ fn cluster_id(server: &Server) -> String {
 
 #[test]
 fn a_server_says_one_line_answers_and_ends_cleanly() {
-    let node = formatted();
+    let node = Node::standalone(1);
     for (signal, epoch) in [("TERM", 1), ("INT", 2)] {
         let server = node.start();
         let line = format!("role leader, epoch {epoch}\n");
@@ -64,7 +57,7 @@ fn a_server_says_one_line_answers_and_ends_cleanly() {
 /// Standard error is a pipe here, and nobody reads it before the end.
 #[test]
 fn a_blocked_standard_error_stops_nothing() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start_with(&["quorate.log.level=debug".to_owned()]);
     // Each connection is a line of the log. A pipe holds 64 KiB.
     for _ in 0..2000 {
@@ -84,7 +77,7 @@ fn a_blocked_standard_error_stops_nothing() {
 
 #[test]
 fn a_server_killed_at_any_point_starts_again() {
-    let node = formatted();
+    let node = Node::standalone(1);
     for epoch in 1..4 {
         let server = node.start();
         assert!(server.ready.ends_with(&format!("epoch {epoch}\n")), "{}", server.ready);
@@ -95,7 +88,7 @@ fn a_server_killed_at_any_point_starts_again() {
 
 #[test]
 fn a_second_process_on_the_directory_is_refused_and_the_first_goes_on() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let mut first = node.start();
     let args = node.server_args();
     let second = quorate(&args.iter().map(String::as_str).collect::<Vec<_>>());
@@ -108,7 +101,7 @@ fn a_second_process_on_the_directory_is_refused_and_the_first_goes_on() {
 
 #[test]
 fn wrong_directories_and_settings_stop_the_start() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let file = node.file();
     let unformatted = node.dir().with_file_name("empty");
     std::fs::create_dir(&unformatted).unwrap();
@@ -131,7 +124,7 @@ fn wrong_directories_and_settings_stop_the_start() {
 
 #[test]
 fn two_directories_of_different_clusters_are_refused() {
-    let (one, two) = (formatted(), Node::dynamic(1));
+    let (one, two) = (Node::standalone(1), Node::dynamic(1));
     let file = two.file();
     assert_eq!(quorate(&["storage", "format", "-t", "cluster-B", "-c", &file, "-s"]).exit_code, 0);
     // A second metadata log would be refused before the cluster ids are compared.
@@ -144,17 +137,16 @@ fn two_directories_of_different_clusters_are_refused() {
 
 #[test]
 fn a_taken_port_is_named() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = format!("listeners=CONTROLLER://{}", taken.local_addr().unwrap());
     let answer = quorate(&["server", &node.file(), "--override", &listen]);
-    assert_eq!(answer.exit_code, 1, "{answer:?}");
-    assert!(answer.err.contains("cannot listen on CONTROLLER://127.0.0.1:"), "{answer:?}");
+    answer.assert_err(1, "cannot listen on CONTROLLER://127.0.0.1:");
 }
 
 #[test]
 fn a_corrupt_log_is_refused_and_not_touched() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
     server.signal("TERM");
     assert_eq!(server.end().0, Some(0));
@@ -164,14 +156,13 @@ fn a_corrupt_log_is_refused_and_not_touched() {
     std::fs::write(&log, &bytes).unwrap();
     let args = node.server_args();
     let answer = quorate(&args.iter().map(String::as_str).collect::<Vec<_>>());
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.err.contains("is corrupt at byte"), "{answer:?}");
+    answer.assert_err(3, "is corrupt at byte");
     assert_eq!(std::fs::read(&log).unwrap(), bytes);
 }
 
 #[test]
 fn what_was_acknowledged_survives_a_kill() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
     // Without brokers a topic cannot be created; that answer, too, comes from the whole path.
     let mut create = CreateTopicsRequest { timeout_ms: 10_000, ..Default::default() };
@@ -195,18 +186,10 @@ fn what_was_acknowledged_survives_a_kill() {
     assert!(!after.finalized_features.is_empty());
 }
 
-fn api_versions() -> AnyRequest {
-    AnyRequest::ApiVersions(ApiVersionsRequest {
-        client_software_name: "test".into(),
-        client_software_version: "1".into(),
-        ..Default::default()
-    })
-}
-
 /// A file size limit stands in for a full disk: either way the write fails.
 #[test]
 fn a_log_that_cannot_grow_stops_the_server_and_loses_nothing() {
-    let node = formatted();
+    let node = Node::standalone(1);
     let server = node.start();
     server.signal("TERM");
     assert_eq!(server.end().0, Some(0));
@@ -214,8 +197,7 @@ fn a_log_that_cannot_grow_stops_the_server_and_loses_nothing() {
     let mut args = node.server_args();
     args.extend(["--override".to_owned(), "metadata.max.idle.interval.ms=10".to_owned()]);
     let answer = quorate_limited(4, &args);
-    assert_eq!(answer.exit_code, 1, "{answer:?}");
-    assert!(answer.err.contains("the metadata log cannot be written"), "{answer:?}");
+    answer.assert_err(1, "the metadata log cannot be written");
     let server = node.start();
     assert_eq!(cluster_id(&server), "cluster-A");
 }

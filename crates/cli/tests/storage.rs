@@ -122,8 +122,7 @@ fn formatted_directories_are_refused_or_left_alone() {
     assert_eq!(format(&node, &["-s"]).exit_code, 0);
     let before = std::fs::read(node.dir().join("meta.properties")).unwrap();
     let again = format(&node, &["-s"]);
-    assert_eq!(again.exit_code, 1);
-    assert!(again.err.contains("is already formatted. Use --ignore-formatted"), "{again:?}");
+    again.assert_err(1, "is already formatted. Use --ignore-formatted");
     let ignored = format(&node, &["-s", "--ignore-formatted"]);
     assert_eq!(ignored.exit_code, 0);
     assert!(ignored.out.contains("All of the log directories are already formatted."));
@@ -204,8 +203,7 @@ fn options_for_a_formatted_directory_are_reported_as_without_effect() {
     assert_eq!(format(&node, &["-s"]).exit_code, 0);
     let user = ["--add-scram", "SCRAM-SHA-512=[name=bob,password=two]"];
     let again = format(&node, &[&["-s", "--ignore-formatted"], &user[..]].concat());
-    assert_eq!(again.exit_code, 0, "{again:?}");
-    assert!(again.err.contains("--add-scram had no effect"), "{again:?}");
+    again.assert_err(0, "--add-scram had no effect");
     assert!(again.err.contains("kafka-configs.sh --alter"), "{again:?}");
     let levels = format(&node, &["-s", "-g", "-r", "4.1", "-f", "group.version=1"]);
     assert!(levels.err.contains("--release-version, --feature had no effect"), "{levels:?}");

@@ -1,9 +1,9 @@
 //! `quorate undo` on a running controller: what it restores, and what it refuses.
 
 use crate::support::running::{AUTHORIZER, alone};
-use crate::support::{Answer, DEADLINE, Node, Server, decides, quorate, wait_for};
+use crate::support::{Answer, DEADLINE, Node, Server, active_broker, quorate, wait_for};
 use bytes::Bytes;
-use quorate_base::{Prng, Uuid};
+use quorate_base::Uuid;
 use quorate_client::{Admin, LiveImage, LiveOptions, NewTopic, Options, controller_addresses};
 use quorate_metadata::{Image, StandardAcl};
 use quorate_protocol::AnyRequest;
@@ -49,19 +49,12 @@ fn start() -> World {
 }
 
 fn start_with(more: &[&str]) -> World {
-    let node = Node::dynamic(1);
-    let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-s"]);
-    assert_eq!(format.exit_code, 0, "{format:?}");
+    let node = Node::standalone(1);
     let server = node.start_with(&Vec::from_iter(
         [AUTHORIZER, "super.users=User:ANONYMOUS"].iter().chain(more).map(ToString::to_string),
     ));
-    let address = format!("127.0.0.1:{}", server.port());
-    wait_for("the controller is active", || decides(&address).then_some(()));
-    let mut prng = Prng::new(1);
-    let (incarnation, directory) = (Uuid::random(&mut prng), Uuid::random(&mut prng));
-    let mut broker = SimulatedBroker::register(&address, "cluster-A", 11, incarnation, directory)
-        .expect("a broker");
-    broker.heartbeat().expect("unfenced");
+    let address = server.await_active();
+    let broker = active_broker(&address);
     let mut admin = Admin::connect(&address).expect("a connection");
     let topic = NewTopic {
         name: "orders".to_owned(),
@@ -425,8 +418,7 @@ fn user_who_fills_the_audit_is_still_named() {
 #[test]
 fn entry_with_two_topics_needs_a_choice() {
     let mut world = start();
-    let other =
-        NewTopic { name: "other".to_owned(), assignment: vec![vec![11]], ..NewTopic::default() };
+    let other = NewTopic::assigned("other", vec![vec![11]]);
     world.admin.create_topic(other).expect("a topic");
     let first = world.image().1;
     let config = AlterableConfig {
@@ -461,8 +453,7 @@ fn entry_with_two_topics_needs_a_choice() {
 fn wrong_offsets_are_named() {
     for offsets in ["soon", "5-3", "-1", "1-"] {
         let told = quorate(&["undo", "--bootstrap", "127.0.0.1:1", "--", offsets]);
-        assert_eq!(told.exit_code, 2, "{told:?}");
-        assert!(told.err.contains("neither an offset nor FIRST-LAST"), "{told:?}");
+        told.assert_err(2, "neither an offset nor FIRST-LAST");
     }
 }
 

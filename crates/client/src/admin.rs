@@ -30,6 +30,19 @@ pub struct NewTopic {
     pub configs: Vec<(String, String)>,
 }
 
+impl NewTopic {
+    /// A topic whose brokers the controller chooses.
+    pub fn new(name: impl Into<String>, partitions: i32, replication_factor: i16) -> NewTopic {
+        let (partitions, replication_factor) = (Some(partitions), Some(replication_factor));
+        NewTopic { name: name.into(), partitions, replication_factor, ..Default::default() }
+    }
+
+    /// A topic with these brokers for each partition.
+    pub fn assigned(name: impl Into<String>, assignment: Vec<Vec<i32>>) -> NewTopic {
+        NewTopic { name: name.into(), assignment, ..Default::default() }
+    }
+}
+
 /// Administrators' requests to a broker or a controller.
 #[derive(Debug)]
 pub struct Admin {

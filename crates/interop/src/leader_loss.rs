@@ -85,14 +85,7 @@ impl LeaderFailures {
         creates.avoid(Some(address));
         quorum.controller(leader).signal(Signal::STOP)?;
         let name = topic.clone();
-        let late = std::thread::spawn(move || {
-            to_old.create_topic(NewTopic {
-                name,
-                partitions: Some(1),
-                replication_factor: Some(1),
-                ..NewTopic::default()
-            })
-        });
+        let late = std::thread::spawn(move || to_old.create_topic(NewTopic::new(name, 1, 1)));
         let others: Vec<i32> =
             quorum.controllers.keys().copied().filter(|id| *id != leader).collect();
         wait_for("another leads", DEADLINE, || {

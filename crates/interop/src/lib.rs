@@ -61,7 +61,7 @@ pub use quorum_view::{CommonLog, EpochWatch, Offline};
 pub use rustix::process::Signal;
 pub use simulated::SimulatedBrokers;
 pub use simulated_server::{ListeningBrokers, Replicas};
-pub use tools::{RunningTool, ToolOutput};
+pub use tools::{RunningTool, ToolOutput, run_quorate};
 pub use transcript::Transcriber;
 pub use verifiable_clients::VerifiableClients;
 pub use view::{PartitionView, TopicView, topic_seen_by};

@@ -59,11 +59,6 @@ impl Process {
         self.child.stdin.take()
     }
 
-    /// Returns the pipe from [`Process::take_stdin`].
-    pub fn give_stdin(&mut self, stdin: ChildStdin) {
-        self.child.stdin = Some(stdin);
-    }
-
     /// Whether it is still running.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))

@@ -6,11 +6,11 @@ use crate::setup::{
     Properties, await_brokers, broker_properties, controller_properties, format_broker,
     format_controller, lines, quorum_properties, seed,
 };
-use crate::tools::{Toolbox, output};
+use crate::tools::Toolbox;
 use crate::view::is_active_controller;
 use crate::{
     Controller, DEADLINE, Failure, KafkaVersion, Node, RunningTool, TestResult, Tool, ToolOutput,
-    WorkDir, free_port, quorate_binary, wait_for,
+    WorkDir, free_port, wait_for,
 };
 use quorate_base::{Prng, Uuid};
 use quorate_protocol::messages::describe_quorum_response;
@@ -18,7 +18,6 @@ use quorate_security::outgoing::ClientSecurity;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 /// The id of the first voter. The others follow: 3002, 3003, ...
@@ -375,6 +374,21 @@ impl Quorum {
         Ok(target)
     }
 
+    /// Waits until the leader has these voters, given in ascending order.
+    pub fn await_voters(&mut self, wanted: &[i32]) -> TestResult<()> {
+        let has_them = self.await_leader_where(&format!("voters are {wanted:?}"), |_, quorum| {
+            let mut ids: Vec<i32> = quorum.current_voters.iter().map(|it| it.replica_id).collect();
+            ids.sort_unstable();
+            ids == wanted
+        });
+        has_them.map(drop)
+    }
+
+    /// Kills all controllers.
+    pub fn kill_all(&mut self) {
+        self.controllers.values_mut().for_each(Node::kill);
+    }
+
     /// Adds a controller, formatted without initial controllers. It runs as an observer.
     pub fn add_observer(&mut self, program: Controller) -> TestResult<i32> {
         let id = FIRST_CONTROLLER_ID + i32::try_from(self.members.len()).unwrap_or(i32::MAX);
@@ -447,9 +461,7 @@ impl Quorum {
 
     /// Runs `quorate` with exactly these arguments.
     pub fn quorate(&self, args: &[&str]) -> TestResult<ToolOutput> {
-        let mut command = Command::new(quorate_binary()?);
-        command.args(args);
-        output(&format!("quorate {}", args.join(" ")), &mut command)
+        crate::run_quorate(args)
     }
 
     /// Ends a successful test: checks all logs for errors, stops all processes and removes the files.

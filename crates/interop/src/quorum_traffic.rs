@@ -176,12 +176,7 @@ fn try_create(
         Some(admin) => admin,
         None => connection.insert(Admin::over(Connection::connect(address, options(timeout))?)),
     };
-    let topic = NewTopic {
-        name: name.to_owned(),
-        partitions: Some(1),
-        replication_factor: Some(1),
-        ..NewTopic::default()
-    };
+    let topic = NewTopic::new(name, 1, 1);
     admin.create_topic(topic)
 }
 

@@ -65,10 +65,5 @@ impl Quorum {
 }
 
 fn again(name: &str) -> NewTopic {
-    NewTopic {
-        name: name.to_owned(),
-        partitions: Some(1),
-        replication_factor: Some(1),
-        ..NewTopic::default()
-    }
+    NewTopic::new(name, 1, 1)
 }

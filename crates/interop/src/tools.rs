@@ -1,6 +1,5 @@
 use crate::{Cluster, DEADLINE, Failure, KafkaVersion, Process, TestResult, Tool, wait_for};
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -44,6 +43,14 @@ impl ToolOutput {
         }
     }
 
+    /// Fails unless the tool has ended with this code, and has printed this text.
+    pub fn ends_with(self, code: i32, text: &str) -> TestResult<ToolOutput> {
+        if self.code == code && (self.out.contains(text) || self.err.contains(text)) {
+            return Ok(self);
+        }
+        Err(self.fault(&format!("does not end with {code} and {text:?}")))
+    }
+
     /// An error with the command, its exit code and all its output.
     pub fn fault(&self, why: &str) -> Failure {
         Failure(format!(
@@ -83,20 +90,6 @@ impl RunningTool {
             let found: Vec<String> = self.lines().into_iter().filter(|l| check(l)).collect();
             if found.len() >= count { Ok(found) } else { Err(Failure(format!("{}", found.len()))) }
         })
-    }
-
-    /// Writes a line to the tool's standard input.
-    pub fn write_line(&mut self, line: &str) -> TestResult<()> {
-        let name = self.line.clone();
-        let fault = |e: std::io::Error| Failure(format!("{name}: cannot write to it: {e}"));
-        let mut stdin = self
-            .process
-            .take_stdin()
-            .ok_or_else(|| Failure(format!("{name}: its input is closed")))?;
-        stdin.write_all(format!("{line}\n").as_bytes()).map_err(fault)?;
-        stdin.flush().map_err(fault)?;
-        self.process.give_stdin(stdin);
-        Ok(())
     }
 
     /// Closes the tool's standard input and waits for the exit.
@@ -212,4 +205,12 @@ pub(crate) fn output(line: &str, command: &mut Command) -> TestResult<ToolOutput
         out: String::from_utf8_lossy(&output.stdout).into_owned(),
         err: String::from_utf8_lossy(&output.stderr).into_owned(),
     })
+}
+
+/// Runs `quorate` with exactly these arguments.
+pub fn run_quorate(args: &[&str]) -> TestResult<ToolOutput> {
+    output(
+        &format!("quorate {}", args.join(" ")),
+        Command::new(crate::quorate_binary()?).args(args),
+    )
 }

@@ -5,10 +5,9 @@
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Cluster, Controller, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, TestResult, Tool,
-    ToolOutput, ensure, quorate_binary,
+    ToolOutput, ensure, run_quorate,
 };
 use std::fs;
-use std::process::Command;
 
 const RECORDS: usize = 50;
 
@@ -39,14 +38,14 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
         produce(&cluster, topic)?;
     }
     set_retention(&cluster, "1111111")?;
-    let first = quorate(&copy)?.ok()?;
+    let first = run_quorate(&copy)?.ok()?;
     let offset = number_after(&first, "everything committed up to offset ")?;
 
     what_if(&cluster, &address, &backup)?;
     // These commands also work through a broker, which reports the controllers' addresses.
     let broker = cluster.broker(1).address();
     for command in [&["status"][..], &["quorum", "status"], &["what-if", "--upgrade", "4.3"]] {
-        quorate(&[command, &["--bootstrap-server", &broker]].concat())?.ok()?;
+        run_quorate(&[command, &["--bootstrap-server", &broker]].concat())?.ok()?;
     }
 
     create(&mut cluster, "created-since")?;
@@ -62,7 +61,7 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
     })?;
     set_retention(&cluster, "2222222")?;
     // The second backup continues after the first one.
-    let second = quorate(&copy)?.ok()?;
+    let second = run_quorate(&copy)?.ok()?;
     let end = number_after(&second, "everything committed up to offset ")?;
     ensure!(end > offset, "{end} after {offset}");
 
@@ -79,17 +78,17 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
         restore.push("--standalone");
     }
     // A restore refuses a directory that is not empty.
-    let refused = quorate(&restore)?;
+    let refused = run_quorate(&restore)?;
     ensure!(refused.code == 3, "{}", refused.fault("wrote over a directory"));
     fs::rename(&dir, dir.with_extension("lost")).map_err(fault)?;
-    let preview = quorate(&[&restore[..], &["--dry-run"]].concat())?.ok()?;
+    let preview = run_quorate(&[&restore[..], &["--dry-run"]].concat())?.ok()?;
     ensure!(!dir.exists(), "a dry run wrote something");
     let preview =
         preview.says("created-since")?.says("deleted-since")?.says("nothing was written")?;
     let preview = preview.says("replaced")?.says("grown-1")?;
     ensure!(!preview.out.contains("orders,"), "{}", preview.out);
-    quorate(&restore)?.ok()?;
-    quorate(&["fsck", &dir.display().to_string()])?.ok()?;
+    run_quorate(&restore)?.ok()?;
+    run_quorate(&["fsck", &dir.display().to_string()])?.ok()?;
 
     cluster.start_all()?;
     let topics = cluster.tool(Tool::Topics, &["--list"])?.ok()?;
@@ -137,7 +136,7 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
     );
     create(&mut cluster, "afterwards")?;
     // The backup cannot continue, because the cluster's history has diverged from it.
-    let parted = quorate(&copy)?;
+    let parted = run_quorate(&copy)?;
     ensure!(parted.code == 3, "{}", parted.fault("went on with another history"));
     cluster.allowed_errors.push("stray");
     cluster.finish()
@@ -146,7 +145,7 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
 /// `what-if` must return the same results for the running cluster and for the backup.
 fn what_if(cluster: &Cluster, address: &str, backup: &str) -> TestResult<()> {
     for source in [["--bootstrap", address], ["--dir", backup]] {
-        let ask = |question: &[&str]| quorate(&[&["what-if"], &source[..], question].concat());
+        let ask = |question: &[&str]| run_quorate(&[&["what-if"], &source[..], question].concat());
         let fence = ask(&["--fence", "1"])?;
         ensure!(fence.code == 1, "{}", fence.fault("sees no harm in losing the only broker"));
         fence.says("4 partition(s) offline")?.says("orders-0")?;
@@ -158,18 +157,13 @@ fn what_if(cluster: &Cluster, address: &str, backup: &str) -> TestResult<()> {
         ask(&["--upgrade", "4.3"])?.ok()?.says("nothing")?;
     }
     let id = cluster.controller.id.to_string();
-    let stop = quorate(&["what-if", "--bootstrap", address, "--stop-controller", &id])?;
+    let stop = run_quorate(&["what-if", "--bootstrap", address, "--stop-controller", &id])?;
     ensure!(stop.code == 1, "{}", stop.fault("sees no harm in losing the only controller"));
     stop.says("THE QUORUM LOSES ITS MAJORITY").map(drop)
 }
 
 fn create(cluster: &mut Cluster, topic: &str) -> TestResult<()> {
-    let new = NewTopic {
-        name: topic.to_owned(),
-        partitions: Some(1),
-        replication_factor: Some(1),
-        ..NewTopic::default()
-    };
+    let new = NewTopic::new(topic, 1, 1);
     Admin::connect(&cluster.broker(1).address())?.create_topic(new)?;
     cluster
         .await_topic(1, topic, "has a leader", DEADLINE, |it| {
@@ -201,20 +195,6 @@ fn set_retention(cluster: &Cluster, value: &str) -> TestResult<()> {
     let setting = format!("retention.ms={value}");
     let args = ["--alter", "--entity-type", "topics", "--entity-name", "orders", "--add-config"];
     cluster.tool(Tool::Configs, &[&args[..], &[&setting]].concat())?.ok().map(drop)
-}
-
-fn quorate(args: &[&str]) -> TestResult<ToolOutput> {
-    let line = format!("quorate {}", args.join(" "));
-    let output = Command::new(quorate_binary()?)
-        .args(args)
-        .output()
-        .map_err(|e| Failure(format!("cannot start {line}: {e}")))?;
-    Ok(ToolOutput {
-        line,
-        code: output.status.code().unwrap_or(-1),
-        out: String::from_utf8_lossy(&output.stdout).into_owned(),
-        err: String::from_utf8_lossy(&output.stderr).into_owned(),
-    })
 }
 
 fn number_after(output: &ToolOutput, text: &str) -> TestResult<i64> {

@@ -23,17 +23,8 @@ fn controller(name: &str) -> TestResult<(Cluster, SimulatedBrokers)> {
     cluster.await_controller()?;
     let address = cluster.controller.address();
     let brokers = SimulatedBrokers::start(&address, cluster.cluster_id, 1..=3)?;
-    Admin::connect(&address)?.create_topic(topic("kept", 1, 3))?;
+    Admin::connect(&address)?.create_topic(NewTopic::new("kept", 1, 3))?;
     Ok((cluster, brokers))
-}
-
-fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
-    NewTopic {
-        name: name.to_owned(),
-        partitions: Some(partitions),
-        replication_factor: Some(replication_factor),
-        ..Default::default()
-    }
 }
 
 /// Fails unless the controller responds and still has the topic `kept`.
@@ -41,7 +32,7 @@ fn all_is_well(cluster: &mut Cluster) -> TestResult<()> {
     ensure!(cluster.controller.is_running(), "the controller has died");
     let mut admin = Admin::connect(&cluster.controller.address())?;
     admin.describe_quorum()?;
-    expect_error(ErrorCode::TopicAlreadyExists, admin.create_topic(topic("kept", 1, 3)))
+    expect_error(ErrorCode::TopicAlreadyExists, admin.create_topic(NewTopic::new("kept", 1, 3)))
 }
 
 fn expect_error<T: std::fmt::Debug>(
@@ -150,26 +141,26 @@ fn impossible_topics_are_refused_and_nothing_of_them_is_kept() -> TestResult<()>
     let mut admin = Admin::connect(&cluster.controller.address())?;
     let long = "x".repeat(250);
     let cases = [
-        (topic("wide", 1, 4), ErrorCode::InvalidReplicationFactor),
-        (topic("none", 1, 0), ErrorCode::InvalidReplicationFactor),
-        (topic("negative", 1, -2), ErrorCode::InvalidReplicationFactor),
-        (topic("no-partitions", 0, 1), ErrorCode::InvalidPartitions),
-        (topic("", 1, 1), ErrorCode::InvalidTopicException),
-        (topic("..", 1, 1), ErrorCode::InvalidTopicException),
-        (topic("no spaces", 1, 1), ErrorCode::InvalidTopicException),
-        (topic(&long, 1, 1), ErrorCode::InvalidTopicException),
+        (NewTopic::new("wide", 1, 4), ErrorCode::InvalidReplicationFactor),
+        (NewTopic::new("none", 1, 0), ErrorCode::InvalidReplicationFactor),
+        (NewTopic::new("negative", 1, -2), ErrorCode::InvalidReplicationFactor),
+        (NewTopic::new("no-partitions", 0, 1), ErrorCode::InvalidPartitions),
+        (NewTopic::new("", 1, 1), ErrorCode::InvalidTopicException),
+        (NewTopic::new("..", 1, 1), ErrorCode::InvalidTopicException),
+        (NewTopic::new("no spaces", 1, 1), ErrorCode::InvalidTopicException),
+        (NewTopic::new(&long, 1, 1), ErrorCode::InvalidTopicException),
         (
-            NewTopic { assignment: vec![vec![1, 1]], ..topic("twice", 1, 1) },
+            NewTopic { assignment: vec![vec![1, 1]], ..NewTopic::new("twice", 1, 1) },
             ErrorCode::InvalidReplicaAssignment,
         ),
         (
-            NewTopic { assignment: vec![vec![99]], ..topic("nobody", 1, 1) },
+            NewTopic { assignment: vec![vec![99]], ..NewTopic::new("nobody", 1, 1) },
             ErrorCode::InvalidReplicaAssignment,
         ),
         (
             NewTopic {
                 configs: vec![("retention.ms".to_owned(), "soon".to_owned())],
-                ..topic("bad-config", 1, 1)
+                ..NewTopic::new("bad-config", 1, 1)
             },
             ErrorCode::InvalidConfig,
         ),
@@ -180,8 +171,8 @@ fn impossible_topics_are_refused_and_nothing_of_them_is_kept() -> TestResult<()>
         expect_error(error, result).map_err(|failure| Failure(format!("{shown}: {failure}")))?;
     }
     // The names are still free, so the refused requests left nothing behind.
-    admin.create_topic(topic("wide", 1, 3))?;
-    admin.create_topic(topic("bad-config", 1, 1))?;
+    admin.create_topic(NewTopic::new("wide", 1, 3))?;
+    admin.create_topic(NewTopic::new("bad-config", 1, 1))?;
     all_is_well(&mut cluster)?;
     cluster.finish()
 }

@@ -19,21 +19,15 @@ fn demoted_broker_leads_nothing_until_it_is_added() -> TestResult<()> {
     await_no_leaders(&cluster, "orders", &balancer)?;
 
     // Nobody requests anything for the new topic.
-    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
-        name: "new".to_owned(),
-        assignment: vec![vec![2, 1], vec![2, 3], vec![1, 2]],
-        ..Default::default()
-    })?;
+    Admin::connect(&cluster.brokers[&1].address())?
+        .create_topic(NewTopic::assigned("new", vec![vec![2, 1], vec![2, 3], vec![1, 2]]))?;
     await_no_leaders(&cluster, "new", &balancer)?;
     balancer.kill();
     cluster.broker(2).stop(DEADLINE)?;
     cluster.start_all()?;
     balancer.restart()?;
-    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
-        name: "newer".to_owned(),
-        assignment: vec![vec![2, 1], vec![2, 3]],
-        ..Default::default()
-    })?;
+    Admin::connect(&cluster.brokers[&1].address())?
+        .create_topic(NewTopic::assigned("newer", vec![vec![2, 1], vec![2, 3]]))?;
     for topic in ["newer", "new", "orders"] {
         await_no_leaders(&cluster, topic, &balancer)?;
     }

@@ -18,11 +18,7 @@ fn balancer_only_plans_while_kafka_has_no_transactions() -> TestResult<()> {
     }
     cluster.start_all()?;
     let mut admin = Admin::connect(&cluster.brokers[&1].address())?;
-    admin.create_topic(NewTopic {
-        name: "orders".to_owned(),
-        assignment: vec![vec![1]; 6],
-        ..Default::default()
-    })?;
+    admin.create_topic(NewTopic::assigned("orders", vec![vec![1]; 6]))?;
     let balancer = Balancer::start(&cluster, "balancer", "")?;
     wait_for("the balancer says why it waits", DEADLINE * 2, || {
         let log = balancer.log();
@@ -53,11 +49,10 @@ fn balancer_names_setting_that_brokers_disagree_about() -> TestResult<()> {
     cluster.broker(2).set_property(SETTING, "7")?;
     cluster.start_all()?;
     // Broker 1 names broker 2 as the coordinator, and broker 2 expects another partition for the balancer's id.
-    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
-        name: "__transaction_state".to_owned(),
-        assignment: vec![vec![1, 2], vec![2, 1], vec![1, 2]],
-        ..Default::default()
-    })?;
+    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic::assigned(
+        "__transaction_state",
+        vec![vec![1, 2], vec![2, 1], vec![1, 2]],
+    ))?;
     let balancer = Balancer::start(&cluster, "balancer", "")?;
     wait_for("the balancer says why it waits", DEADLINE, || {
         let log = balancer.log();

@@ -64,7 +64,7 @@ fn first_move_begins_within_seconds() -> TestResult<()> {
     }
     for topic in 0..TOPICS {
         let assignment = assignment(topic);
-        admin.create_topic(NewTopic { name: name(topic), assignment, ..Default::default() })?;
+        admin.create_topic(NewTopic::assigned(name(topic), assignment))?;
     }
     let balancer = Balancer::start(&cluster, "balancer", "")?;
     balancer.await_api()?;

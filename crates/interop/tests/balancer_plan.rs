@@ -55,11 +55,8 @@ fn hot_topic_is_spread_by_network(
     plan: impl Fn(&[&str]) -> TestResult<(Option<i32>, String)>,
 ) -> TestResult<()> {
     let assignment: Vec<Vec<i32>> = (0..12).map(|it| vec![1, 2 + it % 2]).collect();
-    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
-        name: "hot".to_owned(),
-        assignment,
-        ..Default::default()
-    })?;
+    Admin::connect(&cluster.brokers[&1].address())?
+        .create_topic(NewTopic::assigned("hot", assignment))?;
     cluster.await_topic(1, "hot", "has leaders", DEADLINE, |it| it.isr_is(2))?;
     let traffic = Traffic::start(cluster, "hot", 12)?;
     let network = |broker| {
@@ -89,11 +86,8 @@ fn hot_topic_is_spread_by_network(
 /// Writes the records of Cruise Control's metrics reporter that have the CPU usage.
 fn report_cpu(cluster: &Cluster) -> TestResult<()> {
     let topic = "__CruiseControlMetrics";
-    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
-        name: topic.to_owned(),
-        assignment: vec![vec![1]],
-        ..Default::default()
-    })?;
+    Admin::connect(&cluster.brokers[&1].address())?
+        .create_topic(NewTopic::assigned(topic, vec![vec![1]]))?;
     let mut producer = Producer::new(brokers(cluster)?, Compression::None);
     for broker in cluster.brokers.keys() {
         let time = 1_700_000_000_000i64.to_be_bytes();

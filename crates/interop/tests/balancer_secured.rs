@@ -7,14 +7,9 @@ use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, TestResult, Tool, ensure, free_port, wait_for,
 };
-use std::path::PathBuf;
+use quorate_testkit::store;
 
 const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
-
-fn store(name: &str) -> String {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    path.join("../security/tests/fixtures").join(name).display().to_string()
-}
 
 /// Two brokers with a second, secured listener. Returns its addresses, too.
 fn secured_cluster() -> TestResult<(Cluster, String)> {
@@ -76,11 +71,8 @@ fn allow(cluster: &Cluster, user: &str, operations: &[&str], resource: &[&str]) 
 fn balancer_names_missing_permission_and_works_with_it() -> TestResult<()> {
     let (cluster, addresses) = secured_cluster()?;
     verify_names_missing_permission(&cluster, &addresses)?;
-    Admin::connect(&cluster.brokers[&1].address())?.create_topic(NewTopic {
-        name: "orders".to_owned(),
-        assignment: vec![vec![1]; 6],
-        ..Default::default()
-    })?;
+    Admin::connect(&cluster.brokers[&1].address())?
+        .create_topic(NewTopic::assigned("orders", vec![vec![1]; 6]))?;
     let of_cluster = ["Alter", "Create", "Describe", "DescribeConfigs"];
     allow(&cluster, "balancer", &of_cluster, &["--cluster"])?;
     allow(
@@ -113,11 +105,7 @@ fn balancer_names_missing_permission_and_works_with_it() -> TestResult<()> {
 /// DESCRIBE and READ are enough to compare replicas.
 fn verify_names_missing_permission(cluster: &Cluster, addresses: &str) -> TestResult<()> {
     let mut admin = Admin::connect(&cluster.brokers[&1].address())?;
-    admin.create_topic(NewTopic {
-        name: "ledger".to_owned(),
-        assignment: vec![vec![1, 2]],
-        ..Default::default()
-    })?;
+    admin.create_topic(NewTopic::assigned("ledger", vec![vec![1, 2]]))?;
     write(cluster, "ledger", 0..10, 10)?;
     let file = cluster.write_file("reader.properties", &login("reader"))?;
     let file = file.display().to_string();

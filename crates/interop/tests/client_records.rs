@@ -3,7 +3,8 @@ use quorate_base::NodeId;
 use quorate_client::records::{
     Compression, FetchOptions, FetchedRecords, Isolation, OffsetAt, Producer, Record, TopicRecord,
 };
-use quorate_client::{Admin, Brokers, ClientError, Options, TopicPartition};
+use quorate_client::{Admin, Brokers, ClientError, TopicPartition};
+use quorate_interop::balancer::brokers;
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, TestResult, Tool, ensure, wait_for,
 };
@@ -29,11 +30,6 @@ fn records_and_admin_requests_work_with_kafka_4_4_0() -> TestResult<()> {
     group_offsets_are_kept(&cluster)?;
     replicas_are_measured_and_moved(&cluster)?;
     cluster.finish()
-}
-
-fn brokers(cluster: &Cluster) -> TestResult<Brokers> {
-    let addresses = cluster.bootstrap().split(',').map(str::to_owned).collect();
-    Ok(Brokers::connect(addresses, Options::default())?)
 }
 
 fn create(cluster: &Cluster, topic: &str, partitions: &str) -> TestResult<()> {

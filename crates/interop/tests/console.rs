@@ -31,14 +31,10 @@ fn the_console_shows_the_quorum_the_brokers_the_topics_and_what_is_moved() -> Te
     let servers: Vec<String> = at.values().cloned().collect();
     let mut brokers = HeartbeatingBrokers::start(&at[&leader], &servers, quorum.cluster_id, 3)?;
     let mut admin = Admin::connect(&at[&leader])?;
-    admin.create_topic(NewTopic {
-        name: "orders".to_owned(),
-        assignment: vec![vec![1, 2], vec![2, 3]],
-        ..NewTopic::default()
-    })?;
+    admin.create_topic(NewTopic::assigned("orders", vec![vec![1, 2], vec![2, 3]]))?;
     for (name, assignment) in [("archive", vec![vec![3]]), ("payments", vec![vec![2, 1]; 6])] {
         let name = name.to_owned();
-        admin.create_topic(NewTopic { name, assignment, ..NewTopic::default() })?;
+        admin.create_topic(NewTopic::assigned(name, assignment))?;
     }
     // The simulated broker 3 has no data, so it never catches up.
     reassign(&mut admin, "orders", 0, &[1, 3])?;

@@ -237,12 +237,7 @@ fn create_until(broker: &str, stop: &AtomicBool, acked: &Mutex<BTreeSet<String>>
     while !stop.load(Ordering::Relaxed) {
         number += 1;
         let name = format!("topic-{number}");
-        let topic = NewTopic {
-            name: name.clone(),
-            partitions: Some(2),
-            replication_factor: Some(1),
-            ..Default::default()
-        };
+        let topic = NewTopic::new(name.clone(), 2, 1);
         // After a failed request the topic may exist or not, so its name is never used again.
         let connected = match admin.take() {
             Some(admin) => Ok(admin),

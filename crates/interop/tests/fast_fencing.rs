@@ -145,12 +145,7 @@ fn fill(address: SocketAddr) -> TestResult<Vec<TcpStream>> {
 }
 
 fn create(controller: &str, name: &str) -> Result<(), ClientError> {
-    Admin::connect(controller)?.create_topic(NewTopic {
-        name: name.to_owned(),
-        partitions: Some(1),
-        replication_factor: Some(1),
-        ..NewTopic::default()
-    })
+    Admin::connect(controller)?.create_topic(NewTopic::new(name, 1, 1))
 }
 
 fn io(error: std::io::Error) -> Failure {

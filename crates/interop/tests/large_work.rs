@@ -39,12 +39,11 @@ fn a_living_broker_is_heard_between_one_lost_broker_and_the_next() -> TestResult
             ensure!(fenced?.iter().all(|it| !it), "some are fenced");
             Ok(())
         })?;
-        admin.create_topic(NewTopic {
-            name: format!("large-{topic}"),
-            partitions: Some(PARTITIONS_PER_TOPIC),
-            replication_factor: Some(BROKERS as i16),
-            ..Default::default()
-        })?;
+        admin.create_topic(NewTopic::new(
+            format!("large-{topic}"),
+            PARTITIONS_PER_TOPIC,
+            BROKERS as i16,
+        ))?;
     }
 
     // All brokers but one stop sending heartbeats at once.

@@ -242,12 +242,7 @@ fn brokers_log_in(version: KafkaVersion) -> TestResult<()> {
             broker.set_property(&format!("{prefix}.{mechanism}.{key}"), &value)?;
         }
         broker.start()?;
-        let topic = NewTopic {
-            name: format!("by-broker-{id}"),
-            partitions: Some(1),
-            replication_factor: Some(1),
-            ..Default::default()
-        };
+        let topic = NewTopic::new(format!("by-broker-{id}"), 1, 1);
         wait_for(&format!("a topic is made through {name}"), DEADLINE, || {
             ensure!(broker.is_running(), "it has ended");
             Ok(Admin::connect(&broker.address())?.create_topic(topic.clone())?)

@@ -66,7 +66,7 @@ fn a_controller_joins_by_itself_and_stays_away_once_it_was_removed() -> TestResu
         .start()?;
     let (leader, _) = quorum.await_leader()?;
     let id = quorum.add_observer(OURS)?;
-    await_voters(&mut quorum, &[leader, id])?;
+    quorum.await_voters(&[leader, id])?;
     let mut changes = Changes { quorum: &mut quorum, done: 0, kills: 0 };
     changes.remove(id, None, Duration::ZERO)?;
     // No-op records are written twice per second, so this takes six seconds. Joining took less than one fetch timeout,
@@ -209,13 +209,4 @@ impl Changes<'_> {
             Ok(())
         })
     }
-}
-
-fn await_voters(quorum: &mut Quorum, wanted: &[i32]) -> TestResult<()> {
-    quorum.await_leader_where(&format!("voters are {wanted:?}"), |_, quorum| {
-        let mut ids: Vec<i32> = quorum.current_voters.iter().map(|v| v.replica_id).collect();
-        ids.sort_unstable();
-        ids == wanted
-    })?;
-    Ok(())
 }

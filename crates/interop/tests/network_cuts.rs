@@ -293,12 +293,7 @@ impl Bed<'_> {
         }
         let since_cut = Instant::now();
         let late = std::thread::spawn(move || {
-            let topic = NewTopic {
-                name: topic,
-                partitions: Some(1),
-                replication_factor: Some(1),
-                ..NewTopic::default()
-            };
+            let topic = NewTopic::new(topic, 1, 1);
             (to_old.create_topic(topic), Instant::now())
         });
         let silent = await_silence(leader, &address, &mut self.quorum.epochs)?;

@@ -188,12 +188,7 @@ impl Drill {
         const SET: i8 = 0;
         const DELETE: i8 = 1;
         let replicas_on_3 = |drill: &mut Drill, name: String| -> TestResult<usize> {
-            drill.leader()?.create_topic(NewTopic {
-                name: name.clone(),
-                partitions: Some(12),
-                replication_factor: Some(2),
-                ..NewTopic::default()
-            })?;
+            drill.leader()?.create_topic(NewTopic::new(name.clone(), 12, 2))?;
             let address = drill.quorum.brokers[&1].address();
             let topic =
                 wait_for("the topic is known", DEADLINE, || topic_seen_by(&address, &name))?;

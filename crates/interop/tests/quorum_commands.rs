@@ -50,19 +50,19 @@ fn join_and_leave(name: &str, first: Controller, joining: Controller) -> TestRes
 
     let add = [&ours[..], &["add-controller", "-c", &properties]].concat();
     quorum.quorate(&add)?.ok()?.says(&format!("Added controller {id}"))?;
-    await_voters(&mut quorum, &[leader, id])?;
+    quorum.await_voters(&[leader, id])?;
     shown_alike(&mut quorum, &bootstrap)?;
     quorum.quorate(&add)?.refused_with("DUPLICATE_VOTER")?;
     creates.await_more(5)?;
     let remove = [&javas[..], &java_remove].concat();
     quorum.tool(KafkaVersion::V4_3_0, Tool::MetadataQuorum, &remove)?.ok()?;
-    await_voters(&mut quorum, &[leader])?;
+    quorum.await_voters(&[leader])?;
     await_observer(&mut quorum, id)?;
 
     let add = ["--bootstrap-controller", &bootstrap, "--command-config", &properties];
     let add = [&add[..], &["add-controller"]].concat();
     quorum.tool(KafkaVersion::V4_3_0, Tool::MetadataQuorum, &add)?.ok()?;
-    await_voters(&mut quorum, &[leader, id])?;
+    quorum.await_voters(&[leader, id])?;
     creates.await_more(5)?;
 
     // Remove the leader itself. It commits its removal and resigns, and the new voter becomes the leader.
@@ -71,7 +71,7 @@ fn join_and_leave(name: &str, first: Controller, joining: Controller) -> TestRes
     let remove = [&ours[..], &remove].concat();
     quorum.quorate(&remove)?.ok()?.says(&format!("Removed KRaft controller {leader}"))?;
     quorum.await_leader_where("the new one leads", |now, _| now == id)?;
-    await_voters(&mut quorum, &[id])?;
+    quorum.await_voters(&[id])?;
     creates.await_more(5)?;
     quorum.quorate(&remove)?.refused_with("VOTER_NOT_FOUND")?;
 
@@ -162,16 +162,6 @@ fn shown_alike(quorum: &mut Quorum, bootstrap: &str) -> TestResult<()> {
     ensure!(one == other, "replication:\nours {one:#?}\nKafka's {other:#?}");
     let heading = |text: &str| text.lines().next().map(|l| l.split_whitespace().count());
     ensure!(heading(&ours.out) == heading(&javas.out), "{}\n{}", ours.out, javas.out);
-    Ok(())
-}
-
-fn await_voters(quorum: &mut Quorum, wanted: &[i32]) -> TestResult<()> {
-    let what = format!("voters are {wanted:?}");
-    quorum.await_leader_where(&what, |_, quorum| {
-        let mut ids: Vec<i32> = quorum.current_voters.iter().map(|v| v.replica_id).collect();
-        ids.sort_unstable();
-        ids == wanted
-    })?;
     Ok(())
 }
 

@@ -82,12 +82,7 @@ fn told(judged: &CheckResult) -> &str {
 fn look_at_the_end(leader: &str, histories: &mut Histories) -> TestResult<()> {
     let mut admin = Admin::connect(leader)?;
     // Once this is acknowledged, the controller has applied all earlier acknowledged changes.
-    admin.create_topic(NewTopic {
-        name: "the-end".to_owned(),
-        partitions: Some(1),
-        replication_factor: Some(1),
-        ..NewTopic::default()
-    })?;
+    admin.create_topic(NewTopic::new("the-end", 1, 1))?;
     for (name, history) in histories {
         let answer = admin.connection().send(&Input::Describe.request(name))?;
         let told = Input::Describe.told(&answer);

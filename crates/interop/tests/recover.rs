@@ -35,12 +35,7 @@ fn create(quorum: &mut Quorum, names: &[&str]) -> TestResult<()> {
     })?;
     let mut admin = Admin::connect(&address)?;
     for name in names {
-        admin.create_topic(NewTopic {
-            name: (*name).to_owned(),
-            partitions: Some(1),
-            replication_factor: Some(1),
-            ..NewTopic::default()
-        })?;
+        admin.create_topic(NewTopic::new(*name, 1, 1))?;
     }
     drop(broker);
     let running: Vec<i32> = {
@@ -65,10 +60,6 @@ fn dir(quorum: &mut Quorum, id: i32) -> PathBuf {
     quorum.controller(id).dir().to_owned()
 }
 
-fn kill_all(quorum: &mut Quorum) {
-    quorum.controllers.values_mut().for_each(|node| node.kill());
-}
-
 fn lose(quorum: &mut Quorum, ids: &[i32]) -> TestResult<()> {
     for id in ids {
         let path = dir(quorum, *id);
@@ -83,13 +74,6 @@ fn recover(quorum: &Quorum, dirs: &[&Path], options: &[&str]) -> TestResult<Tool
     let args: Vec<&str> =
         std::iter::once("recover").chain(dirs).chain(options.iter().copied()).collect();
     quorum.quorate(&args)
-}
-
-fn ends_with(output: ToolOutput, code: i32, says: &str) -> TestResult<ToolOutput> {
-    if output.code != code || !(output.out.contains(says) || output.err.contains(says)) {
-        return Err(output.fault(&format!("should end with {code} and say {says:?}")));
-    }
-    Ok(output)
 }
 
 /// All files of the quorum in a directory, to check that a command wrote nothing or copied everything.
@@ -141,24 +125,24 @@ fn two_of_three_directories_of_kafka_3_9_are_gone() -> TestResult<()> {
 fn two_of_three(mut quorum: Quorum) -> TestResult<()> {
     create(&mut quorum, &["a", "b"])?;
     let (_, before) = quorum.await_leader()?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     lose(&mut quorum, &[FIRST, FIRST + 1])?;
     let survivor = FIRST + 2;
     let dir = dir(&mut quorum, survivor);
 
     let untouched = content(&dir);
-    ends_with(recover(&quorum, &[&dir], &[])?, 0, "This was a preview")?;
-    ends_with(recover(&quorum, &[&dir], &["--execute"])?, 3, "--accept-loss")?;
+    recover(&quorum, &[&dir], &[])?.ends_with(0, "This was a preview")?;
+    recover(&quorum, &[&dir], &["--execute"])?.ends_with(3, "--accept-loss")?;
     ensure!(content(&dir) == untouched, "a preview has written");
     let done = recover(&quorum, &[&dir], &["--execute", "--accept-loss"])?;
-    let done = ends_with(done, 0, "it leads alone")?;
+    let done = done.ends_with(0, "it leads alone")?;
     let copy = done.out.lines().find_map(|line| line.strip_prefix("  copy of what was there: "));
     let copy = PathBuf::from(copy.and_then(|it| it.split(" (").next()).unwrap_or_default());
     for (path, bytes) in &untouched {
         let copied = copy.join(path.strip_prefix(&dir).expect("is below it"));
         ensure!(fs::read(&copied).is_ok_and(|it| it == *bytes), "{} is not copied", path.display());
     }
-    ends_with(quorum.quorate(&["fsck", &dir.display().to_string()])?, 0, "[voters-replaced]")?;
+    quorum.quorate(&["fsck", &dir.display().to_string()])?.ends_with(0, "[voters-replaced]")?;
 
     quorum.controller(survivor).start()?;
     leads_alone(&mut quorum, survivor, before.leader_epoch + 1000)?;
@@ -178,7 +162,7 @@ fn two_of_three(mut quorum: Quorum) -> TestResult<()> {
     ensure!(topics(&mut quorum, survivor)? == names(&["a", "b", "c", "d"]), "topics are lost");
     // The new voter started from a snapshot, so its log alone is not complete.
     let both = [FIRST, survivor].map(|id| quorum.controller(id).dir().display().to_string());
-    ends_with(quorum.quorate(&["diff", &both[0], &both[1]])?, 0, "")?;
+    quorum.quorate(&["diff", &both[0], &both[1]])?.ends_with(0, "")?;
     quorum.finish()
 }
 
@@ -210,14 +194,14 @@ fn a_static_quorum_goes_on_with_one_voter() -> TestResult<()> {
     let mut quorum = ours("recover-static", 3, false)?;
     create(&mut quorum, &["a", "b"])?;
     let (_, before) = quorum.await_leader()?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     lose(&mut quorum, &[FIRST + 1, FIRST + 2])?;
     let dir = dir(&mut quorum, FIRST);
     // In a static quorum, the log does not contain the voters' addresses.
-    ends_with(recover(&quorum, &[&dir], &[])?, 3, "--config")?;
+    recover(&quorum, &[&dir], &[])?.ends_with(3, "--config")?;
     let file = quorum.controller(FIRST).properties().to_owned();
     let config = ["--config", file.to_str().expect("text"), "--execute", "--accept-loss"];
-    ends_with(recover(&quorum, &[&dir], &config)?, 0, "controller.quorum.voters=3001@HOST:PORT")?;
+    recover(&quorum, &[&dir], &config)?.ends_with(0, "controller.quorum.voters=3001@HOST:PORT")?;
     let node = quorum.controller(FIRST);
     node.set_property("controller.quorum.voters", &format!("{FIRST}@{}", node.address()))?;
     node.start()?;
@@ -238,7 +222,7 @@ fn of_two_survivors_the_better_log_is_kept() -> TestResult<()> {
     quorum.controller(behind).kill();
     create(&mut quorum, &["b", "c"])?;
     let (leader, before) = quorum.await_leader()?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     let others: Vec<i32> =
         quorum.controllers.keys().copied().filter(|id| *id != behind && *id != leader).collect();
     lose(&mut quorum, &others)?;
@@ -246,7 +230,7 @@ fn of_two_survivors_the_better_log_is_kept() -> TestResult<()> {
     // The order of the directories does not matter.
     let options = ["--execute", "--accept-loss"];
     let done = recover(&quorum, &[&of_behind, &of_best], &options)?;
-    ends_with(done, 0, &format!("Start node {leader}: it leads alone"))?;
+    done.ends_with(0, &format!("Start node {leader}: it leads alone"))?;
     quorum.controller(leader).start()?;
     leads_alone(&mut quorum, leader, before.leader_epoch + 1000)?;
     ensure!(topics(&mut quorum, leader)? == names(&["a", "b", "c"]), "topics are lost");
@@ -307,13 +291,13 @@ fn the_survivor_is_damaged_at_its_end() -> TestResult<()> {
         Ok(())
     })?;
     let (_, before) = quorum.await_leader()?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     lose(&mut quorum, &[FIRST + 1, FIRST + 2])?;
     damage_last_committed_batch(&dir)?;
-    ends_with(quorum.quorate(&["fsck", &dir.display().to_string()])?, 1, "[bad-checksum]")?;
-    ends_with(recover(&quorum, &[&dir], &[])?, 0, "left out:")?;
+    quorum.quorate(&["fsck", &dir.display().to_string()])?.ends_with(1, "[bad-checksum]")?;
+    recover(&quorum, &[&dir], &[])?.ends_with(0, "left out:")?;
     let done = recover(&quorum, &[&dir], &["--execute", "--accept-loss"])?;
-    ends_with(done, 0, "it leads alone")?;
+    done.ends_with(0, "it leads alone")?;
     quorum.controller(FIRST).start()?;
     leads_alone(&mut quorum, FIRST, before.leader_epoch + 1000)?;
     // The damaged batch contained only a no-op record or the last topic.
@@ -326,7 +310,7 @@ fn the_survivor_is_damaged_at_its_end() -> TestResult<()> {
 fn all_addresses_have_changed() -> TestResult<()> {
     let mut quorum = ours("recover-addresses", 3, true)?;
     create(&mut quorum, &["a", "b"])?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     let mut options = vec!["--execute".to_owned()];
     let mut dirs = Vec::new();
     for node in quorum.controllers.values_mut() {
@@ -346,7 +330,7 @@ fn all_addresses_have_changed() -> TestResult<()> {
     }
     let dirs: Vec<&Path> = dirs.iter().map(PathBuf::as_path).collect();
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
-    ends_with(recover(&quorum, &dirs, &options)?, 0, "nothing; a majority of the voters is here")?;
+    recover(&quorum, &dirs, &options)?.ends_with(0, "nothing; a majority of the voters is here")?;
     for node in quorum.controllers.values_mut() {
         node.start()?;
     }
@@ -379,9 +363,9 @@ fn return_of_old_voters(mut quorum: Quorum) -> TestResult<()> {
     quorum.controller(kept).kill();
     create(&mut quorum, &["unknown-to-the-kept"])?;
     let (_, before) = quorum.await_leader()?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     let dir = dir(&mut quorum, kept);
-    ends_with(recover(&quorum, &[&dir], &["--execute", "--accept-loss"])?, 0, "it leads alone")?;
+    recover(&quorum, &[&dir], &["--execute", "--accept-loss"])?.ends_with(0, "it leads alone")?;
     quorum.controller(kept).start()?;
     leads_alone(&mut quorum, kept, before.leader_epoch + 1000)?;
     create(&mut quorum, &["b"])?;
@@ -434,12 +418,12 @@ fn beside_a_live_quorum_it_is_refused() -> TestResult<()> {
     let options = ["--execute", "--accept-loss"];
     let of_down = dir(&mut quorum, down);
     let untouched = content(&of_down);
-    ends_with(recover(&quorum, &[&of_down], &options)?, 3, "a leader exists")?;
+    recover(&quorum, &[&of_down], &options)?.ends_with(3, "a leader exists")?;
 
     // A directory in use is refused, even with `--no-probe`.
     let of_leader = dir(&mut quorum, leader);
     let offline = ["--execute", "--accept-loss", "--no-probe"];
-    ends_with(recover(&quorum, &[&of_leader], &offline)?, 3, "is in use by")?;
+    recover(&quorum, &[&of_leader], &offline)?.ends_with(3, "is in use by")?;
 
     // There is no leader any more, but a running voter may have a longer log.
     quorum.controller(leader).kill();
@@ -447,14 +431,14 @@ fn beside_a_live_quorum_it_is_refused() -> TestResult<()> {
     wait_for("nobody leads", DEADLINE, || {
         let refused = recover(&quorum, &[&of_down], &options)?;
         ensure!(!refused.err.contains("a leader exists"), "{}", refused.err);
-        ends_with(refused, 3, &format!("--ignore-voter {alive}")).map(drop)
+        refused.ends_with(3, &format!("--ignore-voter {alive}")).map(drop)
     })?;
     ensure!(content(&of_down) == untouched, "a refusal has written");
 
     // Two of the three directories are a majority, so nothing is lost. The controllers only need to start.
-    kill_all(&mut quorum);
+    quorum.kill_all();
     let refused = recover(&quorum, &[&of_down, &of_leader], &options)?;
-    ends_with(refused, 3, "which is a majority. Nothing is lost: start them")?;
+    refused.ends_with(3, "which is a majority. Nothing is lost: start them")?;
     quorum.controller(down).start()?;
     quorum.controller(leader).start()?;
     quorum.await_leader()?;
@@ -478,15 +462,15 @@ fn a_running_quorum_and_its_directories_are_the_same() -> TestResult<()> {
         for id in [FIRST, FIRST + 1] {
             let (dir, address) = (dir(&mut quorum, id), quorum.addresses()[&leader].clone());
             let dir = dir.display().to_string();
-            ends_with(quorum.quorate(&["diff", &dir, &address])?, 0, "the same metadata")?;
+            quorum.quorate(&["diff", &dir, &address])?.ends_with(0, "the same metadata")?;
             // At this offset there were no topics yet.
             let early = ["diff", &dir, &address, "--at", "5"];
-            ends_with(quorum.quorate(&early)?, 0, "the same metadata")?;
+            quorum.quorate(&early)?.ends_with(0, "the same metadata")?;
         }
         // The command finds the leader through any controller.
         let other = if leader == FIRST { FIRST + 1 } else { FIRST };
         let (a, b) = (quorum.addresses()[&leader].clone(), quorum.addresses()[&other].clone());
-        ends_with(quorum.quorate(&["diff", &a, &b])?, 0, "the same metadata")?;
+        quorum.quorate(&["diff", &a, &b])?.ends_with(0, "the same metadata")?;
         let voters = quorum.await_leader()?.1;
         ensure!(voters.observers.len() == seen.observers.len(), "the reader is listed");
         quorum.finish()?;

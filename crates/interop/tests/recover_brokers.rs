@@ -184,7 +184,7 @@ impl Test {
         let address = self.address(first);
         wait_for("the topic is created", DEADLINE, || {
             let assignment = vec![vec![first, 3 - first]];
-            let new = NewTopic { name: topic.to_owned(), assignment, ..NewTopic::default() };
+            let new = NewTopic::assigned(topic, assignment);
             match Admin::connect(&address)?.create_topic(new) {
                 Err(e) if !e.to_string().contains("ALREADY_EXISTS") => Err(Failure::from(e)),
                 _ => Ok(()),

@@ -25,10 +25,6 @@ fn succeeds(ran: ToolOutput) -> TestResult<String> {
     }
 }
 
-fn kill_all(quorum: &mut Quorum) {
-    quorum.controllers.values_mut().for_each(|node| node.kill());
-}
-
 /// The value of `controller.quorum.voters` for these nodes.
 fn list(quorum: &Quorum, ids: &[i32]) -> String {
     let addresses = quorum.addresses();
@@ -41,7 +37,7 @@ fn static_quorum_gets_its_voters_back_by_the_printed_steps() -> TestResult<()> {
     quorum.await_leader()?;
     let all = [FIRST, FIRST + 1, FIRST + 2];
     quorum.await_caught_up(&all)?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     let kept = directory(&mut quorum, FIRST);
     let file = quorum.controller(FIRST).properties().display().to_string();
     let recover = ["recover", &kept, "--config", &file, "--execute", "--accept-loss"];
@@ -81,7 +77,7 @@ fn mistaken_recovery_is_undone_by_the_other_voters() -> TestResult<()> {
     quorum.await_leader()?;
     let all = [FIRST, FIRST + 1, FIRST + 2];
     quorum.await_caught_up(&all)?;
-    kill_all(&mut quorum);
+    quorum.kill_all();
     let directories = all.map(|id| directory(&mut quorum, id));
     let options = ["--execute", "--accept-loss"];
     succeeds(quorum.quorate(&[&["recover", &directories[0]], &options[..]].concat())?)?;
@@ -97,7 +93,7 @@ fn mistaken_recovery_is_undone_by_the_other_voters() -> TestResult<()> {
             Ok(())
         })?;
     }
-    kill_all(&mut quorum);
+    quorum.kill_all();
     let undo = ["recover", &directories[1], &directories[2]];
     let printed = succeeds(quorum.quorate(&[&undo, &options[..]].concat())?)?;
     ensure!(printed.contains(&format!("For node {FIRST}: ")), "{printed}");

@@ -38,12 +38,6 @@ fn replace(quorum: &Quorum, id: i32, more: &[&str]) -> TestResult<ToolOutput> {
     quorum.quorate(&[&["quorum", "replace-controller", "--config", &file], more].concat())
 }
 
-fn ends_with(ran: ToolOutput, code: i32, text: &str) -> TestResult<ToolOutput> {
-    let fits = ran.code == code && (ran.out.contains(text) || ran.err.contains(text));
-    ensure!(fits, "{}", ran.fault(&format!("does not end with {code} and {text:?}")));
-    Ok(ran)
-}
-
 /// Waits until all three are voters, this one with the directory id from its `meta.properties`.
 fn is_whole_again(quorum: &mut Quorum, id: i32) -> TestResult<()> {
     let meta = quorum.controllers[&id].dir().join("meta.properties");
@@ -72,27 +66,27 @@ fn lost_disk_is_replaced_with_one_command() -> TestResult<()> {
     let id = a_follower(&mut quorum)?;
     let dir = quorum.controllers[&id].dir().to_owned();
     // The command refuses to replace a voter whose own directory is still there, running or not.
-    ends_with(replace(&quorum, id, &[])?, 0, "Nothing is to be done")?;
+    replace(&quorum, id, &[])?.ends_with(0, "Nothing is to be done")?;
     quorum.controller(id).kill();
-    ends_with(replace(&quorum, id, &[])?, 3, "start the controller")?;
+    replace(&quorum, id, &[])?.ends_with(3, "start the controller")?;
 
     remove(&dir)?;
     // The format command for a new quorum, with a new cluster id, as in the guide.
     let file = file(&quorum, id);
     quorum.quorate(&["storage", "format", "-t", "other", "-c", &file, "--standalone"])?.ok()?;
     let cluster = quorum.cluster_id.to_string();
-    ends_with(replace(&quorum, id, &[])?, 3, &format!("add --cluster-id {cluster}"))?;
+    replace(&quorum, id, &[])?.ends_with(3, &format!("add --cluster-id {cluster}"))?;
     let confirmed = replace(&quorum, id, &["--cluster-id", &cluster, "--dry-run"])?;
-    ends_with(confirmed, 0, "belongs to cluster other")?;
+    confirmed.ends_with(0, "belongs to cluster other")?;
 
     remove(&dir)?;
     let preview =
-        ends_with(replace(&quorum, id, &["--dry-run"])?, 0, "DRY RUN: nothing was changed")?;
+        replace(&quorum, id, &["--dry-run"])?.ends_with(0, "DRY RUN: nothing was changed")?;
     ensure!(preview.out.contains("remove the old voter"), "{}", preview.fault("lacks a step"));
     ensure!(!dir.exists(), "a preview has written");
     quorum.replace_controller(id)?;
     is_whole_again(&mut quorum, id)?;
-    ends_with(replace(&quorum, id, &[])?, 0, "Nothing is to be done")?;
+    replace(&quorum, id, &[])?.ends_with(0, "Nothing is to be done")?;
     quorum.finish()
 }
 
@@ -108,12 +102,12 @@ fn directory_formatted_as_own_quorum_is_set_aside_and_joins() -> TestResult<()> 
     let (cluster, file) = (quorum.cluster_id.to_string(), file(&quorum, id));
     // The format command for a new quorum is refused while the quorum works.
     let format = ["storage", "format", "-t", &cluster, "-c", &file, "--standalone"];
-    let refused = ends_with(quorum.quorate(&format)?, 3, "has a quorum already")?;
+    let refused = quorum.quorate(&format)?.ends_with(3, "has a quorum already")?;
     ensure!(refused.err.contains("replace-controller --config"), "{}", refused.fault("no way out"));
     ensure!(!dir.exists(), "it was formatted all the same");
     quorum.quorate(&[&format[..], &["--no-probe"]].concat())?.ok()?;
     // The directory was formatted but never used.
-    ends_with(replace(&quorum, id, &["--dry-run"])?, 0, "as if the quorum were new")?;
+    replace(&quorum, id, &["--dry-run"])?.ends_with(0, "as if the quorum were new")?;
     // Let it lead its own quorum, so that its log starts with different records.
     let own = quorum.controllers[&id].address();
     let alone = format!("controller.quorum.bootstrap.servers={own}");
@@ -125,13 +119,13 @@ fn directory_formatted_as_own_quorum_is_set_aside_and_joins() -> TestResult<()> 
         let status = ["quorum", "-b", &own, "--timeout-ms", "1000", "status"];
         quorum.quorate(&status)?.says(&format!("LeaderId:               {id}")).map(drop)
     })?;
-    ends_with(replace(&quorum, id, &[])?, 3, "Stop the controller, then run this again")?;
+    replace(&quorum, id, &[])?.ends_with(3, "Stop the controller, then run this again")?;
     running.kill();
     // The same log under the directory id that the quorum knows is not the quorum's log either.
     let write = |text: &[u8]| fs::write(&identity, text).map_err(|e| Failure(e.to_string()));
     let own = fs::read(&identity).map_err(|e| Failure(e.to_string()))?;
     write(&known)?;
-    ends_with(replace(&quorum, id, &["--dry-run"])?, 0, "holds the log of another quorum")?;
+    replace(&quorum, id, &["--dry-run"])?.ends_with(0, "holds the log of another quorum")?;
     write(&own)?;
 
     let printed = quorum.replace_controller(id)?;
@@ -156,7 +150,7 @@ fn living_voter_is_never_replaced_and_a_lost_majority_is_named() -> TestResult<(
     let text = format!("{text}\nlog.dirs={}\n", elsewhere.display());
     fs::write(&other, text).map_err(|e| Failure(e.to_string()))?;
     let with_other = ["quorum", "replace-controller", "-c", &other.display().to_string()];
-    ends_with(quorum.quorate(&with_other)?, 3, "the old directory may be alive")?;
+    quorum.quorate(&with_other)?.ends_with(3, "the old directory may be alive")?;
     ensure!(!elsewhere.exists(), "it was formatted all the same");
 
     let others: Vec<i32> = quorum.controllers.keys().copied().filter(|it| *it != id).collect();
@@ -166,7 +160,7 @@ fn living_voter_is_never_replaced_and_a_lost_majority_is_named() -> TestResult<(
     remove(&dir)?;
     let refused = replace(&quorum, id, &["--timeout-ms", "6000"])?;
     // The last leader takes a moment to notice that it has lost its majority.
-    let refused = ends_with(refused, 3, "majority")?;
+    let refused = refused.ends_with(3, "majority")?;
     ensure!(refused.err.contains("quorate recover"), "{}", refused.fault("names no way out"));
     ensure!(!dir.exists(), "it was formatted all the same");
     quorum.discard();

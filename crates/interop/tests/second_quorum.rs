@@ -1,8 +1,7 @@
 //! `quorate restore` and `quorate recover` at the wrong time: while the quorum works, or with directories of two
 //! quorums. They must refuse or warn, and keep all acknowledged metadata.
 use quorate_interop::{
-    Controller, DEADLINE, Failure, Process, Quorum, TestResult, ToolOutput, ensure, quorate_binary,
-    wait_for,
+    Controller, DEADLINE, Failure, Process, Quorum, TestResult, ensure, quorate_binary, wait_for,
 };
 use std::fs;
 use std::process::Command;
@@ -14,12 +13,6 @@ fn three(name: &str) -> TestResult<Quorum> {
     let mut quorum = builder.dynamic().start()?;
     quorum.await_caught_up(&[FIRST, FIRST + 1, FIRST + 2])?;
     Ok(quorum)
-}
-
-fn ends_with(ran: ToolOutput, code: i32, text: &str) -> TestResult<ToolOutput> {
-    let fits = ran.code == code && (ran.out.contains(text) || ran.err.contains(text));
-    ensure!(fits, "{}", ran.fault(&format!("does not end with {code} and {text:?}")));
-    Ok(ran)
 }
 
 fn dir(quorum: &Quorum, id: i32) -> String {
@@ -49,13 +42,13 @@ fn restore_refuses_while_the_quorum_works() -> TestResult<()> {
 
     let file = file(&quorum, lost);
     let restore = ["restore", "--from", &backup, "--config", &file, "--standalone"];
-    let refused = ends_with(quorum.quorate(&restore)?, 3, "works:")?;
+    let refused = quorum.quorate(&restore)?.ends_with(3, "works:")?;
     let names_it = refused.err.contains("quorate quorum replace-controller --config");
     ensure!(names_it, "{}", refused.fault("names no way out"));
     ensure!(!quorum.controllers[&lost].dir().exists(), "it wrote a directory");
     // With `--no-probe` the command reports what it has not checked.
     let offline = [&restore[..], &["--no-probe"]].concat();
-    ends_with(quorum.quorate(&offline)?, 0, "NOT CHECKED, because of --no-probe")?;
+    quorum.quorate(&offline)?.ends_with(0, "NOT CHECKED, because of --no-probe")?;
     quorum.discard();
     Ok(())
 }
@@ -87,7 +80,7 @@ fn recover_refuses_directories_of_two_quorums() -> TestResult<()> {
     let recover = ["recover", &all[0], &all[1], &all[2], "--execute", "--accept-loss"];
     let forced = [&recover[..], &["--ignore-majority"]].concat();
     for args in [&recover[..], &forced] {
-        let refused = ends_with(quorum.quorate(args)?, 3, "are not copies of one log")?;
+        let refused = quorum.quorate(args)?.ends_with(3, "are not copies of one log")?;
         ensure!(
             refused.err.contains(&dir(&quorum, wrong)),
             "{}",
@@ -107,17 +100,17 @@ fn second_recovery_is_refused_or_warned_of() -> TestResult<()> {
     let (one, other) = (dir(&quorum, FIRST), dir(&quorum, FIRST + 1));
     let do_it = ["--execute", "--accept-loss"];
     let first = quorum.quorate(&[&["recover", &one], &do_it[..]].concat())?;
-    let first = ends_with(first, 0, "only ONE controller of a cluster may be recovered")?;
+    let first = first.ends_with(0, "only ONE controller of a cluster may be recovered")?;
     first.says(&format!("node {} or {}", FIRST + 1, FIRST + 2))?;
     quorum.controller(FIRST).start()?;
     quorum.await_leader_where("it leads alone", |id, seen| {
         id == FIRST && seen.current_voters.len() == 1
     })?;
     let second = quorum.quorate(&[&["recover", &other], &do_it[..]].concat())?;
-    ends_with(second, 3, "a leader exists")?;
+    second.ends_with(3, "a leader exists")?;
     // With `--no-probe` the command reports what it has not checked.
     let offline = quorum.quorate(&["recover", &other, "--no-probe"])?;
-    let offline = ends_with(offline, 0, "NOT CHECKED, because of --no-probe")?;
+    let offline = offline.ends_with(0, "NOT CHECKED, because of --no-probe")?;
     offline.says(&format!("If the voters {FIRST}"))?;
     quorum.discard();
     Ok(())

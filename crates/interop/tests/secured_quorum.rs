@@ -6,17 +6,13 @@ use quorate_interop::{
 };
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::settings::Protocol;
+use quorate_testkit::store;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 const JAVA: Controller = Controller::Java(KafkaVersion::V4_3_0);
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-
-fn store(name: &str) -> String {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    path.join("../security/tests/fixtures").join(name).display().to_string()
-}
 
 /// The settings of a client.
 fn client(password: &str) -> Vec<(&'static str, String)> {

@@ -1,14 +1,7 @@
 //! Unmodified brokers and tools with a controller whose listener requires a certificate or a password.
 
 use quorate_interop::{Cluster, KafkaVersion, TestResult, Tool, ToolOutput, ensure};
-use std::path::PathBuf;
-
-/// Key stores from the tests of the TLS code. `openssl.p12` is valid for localhost and 127.0.0.1, and `openssl.crt`
-/// trusts it. `keys.p12` is not trusted.
-fn store(name: &str) -> String {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    path.join("../security/tests/fixtures").join(name).display().to_string()
-}
+use quorate_testkit::store;
 
 fn ssl(keys: &str) -> Vec<(&'static str, String)> {
     vec![

@@ -120,12 +120,7 @@ impl Side {
             ensure!(!broker.heartbeat()?.is_fenced, "it is fenced");
             Ok(())
         })?;
-        Admin::connect(&address)?.create_topic(NewTopic {
-            name: "topic".to_owned(),
-            partitions: Some(1),
-            replication_factor: Some(1),
-            ..Default::default()
-        })?;
+        Admin::connect(&address)?.create_topic(NewTopic::new("topic", 1, 1))?;
         let connection = Connection::connect(&address, Options::default())?;
         Ok(Side { cluster, connection, _broker: broker })
     }

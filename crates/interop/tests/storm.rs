@@ -34,7 +34,7 @@ fn real_broker_follows_departures_and_elections_in_steps() -> TestResult<()> {
         ("shared", vec![vec![11, 12, 1]; 3]),
         ("last", vec![vec![11, 12]; PARTITIONS]),
     ] {
-        admin.create_topic(NewTopic { name: name.to_owned(), assignment, ..Default::default() })?;
+        admin.create_topic(NewTopic::assigned(name, assignment))?;
     }
 
     std::thread::scope(|scope| {

@@ -163,12 +163,7 @@ fn cluster_from_manifests_scales_and_keeps_records() -> TestResult<()> {
     test.await_kafka("Ready")?;
 
     let address = format!("{}:9091", test.kubelet.runner.address("my-brokers-0"));
-    Admin::connect(&address)?.create_topic(NewTopic {
-        name: TOPIC.to_owned(),
-        partitions: Some(PARTITIONS),
-        replication_factor: Some(3),
-        ..NewTopic::default()
-    })?;
+    Admin::connect(&address)?.create_topic(NewTopic::new(TOPIC, PARTITIONS, 3))?;
     let mut producer = Producer::new(
         Brokers::connect(vec![address.clone()], Options::default())?,
         Compression::None,

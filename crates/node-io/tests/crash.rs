@@ -7,8 +7,8 @@ use quorate_node_io::{append, recover, sync};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_raft::{Config, Raft};
 use quorate_storage::{
-    Disk, FormatSpec, InitialVoters, LogConfig, MemDisk, NodeDir, NodeDirConfig, SnapshotVoters,
-    StorageError, format, open_node_dir,
+    Disk, FormatSpec, LogConfig, MemDisk, NodeDir, NodeDirConfig, SnapshotVoters, StorageError,
+    format, open_node_dir,
 };
 use std::sync::Arc;
 
@@ -29,16 +29,7 @@ fn open(disk: &MemDisk) -> Result<NodeDir, StorageError> {
 fn formatted() -> MemDisk {
     let mem = MemDisk::new();
     let disk: Arc<dyn Disk> = Arc::new(mem.clone());
-    let spec = FormatSpec {
-        cluster_id: CLUSTER.to_owned(),
-        node_id: NodeId(1),
-        directories: vec!["/data".into()],
-        metadata_directory: "/data".into(),
-        initial_voters: InitialVoters::None,
-        bootstrap_records: Vec::new(),
-        ignore_formatted: false,
-        replaces_disk: false,
-    };
+    let spec = FormatSpec::new(CLUSTER, NodeId(1), "/data");
     format(&disk, &spec, NOW_MS, &mut Prng::new(1)).expect("an empty disk");
     mem
 }

@@ -6,8 +6,8 @@ use quorate_node::{Event, LogAppend};
 use quorate_node_io::{append, apply_retention, recover, sync};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_storage::{
-    Disk, FormatSpec, InitialVoters, LogConfig, MemDisk, NodeDir, NodeDirConfig, Retention,
-    SnapshotVoters, format, open_node_dir,
+    Disk, FormatSpec, LogConfig, MemDisk, NodeDir, NodeDirConfig, Retention, SnapshotVoters,
+    format, open_node_dir,
 };
 use std::sync::Arc;
 
@@ -19,16 +19,7 @@ const SMALL: Retention = Retention { max_bytes: Some(1), max_ms: None };
 fn directory(disk: &MemDisk) -> NodeDir {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let mut prng = Prng::new(1);
-    let spec = FormatSpec {
-        cluster_id: CLUSTER.to_owned(),
-        node_id: NodeId(1),
-        directories: vec!["/data".into()],
-        metadata_directory: "/data".into(),
-        initial_voters: InitialVoters::None,
-        bootstrap_records: Vec::new(),
-        ignore_formatted: false,
-        replaces_disk: false,
-    };
+    let spec = FormatSpec::new(CLUSTER, NodeId(1), "/data");
     format(&disk, &spec, NOW_MS, &mut prng).expect("an empty disk");
     let config = NodeDirConfig {
         root: "/data".into(),

@@ -4,13 +4,12 @@
 use crate::support;
 use crate::support::{Client, NoUsers, TestEdge, limits};
 use quorate_base::NodeId;
+use quorate_protocol::ApiKey;
 use quorate_protocol::header::encode_request;
-use quorate_protocol::messages::{
-    ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
-};
-use quorate_protocol::{AnyRequest, ApiKey};
+use quorate_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use quorate_security::sasl::{Credentials, Hash, ScramSecret, TokenSecret};
 use quorate_server::net::security::Security;
+use quorate_testkit::requests::api_versions;
 use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -50,15 +49,6 @@ fn hello() -> Vec<u8> {
     bytes
 }
 
-fn versions() -> AnyRequest {
-    ApiVersionsRequest {
-        client_software_name: "test".into(),
-        client_software_version: "1".into(),
-        ..Default::default()
-    }
-    .into()
-}
-
 /// The time that only one in a hundred exceeds. The machine may be busy with something else for a moment. A server that is
 /// blocked is slow each time.
 fn nearly_slowest(mut times: Vec<Duration>) -> Duration {
@@ -71,7 +61,7 @@ fn slow_response(client: &mut Client, until: impl Fn() -> bool) -> Duration {
     let mut times = Vec::new();
     for id in 0.. {
         let began = Instant::now();
-        client.send(&versions(), 3, id);
+        client.send(&api_versions(), 3, id);
         client.receive(ApiKey::ApiVersions, 3);
         times.push(began.elapsed());
         if until() {
@@ -131,7 +121,7 @@ fn a_flood_of_handshakes_that_stop_half_way_does_not_hold_up_others() {
         for id in 0..300 {
             let began = Instant::now();
             let mut other = context.client();
-            other.send(&versions(), 3, id);
+            other.send(&api_versions(), 3, id);
             other.receive(ApiKey::ApiVersions, 3);
             times.push(began.elapsed());
         }
@@ -163,7 +153,7 @@ fn log_in(
         }
     }
     let mut tls = Stream::new(&mut client, &mut stream);
-    let frame = encode_request(&versions(), 3, 1, Some("test".into())).expect("it is valid");
+    let frame = encode_request(&api_versions(), 3, 1, Some("test".into())).expect("it is valid");
     tls.write_all(&i32::try_from(frame.len()).expect("small").to_be_bytes())?;
     tls.write_all(&frame)?;
     tls.read_exact(&mut [0; 4])

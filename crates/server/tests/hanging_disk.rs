@@ -4,17 +4,13 @@
 use quorate_base::{NodeId, Prng};
 use quorate_client::{Admin, CONTROLLERS};
 use quorate_server::run::run_on;
-use quorate_storage::{
-    Disk, DiskFile, DiskLock, FileDisk, FormatSpec, InitialVoters, StorageError, format,
-};
+use quorate_storage::{Disk, DiskFile, DiskLock, FileDisk, FormatSpec, StorageError, format};
 use quorate_testkit::free_port;
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use quorate_testkit::{http_get, wait_for};
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
-
-const DEADLINE: Duration = Duration::from_secs(120);
+use std::time::Duration;
 
 /// Real files. Their syncs block while the disk hangs, and then take some more time.
 #[derive(Clone, Debug, Default)]
@@ -121,30 +117,13 @@ struct Voter {
 
 impl Voter {
     fn get(&self, path: &str) -> Option<(u16, String)> {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.http)).ok()?;
-        stream.set_read_timeout(Some(Duration::from_secs(20))).ok()?;
-        write!(stream, "GET {path} HTTP/1.1\r\nConnection: close\r\n\r\n").ok()?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text).ok()?;
-        let (head, body) = text.split_once("\r\n\r\n")?;
-        Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+        http_get(self.http, path, Duration::from_secs(20))
     }
 
     /// The leader that this voter knows.
     fn leader(&self) -> Option<usize> {
         let status: serde_json::Value = serde_json::from_str(&self.get("/status")?.1).ok()?;
         usize::try_from(status["leader"].as_i64()?).ok()
-    }
-}
-
-fn wait_for<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        if let Some(found) = ask() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
@@ -164,16 +143,7 @@ fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
             dir.display()
         );
         std::fs::write(&file, text).expect("a file");
-        let spec = FormatSpec {
-            cluster_id: "MkU3OEVBNTcwNTJENDM2Qg".to_owned(),
-            node_id: NodeId(id),
-            directories: vec![dir.clone()],
-            metadata_directory: dir,
-            initial_voters: InitialVoters::None,
-            bootstrap_records: Vec::new(),
-            ignore_formatted: false,
-            replaces_disk: false,
-        };
+        let spec = FormatSpec::new("MkU3OEVBNTcwNTJENDM2Qg", NodeId(id), dir);
         let (fast, shared): (Arc<dyn Disk>, Arc<dyn Disk>) =
             (Arc::new(FileDisk), Arc::new(disk.clone()));
         format(&fast, &spec, 1_800_000_000_000, &mut Prng::new(id as u64)).expect("an empty disk");

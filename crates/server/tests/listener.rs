@@ -6,21 +6,14 @@ use quorate_base::{NodeId, Prng};
 use quorate_protocol::header::encode_request;
 use quorate_protocol::messages::create_topics_request::CreatableTopic;
 use quorate_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest, EnvelopeRequest, FetchRequest,
-    FetchSnapshotRequest, ProduceRequest,
+    CreateTopicsRequest, DeleteTopicsRequest, EnvelopeRequest, FetchRequest, FetchSnapshotRequest,
+    ProduceRequest,
 };
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ErrorCode, Principal};
 use quorate_server::net::security::Security;
+use quorate_testkit::requests::api_versions;
 use std::net::TcpStream;
 use std::time::Duration;
-
-fn api_versions() -> AnyRequest {
-    AnyRequest::ApiVersions(ApiVersionsRequest {
-        client_software_name: "test".into(),
-        client_software_version: "1".into(),
-        ..Default::default()
-    })
-}
 
 fn create_topics() -> AnyRequest {
     AnyRequest::CreateTopics(CreateTopicsRequest::default())

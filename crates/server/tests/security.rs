@@ -11,7 +11,7 @@ use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ErrorCode};
 use quorate_security::Secret;
 use quorate_security::sasl::{Credentials, Hash, ScramSecret, TokenSecret};
 use quorate_server::net::security::Security;
-use std::path::PathBuf;
+use quorate_testkit::store;
 use std::time::{Duration, Instant};
 
 struct Users;
@@ -25,11 +25,6 @@ impl Credentials for Users {
         let owner = ("User".to_owned(), "alice".to_owned());
         (id == "token-1").then(|| TokenSecret::new(b"hmac", owner, i64::MAX))
     }
-}
-
-fn store(name: &str) -> String {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    path.join("../security/tests/fixtures").join(name).display().to_string()
 }
 
 /// The configuration of a listener CONTROLLER with this protocol and these settings.

@@ -3,7 +3,7 @@
 use crate::bootstrap::{write_bootstrap, write_voters};
 use crate::committed::COMMITTED;
 use crate::disk::{Disk, remove_if_there, sync_parent};
-use crate::error::{At, StorageError};
+use crate::error::StorageError;
 use crate::meta_properties::{MetaProperties, new_directory_id};
 use crate::node_dir::{METADATA_DIR, check_only_metadata_log};
 use crate::segment;
@@ -38,6 +38,23 @@ pub struct FormatSpec {
     /// The directory may take the place of a static voter's lost disk. If somebody copies an old log here, the voter does
     /// not vote before it has caught up with a leader: it may have acknowledged later records.
     pub replaces_disk: bool,
+}
+
+impl FormatSpec {
+    /// One new directory, without voters and bootstrap records.
+    pub fn new(cluster_id: &str, node_id: NodeId, directory: impl Into<PathBuf>) -> FormatSpec {
+        let directory = directory.into();
+        FormatSpec {
+            cluster_id: cluster_id.to_owned(),
+            node_id,
+            directories: vec![directory.clone()],
+            metadata_directory: directory,
+            initial_voters: InitialVoters::None,
+            bootstrap_records: Vec::new(),
+            ignore_formatted: false,
+            replaces_disk: false,
+        }
+    }
 }
 
 /// The first voters of a quorum.

@@ -1,42 +1,14 @@
 //! The log on a disk that can crash: append, sync, new segments, truncate, recover.
 
+use crate::support::{ROOT, formatted_disk, open_with};
 use bytes::Bytes;
-use quorate_base::{NodeId, OffsetAndEpoch, Prng};
+use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_protocol::batch::{Batch, batches, encode_data_batch};
-use quorate_storage::{
-    Disk, LogConfig, LogReader, LogWriter, MemDisk, MetaProperties, NodeDir, NodeDirConfig,
-    StorageError, open_node_dir,
-};
+use quorate_storage::{Disk, LogReader, LogWriter, MemDisk, NodeDir, StorageError};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-const ROOT: &str = "/data";
 
 fn metadata_dir() -> PathBuf {
     Path::new(ROOT).join("__cluster_metadata-0")
-}
-
-fn formatted_disk() -> MemDisk {
-    let disk = MemDisk::new();
-    disk.create_dir_all(Path::new(ROOT)).unwrap();
-    let meta = MetaProperties {
-        cluster_id: "c".to_owned(),
-        node_id: NodeId(1),
-        directory_id: Some(quorate_base::Uuid::from_u128(1000)),
-    };
-    meta.save(&disk, Path::new(ROOT), 0).unwrap();
-    disk
-}
-
-fn open_with(disk: &MemDisk, segment_bytes: u64) -> Result<NodeDir, StorageError> {
-    let config = NodeDirConfig {
-        root: ROOT.into(),
-        other_roots: Vec::new(),
-        node_id: NodeId(1),
-        cluster_id: None,
-        log: LogConfig { segment_bytes, ..LogConfig::default() },
-    };
-    open_node_dir(Arc::new(disk.clone()), &config, &mut Prng::new(1), 0)
 }
 
 fn open(disk: &MemDisk) -> Result<NodeDir, StorageError> {

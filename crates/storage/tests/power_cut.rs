@@ -1,36 +1,11 @@
 //! Power cuts that leave unsynced pages on disk in any order. The log opens again, with all synced records.
 
+use crate::support::{ROOT, formatted_disk, open_with};
 use bytes::Bytes;
-use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, Uuid};
+use quorate_base::{CommittedMark, OffsetAndEpoch, Prng};
 use quorate_protocol::batch::{batches, encode_data_batch};
-use quorate_storage::{
-    Disk, LogConfig, MemDisk, MetaProperties, NodeDir, NodeDirConfig, SnapshotVoters, StorageError,
-    open_node_dir,
-};
+use quorate_storage::{Disk, MemDisk, NodeDir, SnapshotVoters, StorageError};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-const ROOT: &str = "/data";
-
-fn formatted_disk() -> MemDisk {
-    let disk = MemDisk::new();
-    disk.create_dir_all(Path::new(ROOT)).unwrap();
-    let directory_id = Some(Uuid::from_u128(1000));
-    let meta = MetaProperties { cluster_id: "c".to_owned(), node_id: NodeId(1), directory_id };
-    meta.save(&disk, Path::new(ROOT), 0).unwrap();
-    disk
-}
-
-fn open(disk: &MemDisk, segment_bytes: u64) -> Result<NodeDir, StorageError> {
-    let config = NodeDirConfig {
-        root: ROOT.into(),
-        other_roots: Vec::new(),
-        node_id: NodeId(1),
-        cluster_id: None,
-        log: LogConfig { segment_bytes, ..LogConfig::default() },
-    };
-    open_node_dir(Arc::new(disk.clone()), &config, &mut Prng::new(1), 0)
-}
 
 fn segment(base_offset: i64) -> PathBuf {
     Path::new(ROOT).join(format!("__cluster_metadata-0/{base_offset:020}.log"))
@@ -62,8 +37,8 @@ struct Life {
 impl Life {
     /// Opens the directory and compares its content.
     fn open(&mut self) -> NodeDir {
-        let dir =
-            open(&self.disk, 5000 + self.prng.below(60_000)).expect("a power cut is not damage");
+        let dir = open_with(&self.disk, 5000 + self.prng.below(60_000))
+            .expect("a power cut is not damage");
         if let Some(id) = self.installed.take() {
             assert_eq!(dir.log_end, id, "the log restarts at the installed snapshot");
             self.restart_at(id);
@@ -207,17 +182,17 @@ fn log_opens_after_every_power_cut() {
 fn segment_of_killed_process_survives_power_cut() {
     for seed in 0..20 {
         let disk = formatted_disk();
-        let mut dir = open(&disk, 1 << 30).unwrap();
+        let mut dir = open_with(&disk, 1 << 30).unwrap();
         let end = dir.log.append(&batch(0, 1, &mut Prng::new(1)), 0).unwrap().end_offset;
         dir.log.close().unwrap();
         drop(dir.lock);
         disk.create(&segment(end)).unwrap();
 
-        let mut dir = open(&disk, 1 << 30).unwrap();
+        let mut dir = open_with(&disk, 1 << 30).unwrap();
         dir.log.append(&batch(end, 1, &mut Prng::new(2)), 0).unwrap();
         let end = dir.log.sync().unwrap();
         disk.crash(&mut Prng::new(seed));
-        assert_eq!(open(&disk, 1 << 30).unwrap().log_end.offset, end, "seed {seed}");
+        assert_eq!(open_with(&disk, 1 << 30).unwrap().log_end.offset, end, "seed {seed}");
     }
 }
 
@@ -226,7 +201,7 @@ fn damage_below_committed_mark_stops_opening() {
     let disk = formatted_disk();
     let mut prng = Prng::new(3);
     let (ends, positions) = {
-        let mut dir = open(&disk, 1 << 30).unwrap();
+        let mut dir = open_with(&disk, 1 << 30).unwrap();
         let (mut ends, mut positions) = (vec![0], vec![0]);
         for _ in 0..6 {
             let bytes = batch(dir.log.log_end(), 1, &mut prng);
@@ -244,7 +219,7 @@ fn damage_below_committed_mark_stops_opening() {
         let len = positions[broken + 1] - positions[broken];
         file.write_at(&vec![0; len as usize], positions[broken]).unwrap();
         let before = damaged.len(&segment(0)).unwrap();
-        match open(&damaged, 1 << 30) {
+        match open_with(&damaged, 1 << 30) {
             Err(error @ StorageError::Corrupt { .. }) => {
                 assert!(broken < 3, "batch {broken}: {error}");
                 assert_eq!(error.exit_code(), 3);
@@ -266,7 +241,7 @@ fn damage_below_committed_mark_stops_opening() {
 fn log_opens_below_older_committed_mark() {
     let disk = formatted_disk();
     let mut prng = Prng::new(3);
-    let mut dir = open(&disk, 1 << 20).unwrap();
+    let mut dir = open_with(&disk, 1 << 20).unwrap();
     for _ in 0..2 {
         let bytes = batch(dir.log.log_end(), 2, &mut prng);
         dir.log.append(&bytes, 0).unwrap();
@@ -279,7 +254,7 @@ fn log_opens_below_older_committed_mark() {
         store.save(CommittedMark { held, ..end.into() }).unwrap();
         let torn = disk.fork();
         torn.open_write(&segment(0)).unwrap().write_at(&[0; 5], size - 5).unwrap();
-        match open(&torn, 1 << 20) {
+        match open_with(&torn, 1 << 20) {
             Ok(dir) => assert!(held.is_some() && dir.recovery.torn_tail.is_some()),
             Err(error) => assert!(held.is_none(), "no committed record is truncated: {error}"),
         }
@@ -289,7 +264,7 @@ fn log_opens_below_older_committed_mark() {
 #[test]
 fn foreign_snapshot_removes_no_committed_records() {
     let disk = formatted_disk();
-    let mut dir = open(&disk, 1 << 30).unwrap();
+    let mut dir = open_with(&disk, 1 << 30).unwrap();
     for _ in 0..5 {
         dir.log.append(&batch(dir.log.log_end(), 2, &mut Prng::new(1)), 0).unwrap();
     }
@@ -300,9 +275,9 @@ fn foreign_snapshot_removes_no_committed_records() {
     let writer = dir.snapshots.create(id, 0, 0, &voters, &mut Prng::new(1)).unwrap();
     writer.finish().unwrap();
     drop(dir);
-    let error = open(&disk, 1 << 30).unwrap_err();
+    let error = open_with(&disk, 1 << 30).unwrap_err();
     assert_eq!(error.exit_code(), 3);
     assert!(error.to_string().contains("belongs to another log"), "{error}");
     disk.remove(&segment(0).with_file_name("00000000000000000003-0000000009.checkpoint")).unwrap();
-    assert_eq!(open(&disk, 1 << 30).unwrap().log_end.offset, end);
+    assert_eq!(open_with(&disk, 1 << 30).unwrap().log_end.offset, end);
 }

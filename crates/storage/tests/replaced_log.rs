@@ -3,9 +3,7 @@
 use bytes::Bytes;
 use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_protocol::batch::encode_data_batch;
-use quorate_storage::{
-    Disk, FormatSpec, InitialVoters, LogConfig, MemDisk, NodeDirConfig, format, open_node_dir,
-};
+use quorate_storage::{Disk, FormatSpec, LogConfig, MemDisk, NodeDirConfig, format, open_node_dir};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,16 +12,7 @@ fn three_replaced_logs_are_kept() {
     let disk = MemDisk::new();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let root = Path::new("/a");
-    let spec = FormatSpec {
-        cluster_id: "Kb3vZ0aYTnWq1g7cQ2m5xA".to_owned(),
-        node_id: 1.into(),
-        directories: vec![root.to_owned()],
-        metadata_directory: root.to_owned(),
-        initial_voters: InitialVoters::None,
-        bootstrap_records: Vec::new(),
-        ignore_formatted: false,
-        replaces_disk: false,
-    };
+    let spec = FormatSpec::new("Kb3vZ0aYTnWq1g7cQ2m5xA", 1.into(), root);
     format(&shared, &spec, 0, &mut Prng::new(5)).unwrap();
     let config = NodeDirConfig {
         root: root.to_owned(),

@@ -1,4 +1,4 @@
-//! A request for each API of controllers, for tests of authorization.
+//! A request for each API of controllers, for tests of authorization and of connections.
 
 use quorate_protocol::messages::*;
 use quorate_protocol::{AnyRequest, ApiKey, KStr};
@@ -137,4 +137,13 @@ pub fn of_resources() -> Vec<AnyRequest> {
         AnyRequest::ExpireDelegationToken(ExpireDelegationTokenRequest::default()),
         AnyRequest::DescribeDelegationToken(DescribeDelegationTokenRequest::default()),
     ]
+}
+
+/// The first request of a client.
+pub fn api_versions() -> AnyRequest {
+    AnyRequest::ApiVersions(ApiVersionsRequest {
+        client_software_name: "test".into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    })
 }

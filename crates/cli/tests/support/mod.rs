@@ -1,16 +1,20 @@
 //! Runs the built binary.
 
+pub mod killed;
+pub mod requests;
 pub mod running;
 pub mod three;
 
+pub use quorate_testkit::{DEADLINE, http_get, wait_for, wait_until};
+
+use quorate_base::{Prng, Uuid};
 use quorate_client::Admin;
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::ListPartitionReassignmentsRequest;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use quorate_testkit::SimulatedBroker;
+use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// What a run of the binary said.
@@ -21,24 +25,29 @@ pub struct Answer {
     pub err: String,
 }
 
-/// Long enough for a loaded machine; reached only by a failing test.
-pub const DEADLINE: Duration = Duration::from_secs(90);
+impl Answer {
+    /// Checks the exit code, and that the standard error has this text.
+    #[track_caller]
+    pub fn assert_err(&self, exit_code: i32, text: &str) {
+        assert!(
+            self.exit_code == exit_code && self.err.contains(text),
+            "not {exit_code} and {text:?}: {self:?}"
+        );
+    }
+
+    /// The same for the standard output.
+    #[track_caller]
+    pub fn assert_out(&self, exit_code: i32, text: &str) {
+        assert!(
+            self.exit_code == exit_code && self.out.contains(text),
+            "not {exit_code} and {text:?}: {self:?}"
+        );
+    }
+}
 
 /// Ports that nobody listens on.
 pub fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| quorate_testkit::free_port()).collect()
-}
-
-/// Asks again and again until there is an answer.
-pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        if let Some(found) = ask() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// A process that ends with the test, even if that fails.
@@ -68,16 +77,18 @@ pub fn decides(address: &str) -> bool {
     is_active && admin.describe_cluster(2).is_ok_and(|it| it.error_code == 0)
 }
 
-/// A GET; nothing while nobody listens.
-pub fn http_get(port: u16, path: &str, timeout: Duration) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(timeout)).ok()?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text).ok()?;
-    let (head, body) = text.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+/// Registers a broker, which is still fenced.
+pub fn register(address: &str, id: i32) -> SimulatedBroker {
+    let mut prng = Prng::new(id.unsigned_abs().into());
+    let (incarnation, directory) = (Uuid::random(&mut prng), Uuid::random(&mut prng));
+    SimulatedBroker::register(address, "cluster-A", id, incarnation, directory).expect("a broker")
+}
+
+/// Registers broker 11, and unfences it.
+pub fn active_broker(address: &str) -> SimulatedBroker {
+    let mut broker = register(address, 11);
+    broker.heartbeat().expect("unfenced");
+    broker
 }
 
 /// Runs `quorate ARGS` to its end.
@@ -98,7 +109,7 @@ pub fn quorate_limited(kib: u32, args: &[String]) -> Answer {
     answer_of(command.env_remove("RUST_LOG"))
 }
 
-fn answer_of(command: &mut Command) -> Answer {
+pub fn answer_of(command: &mut Command) -> Answer {
     let output = command.output().expect("the binary runs");
     Answer {
         exit_code: output.status.code().expect("no signal"),
@@ -107,7 +118,7 @@ fn answer_of(command: &mut Command) -> Answer {
     }
 }
 
-fn binary() -> Command {
+pub fn binary() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.env_remove("RUST_LOG");
     command
@@ -123,6 +134,11 @@ impl Node {
     /// A controller of a dynamic quorum on port 9093, which only a server with `PORT_0` binds.
     pub fn dynamic(id: i32) -> Node {
         Node::new(id, "controller.quorum.bootstrap.servers=127.0.0.1:9093")
+    }
+
+    /// The formatted only voter of a dynamic quorum. All of them have the same cluster id.
+    pub fn standalone(id: i32) -> Node {
+        Node::dynamic(id).formatted(&["-s"])
     }
 
     /// The only controller of a static quorum.
@@ -145,6 +161,14 @@ impl Node {
         );
         std::fs::write(home.path().join("server.properties"), text).expect("a file");
         Node { home, id }
+    }
+
+    /// Formats its directory for `cluster-A`.
+    pub fn formatted(self, flags: &[&str]) -> Node {
+        let format = ["storage", "format", "-t", "cluster-A", "-c", &self.file()];
+        let answer = quorate(&[&format[..], flags].concat());
+        assert_eq!(answer.exit_code, 0, "{answer:?}");
+        self
     }
 
     pub fn file(&self) -> String {
@@ -218,6 +242,16 @@ impl Server {
         after.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().expect("a port")
     }
 
+    /// `host:port` of that listener.
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port())
+    }
+
+    /// Waits until it is the active controller, and returns its address.
+    pub fn await_active(&self) -> String {
+        wait_for("the controller is active", || Some(self.address()).filter(|it| decides(it)))
+    }
+
     /// Sends a signal by name.
     pub fn signal(&self, name: &str) {
         let pid = self.child.id().to_string();
@@ -233,7 +267,6 @@ impl Server {
     pub fn end(mut self) -> (Option<i32>, String) {
         let mut log = String::new();
         if let Some(mut err) = self.child.stderr.take() {
-            use std::io::Read;
             let _ = err.read_to_string(&mut log);
         }
         let status = self.child.wait().expect("a child");

@@ -20,10 +20,7 @@ pub fn start(node: Node, format: &[&str], port: u16, settings: &[&str]) -> Runni
     let address = format!("127.0.0.1:{port}");
     let text = std::fs::read_to_string(node.file()).unwrap().replace("127.0.0.1:9093", &address);
     std::fs::write(node.file(), text + &settings.join("\n")).unwrap();
-    let formatted =
-        quorate(&[&["storage", "format", "-t", "cluster-A", "-c", &node.file()], format].concat());
-    assert_eq!(formatted.exit_code, 0, "{formatted:?}");
-    spawn(node, address)
+    spawn(node.formatted(format), address)
 }
 
 /// Starts a formatted node.
@@ -97,11 +94,7 @@ impl Running {
     }
 
     pub fn create(&self, topic: &str, brokers: &[i32]) {
-        let topic = NewTopic {
-            name: topic.to_owned(),
-            assignment: vec![brokers.to_vec()],
-            ..Default::default()
-        };
+        let topic = NewTopic::assigned(topic, vec![brokers.to_vec()]);
         Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();
     }
 

@@ -1,6 +1,6 @@
 //! A static quorum of three controllers with HTTP listeners, whose cluster-wide configuration can be changed.
 
-use super::{DEADLINE, Node, Server, free_ports, http_get, quorate, wait_for};
+use super::{DEADLINE, Node, Server, free_ports, http_get, quorate, wait_until};
 use quorate_client::{Connection, Options};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::IncrementalAlterConfigsRequest;
@@ -11,39 +11,59 @@ use quorate_protocol::messages::incremental_alter_configs_request::{
 const BROKER: i8 = 4;
 
 pub struct Controller {
+    pub id: i32,
     pub node: Node,
-    port: u16,
-    http: u16,
-    /// Of its file, besides the listeners.
-    setting: String,
+    pub address: String,
+    pub http: u16,
+    /// In addition to its file.
+    settings: Vec<String>,
 }
 
 /// Three formatted controllers with this setting.
 pub fn three(setting: &str) -> Vec<Controller> {
+    three_with(&[], &[setting])
+}
+
+/// Three controllers with these settings, formatted with these flags.
+pub fn three_with(flags: &[&str], settings: &[&str]) -> Vec<Controller> {
     let ports = free_ports(6);
     let voters: Vec<String> =
         (1..=3).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let make = |index: usize| {
-        let node = Node::voter(index as i32 + 1, &voters.join(","));
-        let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file()]);
-        assert_eq!(format.exit_code, 0, "{format:?}");
-        Controller { node, port: ports[index], http: ports[index + 3], setting: setting.to_owned() }
+        let (id, http) = (index as i32 + 1, ports[index + 3]);
+        let address = format!("127.0.0.1:{}", ports[index]);
+        let mut settings: Vec<String> = settings.iter().map(ToString::to_string).collect();
+        settings.push(format!("listeners=CONTROLLER://{address}"));
+        settings.push(format!("quorate.http.listener=127.0.0.1:{http}"));
+        let node = Node::voter(id, &voters.join(",")).formatted(flags);
+        Controller { id, node, address, http, settings }
     };
     (0..3).map(make).collect()
 }
 
 impl Controller {
     pub fn start(&self) -> Server {
-        self.node.spawn(&[
-            format!("listeners=CONTROLLER://127.0.0.1:{}", self.port),
-            format!("quorate.http.listener=127.0.0.1:{}", self.http),
-            self.setting.clone(),
-        ])
+        self.start_with(&[])
+    }
+
+    /// Starts it with settings of this start alone.
+    pub fn start_with(&self, more: &[String]) -> Server {
+        self.node.spawn(&[self.settings.as_slice(), more].concat())
+    }
+
+    pub fn get(&self, path: &str) -> Option<(u16, String)> {
+        http_get(self.http, path, DEADLINE)
+    }
+
+    /// Waits until `/readyz` has this status, and returns its text.
+    pub fn await_readyz(&self, status: u16) -> String {
+        let what = format!("/readyz of {} says {status}", self.id);
+        let has_status = |it: &Option<(u16, String)>| it.as_ref().is_some_and(|it| it.0 == status);
+        wait_until(&what, || self.get("/readyz"), has_status).expect("just matched").1
     }
 
     pub fn await_ready(&self) {
-        let ask = || http_get(self.http, "/readyz", DEADLINE).filter(|(code, _)| *code == 200);
-        wait_for("a controller is ready", ask);
+        self.await_readyz(200);
     }
 
     /// Changes the configuration of all brokers and controllers, if this is the active controller.
@@ -51,8 +71,7 @@ impl Controller {
         let cluster = AlterConfigsResource { resource_type: BROKER, configs, ..Default::default() };
         let request =
             IncrementalAlterConfigsRequest { resources: vec![cluster], ..Default::default() };
-        let address = format!("127.0.0.1:{}", self.port);
-        let mut connection = Connection::connect(&address, Options::default()).ok()?;
+        let mut connection = Connection::connect(&self.address, Options::default()).ok()?;
         let answer = connection.send(&AnyRequest::IncrementalAlterConfigs(request)).ok()?;
         answer.error_codes().iter().all(|code| *code == 0).then_some(())
     }

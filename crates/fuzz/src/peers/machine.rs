@@ -3,7 +3,7 @@
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Prng, ReplicaKey, Time, Uuid};
 use quorate_controller::RequestContext;
 use quorate_node::{Action, Event, LogAppend, Node, NodeConfig, PeerAddress, SnapshotPolicy};
-use quorate_node_io::{ElectionStore, InstallError, SnapshotManager, VoteFiles, recover};
+use quorate_node_io::{InstallError, SnapshotManager, VoteFiles, recover};
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_protocol::{AnyRequest, AnyResponse, ControllerRequest};
 use quorate_raft::ElectionState;
@@ -86,16 +86,7 @@ pub fn voters() -> Vec<Voter> {
 
 fn formatted(initial_voters: InitialVoters) -> MemDisk {
     let disk = MemDisk::new();
-    let spec = FormatSpec {
-        cluster_id: CLUSTER.to_owned(),
-        node_id: ME,
-        directories: vec![ROOT.into()],
-        metadata_directory: ROOT.into(),
-        initial_voters,
-        bootstrap_records: vec![],
-        ignore_formatted: false,
-        replaces_disk: false,
-    };
+    let spec = FormatSpec { initial_voters, ..FormatSpec::new(CLUSTER, ME, ROOT) };
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     format(&shared, &spec, WALL_MS, &mut Prng::new(1)).expect("an empty disk");
     disk

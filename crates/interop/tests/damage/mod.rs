@@ -5,13 +5,12 @@ use quorate_base::NodeId;
 use quorate_client::records::{Compression, FetchOptions, OffsetAt, Producer, TopicRecord};
 use quorate_client::{Admin, Brokers, NewTopic, Options};
 use quorate_interop::{
-    Cluster, DEADLINE, Failure, KafkaVersion, TestResult, ToolOutput, quorate_binary, wait_for,
+    Cluster, DEADLINE, Failure, KafkaVersion, TestResult, ToolOutput, run_quorate, wait_for,
 };
 use quorate_protocol::batch::{Batch, topic_batches};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// What producers may use.
@@ -56,16 +55,7 @@ pub fn verify(cluster: &Cluster, args: &[&str]) -> TestResult<ToolOutput> {
 
 /// Runs `quorate verify ARGS` with the brokers at these addresses.
 pub fn verify_at(addresses: &str, args: &[&str]) -> TestResult<ToolOutput> {
-    let line = format!("quorate verify {}", args.join(" "));
-    let mut command = Command::new(quorate_binary()?);
-    command.args(["verify", "--bootstrap-server", addresses]).args(args);
-    let output = command.output().map_err(|e| Failure(format!("cannot start {line}: {e}")))?;
-    Ok(ToolOutput {
-        line,
-        code: output.status.code().unwrap_or(-1),
-        out: String::from_utf8_lossy(&output.stdout).into_owned(),
-        err: String::from_utf8_lossy(&output.stderr).into_owned(),
-    })
+    run_quorate(&[&["verify", "--bootstrap-server", addresses], args].concat())
 }
 
 /// The brokers of a cluster.

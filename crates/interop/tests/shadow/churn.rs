@@ -289,11 +289,7 @@ impl Churn {
         let replicas: Vec<i32> = (0..3).map(|i| awake[(first + i) % awake.len()]).collect();
         self.made += 1;
         let name = format!("churn-{}", self.made);
-        let topic = NewTopic {
-            name: name.clone(),
-            assignment: vec![replicas.clone()],
-            ..NewTopic::default()
-        };
+        let topic = NewTopic::assigned(name.clone(), vec![replicas.clone()]);
         let admin = Connection::connect(&self.leader, options())?;
         let answer = Admin::over(admin).create_topics(&[topic], 30_000, false)?;
         let Some(created) = answer.topics.first().filter(|it| it.error_code == 0) else {

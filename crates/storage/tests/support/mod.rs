@@ -1,14 +1,16 @@
-//! Directories that Apache Kafka wrote, on disks in memory.
+//! Empty directories, and those that Apache Kafka wrote, on disks in memory.
 
-use quorate_base::{NodeId, Prng};
+use quorate_base::{NodeId, Prng, Uuid};
 use quorate_storage::{
-    Disk, LogConfig, MemDisk, NodeDir, NodeDirConfig, StorageError, open_node_dir,
+    Disk, LogConfig, MemDisk, MetaProperties, NodeDir, NodeDirConfig, StorageError, open_node_dir,
 };
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub const CLUSTER: &str = "AAAAAAAAQACAAAAAAAAAAA";
+
+pub const ROOT: &str = "/data";
 
 pub fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
@@ -48,4 +50,26 @@ pub fn config(root: &Path, node_id: i32) -> NodeDirConfig {
 
 pub fn open(disk: &MemDisk, node_id: i32) -> Result<NodeDir, StorageError> {
     open_node_dir(Arc::new(disk.clone()), &config(Path::new("/"), node_id), &mut Prng::new(1), 0)
+}
+
+/// A disk with a formatted, empty directory at `ROOT`.
+pub fn formatted_disk() -> MemDisk {
+    let disk = MemDisk::new();
+    disk.create_dir_all(Path::new(ROOT)).unwrap();
+    let directory_id = Some(Uuid::from_u128(1000));
+    let meta = MetaProperties { cluster_id: "c".to_owned(), node_id: NodeId(1), directory_id };
+    meta.save(&disk, Path::new(ROOT), 0).unwrap();
+    disk
+}
+
+/// Opens that directory.
+pub fn open_with(disk: &MemDisk, segment_bytes: u64) -> Result<NodeDir, StorageError> {
+    let config = NodeDirConfig {
+        root: ROOT.into(),
+        other_roots: Vec::new(),
+        node_id: NodeId(1),
+        cluster_id: None,
+        log: LogConfig { segment_bytes, ..LogConfig::default() },
+    };
+    open_node_dir(Arc::new(disk.clone()), &config, &mut Prng::new(1), 0)
 }

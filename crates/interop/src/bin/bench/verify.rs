@@ -61,12 +61,7 @@ impl Plan {
         let cluster = Cluster::builder("bench-verify").brokers(3, KAFKA).start()?;
         let mut admin = Admin::connect(&cluster.brokers[&1].address())?;
         for (name, partitions) in [(TOPIC, PARTITIONS), (LOAD, 1)] {
-            admin.create_topic(NewTopic {
-                name: name.to_owned(),
-                partitions: Some(partitions),
-                replication_factor: Some(3),
-                ..Default::default()
-            })?;
+            admin.create_topic(NewTopic::new(name, partitions, 3))?;
         }
         let mut producer = producer(&cluster)?;
         let batch = batch();

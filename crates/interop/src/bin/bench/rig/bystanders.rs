@@ -148,7 +148,7 @@ pub fn create_witness(admin: &mut Admin) -> Result<Uuid, ClientError> {
 }
 
 fn topic(name: &str) -> NewTopic {
-    NewTopic { name: name.to_owned(), assignment: vec![vec![BROKER]], ..Default::default() }
+    NewTopic::assigned(name, vec![vec![BROKER]])
 }
 
 /// Accepts the error which says that an earlier attempt has succeeded.
