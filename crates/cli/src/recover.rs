@@ -7,13 +7,14 @@ use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::{lockout, peers, stale_brokers};
 use clap::Command;
-use quorate_base::{Attempt, NodeId, UtcDate};
+use quorate_base::{Attempt, NodeId};
 use quorate_client::Options;
 use quorate_config::address::{parse_host_port, parse_listener};
 use quorate_inspect::recover::{
     Answer, EndpointChange, ExecuteError, Plan, PlanError, ProbeResult, Refusal, Request, execute,
     plan, probe,
 };
+use quorate_server::audit::file::file_time;
 use quorate_server::driver::clock::wall_ms;
 use quorate_storage::METADATA_DIR;
 use std::path::{Path, PathBuf};
@@ -103,7 +104,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     let now_ms = wall_ms();
     let backup_dir = parsed.value("backup-dir").map(Path::new);
-    let done = execute(&plan, backup_dir, &stamp(now_ms), now_ms)?;
+    let done = execute(&plan, backup_dir, &file_time(now_ms), now_ms)?;
     out!("{}", preview::done_text(&plan, &done));
     Ok(())
 }
@@ -282,13 +283,6 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
     out
 }
 
-/// `20261122T201500.123Z`: a recovery that is interrupted may be run again within the same second.
-fn stamp(now_ms: i64) -> String {
-    let UtcDate { year, month, day, hour, minute, second, .. } = UtcDate::from_ms(now_ms);
-    let ms = now_ms.rem_euclid(1000);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{ms:03}Z")
-}
-
 impl From<PlanError> for Failure {
     fn from(error: PlanError) -> Failure {
         match error {
@@ -305,17 +299,5 @@ impl From<ExecuteError> for Failure {
             ExecuteError::Changed { .. } => Failure { message: error.to_string(), exit_code: 3 },
             ExecuteError::Io { .. } => Failure::failed(error.to_string()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::stamp;
-
-    #[test]
-    fn a_stamp_is_a_time() {
-        assert_eq!(stamp(0), "19700101T000000.000Z");
-        assert_eq!(stamp(1_795_378_537_042), "20261122T201537.042Z");
-        assert_eq!(stamp(951_782_400_000), "20000229T000000.000Z");
     }
 }

@@ -366,14 +366,9 @@ fn write(
     VoteStore::new(disk.clone(), root, &metadata).save(&state, version)?;
     CommittedStore::new(disk.clone(), root).save(restored.id)?;
     let spec = FormatSpec {
-        cluster_id: cluster_id.to_owned(),
-        node_id: config.node_id,
         directories: config.log_dirs.clone(),
-        metadata_directory: root.clone(),
         initial_voters: voters,
-        bootstrap_records: Vec::new(),
-        ignore_formatted: false,
-        replaces_disk: false,
+        ..FormatSpec::new(cluster_id, config.node_id, root.clone())
     };
     format_around_log(&disk, &spec, wall_ms(), &mut prng)?;
     Ok(())

@@ -268,15 +268,6 @@ impl Broker {
         self.listeners.iter().find(|it| it.name == name)
     }
 
-    /// True if `directory` is one of its online directories. A broker from before directory ids reports none, so any
-    /// directory could be its own.
-    pub fn has_online_directory(&self, directory: Uuid) -> bool {
-        self.directories.is_empty()
-            || directory == Uuid::DIR_UNASSIGNED
-            || directory == Uuid::DIR_MIGRATING
-            || self.directories.contains(&directory)
-    }
-
     /// The record that creates this registration, without the fields that `version` lacks.
     pub fn to_record(&self, version: MetadataVersion) -> MetadataRecord {
         MetadataRecord::RegisterBroker(RegisterBrokerRecord {

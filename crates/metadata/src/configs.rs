@@ -168,12 +168,8 @@ impl Configs {
     }
 }
 
-/// `None` removes the value.
-pub(crate) fn config_record(
-    resource: &ConfigResource,
-    name: &Str,
-    value: Option<&Str>,
-) -> MetadataRecord {
+/// The record that sets a value. `None` removes the value.
+pub fn config_record(resource: &ConfigResource, name: &Str, value: Option<&Str>) -> MetadataRecord {
     MetadataRecord::Config(ConfigRecord {
         resource_type: resource.kind.number(),
         resource_name: KStr::from(&resource.name),

@@ -3,73 +3,14 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use hmac::digest::KeyInit;
-use hmac::{Hmac, Mac};
 use quorate_metadata::{ScramCredential, ScramMechanism};
 use quorate_protocol::records::UserScramCredentialRecord;
-use sha2::{Digest, Sha256, Sha512};
+use quorate_security::sasl::{Hash, ScramSecret};
 
 /// Kafka's bounds for both mechanisms.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16384;
 /// Random bytes of a salt that is not given.
 const SALT_BYTES: usize = 24;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mechanism {
-    Sha256,
-    Sha512,
-}
-
-impl Mechanism {
-    fn parse(name: &str) -> Result<Mechanism, String> {
-        match name {
-            "SCRAM-SHA-256" => Ok(Mechanism::Sha256),
-            "SCRAM-SHA-512" => Ok(Mechanism::Sha512),
-            _ => Err(format!(
-                "The add-scram mechanism {name} is not supported; SCRAM-SHA-256 and SCRAM-SHA-512 are."
-            )),
-        }
-    }
-
-    /// Kafka's number.
-    fn id(self) -> i8 {
-        match self {
-            Mechanism::Sha256 => 1,
-            Mechanism::Sha512 => 2,
-        }
-    }
-
-    fn hmac(self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
-        fn run<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
-            let mut mac =
-                <M as KeyInit>::new_from_slice(key).expect("HMAC takes keys of any length");
-            parts.iter().for_each(|part| mac.update(part));
-            mac.finalize().into_bytes().to_vec()
-        }
-        match self {
-            Mechanism::Sha256 => run::<Hmac<Sha256>>(key, parts),
-            Mechanism::Sha512 => run::<Hmac<Sha512>>(key, parts),
-        }
-    }
-
-    fn hash(self, bytes: &[u8]) -> Vec<u8> {
-        match self {
-            Mechanism::Sha256 => Sha256::digest(bytes).to_vec(),
-            Mechanism::Sha512 => Sha512::digest(bytes).to_vec(),
-        }
-    }
-
-    /// RFC 5802's `Hi`: PBKDF2 with one block.
-    fn salted_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
-        let mut last = self.hmac(password.as_bytes(), &[salt, &1u32.to_be_bytes()]);
-        let mut out = last.clone();
-        for _ in 1..iterations {
-            last = self.hmac(password.as_bytes(), &[&last]);
-            out.iter_mut().zip(&last).for_each(|(out, byte)| *out ^= byte);
-        }
-        out
-    }
-}
 
 /// The fields inside the brackets.
 #[derive(Debug, Default)]
@@ -90,7 +31,15 @@ pub fn credential(
     let (mechanism, fields) = argument
         .split_once('=')
         .ok_or_else(|| format!("Failed to find equals sign in SCRAM argument '{argument}'"))?;
-    let mechanism = Mechanism::parse(mechanism.trim())?;
+    let (hash, mechanism, shown) = match mechanism.trim() {
+        "SCRAM-SHA-256" => (Hash::Sha256, 1, "SCRAM_SHA_256"),
+        "SCRAM-SHA-512" => (Hash::Sha512, 2, "SCRAM_SHA_512"),
+        name => {
+            return Err(format!(
+                "The add-scram mechanism {name} is not supported; SCRAM-SHA-256 and SCRAM-SHA-512 are."
+            ));
+        }
+    };
     let fields =
         fields.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).ok_or(
             "Expected the add-scram settings in brackets: SCRAM-SHA-256=[name=…,password=…]",
@@ -98,10 +47,6 @@ pub fn credential(
     let fields = parse_fields(fields)?;
     let name = fields.name.ok_or("You must supply 'name' to add-scram")?;
     let iterations = fields.iterations.unwrap_or(*ITERATIONS.start());
-    let shown = match mechanism {
-        Mechanism::Sha256 => "SCRAM_SHA_256",
-        Mechanism::Sha512 => "SCRAM_SHA_512",
-    };
     if iterations < *ITERATIONS.start() {
         let min = ITERATIONS.start();
         return Err(format!("The 'iterations' value must be >= {min} for add-scram using {shown}"));
@@ -132,17 +77,17 @@ pub fn credential(
                     salt
                 }
             };
-            let salted = mechanism.salted_password(&password, &salt, iterations);
+            let salted = hash.salted(&password, &salt, iterations);
             (salt, salted)
         }
     };
-    let client_key = mechanism.hmac(&salted, &[b"Client Key"]);
+    let secret = ScramSecret::of_salted(hash, &salted, salt, iterations);
     Ok(UserScramCredentialRecord {
         name: name.into(),
-        mechanism: mechanism.id(),
-        salt: Bytes::from(salt),
-        stored_key: Bytes::from(mechanism.hash(&client_key)),
-        server_key: Bytes::from(mechanism.hmac(&salted, &[b"Server Key"])),
+        mechanism,
+        salt: Bytes::from(secret.salt),
+        stored_key: Bytes::from(secret.stored_key),
+        server_key: Bytes::from(secret.server_key),
         iterations: i32::try_from(iterations).expect("bounded above"),
         ..Default::default()
     })
@@ -154,13 +99,14 @@ pub fn is_password(
     password: &str,
     credential: &ScramCredential,
 ) -> bool {
-    let mechanism = match mechanism {
-        ScramMechanism::Sha256 => Mechanism::Sha256,
-        ScramMechanism::Sha512 => Mechanism::Sha512,
+    let hash = match mechanism {
+        ScramMechanism::Sha256 => Hash::Sha256,
+        ScramMechanism::Sha512 => Hash::Sha512,
     };
-    let iterations = u32::try_from(credential.iterations).unwrap_or(0).min(*ITERATIONS.end());
-    let salted = mechanism.salted_password(password, &credential.salt, iterations);
-    mechanism.hash(&mechanism.hmac(&salted, &[b"Client Key"])) == credential.stored_key
+    let iterations = u32::try_from(credential.iterations).unwrap_or(0).clamp(1, *ITERATIONS.end());
+    let salted = hash.salted(password, &credential.salt, iterations);
+    ScramSecret::of_salted(hash, &salted, Vec::new(), iterations).stored_key
+        == credential.stored_key
 }
 
 /// `key=value` separated by commas; a value may stand in double quotes and then hold commas.

@@ -8,15 +8,16 @@ use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, Operation, RequestContext};
 use quorate_base::NodeId;
 use quorate_config::Setting;
 use quorate_config::table::{CLIENT_METRICS, GROUP, TOPIC, find_in, find_in_kafka};
+use quorate_metadata::config_record;
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Str};
 use quorate_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use quorate_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_response,
 };
-use quorate_protocol::records::{ClearElrRecord, ConfigRecord};
+use quorate_protocol::records::ClearElrRecord;
 use quorate_protocol::wire::MAX_STRING_BYTES;
-use quorate_protocol::{ErrorCode, KStr, MetadataRecord};
+use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The one topic config that ELR depends on.
@@ -434,7 +435,7 @@ fn write(
             }
             check_length(&name, value.as_deref())?;
             touches_min_isr |= *name == *MIN_INSYNC_REPLICAS;
-            records.push(record(resource, &name, value.as_ref()));
+            records.push(config_record(resource, &name, value.as_ref()));
         }
         match value {
             Some(value) => after.insert(name, value),
@@ -450,16 +451,6 @@ fn write(
         draft.push(record);
     }
     Ok(touches_min_isr)
-}
-
-fn record(resource: &ConfigResource, name: &Str, value: Option<&Str>) -> MetadataRecord {
-    MetadataRecord::Config(ConfigRecord {
-        resource_type: resource.kind.number(),
-        resource_name: KStr::from(&resource.name),
-        name: KStr::from(name),
-        value: value.map(KStr::from),
-        ..Default::default()
-    })
 }
 
 fn check_length(name: &str, value: Option<&str>) -> Result<(), ApiError> {

@@ -139,11 +139,6 @@ fn size_of(env: &Env<'_>, topic: &CreatableTopic) -> (i32, i16) {
     (partitions, factor)
 }
 
-/// Why this name is invalid for a topic, if it is.
-pub fn validate_name(name: &str) -> Result<(), String> {
-    topic_names::validate(name)
-}
-
 fn check_name(existing: &Image, name: &str) -> Result<(), ApiError> {
     if existing.topics.by_name(name).is_some() {
         let why = format!("Topic '{name}' already exists.");

@@ -6,11 +6,10 @@ use super::{
 use crate::Secret;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use hmac::{Hmac, KeyInit, Mac};
+use hmac::{Hmac, Mac};
 use ring::pbkdf2;
 use sha2::{Digest, Sha256, Sha512};
 use std::num::NonZeroU32;
-use subtle::ConstantTimeEq;
 
 /// As in Kafka, both sides reject a lower number of iterations.
 const MIN_ITERATIONS: u32 = 4096;
@@ -58,7 +57,8 @@ impl Hash {
         }
     }
 
-    fn salted(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
+    /// RFC 5802's `SaltedPassword`. Panics without iterations.
+    pub fn salted(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let (algorithm, length) = match self {
             Hash::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),
             Hash::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, 64),
@@ -87,9 +87,13 @@ impl ScramSecret {
     /// Derives it from a password, with the fewest allowed iterations.
     pub fn of(hash: Hash, password: &Secret, salt: Vec<u8>) -> ScramSecret {
         let salted = hash.salted(password.reveal(), &salt, MIN_ITERATIONS);
-        let stored_key = hash.hash(&hash.hmac(&salted, b"Client Key"));
-        let server_key = hash.hmac(&salted, b"Server Key");
-        ScramSecret { salt, stored_key, server_key, iterations: MIN_ITERATIONS }
+        ScramSecret::of_salted(hash, &salted, salt, MIN_ITERATIONS)
+    }
+
+    /// Derives it from the result of [`Hash::salted`].
+    pub fn of_salted(hash: Hash, salted: &[u8], salt: Vec<u8>, iterations: u32) -> ScramSecret {
+        let stored_key = hash.hash(&hash.hmac(salted, b"Client Key"));
+        ScramSecret { salt, stored_key, server_key: hash.hmac(salted, b"Server Key"), iterations }
     }
 }
 

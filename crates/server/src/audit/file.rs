@@ -216,8 +216,8 @@ pub fn audit_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(closed.into_iter().map(|(_, _, path)| path).chain(current).collect())
 }
 
-/// `20261122T223825.123Z`.
-fn file_time(ms: i64) -> String {
+/// A time for the name of a file: `20261122T223825.123Z`.
+pub fn file_time(ms: i64) -> String {
     let UtcDate { year, month, day, hour, minute, second, .. } = UtcDate::from_ms(ms);
     let ms = ms.rem_euclid(1000);
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{ms:03}Z")
@@ -317,5 +317,12 @@ mod tests {
         fs::remove_file(&path).unwrap();
         files.append(b"two\n", 0).unwrap();
         assert_eq!(fs::read_to_string(path).unwrap(), "two\n");
+    }
+
+    #[test]
+    fn a_stamp_is_a_time() {
+        assert_eq!(file_time(0), "19700101T000000.000Z");
+        assert_eq!(file_time(1_795_378_537_042), "20261122T201537.042Z");
+        assert_eq!(file_time(951_782_400_000), "20000229T000000.000Z");
     }
 }

@@ -7,13 +7,14 @@ use super::failed_logins::{self, FailedLogin};
 use super::file::AuditFiles;
 use super::line::{self, Fields};
 use super::rate_limiter::{Cause, DenialKey, Limits, RateLimiter, Suppressed};
+use crate::driver::clock::wall_ms;
 use crate::telemetry::AuditStats;
 use quorate_base::NodeId;
 use serde_json::json;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// Maximum number of queued lines.
@@ -260,11 +261,6 @@ fn suppressed_bytes(fields: &Fields) -> usize {
     const TIME_NODE_EVENT_AND_COUNT: usize = 120;
     let fields = fields.iter().map(|(name, value)| name.len() + value.to_string().len() + 4);
     TIME_NODE_EVENT_AND_COUNT + fields.sum::<usize>()
-}
-
-fn wall_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |it| i64::try_from(it.as_millis()).unwrap_or(i64::MAX))
 }
 
 #[cfg(test)]

@@ -232,11 +232,6 @@ impl FrameReader {
         self.limit = limit;
     }
 
-    /// Whether more bytes have arrived after the last frame.
-    pub fn has_more(&self) -> bool {
-        !self.buffer.is_empty()
-    }
-
     fn take(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(&prefix) = self.buffer.first_chunk::<4>() else { return Ok(None) };
         let size = i32::from_be_bytes(prefix);
