@@ -40,7 +40,7 @@ fn status_names_what_needs_attention() {
     );
 
     // After a restart the console still has the incident, but it needs no attention.
-    let again = spawn(node, free.address());
+    let again = spawn(node, format!("127.0.0.1:{}", free_port()));
     let (_, console) = wait_for("it runs", || http_get(again.http, "/status", DEADLINE));
     assert!(console.contains("broker 13 cannot register"), "{console}");
     assert!(again.shows("broker_rejected", false).is_some());
@@ -70,7 +70,7 @@ fn observer_counts_a_wrong_guess() {
     let (node, log) = it.stop();
     assert!(!log.contains("broker 11 is fenced"));
 
-    let again = spawn(node, free.address());
+    let again = spawn(node, format!("127.0.0.1:{}", free_port()));
     let status = again.status_with("Broker 11 was alive");
     assert!(status.contains("Do not switch it on"), "{status}");
     let (_, metrics) = http_get(again.http, "/metrics", DEADLINE).unwrap();
@@ -79,7 +79,8 @@ fn observer_counts_a_wrong_guess() {
     let (node, _) = again.stop();
     let text = std::fs::read_to_string(node.file()).unwrap();
     std::fs::write(node.file(), text + "\nquorate.fast.fencing=on").unwrap();
-    spawn(node, free.address()).status_with("- Fast fencing is on, but it took broker 11 for dead");
+    spawn(node, format!("127.0.0.1:{}", free_port()))
+        .status_with("- Fast fencing is on, but it took broker 11 for dead");
 }
 
 #[test]

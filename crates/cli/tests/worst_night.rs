@@ -280,7 +280,7 @@ fn following_history_reads_a_moved_controller_once() {
     let (dir, old) = (node.dir(), node.dir().with_extension("old"));
     std::fs::rename(&dir, &old).unwrap();
     assert!(Command::new("cp").arg("-a").args([old, dir]).status().unwrap().success());
-    let moved = spawn(node, free.address());
+    let moved = spawn(node, format!("127.0.0.1:{}", free_port()));
     audit(&moved, "after");
     let next = lines.find(|it| it.contains("User:before") || it.contains("User:after"));
     Command::new("kill").arg(child.id().to_string()).status().unwrap();
