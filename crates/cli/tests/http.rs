@@ -46,7 +46,7 @@ fn numbers_follow_the_cluster() {
 
     let address = server.address();
     let mut broker = register(&address, 11);
-    // An answer may be there a moment before the image that it tells of is published.
+    // A response may arrive a moment before the image that it describes is published.
     let fenced = "kafka_controller_kafkacontroller_fencedbrokercount";
     wait_until("the broker is counted", || metrics(http).get(fenced), |it| *it == 1.0);
     broker.heartbeat().expect("unfenced");
@@ -82,7 +82,7 @@ fn numbers_follow_the_cluster() {
     }
     assert!(after.get("process_resident_memory_bytes") > 1e6);
 
-    // Rubbish on Kafka's listener is counted, and closes that connection only.
+    // Garbage on Kafka's listener is counted, and closes that connection only.
     let mut stream = TcpStream::connect(&address).expect("a connection");
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
@@ -108,7 +108,7 @@ fn numbers_follow_the_cluster() {
 #[test]
 fn readiness_follows_the_quorum() {
     let voters = three_with(&[], &[]);
-    // Alone, a voter lives but is of no use.
+    // Alone, a voter is alive but not ready.
     let first = voters[0].start();
     wait_until(
         "the reason is that nobody leads",
@@ -147,14 +147,14 @@ fn readiness_follows_the_quorum() {
         |it| it[0].is_string() && it.iter().all(|one| *one == it[0]),
     );
 
-    // One less: the quorum goes on, and nobody else may stop.
+    // With one voter down, the quorum keeps working, and no other voter may stop.
     servers[other].as_ref().expect("runs").signal("KILL");
     servers[other] = None;
     wait_until("the loss is seen", || spare(leader), |it| *it == Some(0.0));
     assert_eq!(status(voters[leader].http, "")["safe_to_stop"]["answer"], false);
     voters[leader].await_ready();
 
-    // Two less: the last one says that it is of no use, and lives.
+    // With two voters down, the last one is alive but reports that it is not ready.
     servers[follower].as_ref().expect("runs").signal("KILL");
     servers[follower] = None;
     let why = voters[leader].await_readyz(503);

@@ -3,7 +3,7 @@
 use crate::support::{Node, active_broker, quorate};
 use quorate_client::{Admin, NewTopic};
 
-/// Brokers read the metadata as observers of the quorum do, but to stop one is not without harm.
+/// Brokers read the metadata as observers of the quorum do, but stopping a broker has consequences.
 #[test]
 fn stopping_a_node_is_judged_by_what_it_is() {
     let node = Node::standalone(1);

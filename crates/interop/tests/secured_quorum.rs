@@ -14,7 +14,6 @@ use std::process::Command;
 const JAVA: Controller = Controller::Java(KafkaVersion::V4_3_0);
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
-/// The settings of a client.
 fn client(password: &str) -> Vec<(&'static str, String)> {
     vec![
         ("security.protocol", "SASL_SSL".to_owned()),

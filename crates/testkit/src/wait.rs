@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 /// Long enough for a loaded machine; reached only by a failing test.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Asks again and again until there is an answer.
+/// Repeats a check until it has a result.
 pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     retry(what, || ask().ok_or_else(|| "nothing".to_owned()))
 }
 
-/// Asks until the answer is as wanted; panics with the last one when it never is.
+/// Repeats a request until the response is as expected. Panics with the last response if that never happens.
 pub fn wait_until<T: Debug>(what: &str, ask: impl Fn() -> T, wanted: impl Fn(&T) -> bool) -> T {
     retry(what, || {
         let answer = ask();

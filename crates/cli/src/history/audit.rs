@@ -9,24 +9,24 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-/// Files, and what was read of them.
+/// The audit files, and the lines read from them so far.
 #[derive(Debug)]
 pub struct Audits {
     places: Vec<PathBuf>,
     gathered: Option<Gathered>,
-    /// By device and inode, as files are renamed when they are closed.
+    /// By device and inode, because files are renamed when they are closed.
     read: BTreeMap<(u64, u64), u64>,
     /// What was read.
     pub audit: Audit,
 }
 
 impl Audits {
-    /// Of directories or single files.
+    /// Reads from directories or single files.
     pub fn new(places: Vec<PathBuf>) -> Audits {
         Audits { places, gathered: None, read: BTreeMap::new(), audit: Audit::default() }
     }
 
-    /// Of running controllers.
+    /// Reads from running controllers.
     pub fn gathered(gathered: Gathered) -> Audits {
         Audits { gathered: Some(gathered), ..Audits::new(Vec::new()) }
     }
@@ -40,7 +40,7 @@ impl Audits {
             let files = if place.is_dir() { audit_files(&place)? } else { vec![place] };
             for file in files {
                 match self.read_file(&file) {
-                    // Deleted, for its age, since it was listed.
+                    // The file was deleted for its age after it was listed.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     other => other?,
                 }
@@ -60,7 +60,7 @@ impl Audits {
         file.seek(SeekFrom::Start(from))?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        // The last line may still be written.
+        // The last line may still be incomplete.
         let whole = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         for line in bytes[..whole].split(|byte| *byte == b'\n').filter(|it| !it.is_empty()) {
             self.audit.add(line);

@@ -3,8 +3,8 @@
 use crate::shadow::arguments::duration;
 use quorate_ops::history::parse_utc;
 
-/// `2026-11-22`, `2026-11-22T22:38`, `2026-11-22T22:38:25.123Z` (a blank for the `T` will do), all in
-/// UTC, or so long ago: `90s`, `30m`, `12h`, `7d`. In milliseconds since the Unix epoch.
+/// `2026-11-22`, `2026-11-22T22:38`, `2026-11-22T22:38:25.123Z` (a space may replace the `T`), all in UTC, or a
+/// duration before now: `90s`, `30m`, `12h`, `7d`. In milliseconds since the Unix epoch.
 pub fn parse(text: &str, now_ms: i64) -> Option<i64> {
     if let Some(ms) = parse_utc(text) {
         return Some(ms);

@@ -25,14 +25,14 @@ impl Line {
         Line { time_ms, last: value["records"]["last"].as_i64(), text: text.into() }
     }
 
-    /// All of it.
+    /// The whole line as JSON.
     pub fn value(&self) -> Value {
         serde_json::from_slice(&self.text).unwrap_or_default()
     }
 }
 
-/// A record and its line get their times from the same clock. If they are further apart than this, the line is of another cluster, or
-/// of an earlier one with the same id: offsets and epochs are alike in all of them.
+/// A record and its line get their times from the same clock. If they are further apart than this, the line belongs to another
+/// cluster, or to an earlier one with the same id. All clusters use the same offsets and epochs.
 const COMMIT_MS_MAX: u64 = 600_000;
 
 /// The lines that were read so far.
@@ -42,9 +42,9 @@ pub struct Audit {
     by_records: BTreeMap<(Epoch, Offset), Line>,
     /// Lines that stand for several changes, with their first and last offset.
     counted: Vec<(Offset, Offset, Line)>,
-    /// Lines that no line of the log answers to, as they were read.
+    /// Lines without records in the metadata log, in the order in which they were read.
     others: Vec<Line>,
-    /// Lines that are none.
+    /// The number of lines that cannot be parsed.
     pub unreadable: u64,
 }
 
@@ -67,13 +67,13 @@ impl Audit {
         let epoch = records["epoch"].as_i64().and_then(|it| Epoch::try_from(it).ok());
         match epoch.zip(records["first"].as_i64()) {
             Some(key) => drop(self.by_records.insert(key, line)),
-            // That an audit began or ended is not history.
+            // The start and the end of an audit log are not part of the history.
             None if value["event"] == "started" || value["event"] == "ended" => {}
             None => self.others.push(line),
         }
     }
 
-    /// The line of whoever had this part of the log written at that time.
+    /// The line of the request that wrote these records at that time.
     pub fn of(&self, (first, last, epoch): (Offset, Offset, Epoch), time_ms: i64) -> Option<&Line> {
         let (key, line) = self.by_records.range(..=(epoch, first)).next_back()?;
         let line_last = line.last?;
@@ -98,7 +98,7 @@ impl Audit {
     }
 
     /// For a change without a line of its own: the line with the fewest offsets among those that may have counted it.
-    /// `kinds` are those of what it changed.
+    /// `kinds` are the kinds of things that it changed.
     fn counting(&self, offset: Offset, time_ms: i64, kinds: &[&str]) -> Option<&Line> {
         let around = self.counted.iter().filter(|(first, last, line)| {
             (*first..=*last).contains(&offset) && line.time_ms.abs_diff(time_ms) <= COMMIT_MS_MAX

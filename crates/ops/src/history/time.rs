@@ -44,7 +44,7 @@ fn number(text: &str, digits_max: usize) -> Option<i64> {
     well_formed.then(|| text.parse().ok()).flatten()
 }
 
-/// Of the Gregorian calendar, whose years are counted from March on, so that the leap day is last.
+/// Uses the Gregorian calendar. Years start in March here, so that the leap day comes last.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
