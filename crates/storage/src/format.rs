@@ -3,7 +3,7 @@
 use crate::bootstrap::{write_bootstrap, write_voters};
 use crate::committed::COMMITTED;
 use crate::disk::{Disk, remove_if_there, sync_parent};
-use crate::error::StorageError;
+use crate::error::{At, StorageError};
 use crate::meta_properties::{MetaProperties, new_directory_id};
 use crate::node_dir::{METADATA_DIR, check_only_metadata_log};
 use crate::segment;

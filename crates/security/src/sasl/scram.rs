@@ -6,10 +6,11 @@ use super::{
 use crate::Secret;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use ring::pbkdf2;
 use sha2::{Digest, Sha256, Sha512};
 use std::num::NonZeroU32;
+use subtle::ConstantTimeEq;
 
 /// As in Kafka, both sides reject a lower number of iterations.
 const MIN_ITERATIONS: u32 = 4096;
