@@ -43,7 +43,7 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
     let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n\
                  sasl.jaas.config=M required username=\"controller\" password=\"the-secret\";";
     std::fs::write(&client, login).expect("a file");
-    let (_, address) = controllers[0].settings[0].split_once("://").expect("its listener");
+    let address = &controllers[0].address;
     let plan =
         quorate(&["migrate", "plan", "--to-kafka", "-b", address, "--command-config", &client]);
     assert!(plan.out.contains("3 of them go") && !plan.out.contains("would not start"), "{plan:?}");

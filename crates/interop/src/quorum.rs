@@ -385,7 +385,7 @@ impl Quorum {
     }
 
     /// Kills all controllers.
-    pub fn kill_all(&mut self) {
+    pub fn kill_controllers(&mut self) {
         self.controllers.values_mut().for_each(Node::kill);
     }
 

@@ -125,7 +125,7 @@ fn two_of_three_directories_of_kafka_3_9_are_gone() -> TestResult<()> {
 fn two_of_three(mut quorum: Quorum) -> TestResult<()> {
     create(&mut quorum, &["a", "b"])?;
     let (_, before) = quorum.await_leader()?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     lose(&mut quorum, &[FIRST, FIRST + 1])?;
     let survivor = FIRST + 2;
     let dir = dir(&mut quorum, survivor);
@@ -194,7 +194,7 @@ fn a_static_quorum_goes_on_with_one_voter() -> TestResult<()> {
     let mut quorum = ours("recover-static", 3, false)?;
     create(&mut quorum, &["a", "b"])?;
     let (_, before) = quorum.await_leader()?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     lose(&mut quorum, &[FIRST + 1, FIRST + 2])?;
     let dir = dir(&mut quorum, FIRST);
     // In a static quorum, the log does not contain the voters' addresses.
@@ -222,7 +222,7 @@ fn of_two_survivors_the_better_log_is_kept() -> TestResult<()> {
     quorum.controller(behind).kill();
     create(&mut quorum, &["b", "c"])?;
     let (leader, before) = quorum.await_leader()?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     let others: Vec<i32> =
         quorum.controllers.keys().copied().filter(|id| *id != behind && *id != leader).collect();
     lose(&mut quorum, &others)?;
@@ -291,7 +291,7 @@ fn the_survivor_is_damaged_at_its_end() -> TestResult<()> {
         Ok(())
     })?;
     let (_, before) = quorum.await_leader()?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     lose(&mut quorum, &[FIRST + 1, FIRST + 2])?;
     damage_last_committed_batch(&dir)?;
     quorum.quorate(&["fsck", &dir.display().to_string()])?.ends_with(1, "[bad-checksum]")?;
@@ -310,7 +310,7 @@ fn the_survivor_is_damaged_at_its_end() -> TestResult<()> {
 fn all_addresses_have_changed() -> TestResult<()> {
     let mut quorum = ours("recover-addresses", 3, true)?;
     create(&mut quorum, &["a", "b"])?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     let mut options = vec!["--execute".to_owned()];
     let mut dirs = Vec::new();
     for node in quorum.controllers.values_mut() {
@@ -363,7 +363,7 @@ fn return_of_old_voters(mut quorum: Quorum) -> TestResult<()> {
     quorum.controller(kept).kill();
     create(&mut quorum, &["unknown-to-the-kept"])?;
     let (_, before) = quorum.await_leader()?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     let dir = dir(&mut quorum, kept);
     recover(&quorum, &[&dir], &["--execute", "--accept-loss"])?.ends_with(0, "it leads alone")?;
     quorum.controller(kept).start()?;
@@ -436,7 +436,7 @@ fn beside_a_live_quorum_it_is_refused() -> TestResult<()> {
     ensure!(content(&of_down) == untouched, "a refusal has written");
 
     // Two of the three directories are a majority, so nothing is lost. The controllers only need to start.
-    quorum.kill_all();
+    quorum.kill_controllers();
     let refused = recover(&quorum, &[&of_down, &of_leader], &options)?;
     refused.ends_with(3, "which is a majority. Nothing is lost: start them")?;
     quorum.controller(down).start()?;

@@ -37,7 +37,7 @@ fn static_quorum_gets_its_voters_back_by_the_printed_steps() -> TestResult<()> {
     quorum.await_leader()?;
     let all = [FIRST, FIRST + 1, FIRST + 2];
     quorum.await_caught_up(&all)?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     let kept = directory(&mut quorum, FIRST);
     let file = quorum.controller(FIRST).properties().display().to_string();
     let recover = ["recover", &kept, "--config", &file, "--execute", "--accept-loss"];
@@ -77,7 +77,7 @@ fn mistaken_recovery_is_undone_by_the_other_voters() -> TestResult<()> {
     quorum.await_leader()?;
     let all = [FIRST, FIRST + 1, FIRST + 2];
     quorum.await_caught_up(&all)?;
-    quorum.kill_all();
+    quorum.kill_controllers();
     let directories = all.map(|id| directory(&mut quorum, id));
     let options = ["--execute", "--accept-loss"];
     succeeds(quorum.quorate(&[&["recover", &directories[0]], &options[..]].concat())?)?;
@@ -93,7 +93,7 @@ fn mistaken_recovery_is_undone_by_the_other_voters() -> TestResult<()> {
             Ok(())
         })?;
     }
-    quorum.kill_all();
+    quorum.kill_controllers();
     let undo = ["recover", &directories[1], &directories[2]];
     let printed = succeeds(quorum.quorate(&[&undo, &options[..]].concat())?)?;
     ensure!(printed.contains(&format!("For node {FIRST}: ")), "{printed}");

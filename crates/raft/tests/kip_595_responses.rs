@@ -2,8 +2,7 @@
 
 use crate::replica::*;
 use quorate_protocol::messages::{
-    BeginQuorumEpochResponse, EndQuorumEpochResponse, begin_quorum_epoch_response as begin,
-    fetch_snapshot_response as snapshot,
+    BeginQuorumEpochResponse, EndQuorumEpochResponse, fetch_snapshot_response as snapshot,
 };
 
 fn lines<'a>(actions: &'a [Action]) -> Vec<&'a str> {

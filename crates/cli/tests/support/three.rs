@@ -1,6 +1,6 @@
 //! A static quorum of three controllers with HTTP listeners, whose cluster-wide configuration can be changed.
 
-use super::{DEADLINE, Node, Server, free_ports, http_get, quorate, wait_until};
+use super::{DEADLINE, Node, Server, free_ports, http_get, wait_until};
 use quorate_client::{Connection, Options};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::IncrementalAlterConfigsRequest;
