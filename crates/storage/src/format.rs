@@ -40,6 +40,23 @@ pub struct FormatSpec {
     pub replaces_disk: bool,
 }
 
+impl FormatSpec {
+    /// One new directory, without voters and bootstrap records.
+    pub fn new(cluster_id: &str, node_id: NodeId, directory: impl Into<PathBuf>) -> FormatSpec {
+        let directory = directory.into();
+        FormatSpec {
+            cluster_id: cluster_id.to_owned(),
+            node_id,
+            directories: vec![directory.clone()],
+            metadata_directory: directory,
+            initial_voters: InitialVoters::None,
+            bootstrap_records: Vec::new(),
+            ignore_formatted: false,
+            replaces_disk: false,
+        }
+    }
+}
+
 /// The first voters of a quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum InitialVoters {
