@@ -239,11 +239,15 @@ impl AsLeader<'_> {
                     EpochEndOffset { epoch: at.epoch, end_offset: at.offset, ..Default::default() };
             }
             Decision::Records => {
-                read = Some(LogRead {
-                    from: requested.offset,
-                    max_bytes: requested.max_bytes.unsigned_abs(),
-                    end: self.log.end().offset,
-                });
+                let (offset, max_bytes) = (requested.offset, requested.max_bytes.unsigned_abs());
+                let batches = self.state_mut().map(|it| &it.large_batches);
+                if let Some(extra) = batches.and_then(|it| it.time_for(offset, max_bytes as usize))
+                    && let Some(voter) = requested.replica.filter(|it| self.voters().contains(*it))
+                    && self.is_proven(cx, voter, requested.pass)
+                {
+                    self.allow_time_for_response(cx.now.time, voter.id, extra);
+                }
+                read = Some(LogRead { from: offset, max_bytes, end: self.log.end().offset });
             }
             Decision::Nothing => {}
         }

@@ -11,6 +11,7 @@ use crate::peers::Purpose;
 use crate::quorum::majority_offset;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
+use crate::slow_links::LargeBatches;
 use crate::transfer::LeadershipTransfer;
 use crate::voter_change::VoterChange;
 use crate::{Action, BatchId, LogBatch, Voter, VoterSet};
@@ -38,6 +39,7 @@ pub(crate) struct LeaderState {
     pub fetched: BTreeSet<NodeId>,
     /// When to resign unless a majority has fetched.
     pub check_quorum_at: Time,
+    pub large_batches: LargeBatches,
     /// The voter change in progress.
     pub change: Option<VoterChange>,
     /// The transfer of leadership that waits for its successor to catch up.
@@ -60,6 +62,8 @@ pub(crate) struct Progress {
     pub last_caught_up: Option<Now>,
     /// When to send (the next) BeginQuorumEpoch to a voter.
     pub begin_epoch_at: Time,
+    /// Until then, a voter may be receiving a large response instead of fetching (`slow_links.rs`).
+    pub receives_until: Time,
     /// The highest offset that it has acknowledged in this leader's term.
     acknowledged: Offset,
     /// When the log last reported that it had fallen back below that.
@@ -83,6 +87,7 @@ impl Progress {
             knows_committed: 0,
             last_caught_up: None,
             begin_epoch_at: now,
+            receives_until: now,
             acknowledged: 0,
             fell_back: None,
             claims: BTreeMap::new(),
@@ -162,6 +167,7 @@ impl Raft {
             observers: Observers::default(),
             fetched: BTreeSet::new(),
             check_quorum_at: now + check_quorum_period(&self.config),
+            large_batches: LargeBatches::default(),
             change: None,
             pending_transfer: None,
         };
@@ -321,7 +327,9 @@ impl AsLeader<'_> {
         assert!(self.is_leader(), "only the leader appends");
         assert_eq!(batch.epoch, self.epoch, "a batch has the leader's epoch");
         assert!(!batch.is_control, "control batches are written by raft");
-        self.allow_time_for_batch(cx.now.time, batch.bytes.len());
+        if let Some(state) = self.state_mut() {
+            state.large_batches.add(batch.base_offset, batch.bytes.len());
+        }
         self.append(cx, batch);
         self.wake_voters(cx);
     }
@@ -447,6 +455,7 @@ impl AsLeader<'_> {
         };
         if let Some(progress) = state.voters.get_mut(&key.id) {
             progress.begin_epoch_at = begin_epoch_at;
+            progress.receives_until = cx.now.time;
         }
         state.fetched.insert(key.id);
         let in_touch = std::mem::take(&mut state.fetched);
@@ -504,10 +513,12 @@ impl AsLeader<'_> {
         self.poll_lone_leader(cx);
         self.poll_voter_change(cx);
         self.poll_pending_transfer(cx);
+        let receives_until = self.majority_is_receiving(now);
         let Some(state) = self.state_mut() else {
             return;
         };
         state.observers.expire(now);
+        state.check_quorum_at = state.check_quorum_at.max(receives_until.unwrap_or(Time::ZERO));
         if !state.voters.is_empty() && now >= state.check_quorum_at {
             let successors = self.successors(None);
             return self.enter_resigned(cx, successors);

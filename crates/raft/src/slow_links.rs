@@ -3,13 +3,41 @@
 
 use crate::RpcId;
 use crate::handler::{AsFollower, AsLeader};
-use quorate_base::Time;
+use crate::role::RoleState;
+use quorate_base::{NodeId, Offset, Time};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Smaller batches need no more time than any other response to a fetch.
 const LARGE_BATCH_BYTES: usize = 1024 * 1024;
 /// How long the leader waits for each megabyte. Its link is shared by all controllers and brokers.
 const TIME_PER_MEGABYTE: Duration = Duration::from_secs(2);
+
+/// How many large batches the leader remembers.
+const BATCHES_MAX: usize = 64;
+
+/// The last large batches of a leader: where each begins, and its size in megabytes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LargeBatches(VecDeque<(Offset, usize)>);
+
+impl LargeBatches {
+    /// Remembers a batch, if it is large.
+    pub(crate) fn add(&mut self, base_offset: Offset, bytes: usize) {
+        if bytes >= LARGE_BATCH_BYTES {
+            self.0.push_back((base_offset, bytes / LARGE_BATCH_BYTES));
+            self.0.drain(..self.0.len().saturating_sub(BATCHES_MAX));
+        }
+    }
+
+    /// The extra time for a response that begins at `offset`, if it needs any. It has one batch even if that exceeds `max_bytes`.
+    pub(crate) fn time_for(&self, offset: Offset, max_bytes: usize) -> Option<Duration> {
+        let mut sizes = self.0.iter().filter(|(base, _)| *base >= offset).map(|(_, it)| *it);
+        let first = sizes.next()?;
+        let megabytes =
+            (first + sizes.sum::<usize>()).min(max_bytes / LARGE_BATCH_BYTES).max(first);
+        Some(TIME_PER_MEGABYTE * u32::try_from(megabytes).ok()?)
+    }
+}
 
 impl AsFollower<'_> {
     /// A peer whose response is arriving is alive.
@@ -26,12 +54,21 @@ impl AsFollower<'_> {
 }
 
 impl AsLeader<'_> {
-    /// The leader cannot see how far a follower is with a batch, so it does not resign for a while.
-    pub(crate) fn allow_time_for_batch(&mut self, now: Time, bytes: usize) {
-        let megabytes = u32::try_from(bytes / LARGE_BATCH_BYTES).unwrap_or(u32::MAX);
-        let at = now + self.config.fetch_timeout + TIME_PER_MEGABYTE * megabytes;
-        if let Some(state) = self.state_mut().filter(|_| megabytes > 0) {
-            state.check_quorum_at = state.check_quorum_at.max(at);
+    /// A voter gets large batches. The leader cannot see how far it is with them, so it counts as present for a while.
+    pub(crate) fn allow_time_for_response(&mut self, now: Time, voter: NodeId, extra: Duration) {
+        let until = now + self.config.fetch_timeout + extra;
+        if let Some(progress) = self.state_mut().and_then(|it| it.voters.get_mut(&voter)) {
+            progress.receives_until = until;
         }
+    }
+
+    /// When to look again, if voters that still receive a response complete the majority.
+    pub(crate) fn majority_is_receiving(&self, now: Time) -> Option<Time> {
+        let RoleState::Leader(state) = &self.role else { return None };
+        let until = |id: NodeId| Some(state.voters.get(&id)?.receives_until).filter(|it| *it > now);
+        let is_present =
+            |id| id == self.config.node_id || state.fetched.contains(&id) || until(id).is_some();
+        let first = state.voters.keys().filter_map(|id| until(*id)).min();
+        first.filter(|_| self.is_majority(is_present))
     }
 }

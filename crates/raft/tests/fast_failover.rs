@@ -238,11 +238,23 @@ fn leader_waits_for_followers_after_a_large_batch() {
         leader.lead();
         let (start, end) = (leader.ms, leader.raft.log_end().offset);
         leader.synced();
+        leader.fetched(2, end);
         leader.append(records);
         leader.fetched(2, end);
         leader.until(Role::Resigned);
         assert!(waits_ms.contains(&(leader.ms - start)), "{} ms", leader.ms - start);
     }
+}
+
+/// Each large batch gave the leader more time, so a user could keep a leader without followers in office.
+#[test]
+fn large_batches_that_nobody_fetches_give_no_time() {
+    let mut leader = replica(epoch(4));
+    leader.lead();
+    let start = leader.ms;
+    leader.append(500_000);
+    leader.until(Role::Resigned);
+    assert!(leader.ms - start < 3_100, "{} ms", leader.ms - start);
 }
 
 /// The candidate may win without this vote. Its log is longer then, and it would replace this voter in the same way.
