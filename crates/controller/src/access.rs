@@ -3,7 +3,7 @@
 use crate::apis::{Handler, cluster_operation, error_response, handler};
 use crate::env::{allowed, may_forward};
 use crate::request_size::excess;
-use crate::{ControllerConfig, RaftView, RequestContext, Resource, impostor, lockout};
+use crate::{ControllerConfig, Operation, RaftView, RequestContext, Resource, impostor, lockout};
 use quorate_metadata::Image;
 use quorate_protocol::messages::EnvelopeResponse;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
@@ -64,7 +64,9 @@ impl Access<'_> {
             }));
         }
         let operation = cluster_operation(request)?;
-        let may_act = allowed(config, image, context, operation, &Resource::Cluster);
+        let may = |operation| allowed(config, image, context, operation, &Resource::Cluster);
+        let may_act =
+            may(operation) || lockout::compares_quorums(request) && may(Operation::ClusterAction);
         if may_act && !impostor::acts_as_controller(config, image, context, request) {
             return None;
         }

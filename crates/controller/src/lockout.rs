@@ -44,8 +44,7 @@ pub(crate) fn acls_lock_out(
     let lost = users.find(|user| is_locked_out(authorizer, user, before, after))?;
     Some(format!(
         "Controllers call each other as {lost}. This change would deny it, the quorum would stop, and nobody could take the \
-         change back. First allow {lost} the operation ClusterAction on the cluster, or add it to super.users of all \
-         controllers."
+         change back. First add {lost} to super.users of all controllers."
     ))
 }
 
@@ -135,7 +134,10 @@ pub(crate) fn is_call_between_controllers(
     context: &RequestContext,
     request: &ControllerRequest,
 ) -> bool {
-    let is_own = config.own_login.as_ref().is_some_and(|it| it.user == context.principal);
+    let listed = config.authorizer.iter().flat_map(|it| &it.controllers);
+    let mut known = config.own_login.iter().map(|it| &it.user).chain(listed);
+    let caller = &context.principal;
+    let is_controller = known.any(|it| (&it.kind, &it.name) == (&caller.kind, &caller.name));
     let is_quorums = matches!(
         request,
         ControllerRequest::Vote(_)
@@ -144,5 +146,13 @@ pub(crate) fn is_call_between_controllers(
             | ControllerRequest::Fetch(_)
             | ControllerRequest::FetchSnapshot(_)
     );
-    is_own && is_quorums && context.envelope_sender.is_none()
+    is_controller && (is_quorums || compares_quorums(request)) && context.envelope_sender.is_none()
+}
+
+/// Whether a controller asks who its leader is, before it takes a snapshot or gives up records. Only controllers add tagged
+/// fields to this request. They need no permission for it beyond that for fetching, which shows more.
+pub(crate) fn compares_quorums(request: &ControllerRequest) -> bool {
+    let ControllerRequest::DescribeQuorum(request) = request else { return false };
+    let mut partitions = request.topics.iter().flat_map(|it| &it.partitions);
+    partitions.any(|it| !it.unknown_tags.is_empty())
 }

@@ -60,7 +60,7 @@ fn first_acl_on_cluster_does_not_lock_controllers_out() {
     let mut desk = desk(None);
     let (code, why) = allow(&mut desk, "alice", DESCRIBE);
     assert_eq!(code, "POLICY_VIOLATION");
-    assert!(why.contains("First allow User:controller the operation ClusterAction"), "{why}");
+    assert!(why.contains("First add User:controller to super.users"), "{why}");
     assert_eq!(desk.image.acls.len(), 0);
     assert_eq!(allow(&mut desk, "controller", CLUSTER_ACTION).0, "NONE");
     assert_eq!(allow(&mut desk, "alice", DESCRIBE).0, "NONE");

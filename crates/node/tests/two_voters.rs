@@ -6,6 +6,7 @@ use quorate_node::{Action, Event, Node, NodeConfig, Recovered, RequestId};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use quorate_protocol::messages::create_acls_request::AclCreation;
+use quorate_protocol::messages::describe_quorum_request as ask;
 use quorate_protocol::messages::{
     AlterClientQuotasRequest, BeginQuorumEpochRequest, BeginQuorumEpochResponse, CreateAclsRequest,
     DescribeAclsRequest, DescribeQuorumRequest, FetchRequest, FetchResponse, VoteRequest,
@@ -298,7 +299,7 @@ fn controllers_elect_a_leader_before_acls_are_read() {
     let mut config = two_voters();
     let user = Principal::user("controller");
     config.controller.authorizer = Some(AuthorizerConfig {
-        super_users: Vec::new(),
+        controllers: vec![user.clone(), Principal::user("controller-2")],
         allow_everyone_if_no_acl_found: true,
         ..Default::default()
     });
@@ -312,6 +313,45 @@ fn controllers_elect_a_leader_before_acls_are_read() {
     };
     assert!(refusal(Principal::user("alice")));
     assert!(!refusal(user));
+    assert!(!refusal(Principal::user("controller-2")));
+}
+
+/// A voter asks this before it takes a snapshot. Without a response it would never return.
+#[test]
+fn cluster_action_is_enough_to_compare_quorums() {
+    let mut config = two_voters();
+    let super_users = vec![RequestContext::internal(0).principal];
+    config.controller.authorizer = Some(AuthorizerConfig { super_users, ..Default::default() });
+    let mut pair = Pair::active(config);
+    let creation = AclCreation {
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        resource_pattern_type: 3,
+        principal: "User:controller".into(),
+        host: "*".into(),
+        operation: 9,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let request = CreateAclsRequest { creations: vec![creation], ..Default::default() };
+    pair.ask_as(RequestContext::internal(3), request.into());
+    pair.commit();
+    let mut is_denied = |user: &str, has_tags: bool| {
+        let mut partition = ask::PartitionData::default();
+        if has_tags {
+            partition.unknown_tags.insert(10_000, Default::default());
+        }
+        let topic = ask::TopicData { partitions: vec![partition], ..Default::default() };
+        let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
+        let context =
+            RequestContext { principal: Principal::user(user), ..RequestContext::internal(2) };
+        let token = pair.ask_as(context, request.into());
+        let codes = pair.response(token).expect("the response comes at once").error_codes();
+        codes.contains(&ErrorCode::ClusterAuthorizationFailed.code())
+    };
+    assert!(!is_denied("controller", true));
+    assert!(is_denied("controller", false), "as in Kafka");
+    assert!(is_denied("alice", true));
 }
 
 /// Each controller may have its own user. The leader learns them from the fetches.
@@ -346,7 +386,7 @@ fn acl_that_denies_another_controllers_user_is_refused() {
         panic!("it is refused at once")
     };
     let text = response.results[0].error_message.as_ref().expect("a reason").to_string();
-    assert!(text.contains("First allow User:controller-2 the operation ClusterAction"), "{text}");
+    assert!(text.contains("First add User:controller-2 to super.users"), "{text}");
 }
 
 /// Voter 1 was offline for a long time. The leader has a thousand committed records, and its first response contains
