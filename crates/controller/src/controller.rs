@@ -38,6 +38,8 @@ use std::sync::Arc;
 /// With this many uncommitted records, users' requests are refused until the other voters have caught up. Each request
 /// waits for its commit, but a client can leave and send the next one.
 pub const UNCOMMITTED_RECORDS_MAX: Offset = 25 * MAX_RECORDS_PER_USER_OP as Offset;
+/// The same limit in bytes, because one record may have 100 KB. The leader needs about twice as much memory for them.
+pub const UNCOMMITTED_BYTES_MAX: usize = 32 << 20;
 
 /// The controller as a state machine: it takes events and returns actions, without a clock or disk.
 pub struct Controller {
@@ -137,6 +139,11 @@ impl Controller {
     /// How much work waits for later steps.
     pub fn backlog(&self) -> BacklogSize {
         self.backlog.size()
+    }
+
+    /// An upper bound for the size of its decisions that are not committed.
+    pub fn uncommitted_bytes(&self) -> usize {
+        self.timeline.uncommitted_bytes()
     }
 
     /// How many steps it has made.
@@ -272,7 +279,8 @@ impl Controller {
 
     fn is_far_ahead(&self, step: &Step<'_>) -> bool {
         let uncommitted = step.next_offset - self.timeline.committed_offset();
-        self.is_active() && uncommitted >= UNCOMMITTED_RECORDS_MAX
+        let is_large = self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX;
+        self.is_active() && (is_large || uncommitted >= UNCOMMITTED_RECORDS_MAX)
     }
 
     /// Responds to a valid request that cannot be carried out. Its draft is dropped.

@@ -51,7 +51,7 @@ pub use apis::{Effect, Handler, cluster_operation, effect, handler};
 pub use authorize::{AuthorizerConfig, authorize};
 pub use backlog::{BacklogSize, STEPS_IN_FLIGHT_MAX, StepCount};
 pub use config::{ControllerConfig, OwnRegistration};
-pub use controller::{Controller, UNCOMMITTED_RECORDS_MAX};
+pub use controller::{Controller, UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX};
 pub use decide::controllers::is_replaced;
 pub use decide::quotas::hosts_to_look_up;
 pub use draft::{Draft, MAX_RECORDS_PER_BATCH, MAX_RECORDS_PER_USER_OP, Savepoint, Unwritable};

@@ -8,15 +8,17 @@ use crate::decide::refusal::ApiError;
 use quorate_base::Time;
 use quorate_metadata::{ClientQuotas, QuotaEntity, Str};
 use quorate_protocol::ErrorCode;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const MUTATION_RATE: &str = "controller_mutation_rate";
-/// Above this number, full buckets are removed, because they contain no information.
+/// Clients choose their ids, so the number of buckets needs a limit.
 const BUCKETS_MAX: usize = 10_000;
 
-/// The owner of a bucket: user and client id, each only if the quota distinguishes them.
-type Owner = (Option<Str>, Option<Str>);
+/// The owner of a bucket: user and client id, each only if the quota distinguishes them. The id is a digest, because it may
+/// have 32 KB.
+type Owner = (Option<Str>, Option<[u8; 32]>);
 
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
@@ -60,17 +62,22 @@ impl MutationQuotas {
             return MutationLimit::none();
         };
         let burst = self.burst.as_secs_f64();
-        if self.buckets.len() > BUCKETS_MAX {
-            self.buckets.retain(|_, bucket| {
-                bucket.fill(bucket.rate, burst, now);
-                bucket.tokens < bucket.rate * burst
-            });
+        if self.buckets.len() >= BUCKETS_MAX {
+            self.forget_fuller_half(now);
         }
         let full = Bucket { tokens: rate * burst, filled_at: now, rate };
         let bucket = self.buckets.entry(owner).or_insert(full);
         bucket.fill(rate, burst, now);
         let strict = context.api_version >= strict_since;
         MutationLimit { bucket: Some(bucket), strict, throttle_ms: 0 }
+    }
+
+    /// Their owners get full buckets at their next request.
+    fn forget_fuller_half(&mut self, now: Time) {
+        let mut all: Vec<_> = std::mem::take(&mut self.buckets).into_iter().collect();
+        all.iter_mut().for_each(|(_, it)| it.fill(it.rate, self.burst.as_secs_f64(), now));
+        all.sort_by(|(_, a), (_, b)| (a.tokens / a.rate).total_cmp(&(b.tokens / b.rate)));
+        self.buckets = all.into_iter().take(BUCKETS_MAX / 2).collect();
     }
 
     /// Drops all buckets.
@@ -129,22 +136,23 @@ fn rate_of(quotas: &ClientQuotas, context: &RequestContext) -> Option<(Owner, f6
     let part = |kind: &str, name: Option<&Str>| (Str::from(kind), name.cloned());
     let (named_user, any_user) = (part("user", Some(&user)), part("user", None));
     let (named_client, any_client) = (part("client-id", Some(&client)), part("client-id", None));
-    let both = (Some(user.clone()), Some(client.clone()));
-    let (only_user, only_client) = ((Some(user), None), (None, Some(client)));
+    // Whether user and client id have a bucket each.
+    let (both, only_user, only_client) = ((true, true), (true, false), (false, true));
     // KIP-55's order.
     let candidates = [
-        (vec![named_user.clone(), named_client.clone()], &both),
-        (vec![named_user.clone(), any_client.clone()], &both),
-        (vec![named_user], &only_user),
-        (vec![any_user.clone(), named_client.clone()], &both),
-        (vec![any_user.clone(), any_client.clone()], &both),
-        (vec![any_user], &only_user),
-        (vec![named_client], &only_client),
-        (vec![any_client], &only_client),
+        (vec![named_user.clone(), named_client.clone()], both),
+        (vec![named_user.clone(), any_client.clone()], both),
+        (vec![named_user], only_user),
+        (vec![any_user.clone(), named_client.clone()], both),
+        (vec![any_user.clone(), any_client.clone()], both),
+        (vec![any_user], only_user),
+        (vec![named_client], only_client),
+        (vec![any_client], only_client),
     ];
-    candidates.into_iter().find_map(|(parts, owner)| {
-        let limits = quotas.get(&QuotaEntity::new(parts))?;
-        Some((owner.clone(), *limits.get(MUTATION_RATE)?))
+    candidates.into_iter().find_map(|(parts, (by_user, by_client))| {
+        let rate = *quotas.get(&QuotaEntity::new(parts))?.get(MUTATION_RATE)?;
+        let digest = by_client.then(|| Sha256::digest(client.as_bytes()).into());
+        Some(((by_user.then(|| user.clone()), digest), rate))
     })
 }
 
@@ -237,6 +245,19 @@ mod tests {
         let mut limit = all.limit(&limits, &alice(), i16::MAX, Time::from_millis(0));
         assert_eq!((limit.record(100), limit.throttle_time_ms()), (Ok(()), 0));
         assert_eq!((limit.record(1), limit.throttle_time_ms()), (Ok(()), 500));
+    }
+
+    #[test]
+    fn new_client_ids_do_not_add_buckets_without_end() {
+        let limits = quotas(&[(&[("client-id", None)], 1.0)]);
+        let (mut all, now) = (MutationQuotas::new(BURST), Time::ZERO);
+        assert_eq!(all.limit(&limits, &alice(), 0, now).record(1_000), Ok(()));
+        for id in 0..BUCKETS_MAX + 1 {
+            let other = RequestContext { client_id: Some(Str::from(id.to_string())), ..alice() };
+            assert_eq!(all.limit(&limits, &other, 0, now).record(300), Ok(()));
+        }
+        assert!(all.buckets.len() < BUCKETS_MAX);
+        assert!(all.limit(&limits, &alice(), 0, now).record(1).is_err(), "the largest debt stays");
     }
 
     #[test]

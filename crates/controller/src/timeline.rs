@@ -1,4 +1,5 @@
 use crate::RequestId;
+use crate::size::size_at_most;
 use quorate_base::Offset;
 use quorate_metadata::{ApplyError, Image, Replayer};
 use quorate_protocol::{AnyResponse, ControllerRequest, MetadataRecord};
@@ -19,6 +20,8 @@ pub(crate) struct Timeline {
     /// One past the last record in the stable image.
     stable_offset: Offset,
     in_flight: VecDeque<InFlight>,
+    /// The sum of their bytes.
+    uncommitted_bytes: usize,
     latest: Replayer,
 }
 
@@ -35,6 +38,8 @@ pub(crate) struct Reply {
 struct InFlight {
     base_offset: Offset,
     end_offset: Offset,
+    /// An upper bound for the size of its records.
+    bytes: usize,
     /// The state once this append is committed.
     state: Replayer,
     replies: Vec<Reply>,
@@ -48,6 +53,7 @@ impl Timeline {
             committed_offset: 0,
             stable_offset: 0,
             in_flight: VecDeque::new(),
+            uncommitted_bytes: 0,
             latest: empty,
         }
     }
@@ -82,14 +88,32 @@ impl Timeline {
         &self.latest
     }
 
+    /// An upper bound for the size of the records that are not committed.
+    pub(crate) fn uncommitted_bytes(&self) -> usize {
+        self.uncommitted_bytes
+    }
+
     /// Adds a decided append, with the state at its end.
-    pub(crate) fn append(&mut self, base_offset: Offset, count: usize, state: Replayer) {
-        assert!(count > 0, "an append has records");
+    pub(crate) fn append(
+        &mut self,
+        base_offset: Offset,
+        records: &[(MetadataRecord, i16)],
+        state: Replayer,
+    ) {
+        assert!(!records.is_empty(), "an append has records");
         let last_end = self.end_offset();
         assert!(base_offset >= last_end, "append at {base_offset} before the end {last_end}");
         self.latest = state.clone();
-        let end_offset = base_offset + count as Offset;
-        self.in_flight.push_back(InFlight { base_offset, end_offset, state, replies: Vec::new() });
+        let end_offset = base_offset + records.len() as Offset;
+        let bytes = records.iter().map(|(record, _)| size_at_most(record)).sum();
+        self.uncommitted_bytes += bytes;
+        self.in_flight.push_back(InFlight {
+            base_offset,
+            end_offset,
+            bytes,
+            state,
+            replies: Vec::new(),
+        });
     }
 
     /// Keeps a response until all current appends are committed, because it may depend on any of them. Returns it if
@@ -109,6 +133,7 @@ impl Timeline {
         let mut replies = Vec::new();
         while let Some(done) = self.in_flight.pop_front_if(|it| it.end_offset <= end_offset) {
             self.committed = done.state;
+            self.uncommitted_bytes -= done.bytes;
             replies.extend(done.replies);
         }
         if let Some(next) = self.in_flight.front() {
@@ -149,6 +174,7 @@ impl Timeline {
     /// Leadership is lost: drops all uncommitted states, and returns the responses that waited for them.
     pub(crate) fn resign(&mut self) -> Vec<Reply> {
         self.latest = self.committed.clone();
+        self.uncommitted_bytes = 0;
         self.in_flight.drain(..).flat_map(|it| it.replies).collect()
     }
 

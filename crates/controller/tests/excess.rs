@@ -406,3 +406,45 @@ fn settings_of_new_topics_are_limited() {
         assert_eq!(name(response.topics[0].error_code), error);
     }
 }
+
+fn configure_groups(names: impl Iterator<Item = String>, settings: usize) -> ControllerRequest {
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let config = AlterableConfig {
+        name: "consumer.session.timeout.ms".into(),
+        value: Some("50000".into()),
+        ..Default::default()
+    };
+    let resources = names.map(|name| AlterConfigsResource {
+        resource_type: 32,
+        resource_name: name.into(),
+        configs: vec![config.clone(); settings],
+        ..Default::default()
+    });
+    IncrementalAlterConfigsRequest { resources: resources.collect(), ..Default::default() }.into()
+}
+
+fn long_name(number: usize) -> String {
+    format!("{number:x>32000}")
+}
+
+#[test]
+fn long_name_counts_for_each_of_its_settings() {
+    for (settings, error) in [(100, ErrorCode::None), (200, ErrorCode::PolicyViolation)] {
+        let response = World::active(30).ask(configure_groups((0..1).map(long_name), settings));
+        assert!(response.error_codes().contains(&error.code()), "{settings}");
+    }
+}
+
+#[test]
+fn users_wait_while_too_many_bytes_are_uncommitted() {
+    let mut world = World::active(30);
+    // Each request writes 3.2 MB.
+    let request = |at: usize| configure_groups((at * 100..at * 100 + 100).map(long_name), 1);
+    let tokens: Vec<_> = (0..12).map(|at| world.send(request(at))).collect();
+    let refused: Vec<_> = tokens.iter().filter_map(|it| world.answers.remove(it)).collect();
+    assert_eq!(refused.len(), 1, "the others wait for their commit");
+    assert!(refused[0].error_codes().contains(&ErrorCode::RequestTimedOut.code()));
+    world.commit();
+    assert_eq!(world.controller.uncommitted_bytes(), 0);
+    assert!(world.ask(request(12)).error_codes().iter().all(|it| *it == 0));
+}

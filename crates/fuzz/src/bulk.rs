@@ -260,8 +260,11 @@ fn of_users(count: i32) -> Vec<(&'static str, AnyRequest)> {
         upgrade_type: 1,
         ..Default::default()
     };
+    // It is in the request once, and must not be copied for each element.
+    let long = "x".repeat(32_000);
     vec![
         ("configs of a topic", configure(vec![resource(2, "orders".into(), many(count, config))])),
+        ("configs of a long name", configure(vec![resource(32, long.into(), many(count, config))])),
         ("configs of a broker", configure(vec![resource(4, "11".into(), many(count, config))])),
         (
             "resources with configs",

@@ -23,6 +23,8 @@ pub struct QuorumView {
     pub fast_fencing: (FastFencing, FencingResults),
     /// The work that waits for later steps.
     pub backlog: BacklogSize,
+    /// An upper bound for the size of the active controller's records that are not committed.
+    pub uncommitted_bytes: usize,
 }
 
 impl Node {
@@ -41,6 +43,7 @@ impl Node {
                 self.controller.fencing_results().clone(),
             ),
             backlog: self.controller.backlog(),
+            uncommitted_bytes: self.controller.uncommitted_bytes(),
         }
     }
 

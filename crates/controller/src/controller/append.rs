@@ -67,7 +67,7 @@ impl Step<'_> {
         records: Vec<(MetadataRecord, i16)>,
         state: Replayer,
     ) {
-        timeline.append(self.next_offset, records.len(), state);
+        timeline.append(self.next_offset, &records, state);
         self.next_offset += records.len() as Offset;
         self.actions.push(Action::Append { records });
     }

@@ -147,6 +147,17 @@ impl RequestedChange<'_> {
         };
         stored + sent
     }
+
+    /// The bytes of the resource's name in the records. The request has the name once, and each record has a copy.
+    fn name_bytes(&self, image: &Image, resource: &ConfigResource) -> usize {
+        let changes = match self {
+            RequestedChange::Incremental(configs) => configs.len(),
+            RequestedChange::Whole(changes) => {
+                changes.len() + image.configs.get(resource).map_or(0, Values::len)
+            }
+        };
+        changes * resource.name.len()
+    }
 }
 
 type Answers<'a> = Vec<(ResourceKey<'a>, Result<(), ApiError>)>;
@@ -178,9 +189,11 @@ fn alter<'a>(
     for (named, resource, requested) in allowed {
         // The first one may be larger, or its values could never be removed.
         let is_first = bytes == 0;
-        bytes += requested.cost(draft.image(), &resource);
+        let names = requested.name_bytes(draft.image(), &resource);
+        bytes += names + requested.cost(draft.image(), &resource);
+        let is_too_large = if is_first { names } else { bytes } > VALUE_BYTES_MAX;
         let outcome = match requested {
-            _ if bytes > VALUE_BYTES_MAX && !is_first => Err(ApiError::new(
+            _ if is_too_large => Err(ApiError::new(
                 ErrorCode::PolicyViolation,
                 "The configurations in this request have more than 4 MiB in total. Send several requests.",
             )),

@@ -9,7 +9,7 @@ use crate::driver::queue::WaitingRequests;
 use crate::http::health::VoterHealth;
 use crate::telemetry::{EventKind, Histogram};
 use quorate_base::{Incident, NodeId};
-use quorate_controller::UNCOMMITTED_RECORDS_MAX;
+use quorate_controller::{UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -86,10 +86,12 @@ fn guesses(s: &Sample) -> Values {
 fn by_queue(s: &Sample, pick: fn((usize, usize)) -> usize) -> Values {
     let uncommitted = s.view.as_ref().map(|it| it.node.status).filter(|it| it.active);
     let uncommitted = uncommitted.map_or(0, |it| it.log_end - it.high_watermark.unwrap_or(0));
+    let bytes = s.view.as_ref().map_or(0, |it| it.node.uncommitted_bytes);
     let queues = &s.telemetry.queues;
     let levels = [
         ("requests", (s.waiting_requests, WaitingRequests::MAX)),
         ("uncommitted_records", (uncommitted as usize, UNCOMMITTED_RECORDS_MAX as usize)),
+        ("uncommitted_bytes", (bytes, UNCOMMITTED_BYTES_MAX)),
         ("log_bytes", queues.log_bytes.get()),
         ("snapshot_bytes", queues.snapshot_bytes.get()),
         ("old_images", queues.old_images.get()),
@@ -122,7 +124,7 @@ pub static METRICS: &[Metric] = &[
     row("quorate_commit_seconds", Kind::Histogram, "Time from deciding to append until a majority has synced it; on the leader.", |s| histogram(s, &s.telemetry.core.commit)),
     row("quorate_event_queue_seconds", Kind::Histogram, "Time that events waited for the core thread, by kind; for timeouts, how late they were.", |s| by_kind(s, |s, kind| s.telemetry.core.queue_of(kind))),
     row("quorate_event_processing_seconds", Kind::Histogram, "Time that the core thread took for an event, by kind.", |s| by_kind(s, |s, kind| s.telemetry.core.step_of(kind))),
-    row("quorate_queue_size", Gauge, "What waits, by queue: `requests` for the core thread, `uncommitted_records` of the leader, `log_bytes`, `snapshot_bytes` and `audit_bytes` for the disk, `old_images` to be freed, `stderr_lines` of the log.", |s| by_queue(s, |(size, _)| size)),
+    row("quorate_queue_size", Gauge, "What waits, by queue: `requests` for the core thread, `uncommitted_records` and `uncommitted_bytes` of the leader, `log_bytes`, `snapshot_bytes` and `audit_bytes` for the disk, `old_images` to be freed, `stderr_lines` of the log.", |s| by_queue(s, |(size, _)| size)),
     row("quorate_queue_limit", Gauge, "The limit of that queue. At the limit, requests and writes wait, users' changes get REQUEST_TIMED_OUT, and lines are dropped and counted.", |s| by_queue(s, |(_, limit)| limit)),
     row("quorate_backlog_decisions", Gauge, "Large decisions about brokers that are made in steps, or wait for their turn. At most two for each broker, and one for elections.", |s| of_view(s, |it| it.node.backlog.decisions as f64)),
     row("quorate_backlog_waiting_events", Gauge, "Requests and ended sessions of brokers that wait for such a decision. At most eight for each broker.", |s| of_view(s, |it| it.node.backlog.waiting_events as f64)),
