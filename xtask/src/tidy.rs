@@ -33,7 +33,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("server", &["node-io", "zookeeper-io", "ops", "allocator"]),
     ("inspect", &["metadata", "storage", "client"]),
     ("shadow", &["controller", "storage", "client"]),
-    ("operations", &["balancer"]),
+    ("operations", &["balancer", "placement"]),
     ("reconciler", &["base"]),
     ("balancer-server", &["operations", "verify-io"]),
     ("operator", &["reconciler", "client"]),

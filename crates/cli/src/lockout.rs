@@ -1,5 +1,5 @@
-//! Would controllers with this file refuse each other, if they started on older metadata? Credentials and ACLs go back
-//! with it, and the file does not.
+//! Checks whether controllers with this file would refuse each other if they started on older metadata. Credentials and
+//! ACLs go back with the metadata, but the file does not.
 
 use crate::storage_tool::scram::is_password;
 use quorate_base::Incident;
@@ -12,7 +12,8 @@ use quorate_server::risks::Risks;
 use quorate_storage::read_properties;
 use std::path::Path;
 
-/// The reason, with the way out. `remedy` is the one for a missing credential. A file that only Kafka can run is not checked.
+/// The reason, and what to do. `remedy` is the advice for a missing credential. A file that only Kafka can run is not
+/// checked.
 pub fn find(file: &Path, image: &Image, remedy: &str) -> Option<String> {
     let properties = read_properties(file).ok()?;
     let properties = split(&properties).ok()?.map_or(properties, |it| it.controller);

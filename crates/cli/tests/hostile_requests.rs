@@ -1,7 +1,7 @@
 //! What Kafka's controllers died of, and every request as Kafka writes it with bytes changed, against a
 //! running controller: it answers or closes that connection, goes on, and stays small.
 
-use crate::support::{Node, Server, quorate};
+use crate::support::{Node, Server};
 use quorate_base::Prng;
 use quorate_client::{Admin, Connection, Options};
 use quorate_protocol::header::encode_request;
@@ -18,20 +18,14 @@ use std::time::{Duration, Instant};
 
 /// Long enough for a loaded machine; reached only by a failing test.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// What a hostile client may make the process grow by, all in all.
+/// The maximum total growth of the process that a hostile client may cause.
 const GROWTH_BYTES_MAX: u64 = 64 << 20;
 
 fn start(settings: &[&str]) -> (Node, Server) {
-    let node = Node::dynamic(1);
-    let format = quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-s"]);
-    assert_eq!(format.exit_code, 0, "{format:?}");
+    let node = Node::standalone(1);
     let settings: Vec<String> = settings.iter().map(ToString::to_string).collect();
     let server = node.start_with(&settings);
     (node, server)
-}
-
-fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port())
 }
 
 fn resident_bytes(server: &Server) -> u64 {
@@ -40,21 +34,21 @@ fn resident_bytes(server: &Server) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") * 1024
 }
 
-/// It leads, decides and answers.
+/// It leads, decides and responds.
 fn assert_well(server: &mut Server, after: &str) {
     assert!(server.is_running(), "it died of {after}");
     let deadline = Instant::now() + DEADLINE;
     loop {
-        let asked = Admin::connect(&address(server)).and_then(|mut it| it.describe_quorum());
+        let asked = Admin::connect(&server.address()).and_then(|mut it| it.describe_quorum());
         match asked {
             Ok(_) => return,
-            // A mutated request may have moved leadership; there is nobody else to have it.
+            // A mutated request may have moved leadership; no other node can take it.
             Err(error) => assert!(Instant::now() < deadline, "after {after}: {error}"),
         }
     }
 }
 
-/// Sends a frame and waits for an answer or the end; what only waits is left alone after a moment.
+/// Sends a frame, and waits for a response or for the connection to close. Stops waiting after a moment.
 fn send(address: &str, frame: &[u8]) -> Option<Vec<u8>> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_millis(100))).expect("a timeout");
@@ -87,7 +81,7 @@ fn a_snapshot_of_no_topic_or_of_two_is_refused() {
     ];
     for topics in shapes {
         let request = FetchSnapshotRequest { topics: topics.clone(), ..Default::default() };
-        let mut connection = Connection::connect(&address(&server), Options::default()).unwrap();
+        let mut connection = Connection::connect(&server.address(), Options::default()).unwrap();
         let answer = connection.send(&AnyRequest::FetchSnapshot(request));
         let Ok(AnyResponse::FetchSnapshot(answer)) = answer else { panic!("{answer:?}") };
         let codes = AnyResponse::FetchSnapshot(answer).error_codes();
@@ -96,8 +90,8 @@ fn a_snapshot_of_no_topic_or_of_two_is_refused() {
     }
 }
 
-/// CVE-2026-111108 and CVE-2026-111115: lengths of arrays and numbers of tagged fields were believed,
-/// and memory set aside for them.
+/// CVE-2026-111108 and CVE-2026-111115: lengths of arrays and numbers of tagged fields were trusted, and memory was
+/// allocated for them.
 #[test]
 fn promised_elements_cost_nothing() {
     let (_node, mut server) = start(&[]);
@@ -108,7 +102,7 @@ fn promised_elements_cost_nothing() {
         bytes.extend([0, 0, 0, 1, 0xff, 0xff]);
         bytes
     };
-    // As unsigned varint: more than two thousand million.
+    // As unsigned varint: more than two billion.
     let huge = [0xff, 0xff, 0xff, 0xff, 0x07];
     let mut tagged_header = header(ApiKey::CreateTopics, 7);
     tagged_header.extend(huge);
@@ -122,11 +116,11 @@ fn promised_elements_cost_nothing() {
     assert_eq!(tagged_body.pop(), Some(0), "the number of tagged fields");
     tagged_body.extend(huge);
     for frame in [tagged_header, compact_array, plain_array, tagged_body] {
-        // Many at once, each with a megabyte behind it.
+        // Many at once, each with a megabyte after it.
         let long = [frame.as_slice(), &vec![0; 1 << 20]].concat();
         for frame in [&frame, &long] {
             for _ in 0..20 {
-                assert_eq!(send(&address(&server), frame), None, "it was believed");
+                assert_eq!(send(&server.address(), frame), None, "it was believed");
             }
         }
     }
@@ -135,7 +129,7 @@ fn promised_elements_cost_nothing() {
     assert!(grown < GROWTH_BYTES_MAX, "grown by {grown} bytes");
 }
 
-/// Two of them were a fifth of what an idle controller takes.
+/// Two huge pages were a fifth of an idle controller's memory.
 #[test]
 fn idle_controller_has_no_huge_pages() {
     let (_node, mut server) = start(&[]);
@@ -144,7 +138,7 @@ fn idle_controller_has_no_huge_pages() {
     let memory = read(&format!("/proc/{}/smaps_rollup", server.pid()));
     let huge = memory.lines().find_map(|line| line.strip_prefix("AnonHugePages:")).expect("a size");
     let huge_kb: u64 = huge.trim().trim_end_matches(" kB").parse().expect("a number");
-    // Where every process gets them, some are there before it can refuse.
+    // If every process gets huge pages, it has some before it can refuse them.
     let setting = read("/sys/kernel/mm/transparent_hugepage/enabled");
     let allowed_kb = if setting.contains("[always]") { 4096 } else { 0 };
     assert!(huge_kb <= allowed_kb, "{huge_kb} kB");
@@ -158,7 +152,7 @@ fn silent_connections_take_little_memory() {
     let (_node, mut server) = start(&[]);
     assert_well(&mut server, "its start");
     let before = resident_bytes(&server);
-    let connect = |_| TcpStream::connect(address(&server)).expect("it listens");
+    let connect = |_| TcpStream::connect(server.address()).expect("it listens");
     let silent: Vec<TcpStream> = (0..CONNECTIONS).map(connect).collect();
     assert_well(&mut server, "silent connections");
     let grown = resident_bytes(&server).saturating_sub(before);
@@ -174,7 +168,7 @@ fn connections_that_wait_for_their_next_request_take_little_memory() {
     let (_node, mut server) = start(&[]);
     assert_well(&mut server, "its start");
     let before = resident_bytes(&server);
-    let connect = |_| Connection::connect(&address(&server), Options::default());
+    let connect = |_| Connection::connect(&server.address(), Options::default());
     let all: Vec<Connection> =
         (0..CONNECTIONS).map(|it| connect(it).expect("it responds")).collect();
     let grown = resident_bytes(&server).saturating_sub(before);
@@ -182,7 +176,8 @@ fn connections_that_wait_for_their_next_request_take_little_memory() {
     drop(all);
 }
 
-/// CVE-2018-1288: a client that says that it is a replica. Whoever may not act for the cluster gets nothing of the log.
+/// CVE-2018-1288: a client that says that it is a replica. A client without permission to act for the cluster cannot
+/// read the log.
 #[test]
 fn the_log_is_not_for_everybody() {
     let (_node, server) = start(&[
@@ -196,7 +191,7 @@ fn the_log_is_not_for_everybody() {
         let topic_id = quorate_base::Uuid::METADATA_TOPIC;
         let partitions = vec![partition];
         request.topics.push(FetchTopic { topic_id, partitions, ..Default::default() });
-        let mut connection = Connection::connect(&address(&server), Options::default()).unwrap();
+        let mut connection = Connection::connect(&server.address(), Options::default()).unwrap();
         let answer = connection.send(&AnyRequest::Fetch(request));
         let Ok(AnyResponse::Fetch(answer)) = answer else { panic!("{answer:?}") };
         assert_eq!(answer.error_code, ErrorCode::ClusterAuthorizationFailed.code());
@@ -241,7 +236,7 @@ fn every_request_in_every_version_with_bytes_changed_harms_nobody() {
                     frame.truncate(body + prng.below((frame.len() - body) as u64) as usize);
                 }
             }
-            answered += usize::from(send(&address(&server), &frame).is_some());
+            answered += usize::from(send(&server.address(), &frame).is_some());
             sent += 1;
             assert!(server.is_running(), "it died of {api} version {}: {frame:?}", vector.version);
         }
@@ -251,7 +246,7 @@ fn every_request_in_every_version_with_bytes_changed_harms_nobody() {
     assert_well(&mut server, "changed requests");
     let versions = AnyRequest::ApiVersions(ApiVersionsRequest::default());
     let frame = encode_request(&versions, 3, 7, None).unwrap();
-    assert!(send(&address(&server), &frame).is_some());
+    assert!(send(&server.address(), &frame).is_some());
     let grown = resident_bytes(&server).saturating_sub(before);
     assert!(grown < GROWTH_BYTES_MAX, "grown by {grown} bytes");
     server.signal("TERM");

@@ -77,11 +77,7 @@ fn start(files: &Files) -> (Node, Server) {
     let node = Node::fixed(1);
     let scram = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
         .map(|mechanism| format!("{mechanism}=[name=admin,password=admin-secret]"));
-    let file = node.file();
-    let format = ["storage", "format", "-t", "cluster-A", "-c", &file];
-    let format = [&format[..], &["--add-scram", &scram[0], "--add-scram", &scram[1]]].concat();
-    let formatted = quorate(&format);
-    assert_eq!(formatted.exit_code, 0, "{formatted:?}");
+    let node = node.formatted(&["--add-scram", &scram[0], "--add-scram", &scram[1]]);
     let listeners = ["CONTROLLER", "CERTIFIED", "LOGIN", "BOTH"];
     let at = listeners.map(|name| format!("{name}://127.0.0.1:0")).join(",");
     let mut settings = vec![
@@ -122,7 +118,7 @@ fn each_protocol_and_mechanism_lets_the_commands_in() {
         assert!(answer.out.contains("cluster-A"), "{protocol}: {answer:?}");
     }
 
-    // One of each way to ask.
+    // One command for each way to send a request.
     let address = ports.of("BOTH");
     let client = files.client("SASL_SSL", &(ssl + &by("SCRAM-SHA-512")));
     let copy = files.path("copy").display().to_string();
@@ -140,7 +136,7 @@ fn each_protocol_and_mechanism_lets_the_commands_in() {
         assert_eq!(answer.exit_code, 0, "{command:?}: {answer:?}");
     }
 
-    // Said once for a session; what a command says itself counts for more.
+    // The setting applies to a whole session, but a command's own option has priority.
     let ask = ["quorum", "-b", &address, "status"];
     let answer = quorate_with(("QUORATE_COMMAND_CONFIG", &client), &ask);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
@@ -158,13 +154,11 @@ fn a_quorum_that_does_not_let_recover_in_is_not_taken_for_a_lost_one() {
     let (dir, address) = (node.dir().display().to_string(), Ports(&server).of("BOTH"));
     let recover = ["recover", &dir, "--probe", &address];
     let answer = quorate(&recover);
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.err.contains("rejected this command"), "{answer:?}");
+    answer.assert_err(3, "rejected this command");
     let settings = files.ssl("ca", "admin.pem") + &login("PLAIN", "admin-secret");
     let client = files.client("SASL_SSL", &settings);
     let answer = quorate(&[&recover[..], &["--command-config", &client]].concat());
-    assert_eq!(answer.exit_code, 3, "{answer:?}");
-    assert!(answer.err.contains("a leader exists"), "{answer:?}");
+    answer.assert_err(3, "a leader exists");
 }
 
 #[test]
@@ -224,7 +218,7 @@ fn who_is_not_let_in_is_told_at_once_what_to_set() {
         let answer = quorate(&["diff", &address, &address, "--command-config", &client]);
         assert!(answer.err.contains(expected), "{protocol} at {listener}: {answer:?}");
     }
-    // The audit has them too, with who they said they were.
+    // The audit has them too, with the names that they claimed.
     server.signal("TERM");
     assert_eq!(server.end().0, Some(0));
     let told = quorate(&["history", "--refused", &node.dir().display().to_string()]);
@@ -250,12 +244,10 @@ fn wrong_settings_are_told_before_anybody_is_asked() {
         ("TLS", "", "client.properties:1: security.protocol=TLS: expected PLAINTEXT"),
     ] {
         let answer = status(nobody, &files.client(protocol, settings));
-        assert_eq!(answer.exit_code, 2, "{answer:?}");
-        assert!(answer.err.contains(expected), "{answer:?}");
+        answer.assert_err(2, expected);
     }
     let answer = status(nobody, "/absent.properties");
-    assert_eq!(answer.exit_code, 2, "{answer:?}");
-    assert!(answer.err.contains("/absent.properties"), "{answer:?}");
+    answer.assert_err(2, "/absent.properties");
 }
 
 fn ssl_at(trust: &Path) -> String {

@@ -3,12 +3,12 @@
 use crate::apis::{Handler, cluster_operation, error_response, handler};
 use crate::env::{allowed, may_forward};
 use crate::request_size::excess;
-use crate::{ControllerConfig, RaftView, RequestContext, Resource, impostor, lockout};
+use crate::{ControllerConfig, Operation, RaftView, RequestContext, Resource, impostor, lockout};
 use quorate_metadata::Image;
 use quorate_protocol::messages::EnvelopeResponse;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
 
-/// What decides whether a client may send a request.
+/// The state that decides whether a client may send a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Access<'a> {
     pub(crate) config: &'a ControllerConfig,
@@ -64,7 +64,9 @@ impl Access<'_> {
             }));
         }
         let operation = cluster_operation(request)?;
-        let may_act = allowed(config, image, context, operation, &Resource::Cluster);
+        let may = |operation| allowed(config, image, context, operation, &Resource::Cluster);
+        let may_act =
+            may(operation) || lockout::compares_quorums(request) && may(Operation::ClusterAction);
         if may_act && !impostor::acts_as_controller(config, image, context, request) {
             return None;
         }

@@ -10,7 +10,8 @@ use quorate_protocol::{KStr, MetadataRecord};
 const BOOTSTRAP_TRANSACTION: &str = "Bootstrap records";
 const FAILOVER: &str = "Controller failover";
 
-/// Pushes those records. Returns a log line about what was done, or the reason why this node cannot continue.
+/// Pushes the records of the activation. Returns a log line about what was done, or the reason why this node cannot
+/// continue.
 pub(crate) fn activate(config: &ControllerConfig, draft: &mut Draft) -> Result<String, String> {
     let left_open = draft.in_transaction();
     if left_open {
@@ -21,7 +22,7 @@ pub(crate) fn activate(config: &ControllerConfig, draft: &mut Draft) -> Result<S
     }
     if draft.image().features.has_metadata_version() {
         return Ok(match left_open {
-            true => "active; aborted the metadata transaction the last controller left open",
+            true => "active; aborted the metadata transaction that the last controller left open",
             false => "active",
         }
         .to_owned());

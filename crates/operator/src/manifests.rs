@@ -2,10 +2,10 @@
 
 use crate::objects::{CLUSTER, COMPONENT, REPLICATION, REST_API, has_role};
 use quorate_base::{NodeId, Prng, Uuid};
+use quorate_config::table::row;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// The listener of the controllers.
 const CONTROLLER_PORT: u16 = 9090;
 /// The listener on which brokers talk to each other.
 const REPLICATION_PORT: u16 = 9091;
@@ -81,7 +81,7 @@ impl ClusterSpec<'_> {
         }
         let file = format!("{CONFIGURATION}/server.properties");
         let version = self.kafka["kafka"]["version"].as_str().unwrap_or(DEFAULT_VERSION);
-        // Apache Kafka's image has no controller of ours, and ours has no broker.
+        // Apache Kafka's image has no Quorate controller, and Quorate's image has no broker.
         let (image, mut format, run) = if is_broker {
             let run = json!(["/opt/kafka/bin/kafka-server-start.sh", file]);
             let format = vec!["/opt/kafka/bin/kafka-storage.sh"];
@@ -193,10 +193,12 @@ impl ClusterSpec<'_> {
     fn balancer(&self) -> [Value; 2] {
         let name = format!("{}-cruise-control", self.name);
         let brokers = self.addresses("broker", REPLICATION_PORT);
-        let text = format!(
-            "bootstrap.servers={}\nwebserver.http.address=0.0.0.0\nwebserver.http.port={BALANCER_PORT}\n",
-            brokers.join(",")
-        );
+        let settings = [
+            ("bootstrap.servers", brokers.join(",")),
+            ("webserver.http.address", "0.0.0.0".to_owned()),
+            ("webserver.http.port", BALANCER_PORT.to_string()),
+        ];
+        let text = settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
         let file = format!("{CONFIGURATION}/balancer.properties");
         let container = json!({
             "name": "cruise-control",
@@ -270,7 +272,8 @@ impl ClusterSpec<'_> {
         self.uuid(u64::MAX)
     }
 
-    /// The first voters with the ids of their directories. They follow from the uid, so that every node gets the same list.
+    /// The initial voters with the ids of their directories. They follow from the uid, so that every node gets the same
+    /// list.
     fn initial_controllers(&self) -> String {
         let voters = self.nodes("controller").into_iter().map(|(id, name)| {
             let directory = self.uuid(u64::from(id.0.unsigned_abs()));
@@ -333,7 +336,7 @@ impl ClusterSpec<'_> {
             listeners.push(("REPLICATION".to_owned(), REPLICATION_PORT));
             let clients = self.listeners();
             listeners.extend(clients.map(|it| (it.name.to_uppercase(), it.port)));
-            all.insert("inter.broker.listener.name".to_owned(), "REPLICATION".to_owned());
+            all.insert(row("inter.broker.listener.name").name.to_owned(), "REPLICATION".to_owned());
         }
         let at = |host: &str| {
             let texts = listeners.iter().map(|(name, port)| format!("{name}://{host}:{port}"));
@@ -359,7 +362,7 @@ impl ClusterSpec<'_> {
             ("listener.security.protocol.map", protocols.join(",")),
             ("log.dirs", directories.join(",")),
         ];
-        all.extend(own.map(|(key, value)| (key.to_owned(), value)));
+        all.extend(own.map(|(key, value)| (row(key).name.to_owned(), value)));
         all.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 }

@@ -45,7 +45,7 @@ pub struct Config {
     pub kraft_version_range: (u16, u16),
     /// Seeds jitter and election timeouts.
     pub seed: u64,
-    /// Seeds the passes that a leader gives its voters. Nothing that others can see may follow from it.
+    /// Seeds the passes that a leader gives its voters. No value that other nodes can see may be derived from it.
     pub secret_seed: u64,
     /// A known bug, switched on by a test.
     #[cfg(feature = "mutants")]
@@ -98,10 +98,10 @@ pub struct RecoveredState {
     /// ends after the log (asserted): the log must be reset to such a snapshot first.
     pub snapshots: Vec<OffsetAndEpoch>,
     /// Voter sets by the offset of their control record, or of the last record in the snapshot whose header held them;
-    /// -1 for the bootstrap checkpoint (0, 0).
-    pub voters: Vec<(Offset, VoterSet)>,
+    /// `None` for the bootstrap checkpoint (0, 0).
+    pub voters: Vec<(Option<Offset>, VoterSet)>,
     /// kraft.version levels, by the same offsets.
-    pub kraft_versions: Vec<(Offset, u16)>,
+    pub kraft_versions: Vec<(Option<Offset>, u16)>,
     /// The voters named by LeaderChange records, by offset, ascending. A record that repeats the previous voters may be
     /// left out.
     pub leader_voters: Vec<(Offset, Vec<NodeId>)>,

@@ -10,7 +10,7 @@ use std::time::Duration;
 const EXTRA_MAX: Duration = Duration::from_secs(30);
 /// A voter saves twice before it responds. The third time is a margin.
 const SAVES_PER_RESPONSE: u32 = 3;
-/// So many elections may fail for other reasons, such as split votes.
+/// This many elections may fail for other reasons, such as split votes.
 const USUAL_ELECTIONS: u32 = 2;
 
 /// What this replica knows about the speed of the voters' disks.
@@ -24,6 +24,12 @@ pub(crate) struct SlowDisks {
 }
 
 impl Raft {
+    /// Whether the last save was slow. Then nothing may shorten the deadline that it has extended: the next election would
+    /// begin while the other voters still save the result of this one.
+    pub(crate) fn saves_slowly(&self) -> bool {
+        self.slow_disks.slow_save.is_some()
+    }
+
     /// The deadline of the current role was set before the save, and the other voters may be as slow. A replica with a fast
     /// disk only notices that its elections lead to no commit.
     pub(crate) fn election_state_saved(&mut self, now: Time, took: Duration) {

@@ -35,9 +35,26 @@ pub struct FormatSpec {
     pub bootstrap_records: Vec<Bytes>,
     /// Skip formatted directories instead of failing (`--ignore-formatted`).
     pub ignore_formatted: bool,
-    /// The directory may take the place of a static voter's lost disk. If somebody copies an old log here, the voter does
-    /// not vote before it has caught up with a leader: it may have acknowledged later records.
+    /// The directory may take the place of a static voter's lost disk. If an old log is copied here, the voter does not
+    /// vote before it has caught up with a leader: it may have acknowledged later records.
     pub replaces_disk: bool,
+}
+
+impl FormatSpec {
+    /// One new directory, without voters and bootstrap records.
+    pub fn new(cluster_id: &str, node_id: NodeId, directory: impl Into<PathBuf>) -> FormatSpec {
+        let directory = directory.into();
+        FormatSpec {
+            cluster_id: cluster_id.to_owned(),
+            node_id,
+            directories: vec![directory.clone()],
+            metadata_directory: directory,
+            initial_voters: InitialVoters::None,
+            bootstrap_records: Vec::new(),
+            ignore_formatted: false,
+            replaces_disk: false,
+        }
+    }
 }
 
 /// The first voters of a quorum.

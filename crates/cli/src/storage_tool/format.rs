@@ -1,6 +1,6 @@
 //! `quorate storage format`.
 
-use super::{existing, levels, lost_properties, scram};
+use super::{existing, lost_properties, scram};
 use crate::args::Parsed;
 use crate::combined;
 use crate::failure::Failure;
@@ -9,6 +9,7 @@ use quorate_base::{NodeId, Prng, ReplicaKey, Uuid};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_host_port;
 use quorate_config::combined::{CombinedNode, controller_id};
+use quorate_ops::levels;
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_protocol::features::{MetadataVersion, record_version};
@@ -21,7 +22,7 @@ use quorate_storage::{
 use std::path::Path;
 use std::sync::Arc;
 
-/// What a dynamic voter formatted here supports.
+/// The levels of kraft.version that a dynamic voter formatted here supports.
 const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 
 /// Formats the directories of a node.
@@ -40,7 +41,8 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let replaces_disk = !is_formatted
         && !args.has("no-probe")
         && existing::check(args, Path::new(file), &config, cluster_id, &voters)?;
-    let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)?;
+    let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)
+        .map_err(Failure::usage)?;
     let mut records = levels.records();
     for argument in args.values("add-scram") {
         let record = scram::credential(argument, random::fill).map_err(Failure::usage)?;
@@ -136,7 +138,8 @@ pub fn format_to_join(
              a later one"
         ))
     })?;
-    let levels = levels::decide(Some(version.name()), std::iter::empty(), dynamic)?;
+    let levels = levels::decide(Some(version.name()), std::iter::empty(), dynamic)
+        .map_err(Failure::usage)?;
     let framed = |record: &MetadataRecord| {
         let framed = record.encode_framed(record_version(record, version));
         framed.map_err(|error| Failure::failed(error.to_string()))
@@ -155,8 +158,8 @@ pub fn format_to_join(
     Ok(format(&disk, &spec, wall_ms(), &mut Prng::new(random::seed()?))?)
 }
 
-/// The metadata directory was formatted earlier: the cluster has its levels and users already. Scripts
-/// repeat this command at every start, so it is no failure.
+/// The metadata directory was formatted earlier: the cluster has its levels and users already. Scripts repeat this
+/// command at every start, so it does not fail.
 fn report_unused_options(args: &Parsed) {
     let given = |options: &[&str]| {
         let given = options.iter().filter(|it| args.has(it)).map(|it| format!("--{it}"));
@@ -182,7 +185,7 @@ fn required(option: &str) -> Failure {
     Failure::usage(format!("argument {option} is required; see quorate storage format --help"))
 }
 
-/// Who votes first, from the three flags that exclude each other.
+/// The initial voters, from the three flags that exclude each other.
 pub fn initial_voters(args: &Parsed, config: &StorageConfig) -> Result<InitialVoters, Failure> {
     let standalone = args.has("standalone");
     let explicit = args.value("initial-controllers");
@@ -228,7 +231,7 @@ fn own_endpoint(config: &StorageConfig) -> Result<VoterEndpoint, Failure> {
             "No controller listeners found: listeners has none of controller.listener.names.",
         )
     })?;
-    // As Kafka's tool: an address of all interfaces is nothing to dial.
+    // As in Kafka's tool: other nodes cannot connect to the address of all interfaces.
     let all_interfaces = matches!(listener.host.as_str(), "" | "0.0.0.0" | "::");
     let host = if all_interfaces { "localhost".to_owned() } else { listener.host };
     Ok(VoterEndpoint { name: listener.name, host, port: listener.port })

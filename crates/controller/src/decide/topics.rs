@@ -139,11 +139,6 @@ fn size_of(env: &Env<'_>, topic: &CreatableTopic) -> (i32, i16) {
     (partitions, factor)
 }
 
-/// Why this name is invalid for a topic, if it is.
-pub fn validate_name(name: &str) -> Result<(), String> {
-    topic_names::validate(name)
-}
-
 fn check_name(existing: &Image, name: &str) -> Result<(), ApiError> {
     if existing.topics.by_name(name).is_some() {
         let why = format!("Topic '{name}' already exists.");
@@ -209,7 +204,7 @@ fn create(
     Ok(result)
 }
 
-/// The rules for topics, after everything that is wrong in any cluster.
+/// Checks this cluster's rules for topics. They come after the checks that apply to every cluster.
 fn check_topic(
     env: &Env<'_>,
     image: &Image,

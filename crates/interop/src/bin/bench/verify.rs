@@ -61,12 +61,7 @@ impl Plan {
         let cluster = Cluster::builder("bench-verify").brokers(3, KAFKA).start()?;
         let mut admin = Admin::connect(&cluster.brokers[&1].address())?;
         for (name, partitions) in [(TOPIC, PARTITIONS), (LOAD, 1)] {
-            admin.create_topic(NewTopic {
-                name: name.to_owned(),
-                partitions: Some(partitions),
-                replication_factor: Some(3),
-                ..Default::default()
-            })?;
+            admin.create_topic(NewTopic::new(name, partitions, 3))?;
         }
         let mut producer = producer(&cluster)?;
         let batch = batch();
@@ -128,7 +123,7 @@ fn compare(
     Ok((load, used, seconds))
 }
 
-/// Writes one batch after the other as long as `goes_on` says so.
+/// Writes one batch after the other while `goes_on` returns true.
 fn load(
     producer: &mut Producer,
     batch: &[TopicRecord],
