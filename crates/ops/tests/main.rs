@@ -2,3 +2,4 @@
 
 mod what_if;
 mod zookeeper;
+mod zookeeper_rollback;

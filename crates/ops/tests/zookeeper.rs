@@ -1,35 +1,49 @@
 //! The rules of the migration from ZooKeeper that need brokers' settings or a quorum's metadata. Those about znodes have their
 //! tests in `crates/interop/tests/migrate_zk_check.rs`, with a real ZooKeeper.
 
-use quorate_base::{NodeId, OffsetAndEpoch};
+use quorate_base::{NodeId, OffsetAndEpoch, ReplicaKey};
 use quorate_config::Properties;
 use quorate_metadata::Image;
-use quorate_ops::zookeeper::{BrokerSettings, KraftQuorum, Observation, Phase, Verdict, check};
-use quorate_ops::{ObservedQuorum, Setting, Severity};
+use quorate_ops::zookeeper::{
+    BrokerReports, BrokerSettings, Comparison, ControlFault, KraftQuorum, Observation, Phase,
+    Verdict, check,
+};
+use quorate_ops::{ObservedQuorum, Replica, Setting, Severity};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::{
     AccessControlEntryRecord, ConfigRecord, FeatureLevelRecord, RegisterBrokerRecord,
     RegisterControllerRecord, ZkMigrationStateRecord,
 };
 use quorate_zookeeper::{
-    BrokerNode, ClusterState, ControllerNode, MigrationNode, MigrationProgress,
+    BrokerNode, ClusterState, ControllerNode, MigrationNode, MigrationProgress, Rights,
 };
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-const BEFORE_COPY: i8 = 2;
-const DUAL_WRITE: i8 = 1;
-const FINISHED: i8 = 3;
+pub const BEFORE_COPY: i8 = 2;
+pub const DUAL_WRITE: i8 = 1;
+pub const FINISHED: i8 = 3;
 const NEVER: i8 = 0;
-const FLAG: &str = "zookeeper.metadata.migration.enable";
+pub const FLAG: &str = "zookeeper.metadata.migration.enable";
 
 /// A cluster of two brokers, and a quorum of the controllers 3000 and 3001.
-struct World {
-    zookeeper: ClusterState,
-    brokers: BTreeMap<NodeId, Result<BrokerSettings, String>>,
-    image: Option<Image>,
+pub struct World {
+    pub zookeeper: ClusterState,
+    pub rights: Rights,
+    pub brokers: BTreeMap<NodeId, Result<BrokerSettings, String>>,
+    pub reports: BrokerReports,
+    pub image: Option<Image>,
+    /// Without an image: the controllers that respond. `None` if their addresses are not known.
+    pub responding: Option<Vec<String>>,
     file: Option<Properties>,
-    differences: Vec<String>,
+    pub comparison: Comparison,
+    /// The voter that does not fetch.
+    behind: Option<i32>,
+    wants_to_finalize: bool,
 }
+
+pub const COPIED: MigrationProgress =
+    MigrationProgress { controller: NodeId(3000), controller_epoch: 2, offset: 454, epoch: 2 };
 
 fn setting(value: &str, default: Option<&str>) -> Setting {
     Setting {
@@ -41,7 +55,7 @@ fn setting(value: &str, default: Option<&str>) -> Setting {
 
 impl World {
     /// Before the migration.
-    fn new() -> World {
+    pub fn new() -> World {
         let ids = [NodeId(1), NodeId(2)];
         let node = BrokerNode { endpoints: vec![], rack: None };
         let mut world = World {
@@ -55,7 +69,12 @@ impl World {
             brokers: ids.map(|id| (id, Ok(BrokerSettings::new()))).into(),
             image: None,
             file: None,
-            differences: Vec::new(),
+            rights: Rights::default(),
+            reports: BrokerReports { cluster_id: Some("c".to_owned()), ..BrokerReports::default() },
+            responding: None,
+            comparison: Comparison::default(),
+            behind: None,
+            wants_to_finalize: false,
         };
         for id in ids {
             world.set(id.0, "broker.id", &id.to_string(), None);
@@ -66,7 +85,7 @@ impl World {
     }
 
     /// With a quorum in this state of the migration. The controllers have the flag, and both brokers are registered.
-    fn migrating(state: i8) -> World {
+    pub fn migrating(state: i8) -> World {
         let mut world = World::new();
         let record = ZkMigrationStateRecord { zk_migration_state: state, ..Default::default() };
         world.image = Some(Image::empty());
@@ -79,6 +98,7 @@ impl World {
         if [DUAL_WRITE, FINISHED].contains(&state) {
             let node = ControllerNode { id: NodeId(3000), kraft_epoch: Some(2) };
             world.zookeeper.controller = Some(node);
+            world.zookeeper.migration = Some(MigrationNode::Copied(COPIED));
         }
         for id in [1, 2] {
             world.set(id, FLAG, "true", None);
@@ -88,7 +108,7 @@ impl World {
         world
     }
 
-    fn set(&mut self, id: i32, name: &str, value: &str, default: Option<&str>) {
+    pub fn set(&mut self, id: i32, name: &str, value: &str, default: Option<&str>) {
         let settings = self.brokers.get_mut(&NodeId(id)).expect("a broker").as_mut();
         settings.expect("its settings").insert(name.to_owned(), setting(value, default));
     }
@@ -97,20 +117,21 @@ impl World {
         self.image.as_mut().expect("a quorum").apply(&record).expect("applies");
     }
 
-    fn register_broker(&mut self, id: i32, in_zookeeper_mode: bool) {
+    pub fn register_broker(&mut self, id: i32, in_zookeeper_mode: bool) {
         self.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: id,
             is_migrating_zk_broker: in_zookeeper_mode,
+            fenced: false,
             ..Default::default()
         }));
     }
 
-    fn restart_brokers_in_kraft_mode(&mut self) {
+    pub fn restart_brokers_in_kraft_mode(&mut self) {
         self.zookeeper.brokers.clear();
         [1, 2].into_iter().for_each(|id| self.register_broker(id, false));
     }
 
-    fn register_controller(&mut self, id: i32, zk_migration_ready: bool) {
+    pub fn register_controller(&mut self, id: i32, zk_migration_ready: bool) {
         self.apply(MetadataRecord::RegisterController(RegisterControllerRecord {
             controller_id: id,
             zk_migration_ready,
@@ -118,8 +139,13 @@ impl World {
         }));
     }
 
-    /// All findings of at least this severity, and the phase, the verdict and the next step.
-    fn check(&self, at_least: Severity) -> (Vec<String>, Phase, Verdict, String) {
+    pub fn observe<T>(&self, decide: impl FnOnce(&Observation<'_>) -> T) -> T {
+        let voter = |id| Replica {
+            key: ReplicaKey { id: NodeId(id), directory_id: None },
+            log_end: Some(500),
+            since_fetch: (self.behind != Some(id)).then_some(Duration::ZERO),
+            since_caught_up: None,
+        };
         let observed = ObservedQuorum {
             cluster_id: "c".to_owned(),
             leader_id: NodeId(3000),
@@ -127,31 +153,40 @@ impl World {
             high_watermark: Some(500),
             clock_ahead_ms: None,
             finalized: BTreeMap::new(),
-            voters: BTreeMap::new(),
+            voters: [3000, 3001].map(|id| (NodeId(id), voter(id))).into(),
             observers: Vec::new(),
             controllers: BTreeMap::new(),
         };
         let quorum = match &self.image {
-            None => KraftQuorum::NotConfigured,
+            None => self.responding.as_deref().map_or(KraftQuorum::NotConfigured, |responding| {
+                KraftQuorum::Unreachable { why: "no leader", responding }
+            }),
             Some(image) => KraftQuorum::Running {
                 observed: &observed,
                 image,
                 applied: OffsetAndEpoch { offset: 500, epoch: 2 },
             },
         };
-        let observation = Observation {
+        decide(&Observation {
             connect: "zk:2181/kafka",
             zookeeper: &self.zookeeper,
+            rights: &self.rights,
             brokers: &self.brokers,
+            reports: &self.reports,
             controller_file: self.file.as_ref(),
             quorum,
-            differences: &self.differences,
-        };
-        let findings = check(&observation);
+            comparison: &self.comparison,
+            wants_to_finalize: self.wants_to_finalize,
+        })
+    }
+
+    /// All findings of at least this severity, and the phase, the verdict and the next step.
+    fn check(&self, at_least: Severity) -> (Vec<String>, Phase, Verdict, String) {
+        let (findings, phase, next) = self.observe(|it| (check(it), it.phase(), it.next_step()));
         let shown = findings.0.iter().filter(|it| it.severity >= at_least);
         let shown = shown.map(|it| format!("{} {}: {}", it.severity.word(), it.subject, it.text));
         let (shown, verdict) = (shown.collect(), Verdict::from(&findings));
-        (shown, observation.phase(), verdict, observation.next_step())
+        (shown, phase, verdict, next)
     }
 
     /// Fails unless exactly these findings are warnings or worse. Each is given by its beginning and a part of its text.
@@ -184,10 +219,20 @@ fn each_phase_has_its_next_step() {
     world.restart_brokers_in_kraft_mode();
     let (found, _, verdict, next) = world.check(Severity::Note);
     assert_eq!((found, verdict), (vec![], Verdict::Ready));
-    assert!(next.contains("no way back"), "{next}");
+    assert!(next.starts_with("decide whether to end"), "{next}");
+    world.wants_to_finalize = true;
+    let (_, _, verdict, next) = world.check(Severity::Note);
+    assert!(verdict == Verdict::Ready && next.contains("no way back"), "{next}");
 
     let mut world = World::migrating(FINISHED);
     world.restart_brokers_in_kraft_mode();
+    world.register_controller(3000, false);
+    let (.., next) = world.check(Severity::Note);
+    assert!(next.starts_with("restart controller(s) 3001 without"), "{next}");
+    assert!(!world.observe(|it| it.has_reached(Phase::Finished)));
+    world.register_controller(3001, false);
+    // A snapshot does not have the state.
+    world.image.as_mut().expect("a quorum").zk_migration = None;
     let (found, phase, verdict, next) = world.check(Severity::Note);
     assert_eq!((found, phase, verdict), (vec![], Phase::Finished, Verdict::Ready));
     assert!(next.contains("no longer needed"), "{next}");
@@ -195,14 +240,12 @@ fn each_phase_has_its_next_step() {
 
 #[test]
 fn new_quorum_beside_a_leftover_copy_is_stopped() {
-    let progress =
-        MigrationProgress { controller: NodeId(3000), controller_epoch: 2, offset: 454, epoch: 2 };
     for (state, offset, refused) in
         [(BEFORE_COPY, 454, true), (DUAL_WRITE, 454, false), (DUAL_WRITE, 501, true)]
     {
         let mut world = World::migrating(state);
         world.zookeeper.migration =
-            Some(MigrationNode::Copied(MigrationProgress { offset, ..progress }));
+            Some(MigrationNode::Copied(MigrationProgress { offset, ..COPIED }));
         let (found, ..) = world.check(Severity::Refusal);
         assert_eq!(found.len(), usize::from(refused), "{found:?}");
         assert!(found.iter().all(|it| it.contains("Stop its controllers now")), "{found:?}");
@@ -319,7 +362,7 @@ fn change_that_did_not_reach_zookeeper_is_refused() {
     let mut world = World::migrating(DUAL_WRITE);
     world.restart_brokers_in_kraft_mode();
     world.reports(&[]);
-    world.differences.push("topic orders".to_owned());
+    world.comparison.differences.push("topic orders".to_owned());
     world.reports(&[("REFUSED ZooKeeper", "in 1 place(s): topic orders")]);
 }
 
@@ -338,4 +381,63 @@ fn warnings_name_what_the_brokers_settings_need() {
     world.brokers.insert(NodeId(1), Err("no response".to_owned()));
     world.brokers.remove(&NodeId(2));
     world.reports(&[("WARNING broker 1", "no response"), ("WARNING broker 2", "do not know it")]);
+}
+
+#[test]
+fn end_is_refused_until_all_brokers_ran_in_kraft_mode() {
+    let end = "REFUSED the end of the migration";
+    let mut world = World::new();
+    world.wants_to_finalize = true;
+    world.reports(&[(end, "does not have the metadata yet")]);
+    // Broker 2 is stopped, so only the quorum knows it.
+    let mut world = World::migrating(DUAL_WRITE);
+    world.wants_to_finalize = true;
+    world.restart_brokers_in_kraft_mode();
+    world.register_broker(2, true);
+    let waiting = ("WAIT broker 2", "unregister --id 2");
+    world.reports(&[(end, "broker(s) 2 have not run"), waiting, ("WARNING the quorum", "Keep")]);
+}
+
+#[test]
+fn voter_that_is_not_back_is_waited_for() {
+    let mut world = World::migrating(DUAL_WRITE);
+    world.restart_brokers_in_kraft_mode();
+    // It is no voter.
+    world.register_controller(2999, false);
+    world.reports(&[]);
+    world.behind = Some(3001);
+    world.reports(&[("WAIT controller 3001", "has not caught up")]);
+}
+
+#[test]
+fn zookeeper_must_follow_the_leader_after_the_copy() {
+    let after = |change: fn(&mut World), expected| {
+        let mut world = World::migrating(DUAL_WRITE);
+        world.restart_brokers_in_kraft_mode();
+        change(&mut world);
+        world.reports(&[expected]);
+    };
+    fn controller(kraft_epoch: Option<i32>) -> Option<ControllerNode> {
+        Some(ControllerNode { id: NodeId(1), kraft_epoch })
+    }
+    after(|it| it.comparison.is_behind = true, ("WAIT ZooKeeper", "seconds behind"));
+    after(|it| it.zookeeper.migration = None, ("WAIT ZooKeeper", "the end of the copy"));
+    after(|it| it.zookeeper.controller = controller(Some(1)), ("WAIT ZooKeeper", "taken charge"));
+    // The advice for lost changes would let the old quorum overwrite ZooKeeper.
+    let rolled_back = |it: &mut World| {
+        it.zookeeper.controller = controller(None);
+        it.comparison.differences.push("topic new".to_owned());
+    };
+    after(rolled_back, ("REFUSED the quorum", "was rolled back"));
+}
+
+#[test]
+fn login_that_was_not_tried_is_only_a_warning() {
+    let mut world = World::new();
+    world.reports.control_faults.insert(NodeId(1), ControlFault::NotChecked("no route".to_owned()));
+    world.set(2, "log.dirs", "/a,/b", None);
+    world.reports(&[
+        ("WARNING broker 1", "not tried: no route"),
+        ("WARNING broker 2", "broken disks"),
+    ]);
 }

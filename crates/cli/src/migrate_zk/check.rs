@@ -9,11 +9,11 @@ use quorate_ops::zookeeper::{Observation, Verdict, check};
 use serde_json::json;
 
 /// The exit code if something must be corrected, or must finish, before the next step.
-const NOT_YET: i32 = 3;
+pub const NOT_YET: i32 = 3;
 
 /// Runs the command; ends with 3 if the next step is not safe yet.
 pub fn run(args: &Parsed) -> Result<(), Failure> {
-    let cluster = ObservedCluster::read(args)?;
+    let cluster = ObservedCluster::read(args, None)?;
     let observation = cluster.observation();
     let findings = check(&observation);
     let verdict = Verdict::from(&findings);

@@ -1,52 +1,77 @@
 //! Compares ZooKeeper with the quorum, while the controllers write every change to both.
 
-use super::znodes;
+use super::znodes::{ZooKeeper, read_finished};
 use crate::failure::Failure;
 use quorate_client::LiveImage;
 use quorate_inspect::{Difference, differences};
 use quorate_metadata::{ApplyError, Image};
+use quorate_ops::zookeeper::Comparison;
 use quorate_zookeeper::{
-    ClusterState, ConvertedMetadata, comparable_quorum, comparable_zookeeper, convert,
+    ClusterState, MigrationNode, Read, Znodes, comparable_quorum, comparable_zookeeper, convert,
+    lacks_producer_ids, path, without_secrets,
 };
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// A change reaches ZooKeeper within this time, if nothing is wrong.
 const WRITE_LAG: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(500);
+/// A quorum whose log has not grown for this time has stopped, or has nothing to write.
+const IDLE: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(250);
 
-/// The differences that last for all of [`WRITE_LAG`], for example `topic orders`. `first` was just read from
-/// ZooKeeper.
-pub fn lasting_differences(
-    first: &ConvertedMetadata,
-    connect: &str,
+/// Finds what lasts for all of [`WRITE_LAG`]. `znodes` were read just before `live`, and are replaced by newer ones.
+pub fn compare(
+    zookeeper: &ZooKeeper,
+    znodes: &mut Znodes,
     live: &mut LiveImage,
     timeout: Duration,
-) -> Result<Vec<String>, Failure> {
-    let deadline = Instant::now() + WRITE_LAG;
-    let mut lasting: Option<BTreeSet<String>> = None;
-    let mut in_zookeeper = comparable_zookeeper(first).map_err(inapplicable)?;
+) -> Result<Comparison, Failure> {
+    let failed = |why| zookeeper.failure(why);
+    let mut lasting = differences_now(znodes, live.image())?;
+    let (started, last_offset) = (Instant::now(), live.applied().offset - 1);
+    let mut grown = started;
     loop {
-        live.catch_up(timeout)?;
-        let in_quorum = comparable_quorum(live.image()).map_err(inapplicable)?;
-        let found = differences(&in_zookeeper, &in_quorum).into_iter().map(name).collect();
-        let still = match lasting {
-            Some(earlier) => &earlier & &found,
-            None => found,
-        };
-        if still.is_empty() || Instant::now() >= deadline {
-            return Ok(still.into_iter().collect());
+        let is_behind = !matches!(
+            ClusterState::new(znodes).migration,
+            Some(MigrationNode::Copied(progress)) if progress.offset >= last_offset
+        );
+        let is_behind = is_behind && grown.elapsed() < IDLE;
+        if (lasting.is_empty() && !is_behind) || started.elapsed() >= WRITE_LAG {
+            return Ok(Comparison { differences: lasting.into_iter().collect(), is_behind });
         }
-        lasting = Some(still);
         std::thread::sleep(PAUSE);
-        in_zookeeper = image_in_zookeeper(connect, timeout)?;
+        let mut session = zookeeper.open().map_err(failed)?;
+        if lasting.is_empty() {
+            let paths = [path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
+            let reads = paths.map(|path| Read::Data(path.to_owned()));
+            session.sync().and_then(|()| session.read(&reads, znodes)).map_err(failed)?;
+        } else {
+            *znodes = read_finished(&mut session).map_err(failed)?;
+        }
+        let before = live.applied();
+        live.catch_up(timeout)?;
+        if live.applied() != before {
+            grown = Instant::now();
+        }
+        if !lasting.is_empty() {
+            lasting = &lasting & &differences_now(znodes, live.image())?;
+        }
     }
 }
 
-fn image_in_zookeeper(connect: &str, timeout: Duration) -> Result<Image, Failure> {
-    let znodes = znodes::read(connect, timeout)?;
-    let converted = convert(&znodes, &ClusterState::new(&znodes));
-    comparable_zookeeper(&converted).map_err(inapplicable)
+/// The names of all keys that differ, for example `topic orders`.
+fn differences_now(znodes: &Znodes, image: &Image) -> Result<BTreeSet<String>, Failure> {
+    let state = ClusterState::new(znodes);
+    let converted = convert(znodes, &state);
+    // What this command may not read is not known to be missing.
+    let readable = |side: Result<Image, ApplyError>| match state.denied.is_empty() {
+        true => side,
+        false => without_secrets(&side?),
+    };
+    let in_zookeeper = readable(comparable_zookeeper(&converted)).map_err(inapplicable)?;
+    let in_quorum = readable(comparable_quorum(image)).map_err(inapplicable)?;
+    let ids = lacks_producer_ids(&converted, image).then(|| "producer ids".to_owned());
+    Ok(differences(&in_zookeeper, &in_quorum).into_iter().map(name).chain(ids).collect())
 }
 
 fn inapplicable(why: ApplyError) -> Failure {

@@ -2,12 +2,14 @@
 
 mod check;
 mod compare;
+mod control;
 mod observe;
 mod observed_cluster;
+mod rollback;
 mod watch;
 mod znodes;
 
-use crate::args::{Parsed, bootstrap, command_config, json, option, timeout};
+use crate::args::{Parsed, bootstrap, command_config, flag, json, option, timeout};
 use crate::failure::Failure;
 use clap::{Arg, Command};
 
@@ -25,7 +27,7 @@ pub fn command() -> Command {
                      metadata, and what to do about it. Nothing is changed. Run it before each step.",
                 )
                 .args(cluster())
-                .arg(json())
+                .args([finalize(), json()])
                 .after_help(
                     "Exit codes: 0 take the next step, 1 failed, 2 wrong usage, 3 correct something or wait first",
                 ),
@@ -35,21 +37,37 @@ pub fn command() -> Command {
                 .about("Repeat the check during the migration, and say when to continue")
                 .long_about(
                     "Prints each finding of `check` when it appears and when it is resolved, and whether to take the next step. \
-                     Nothing is changed.",
+                     Nothing is changed, except with --rollback --execute.",
                 )
                 .args(cluster())
+                .arg(finalize())
                 .arg(option(
                     "until",
                     "PHASE",
                     "End when this phase is reached and the next step is safe: notStarted, waitingForBrokers, \
                      dualWrite or finished [default: finished]",
                 ))
-                .after_help("Exit codes: 0 the phase is reached, 1 failed, 2 wrong usage"),
+                .args([
+                    flag("rollback", "Lead the cluster back to ZooKeeper. Without --execute, only show what that would change")
+                        .conflicts_with_all(["until", "finalize"]),
+                    flag("execute", "Say what to restart and stop, and change ZooKeeper once the controllers have stopped")
+                        .requires("rollback"),
+                    flag(
+                        "accept-loss",
+                        "Roll back although the controllers or a broker are lost. Changes that have not reached ZooKeeper are lost",
+                    )
+                    .requires("rollback"),
+                ])
+                .after_help("Exit codes: 0 the phase is reached or the rollback is done, 1 failed, 2 wrong usage, 3 the rollback is refused"),
         )
 }
 
+fn finalize() -> Arg {
+    flag("finalize", "Ask whether it is safe to end the migration, which cannot be undone")
+}
+
 /// How to reach the parts of the cluster.
-fn cluster() -> [Arg; 5] {
+fn cluster() -> [Arg; 7] {
     [
         option(
             "zookeeper",
@@ -65,6 +83,16 @@ fn cluster() -> [Arg; 5] {
              [default: the quorum that the brokers' settings name]",
         ),
         command_config(),
+        option(
+            "zk-tls-config-file",
+            "FILE",
+            "A file with the zookeeper.ssl settings, such as a broker's [default: the file of --controllers]",
+        ),
+        option(
+            "zk-jaas-file",
+            "FILE",
+            "A JAAS file whose section Client has the login at ZooKeeper [default: java.security.auth.login.config in $KAFKA_OPTS]",
+        ),
         timeout("Timeout for each of ZooKeeper, the brokers and the quorum [default: 30000]"),
     ]
 }
@@ -72,5 +100,9 @@ fn cluster() -> [Arg; 5] {
 /// Runs `quorate migrate-zk`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let (name, parsed) = parsed.subcommand();
-    parsed.run(if name == "watch" { watch::run } else { check::run })
+    parsed.run(match name {
+        "watch" if parsed.has("rollback") => rollback::run,
+        "watch" => watch::run,
+        _ => check::run,
+    })
 }

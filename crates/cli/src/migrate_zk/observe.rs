@@ -3,39 +3,61 @@
 use crate::args::Parsed;
 use crate::command_config::{client_options, node_options};
 use crate::failure::Failure;
-use crate::quorum::observe::{ask_each, observe};
+use crate::quorum::observe::{ask_each, observe_from};
+use crate::quorum::questions::TIMEOUT;
 use crate::shadow::arguments::Bootstrap;
 use quorate_base::NodeId;
-use quorate_client::{Brokers, LiveImage, Options, Quorum};
+use quorate_client::{Brokers, ClientError, LiveError, LiveImage, Options, Quorum};
 use quorate_config::Properties;
 use quorate_ops::ObservedQuorum;
-use quorate_ops::zookeeper::BrokerSettings;
-use std::collections::BTreeMap;
-use std::time::Duration;
+use quorate_ops::zookeeper::{BrokerReports, BrokerSettings};
+use quorate_protocol::messages::MetadataRequest;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 /// The settings that contain the controllers' addresses.
 const ADDRESSES: [&str; 2] = ["controller.quorum.bootstrap.servers", "controller.quorum.voters"];
 
+/// How long the quorum may have no leader while its log is read.
+const ELECTION: Duration = Duration::from_secs(2);
+
+/// The settings of each running broker, or why it does not show them.
+pub type Settings = BTreeMap<NodeId, Result<BrokerSettings, String>>;
+
 /// A running quorum, or the reason why it was not observed.
 pub enum SeenQuorum {
     NotConfigured,
-    Unreachable(String),
+    Unreachable { why: String, responding: Vec<String> },
     Running { observed: ObservedQuorum, live: Box<LiveImage> },
 }
 
-fn options() -> Options {
+/// The options of all connections, before any file is read.
+pub fn options() -> Options {
     Options { client_id: "quorate-migrate-zk".to_owned(), ..Options::default() }
 }
 
-/// The settings of all running brokers.
+/// The settings of all running brokers, and what else they report.
 pub fn brokers(
     args: &Parsed,
+    with_partitions: bool,
     timeout: Duration,
-) -> Result<BTreeMap<NodeId, Result<BrokerSettings, String>>, Failure> {
+) -> Result<(Settings, BrokerReports), Failure> {
     let bootstrap = Bootstrap::from_args(args)?.addresses;
     let options = client_options(args, &bootstrap, options())?;
     let brokers = Brokers::connect(bootstrap.clone(), options.clone())?;
     let asked = ask_each(&Quorum::new(bootstrap, options, timeout), brokers.addresses().clone());
+    let topics = (!with_partitions).then(Vec::new);
+    let metadata = brokers.call_any(MetadataRequest { topics, ..Default::default() })?;
+    let leader_epochs = metadata.topics.iter().flat_map(|topic| {
+        let name = topic.name.as_ref().map(ToString::to_string).unwrap_or_default();
+        topic.partitions.iter().map(move |it| ((name.clone(), it.partition_index), it.leader_epoch))
+    });
+    let reports = BrokerReports {
+        cluster_id: metadata.cluster_id.as_ref().map(ToString::to_string),
+        silent: asked.iter().filter(|(_, it)| it.info.is_err()).map(|(id, _)| *id).collect(),
+        leader_epochs: leader_epochs.collect(),
+        control_faults: BTreeMap::new(),
+    };
     let settings = asked.into_iter().map(|(id, broker)| {
         let settings = broker.info.and_then(|info| match info.settings.is_empty() {
             true => {
@@ -46,47 +68,71 @@ pub fn brokers(
         });
         (id, settings)
     });
-    Ok(settings.collect())
+    Ok((settings.collect(), reports))
 }
 
-/// The quorum that the controller's file names, or else the brokers' settings.
+/// The quorum that the controller's file names, or else the brokers' settings. With `known`, it tries all addresses from any
+/// source, and keeps them there.
 pub fn quorum(
     args: &Parsed,
     controller_file: Option<&Properties>,
-    brokers: &BTreeMap<NodeId, Result<BrokerSettings, String>>,
+    brokers: &Settings,
+    mut known: Option<&mut BTreeSet<String>>,
     timeout: Duration,
 ) -> Result<SeenQuorum, Failure> {
-    let (addresses, options) = match controller_file {
+    let all = brokers.values().flatten();
+    let values = all.flat_map(|it| ADDRESSES.iter().filter_map(|name| it.get(*name)));
+    let of_brokers = addresses(values.filter_map(|setting| setting.value.as_deref()));
+    let (mut addresses, options) = match controller_file {
         Some(file) => {
             let values = ADDRESSES.iter().filter_map(|name| Some(file.get(name)?.value.as_str()));
             (addresses(values), node_options(file, "--controllers", options())?)
         }
         None => {
-            let all = brokers.values().flatten();
-            let values = all.flat_map(|it| ADDRESSES.iter().filter_map(|name| it.get(*name)));
-            let values = values.filter_map(|setting| setting.value.as_deref());
             // These brokers have named the controllers.
             let named_by = Bootstrap::from_args(args)?.addresses;
-            (addresses(values), client_options(args, &named_by, options())?)
+            (of_brokers.clone(), client_options(args, &named_by, options())?)
         }
     };
+    if let Some(known) = known.as_deref_mut() {
+        known.extend(addresses.into_iter().chain(of_brokers));
+        addresses = known.iter().cloned().collect();
+    }
     if addresses.is_empty() {
         return Ok(SeenQuorum::NotConfigured);
     }
     let quorum = Quorum::new(addresses, options, timeout);
+    let (mut described, mut reasons, mut responding) = (None, Vec::new(), Vec::new());
     // Before the migration the controllers do not run. So this does not wait for a leader.
-    let attempts = quorum.describe_each();
-    if attempts.iter().all(|(_, described)| described.is_err()) {
-        let reasons = attempts.into_iter().filter_map(|(address, it)| Some((address, it.err()?)));
-        let reasons: Vec<String> = reasons.map(|(at, why)| format!("{at}: {why}")).collect();
-        return Ok(SeenQuorum::Unreachable(reasons.join("; ")));
+    for (at, result) in quorum.describe_each() {
+        if !matches!(&result, Err(ClientError::Connect { address, .. }) if *address == at) {
+            responding.push(at.clone());
+        }
+        match result {
+            Ok(it) => described = Some(it),
+            Err(why) => reasons.push(format!("{at}: {why}")),
+        }
     }
-    let observed = observe(&quorum)?;
-    let mut live = LiveImage::new(quorum.observer());
-    if let Err(why) = live.catch_up(timeout) {
-        return Ok(SeenQuorum::Unreachable(why.to_string()));
+    let Some(mut described) = described else {
+        return Ok(SeenQuorum::Unreachable { why: reasons.join("; "), responding });
+    };
+    let observed = observe_from(&quorum, &mut described, TIMEOUT);
+    if let Some(known) = known {
+        let voters = observed.controllers.iter().filter(|(id, _)| observed.voters.contains_key(id));
+        known.extend(voters.map(|(_, it)| it.address.clone()));
     }
-    Ok(SeenQuorum::Running { observed, live: Box::new(live) })
+    let (mut live, started) = (LiveImage::new(quorum.observer()), Instant::now());
+    loop {
+        match live.catch_up(ELECTION) {
+            Ok(()) => return Ok(SeenQuorum::Running { observed, live: Box::new(live) }),
+            // A long log takes more time.
+            Err(LiveError::OutOfReach(_)) if started.elapsed() < timeout => {}
+            Err(why) => {
+                let why = why.to_string().replace('\n', "; ");
+                return Ok(SeenQuorum::Unreachable { why, responding });
+            }
+        }
+    }
 }
 
 /// `host:port` of all controllers in the values of [`ADDRESSES`].

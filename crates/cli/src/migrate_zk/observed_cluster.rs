@@ -1,69 +1,109 @@
 //! A cluster that migrates from ZooKeeper, as it was at one moment.
 
-use super::compare::lasting_differences;
-use super::observe::{SeenQuorum, brokers, quorum};
-use super::znodes;
+use super::compare::compare;
+use super::control::control_faults;
+use super::observe::{SeenQuorum, Settings, brokers, options, quorum};
+use super::znodes::ZooKeeper;
 use crate::args::Parsed;
 use crate::failure::Failure;
 use crate::quorum::leader::{ANSWER_MS, timeout_of};
-use quorate_base::NodeId;
 use quorate_config::Properties;
 use quorate_metadata::ZkMigration;
-use quorate_ops::zookeeper::{BrokerSettings, KraftQuorum, Observation};
+use quorate_ops::zookeeper::{BrokerReports, Comparison, KraftQuorum, Observation};
 use quorate_storage::read_properties;
-use quorate_zookeeper::{ClusterState, convert};
-use std::collections::BTreeMap;
+use quorate_zookeeper::{ClusterState, Rights, convert};
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 /// Everything that the rules need.
-pub struct ObservedCluster<'a> {
-    connect: &'a str,
+pub struct ObservedCluster {
+    pub zookeeper: ZooKeeper,
     state: ClusterState,
-    brokers: BTreeMap<NodeId, Result<BrokerSettings, String>>,
+    rights: Rights,
+    brokers: Settings,
+    reports: BrokerReports,
     controller_file: Option<Properties>,
     quorum: SeenQuorum,
-    differences: Vec<String>,
+    comparison: Comparison,
+    wants_to_finalize: bool,
 }
 
-impl ObservedCluster<'_> {
-    /// Reads ZooKeeper, the brokers and the quorum that the command line names. Nothing is changed.
-    pub fn read(args: &Parsed) -> Result<ObservedCluster<'_>, Failure> {
-        let connect = args.value("zookeeper").unwrap_or_default();
+impl ObservedCluster {
+    /// Reads ZooKeeper, the brokers and the quorum that the command line names. Nothing is changed. A rollback must find every
+    /// controller, so it also tries the addresses in `known`, and adds those that it learns.
+    pub fn read(args: &Parsed, known: Option<&mut BTreeSet<String>>) -> Result<Self, Failure> {
         let timeout = timeout_of(args, ANSWER_MS)?;
         let file = args.value("controllers").map(|file| read_properties(Path::new(file)));
         let controller_file = file.transpose()?;
-        let znodes = znodes::read(connect, timeout)?;
-        let mut state = ClusterState::new(&znodes);
-        let converted = convert(&znodes, &state);
-        state.unreadable.extend(converted.unreadable.iter().cloned());
-        let brokers = brokers(args, timeout)?;
-        let mut quorum = quorum(args, controller_file.as_ref(), &brokers, timeout)?;
-        let differences = match &mut quorum {
+        let zookeeper = ZooKeeper::new(args, controller_file.as_ref(), timeout)?;
+        // ZooKeeper comes first, so the quorum's log is never older than what ZooKeeper says about it.
+        let (mut znodes, rights) = zookeeper.read()?;
+        let is_rollback = known.is_some();
+        let (brokers, mut reports) = brokers(args, is_rollback, timeout)?;
+        let mut quorum = quorum(args, controller_file.as_ref(), &brokers, known, timeout)?;
+        let comparison = match &mut quorum {
             SeenQuorum::Running { live, .. }
                 if live.image().zk_migration == Some(ZkMigration::DualWrite) =>
             {
-                lasting_differences(&converted, connect, live, timeout)?
+                compare(&zookeeper, &mut znodes, live, timeout)?
             }
-            _ => Vec::new(),
+            _ => Comparison::default(),
         };
-        Ok(ObservedCluster { connect, state, brokers, controller_file, quorum, differences })
+        let mut state = ClusterState::new(&znodes);
+        state.unreadable.extend(convert(&znodes, &state).unreadable);
+        if let Some(file) = controller_file.as_ref().filter(|_| !is_rollback) {
+            reports.control_faults = control_faults(file, &state.brokers, options());
+        }
+        Ok(ObservedCluster {
+            zookeeper,
+            state,
+            rights,
+            brokers,
+            reports,
+            controller_file,
+            quorum,
+            comparison,
+            wants_to_finalize: args.has("finalize"),
+        })
+    }
+
+    /// Reads again after a pause, until that succeeds: a part of the cluster may not respond for a while.
+    pub fn read_again(
+        args: &Parsed,
+        mut known: Option<&mut BTreeSet<String>>,
+        pause: Duration,
+        mut failed: impl FnMut(Failure),
+    ) -> ObservedCluster {
+        loop {
+            std::thread::sleep(pause);
+            match ObservedCluster::read(args, known.as_deref_mut()) {
+                Ok(cluster) => return cluster,
+                Err(failure) => failed(failure),
+            }
+        }
     }
 
     /// For the rules.
     pub fn observation(&self) -> Observation<'_> {
         Observation {
-            connect: self.connect,
+            connect: &self.zookeeper.connect,
             zookeeper: &self.state,
+            rights: &self.rights,
             brokers: &self.brokers,
+            reports: &self.reports,
             controller_file: self.controller_file.as_ref(),
             quorum: match &self.quorum {
                 SeenQuorum::NotConfigured => KraftQuorum::NotConfigured,
-                SeenQuorum::Unreachable(why) => KraftQuorum::Unreachable(why.clone()),
+                SeenQuorum::Unreachable { why, responding } => {
+                    KraftQuorum::Unreachable { why, responding }
+                }
                 SeenQuorum::Running { observed, live } => {
                     KraftQuorum::Running { observed, image: live.image(), applied: live.applied() }
                 }
             },
-            differences: &self.differences,
+            comparison: &self.comparison,
+            wants_to_finalize: self.wants_to_finalize,
         }
     }
 }

@@ -3,8 +3,8 @@
 use super::observed_cluster::ObservedCluster;
 use crate::args::Parsed;
 use crate::failure::Failure;
-use quorate_ops::Severity::{Refusal, Wait};
-use quorate_ops::zookeeper::{Phase, Verdict, check};
+use quorate_ops::Findings;
+use quorate_ops::zookeeper::{Phase, Verdict, check, reason_to_wait};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,48 +20,69 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             Failure::usage(format!("--until: {word} is not a phase; expected one of {words}"))
         })?,
     };
-    let (mut shown, mut last_step) = (BTreeSet::new(), String::new());
+    let mut screen = Screen::default();
     // Wrong usage ends the command. Later, a part of the cluster may not respond for a while.
-    let mut cluster = ObservedCluster::read(args)?;
+    let mut cluster = ObservedCluster::read(args, None)?;
     loop {
         let observation = cluster.observation();
         let findings = check(&observation);
-        let verdict = Verdict::from(&findings);
-        let step = match verdict {
-            Verdict::Ready => format!("CONTINUE: {}", observation.next_step()),
-            Verdict::Wait | Verdict::Refused => {
-                let blocking = findings.of(Refusal).count() + findings.of(Wait).count();
-                format!("DO NOT CONTINUE: {blocking} finding(s) above are not resolved")
-            }
-        };
-        let lines = findings.text().lines().map(str::to_owned).collect();
-        print_changes(&shown, &lines);
-        if step != last_step {
-            outln!("{step}");
+        let is_ready = Verdict::from(&findings) == Verdict::Ready;
+        screen.findings(&findings);
+        match is_ready {
+            true => screen.proceed(&observation.next_step()),
+            false => screen.wait(&findings),
         }
-        (shown, last_step) = (lines, step);
-        if verdict == Verdict::Ready && observation.phase() >= until {
+        if is_ready && observation.has_reached(until) {
             return Ok(());
         }
-        cluster = look_again(args);
+        cluster = ObservedCluster::read_again(args, None, PAUSE, |why| screen.cannot_look(&why));
     }
 }
 
-fn look_again(args: &Parsed) -> ObservedCluster<'_> {
-    loop {
-        std::thread::sleep(PAUSE);
-        match ObservedCluster::read(args) {
-            Ok(cluster) => return cluster,
-            Err(failure) => outln!("CANNOT LOOK: {failure}"),
+/// Prints only what changes. Its last line always says whether to continue.
+#[derive(Default)]
+pub struct Screen {
+    findings: BTreeSet<String>,
+    /// Empty if other lines have followed it.
+    last_line: String,
+}
+
+impl Screen {
+    /// Prints the findings that have appeared or disappeared.
+    pub fn findings(&mut self, findings: &Findings) {
+        let now: BTreeSet<String> = findings.text().lines().map(str::to_owned).collect();
+        for line in self.findings.difference(&now) {
+            outln!("resolved: {line}");
         }
+        for line in now.difference(&self.findings) {
+            outln!("{line}");
+        }
+        if now != self.findings {
+            self.last_line.clear();
+        }
+        self.findings = now;
     }
-}
 
-fn print_changes(before: &BTreeSet<String>, now: &BTreeSet<String>) {
-    for line in before.difference(now) {
-        outln!("resolved: {line}");
+    /// Tells the operator the next step.
+    pub fn proceed(&mut self, step: &str) {
+        self.line(format!("CONTINUE: {step}"));
     }
-    for line in now.difference(before) {
-        outln!("{line}");
+
+    /// Tells the operator to wait for these findings.
+    pub fn wait(&mut self, findings: &Findings) {
+        self.line(format!("WAIT, because {}", reason_to_wait(findings)));
+    }
+
+    /// Tells the operator to wait until the cluster can be read.
+    pub fn cannot_look(&mut self, why: &Failure) {
+        self.line(format!("WAIT, because the cluster cannot be checked: {why}"));
+    }
+
+    /// Prints a line, unless it is the last one already.
+    pub fn line(&mut self, line: String) {
+        if line != self.last_line {
+            outln!("{line}");
+        }
+        self.last_line = line;
     }
 }

@@ -1,102 +1,104 @@
-//! Reads a cluster's znodes. Nothing is written.
+//! The ZooKeeper that the command line names.
 
+use crate::args::Parsed;
 use crate::failure::Failure;
-use quorate_zookeeper::{ClusterState, Found, Read, Znode, Znodes};
+use quorate_config::Properties;
+use quorate_storage::read_properties;
+use quorate_zookeeper::{ClusterState, Found, Rights, Znodes};
+use quorate_zookeeper_io::{Access, Error, Session};
+use std::path::Path;
 use std::time::{Duration, Instant};
-use zookeeper_client::{Client, Error};
 
-/// Requests that ZooKeeper gets before the first response is awaited.
-const IN_FLIGHT: usize = 500;
 /// How long a controller may take to finish a new topic.
 const TOPIC_CREATION: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Reads the znodes at `connect`, which has the form of `zookeeper.connect`.
-pub fn read(connect: &str, timeout: Duration) -> Result<Znodes, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let found =
-        runtime.block_on(async { tokio::time::timeout(timeout, read_all(connect, timeout)).await });
-    let failed =
-        |why: String| Failure::failed(format!("cannot read ZooKeeper at {connect}: {why}"));
-    let znodes = found
-        .map_err(|_| failed(format!("no complete response within {} ms", timeout.as_millis())))?
-        .map_err(|error| failed(error.to_string()))?;
-    if !znodes.has_cluster() {
-        return Err(failed(
-            "no Kafka cluster is there. Give the address with the chroot, as in zookeeper.connect of a broker".to_owned(),
-        ));
-    }
-    Ok(znodes)
+/// How to reach a cluster's znodes. Each use has its own session, so none expires between two uses.
+pub struct ZooKeeper {
+    /// Has the form of `zookeeper.connect`.
+    pub connect: String,
+    access: Access,
+    timeout: Duration,
 }
 
-async fn read_all(connect: &str, timeout: Duration) -> Result<Znodes, Error> {
-    let connector = Client::connector().with_session_timeout(timeout).with_fail_eagerly();
-    let client = connector.with_readonly(true).connect(connect).await?;
-    let mut znodes = Znodes::default();
+impl ZooKeeper {
+    /// Without `--zk-tls-config-file`, it connects as the controller of this file does.
+    pub fn new(
+        args: &Parsed,
+        controller_file: Option<&Properties>,
+        timeout: Duration,
+    ) -> Result<ZooKeeper, Failure> {
+        let own = args.value("zk-tls-config-file").map(|file| read_properties(Path::new(file)));
+        let settings = own.transpose()?.or(controller_file.cloned()).unwrap_or_default();
+        let access = Access::read(&settings, args.value("zk-jaas-file").map(Path::new));
+        let connect = args.value("zookeeper").unwrap_or_default().to_owned();
+        Ok(ZooKeeper { connect, access: access.map_err(Failure::usage)?, timeout })
+    }
+
+    /// Starts a session.
+    pub fn open(&self) -> Result<Session, Error> {
+        Session::open(&self.connect, &self.access, self.timeout)
+    }
+
+    /// Reads the cluster's znodes, and who may change them.
+    pub fn read(&self) -> Result<(Znodes, Rights), Failure> {
+        let read = || {
+            let mut session = self.open()?;
+            Ok((read_finished(&mut session)?, rights(session)?))
+        };
+        let (znodes, rights) = read().map_err(|why| self.failure(why))?;
+        if !znodes.has_cluster() {
+            return Err(self.unreadable(
+                "no Kafka cluster is there. Give the address with the chroot, as in zookeeper.connect of a broker",
+            ));
+        }
+        Ok((znodes, rights))
+    }
+
+    /// A read has failed.
+    pub fn failure(&self, error: Error) -> Failure {
+        match error {
+            Error::Access(why) => self.unreadable(&format!(
+                "{why}\nThe login is given by --zk-jaas-file FILE, and TLS by --zk-tls-config-file FILE"
+            )),
+            other => self.unreadable(&other.to_string()),
+        }
+    }
+
+    fn unreadable(&self, why: &str) -> Failure {
+        Failure::failed(format!("cannot read ZooKeeper at {}: {why}", self.connect))
+    }
+}
+
+/// The parts are read one after the other. A topic that is just being created may look unfinished, and is read again.
+pub fn read_finished(session: &mut Session) -> Result<Znodes, Error> {
+    let mut znodes = session.read_cluster()?;
     let deadline = Instant::now() + TOPIC_CREATION;
     loop {
-        read_missing(&client, &mut znodes).await?;
-        // The parts are read one after the other. A topic that is just being created may look unfinished.
         let state = ClusterState::new(&znodes);
         let unfinished = state.unfinished_topics();
         if unfinished.is_empty() || Instant::now() >= deadline {
             return Ok(znodes);
         }
         unfinished.into_iter().for_each(|topic| znodes.forget_topic(topic));
-        tokio::time::sleep(PAUSE).await;
+        std::thread::sleep(PAUSE);
+        session.read_missing(&mut znodes)?;
     }
 }
 
-async fn read_missing(client: &Client, znodes: &mut Znodes) -> Result<(), Error> {
-    loop {
-        let reads = znodes.next_reads();
-        if reads.is_empty() {
-            return Ok(());
-        }
-        for reads in reads.chunks(IN_FLIGHT) {
-            // The client sends a request when its future is created.
-            let data: Vec<_> = reads
-                .iter()
-                .filter_map(|read| match read {
-                    Read::Data(path) => Some((path, client.get_data(path))),
-                    Read::Children(_) => None,
-                })
-                .collect();
-            let children: Vec<_> = reads
-                .iter()
-                .filter_map(|read| match read {
-                    Read::Children(path) => Some((path, client.get_children(path))),
-                    Read::Data(_) => None,
-                })
-                .collect();
-            for (path, response) in data {
-                let found = found(response.await)?;
-                znodes.add_data(
-                    path.clone(),
-                    match found {
-                        Found::Present((data, stat)) => Found::Present(Znode {
-                            data,
-                            version: stat.version,
-                            is_ephemeral: stat.ephemeral_owner != 0,
-                        }),
-                        Found::Missing => Found::Missing,
-                        Found::Denied => Found::Denied,
-                    },
-                );
-            }
-            for (path, response) in children {
-                let found = found(response.await.map(|(names, _)| names))?;
-                znodes.add_children(path.clone(), found);
-            }
-        }
+fn rights(mut session: Session) -> Result<Rights, Error> {
+    let mut rights = Rights::default();
+    for path in Rights::PATHS {
+        let acl = match session.acl(path)? {
+            Found::Present(acl) => acl,
+            Found::Denied => Vec::new(),
+            Found::Missing => continue,
+        };
+        rights.acls.insert(path.to_owned(), acl);
     }
-}
-
-fn found<T>(response: Result<T, Error>) -> Result<Found<T>, Error> {
-    match response {
-        Ok(it) => Ok(Found::Present(it)),
-        Err(Error::NoNode) => Ok(Found::Missing),
-        Err(Error::NoAuth) => Ok(Found::Denied),
-        Err(error) => Err(error),
+    // An old server logs a warning about this question, so it is only asked if it matters.
+    if rights.first_forbidden().is_some() {
+        rights.identities = session.into_identities();
     }
+    Ok(rights)
 }

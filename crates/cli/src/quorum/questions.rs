@@ -65,7 +65,7 @@ pub fn reports_at(
 }
 
 /// Does the work for each item on a thread of its own, because some controllers may not respond.
-pub(super) fn at_once<I: Send, K: Ord + Send, V: Send>(
+pub fn at_once<I: Send, K: Ord + Send, V: Send>(
     items: impl Iterator<Item = I>,
     work: impl Fn(I) -> (K, V) + Sync,
 ) -> BTreeMap<K, V> {

@@ -167,6 +167,12 @@ pub(super) fn log_directories(it: &Observation<'_>, findings: &mut Findings) {
                  setting on all brokers, and restart them"
             );
             findings.add(Refusal, &format!("broker {id}"), text);
+        } else if directories > 1 {
+            let text = format!(
+                "it has {directories} log directories. During the migration, it stops if one of them fails in ZooKeeper mode. \
+                 Replace broken disks first"
+            );
+            findings.add(Warning, &format!("broker {id}"), text);
         }
     }
 }

@@ -1,22 +1,30 @@
 //! Checks whether a cluster can safely start or continue its migration from ZooKeeper to KRaft (KIP-866). Each rule
 //! prevents a loss or a standstill that was seen with Kafka's controllers.
 
+mod access_rules;
 mod broker_rules;
+mod gates;
 mod quorum_rules;
+mod rollback;
 mod znode_rules;
 
-use crate::findings::Findings;
+pub use rollback::{Rollback, RollbackStep, rollback_writes};
+
 use crate::findings::Severity::{Refusal, Wait};
+use crate::findings::{Findings, listed};
 use crate::quorum::list;
 use crate::{ObservedQuorum, Setting};
 use quorate_base::{NodeId, OffsetAndEpoch};
 use quorate_config::Properties;
 use quorate_metadata::{Image, ZkMigration};
-use quorate_zookeeper::ClusterState;
-use std::collections::BTreeMap;
+use quorate_zookeeper::{ClusterState, MigrationNode, MigrationProgress, Rights};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The setting of brokers and controllers that take part in the migration.
 const FLAG: &str = "zookeeper.metadata.migration.enable";
+const QUORUM: &str = "the quorum";
+/// The command that performs the way back.
+const ROLLBACK: &str = "quorate migrate-zk watch --rollback";
 
 /// A cluster and its quorum, as they were seen at one moment.
 pub struct Observation<'a> {
@@ -24,14 +32,55 @@ pub struct Observation<'a> {
     pub connect: &'a str,
     /// What ZooKeeper contains.
     pub zookeeper: &'a ClusterState,
+    /// Who may change it.
+    pub rights: &'a Rights,
+    /// What the brokers report besides their settings.
+    pub reports: &'a BrokerReports,
     /// The settings of each running broker, or why it does not show them.
     pub brokers: &'a BTreeMap<NodeId, Result<BrokerSettings, String>>,
     /// The properties file of a KRaft controller, if it was named.
     pub controller_file: Option<&'a Properties>,
     /// The KRaft quorum.
     pub quorum: KraftQuorum<'a>,
-    /// The differences between ZooKeeper and the quorum that last longer than a write, for example `topic orders`.
-    pub differences: &'a [String],
+    /// How ZooKeeper differs from the quorum.
+    pub comparison: &'a Comparison,
+    /// The operator asks about the last step, which cannot be undone.
+    pub wants_to_finalize: bool,
+}
+
+/// The result of a comparison of ZooKeeper with a quorum that writes to it.
+#[derive(Clone, Debug, Default)]
+pub struct Comparison {
+    /// The differences that last longer than a write, for example `topic orders`.
+    pub differences: Vec<String>,
+    /// ZooKeeper has not reached an offset of the quorum's log in the time of a write.
+    pub is_behind: bool,
+}
+
+/// What the brokers report besides their settings.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerReports {
+    /// The id of their cluster.
+    pub cluster_id: Option<String>,
+    /// The brokers that the others list, but that do not respond.
+    pub silent: BTreeSet<NodeId>,
+    /// The leader epoch of each partition, as one broker knows it. Only read for a rollback.
+    pub leader_epochs: BTreeMap<(String, i32), i32>,
+    /// The brokers that the controllers may be unable to control. Only tried with a controller's file.
+    pub control_faults: BTreeMap<NodeId, ControlFault>,
+}
+
+/// Why a broker in ZooKeeper mode may not get the controllers' requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ControlFault {
+    /// It has no listener with this name.
+    NoListener(String),
+    /// TLS or the login failed. Holds the reason.
+    Rejected(String),
+    /// It does not list ClusterAction among the permissions of the controllers' user.
+    NotAuthorized,
+    /// This command could not try it. Holds the reason.
+    NotChecked(String),
 }
 
 /// The settings of a broker by name.
@@ -41,8 +90,13 @@ pub type BrokerSettings = BTreeMap<String, Setting>;
 pub enum KraftQuorum<'a> {
     /// No broker, and no named file, has the address of a controller.
     NotConfigured,
-    /// It was not observed. Holds the reason.
-    Unreachable(String),
+    /// It was not observed.
+    Unreachable {
+        /// The reason.
+        why: &'a str,
+        /// The controllers' addresses at which a process accepts connections.
+        responding: &'a [String],
+    },
     /// It has a leader.
     Running {
         /// What the leader reports.
@@ -138,7 +192,9 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 25] = [
+const RULES: [(Phase, Rule); 34] = [
+    (Phase::Finished, access_rules::brokers_of_other_cluster),
+    (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),
     (Phase::DualWrite, znode_rules::leftover_copy), // R1
     (Phase::DualWrite, znode_rules::migration_without_data), // R2
@@ -164,6 +220,13 @@ const RULES: [(Phase, Rule); 25] = [
     (Phase::WaitingForBrokers, broker_rules::broker_ids),              // R15
     (Phase::WaitingForBrokers, broker_rules::log_directories),         // R16
     (Phase::DualWrite, broker_rules::java_classes_and_old_formats),    // R22, R23
+    (Phase::DualWrite, access_rules::login_at_brokers),                // R13
+    (Phase::DualWrite, access_rules::login_at_zookeeper),              // R14
+    (Phase::DualWrite, znode_rules::slow_elections),                   // R26
+    (Phase::Finished, gates::voters_that_are_not_back),                // R20
+    (Phase::DualWrite, gates::brokers_that_are_not_back),              // R5, R20
+    (Phase::DualWrite, gates::zookeeper_that_does_not_follow),
+    (Phase::DualWrite, gates::end_that_is_too_early), // R5
 ];
 
 /// Applies all rules.
@@ -176,6 +239,19 @@ pub fn check(observation: &Observation<'_>) -> Findings {
     findings
 }
 
+/// Completes the sentence "wait, because ...".
+pub fn reason_to_wait(findings: &Findings) -> String {
+    let blocking = findings.of(Refusal).chain(findings.of(Wait));
+    let subjects: BTreeSet<&str> = blocking.map(|it| it.subject.as_str()).collect();
+    let subjects = listed(&Vec::from_iter(subjects));
+    match findings.refuses() {
+        true => {
+            format!("something must be corrected first. See the finding(s) above about {subjects}")
+        }
+        false => format!("something has to end first. See the finding(s) above about {subjects}"),
+    }
+}
+
 impl Observation<'_> {
     /// How far the migration is, as far as it can be seen.
     pub fn phase(&self) -> Phase {
@@ -183,6 +259,7 @@ impl Observation<'_> {
             Some(ZkMigration::BeforeCopy) => Phase::WaitingForBrokers,
             Some(ZkMigration::DualWrite) => Phase::DualWrite,
             Some(ZkMigration::Finished) => Phase::Finished,
+            None if self.has_forgotten_the_migration() => Phase::Finished,
             Some(ZkMigration::Never) | None if self.kraft_controller().is_some() => {
                 Phase::DualWrite
             }
@@ -190,9 +267,20 @@ impl Observation<'_> {
         }
     }
 
+    /// Snapshots of Quorate and of Kafka 4 do not say that a migration has ended. A quorum that never made a copy has no brokers.
+    fn has_forgotten_the_migration(&self) -> bool {
+        let has_brokers = self.image().is_some_and(|it| it.cluster.brokers().next().is_some());
+        has_brokers && self.kraft_controller().is_some()
+    }
+
+    /// Whether the migration is in this phase or a later one. The last phase needs all controllers without the migration's settings.
+    pub fn has_reached(&self, phase: Phase) -> bool {
+        self.phase() >= phase && (phase < Phase::Finished || self.voters_with_flag(true).is_empty())
+    }
+
     /// What the operator does next, if nothing blocks it.
     pub fn next_step(&self) -> String {
-        let in_zookeeper_mode = list(self.zookeeper.brokers.keys());
+        let in_zookeeper_mode = self.brokers_in_zookeeper_mode();
         match self.phase() {
             Phase::NotStarted => {
                 "start the KRaft controllers with the settings of the migration".to_owned()
@@ -202,14 +290,45 @@ impl Observation<'_> {
                 let ids = list(&missing);
                 format!("restart broker(s) {ids} with the settings of the migration, one after the other")
             }
-            Phase::DualWrite if !self.zookeeper.brokers.is_empty() => {
-                format!("restart broker(s) {in_zookeeper_mode} in KRaft mode, one after the other")
+            Phase::DualWrite if !in_zookeeper_mode.is_empty() => {
+                format!("restart broker(s) {} in KRaft mode, one after the other", list(&in_zookeeper_mode))
+            }
+            Phase::DualWrite if !self.wants_to_finalize => {
+                "decide whether to end the migration. That cannot be undone, so ask for it: `quorate migrate-zk check --finalize`"
+                    .to_owned()
             }
             Phase::DualWrite => {
                 "restart the controllers without the settings of the migration, one after the other. Then there is no way back"
                     .to_owned()
             }
-            Phase::Finished => "stop ZooKeeper, which is no longer needed".to_owned(),
+            Phase::Finished if !self.has_reached(Phase::Finished) => format!(
+                "restart controller(s) {} without the settings of the migration, one after the other",
+                list(&self.voters_with_flag(true))
+            ),
+            Phase::Finished => {
+                "stop ZooKeeper, which is no longer needed. If others use it too, delete only this cluster's znodes".to_owned()
+            }
+        }
+    }
+
+    /// The brokers that run in ZooKeeper mode, or did so when they last registered with the quorum.
+    fn brokers_in_zookeeper_mode(&self) -> BTreeSet<NodeId> {
+        let registered = self.image().map(quorum_rules::migrating_brokers).unwrap_or_default();
+        self.zookeeper.brokers.keys().copied().chain(registered).collect()
+    }
+
+    /// The voters that have registered with the settings of the migration, or without them. A removed voter stays registered.
+    fn voters_with_flag(&self, has_flag: bool) -> Vec<NodeId> {
+        let KraftQuorum::Running { observed, image, .. } = &self.quorum else { return Vec::new() };
+        let voters = image.cluster.controllers().filter(|it| observed.voters.contains_key(&it.id));
+        voters.filter(|it| it.zk_migration_ready == has_flag).map(|it| it.id).collect()
+    }
+
+    /// How far ZooKeeper has followed a quorum; `None` before a copy.
+    fn progress(&self) -> Option<MigrationProgress> {
+        match self.zookeeper.migration? {
+            MigrationNode::Copied(progress) => Some(progress),
+            MigrationNode::Empty | MigrationNode::NotCopied => None,
         }
     }
 
@@ -229,7 +348,7 @@ impl Observation<'_> {
     fn image(&self) -> Option<&Image> {
         match &self.quorum {
             KraftQuorum::Running { image, .. } => Some(image),
-            KraftQuorum::NotConfigured | KraftQuorum::Unreachable(_) => None,
+            KraftQuorum::NotConfigured | KraftQuorum::Unreachable { .. } => None,
         }
     }
 

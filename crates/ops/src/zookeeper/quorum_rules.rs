@@ -1,6 +1,6 @@
 //! Rules about the KRaft quorum, from its metadata.
 
-use super::{FLAG, KraftQuorum, Observation, value};
+use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM, value};
 use crate::findings::Severity::{Refusal, Wait, Warning};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
@@ -8,8 +8,6 @@ use quorate_base::NodeId;
 use quorate_metadata::{ConfigResourceKind, Image, ZkMigration};
 use quorate_protocol::features::MetadataVersion;
 use std::collections::BTreeSet;
-
-const QUORUM: &str = "the quorum";
 
 const FORMAT_AGAIN: &str = "Stop all controllers, delete their directories, and format them again";
 
@@ -35,8 +33,7 @@ pub(super) fn controllers_without_flag(it: &Observation<'_>, findings: &mut Find
     if !is_open {
         return;
     }
-    let without = image.cluster.controllers().filter(|it| !it.zk_migration_ready).map(|it| it.id);
-    let without: Vec<NodeId> = without.collect();
+    let without = it.voters_with_flag(false);
     let in_zookeeper_mode = migrating_brokers(image);
     if without.is_empty() {
         return;
@@ -62,8 +59,8 @@ pub(super) fn brokers_left_behind(it: &Observation<'_>, findings: &mut Findings)
     let Some(image) = it.image() else { return };
     let left = migrating_brokers(image);
     let running = || it.zookeeper.brokers.keys().copied().collect::<Vec<_>>();
-    match image.zk_migration {
-        Some(ZkMigration::Finished) if !left.is_empty() || !it.zookeeper.brokers.is_empty() => {
+    match it.phase() {
+        Phase::Finished if !left.is_empty() || !it.zookeeper.brokers.is_empty() => {
             let left = if left.is_empty() { running() } else { left };
             let text = format!(
                 "broker(s) {} still run in ZooKeeper mode, but the migration has ended. They serve old metadata. Restart them in \
@@ -72,7 +69,7 @@ pub(super) fn brokers_left_behind(it: &Observation<'_>, findings: &mut Findings)
             );
             findings.add(Refusal, QUORUM, text);
         }
-        Some(ZkMigration::DualWrite) if !left.is_empty() => {
+        Phase::DualWrite if !left.is_empty() => {
             let text = format!(
                 "broker(s) {} run in ZooKeeper mode. Keep {FLAG}=true on all controllers until all brokers run in KRaft mode",
                 list(&left)
@@ -144,16 +141,7 @@ pub(super) fn metadata_without_place_in_zookeeper(it: &Observation<'_>, findings
     else {
         return;
     };
-    let kinds = [ConfigResourceKind::ClientMetrics, ConfigResourceKind::Group];
-    let configs = image.configs.iter().filter(|(resource, _)| kinds.contains(&resource.kind));
-    let configs = configs.map(|(resource, _)| match resource.kind {
-        ConfigResourceKind::Group => format!("the settings of group {}", resource.name),
-        _ => format!("client metrics subscription {}", resource.name),
-    });
-    let acls = image.acls.iter().filter(|acl| acl.resource_name.as_str().contains('/'));
-    let acls: BTreeSet<String> =
-        acls.map(|it| format!("the ACLs of {}", it.resource_name)).collect();
-    let all: Vec<String> = configs.chain(acls).collect();
+    let all = without_place_in_zookeeper(image);
     if !all.is_empty() {
         let text = format!(
             "ZooKeeper cannot store {}. From its next election on, the controller writes no settings, quotas and ACLs to \
@@ -166,18 +154,34 @@ pub(super) fn metadata_without_place_in_zookeeper(it: &Observation<'_>, findings
 
 /// Kafka's controller drops the change in progress when its session with ZooKeeper ends.
 pub(super) fn lost_changes(it: &Observation<'_>, findings: &mut Findings) {
-    if !it.differences.is_empty() {
+    let differences = &it.comparison.differences;
+    // After a rollback, it is the quorum that is out of date.
+    if !differences.is_empty() && it.kraft_controller().is_some() {
         let text = format!(
             "it differs from the quorum in {} place(s): {}. The controllers have lost changes, which would be missing after a \
              rollback. Restart the leading controller: the next leader compares everything, and writes what is missing",
-            it.differences.len(),
-            listed(it.differences)
+            differences.len(),
+            listed(differences)
         );
         findings.add(Refusal, "ZooKeeper", text);
     }
 }
 
 /// The registered brokers in ZooKeeper mode.
-fn migrating_brokers(image: &Image) -> Vec<NodeId> {
+pub(super) fn migrating_brokers(image: &Image) -> Vec<NodeId> {
     image.cluster.brokers().filter(|it| it.is_migrating_zk_broker).map(|it| it.id).collect()
+}
+
+/// Names what ZooKeeper cannot store.
+pub(super) fn without_place_in_zookeeper(image: &Image) -> Vec<String> {
+    let kinds = [ConfigResourceKind::ClientMetrics, ConfigResourceKind::Group];
+    let configs = image.configs.iter().filter(|(resource, _)| kinds.contains(&resource.kind));
+    let configs = configs.map(|(resource, _)| match resource.kind {
+        ConfigResourceKind::Group => format!("the settings of group {}", resource.name),
+        _ => format!("client metrics subscription {}", resource.name),
+    });
+    let acls = image.acls.iter().filter(|acl| acl.resource_name.as_str().contains('/'));
+    let acls: BTreeSet<String> =
+        acls.map(|it| format!("the ACLs of {}", it.resource_name)).collect();
+    configs.chain(acls).collect()
 }

@@ -1,6 +1,6 @@
 //! Rules about what ZooKeeper contains.
 
-use super::{KraftQuorum, Observation, refuse};
+use super::{KraftQuorum, Observation, ROLLBACK, refuse};
 use crate::findings::Severity::{Wait, Warning};
 use crate::findings::{Findings, listed};
 use quorate_base::NodeId;
@@ -13,6 +13,8 @@ const CLUSTER: &str = "the cluster";
 const LARGE_ZNODE: usize = 800 << 10;
 /// No report of a larger cluster describes a migration without problems.
 const MANY_PARTITIONS: usize = 100_000;
+/// How long Kafka's controller took to compare one topic with ZooKeeper, on an idle machine.
+const COMPARISON_MS_PER_TOPIC: usize = 18;
 
 pub(super) fn unreadable_znodes(it: &Observation<'_>, findings: &mut Findings) {
     for node in &it.zookeeper.unreadable {
@@ -25,12 +27,15 @@ pub(super) fn unreadable_znodes(it: &Observation<'_>, findings: &mut Findings) {
     let denied = &it.zookeeper.denied;
     if !denied.is_empty() {
         let text = format!(
-            "this command may not read {}, so not everything was checked. The controllers must log in to ZooKeeper as the \
-             brokers do, or they cannot read it either",
+            "this command may not read {}, so passwords, users, quotas and tokens were neither checked nor compared. \
+             Name the brokers' login with --zk-jaas-file or --zk-tls-config-file",
             listed(denied)
         );
         findings.add(Warning, "ZooKeeper", text);
     }
+}
+
+pub(super) fn no_controller(it: &Observation<'_>, findings: &mut Findings) {
     if it.zookeeper.controller.is_none() {
         let text = "no broker is the controller. The brokers elect one within seconds; if not, look into their logs";
         findings.add(Wait, CLUSTER, text);
@@ -39,7 +44,7 @@ pub(super) fn unreadable_znodes(it: &Observation<'_>, findings: &mut Findings) {
 
 /// A new quorum assumes that the copy was made. It then writes its own, empty metadata to ZooKeeper.
 pub(super) fn leftover_copy(it: &Observation<'_>, findings: &mut Findings) {
-    let Some(MigrationNode::Copied(progress)) = it.zookeeper.migration else { return };
+    let Some(progress) = it.progress() else { return };
     let left = format!(
         "it is left from the copy by controller {} (offset {}, epoch {})",
         progress.controller, progress.offset, progress.epoch
@@ -56,7 +61,7 @@ pub(super) fn leftover_copy(it: &Observation<'_>, findings: &mut Findings) {
         },
         _ if it.kraft_controller().is_some() => format!(
             "{left}, whose quorum this command does not reach. If the quorum exists, start it, and name a controller's file \
-             with --controllers. If it is lost, delete this znode before you start another: a new quorum {danger}. `{delete}`"
+             with --controllers. If it is lost, run `{ROLLBACK}` before you start another: a new quorum {danger}"
         ),
         _ => format!(
             "{left} in an earlier attempt. A new quorum {danger}. Delete it first: `{delete}`"
@@ -79,8 +84,7 @@ pub(super) fn migration_without_data(it: &Observation<'_>, findings: &mut Findin
 /// Kafka's KRaft controllers write their own epoch into the partitions' states, and a rollback leaves it there.
 pub(super) fn controller_epoch_too_low(it: &Observation<'_>, findings: &mut Findings) {
     let Some(epoch) = it.zookeeper.controller_epoch else { return };
-    let states = it.zookeeper.partitions().filter_map(|(_, _, partition)| partition.state.as_ref());
-    let highest = states.map(|state| state.controller_epoch).max().unwrap_or(0);
+    let highest = it.zookeeper.highest_state_epoch();
     let raise = |above: i32| {
         let next = above.saturating_add(1);
         it.command(&format!("set {} {next}", path::CONTROLLER_EPOCH))
@@ -102,8 +106,8 @@ pub(super) fn controller_epoch_too_low(it: &Observation<'_>, findings: &mut Find
         }
         Some((_, kraft_epoch)) if highest.max(kraft_epoch) >= epoch => {
             let text = format!(
-                "it is {epoch}, and the quorum writes epochs into the partitions' states that are as high. In a rollback, run `{}` \
-                 when the controllers have stopped, and before you delete {}. Without it, partitions may stay without a leader",
+                "it is {epoch}, and the quorum writes epochs into the partitions' states that are as high. `{ROLLBACK}` \
+                 corrects that. In a rollback by hand, run `{}` when the controllers have stopped, and before you delete {}. Without it, partitions may stay without a leader",
                 raise(highest.max(kraft_epoch)),
                 path::CONTROLLER
             );
@@ -195,17 +199,30 @@ pub(super) fn controller_without_quorum(it: &Observation<'_>, findings: &mut Fin
                 findings.add(Warning, path::CONTROLLER, text);
             }
         }
-        KraftQuorum::NotConfigured | KraftQuorum::Unreachable(_) => {
+        KraftQuorum::NotConfigured | KraftQuorum::Unreachable { .. } => {
             let why = match &it.quorum {
-                KraftQuorum::Unreachable(why) => format!(" ({why})"),
+                KraftQuorum::Unreachable { why, .. } => format!(" ({why})"),
                 _ => String::new(),
             };
             let text = format!(
                 "it names KRaft controller {id}, whose quorum this command does not reach{why}. While that quorum does not \
-                 run, nobody elects leaders. Start it; or, if it is given up, let a broker take over: `{delete}`"
+                 run, nobody elects leaders. Start it; or, if it is given up, let a broker take over: `{ROLLBACK}`"
             );
             refuse(findings, path::CONTROLLER, text);
         }
+    }
+}
+
+/// Kafka's controller compares every topic before it sends the first request to brokers.
+pub(super) fn slow_elections(it: &Observation<'_>, findings: &mut Findings) {
+    let count = it.zookeeper.topics.len();
+    let seconds = count * COMPARISON_MS_PER_TOPIC / 1000;
+    if seconds >= 10 && !it.zookeeper.brokers.is_empty() {
+        let text = format!(
+            "it has {count} topics. After each election of one of Kafka's controllers, brokers in ZooKeeper mode hear of no new \
+             leader for about {seconds} s, and longer on busy machines. Do not restart controllers while such brokers run"
+        );
+        findings.add(Warning, CLUSTER, text);
     }
 }
 

@@ -1,0 +1,93 @@
+//! Rules that say whether the last step of the operator is complete, and whether the step without a way back is safe.
+
+use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM};
+use crate::findings::Findings;
+use crate::findings::Severity::{Refusal, Wait};
+use crate::quorum::list;
+use quorate_metadata::ZkMigration;
+
+/// The copy needs all voters, and the operator may restart the next node only when the last one is back.
+pub(super) fn voters_that_are_not_back(it: &Observation<'_>, findings: &mut Findings) {
+    let KraftQuorum::Running { observed, image, .. } = &it.quorum else { return };
+    for (id, replica) in &observed.voters {
+        let is_registered = image.cluster.controllers().any(|it| it.id == *id);
+        let why = match observed.unreachable_reason(*id) {
+            Some((address, why)) => format!("it does not respond at {address} ({why})"),
+            None if !observed.is_caught_up(replica) => "it has not caught up".to_owned(),
+            None if !is_registered && it.migration() == Some(ZkMigration::BeforeCopy) => {
+                "it has not registered".to_owned()
+            }
+            None => continue,
+        };
+        let text =
+            format!("{why}. Start it if it does not run, and restart no other node meanwhile");
+        findings.add(Wait, &format!("controller {id}"), text);
+    }
+}
+
+/// Such a broker would be rejected if it came back in ZooKeeper mode after the end.
+pub(super) fn brokers_that_are_not_back(it: &Observation<'_>, findings: &mut Findings) {
+    if it.migration() != Some(ZkMigration::DualWrite) {
+        return;
+    }
+    let registered = it.brokers_in_zookeeper_mode();
+    for id in registered.iter().filter(|id| !it.zookeeper.brokers.contains_key(id)) {
+        let text = format!(
+            "it last ran in ZooKeeper mode, and is not back yet. Start it. If it is gone for good, move its replicas and run \
+             `kafka-cluster.sh unregister --id {id}`"
+        );
+        findings.add(Wait, &format!("broker {id}"), text);
+    }
+}
+
+/// After the copy, the quorum's leader must be in charge in ZooKeeper, and write to it.
+pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mut Findings) {
+    let KraftQuorum::Running { observed, .. } = &it.quorum else { return };
+    if it.migration() != Some(ZkMigration::DualWrite) {
+        return;
+    }
+    let leader = observed.leader_id;
+    let Some((_, epoch)) = it.kraft_controller() else {
+        let text = "it has copied the metadata, but ZooKeeper no longer names it as the controller. It is left from an attempt \
+                    that was rolled back, and its metadata is old. Stop all controllers, and delete their directories";
+        return findings.add(Refusal, QUORUM, text);
+    };
+    let why = if epoch < observed.leader_epoch {
+        format!("controller {leader} leads the quorum, but has not taken charge in ZooKeeper yet")
+    } else if it.progress().is_none() {
+        format!("controller {leader} has not recorded the end of the copy yet")
+    } else if it.comparison.is_behind {
+        format!(
+            "it is seconds behind the quorum, because controller {leader} writes slowly or not at all"
+        )
+    } else {
+        return;
+    };
+    let text = format!(
+        "{why}. If that lasts, correct the other findings, and look into that controller's log. A restart makes it begin again"
+    );
+    findings.add(Wait, "ZooKeeper", text);
+}
+
+/// The operator asks whether to end the migration, which cannot be undone.
+pub(super) fn end_that_is_too_early(it: &Observation<'_>, findings: &mut Findings) {
+    if !it.wants_to_finalize {
+        return;
+    }
+    let in_zookeeper_mode = it.brokers_in_zookeeper_mode();
+    let why = match it.phase() {
+        Phase::NotStarted | Phase::WaitingForBrokers => {
+            "the quorum does not have the metadata yet".to_owned()
+        }
+        Phase::DualWrite if !in_zookeeper_mode.is_empty() => format!(
+            "broker(s) {} have not run in KRaft mode yet, and would serve old metadata",
+            list(&in_zookeeper_mode)
+        ),
+        Phase::DualWrite | Phase::Finished => return,
+    };
+    let text = format!(
+        "it cannot be undone, and {why}. Keep {FLAG}=true on all controllers. Run this command without --finalize for the next \
+         step"
+    );
+    findings.add(Refusal, "the end of the migration", text);
+}

@@ -1,0 +1,185 @@
+//! The decisions of `quorate migrate-zk watch --rollback`.
+
+use crate::zookeeper::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, World};
+use quorate_base::NodeId;
+use quorate_ops::zookeeper::{Rollback, RollbackStep, rollback_writes};
+use quorate_zookeeper::{
+    ControllerNode, MigrationNode, PartitionNode, PartitionState, TopicNode, Write, path,
+};
+use std::time::Duration;
+
+/// A quorum in this state, and a partition whose state has the quorum's epoch 51 and the leader epoch 4.
+fn world(state: i8) -> World {
+    let mut world = World::migrating(state);
+    let (leader, replicas) = (Some(NodeId(1)), vec![NodeId(1), NodeId(2)]);
+    let (isr, is_recovering) = (replicas.clone(), false);
+    let state =
+        PartitionState { leader, leader_epoch: 4, controller_epoch: 51, isr, is_recovering };
+    let partition =
+        PartitionNode { replicas, adding: vec![], removing: vec![], state: Some(state) };
+    let topic = TopicNode { id: None, partitions: [(0, partition)].into() };
+    world.zookeeper.topics.insert("orders".to_owned(), topic);
+    world.reports.leader_epochs.insert(("orders".to_owned(), 0), 4);
+    let paths = [path::CLUSTER_ID, path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
+    world.zookeeper.versions = paths.into_iter().zip(10..).collect();
+    world
+}
+
+fn stop_controllers(world: &mut World) {
+    (world.image, world.responding) = (None, Some(Vec::new()));
+    world.comparison = Default::default();
+}
+
+fn step(rollback: &mut Rollback, second: u64, world: &World) -> (RollbackStep, String) {
+    let (findings, step) = world.observe(|it| rollback.step(Duration::from_secs(second), it));
+    let asked = if let RollbackStep::Operator(text) = &step { text.as_str() } else { "" };
+    let text = format!("{}{asked}", findings.text());
+    (step, text)
+}
+
+/// Whether the rollback writes if nothing changes for a minute.
+fn writes(rollback: &mut Rollback, second: u64, world: &World) -> bool {
+    step(rollback, second, world);
+    matches!(step(rollback, second + 60, world).0, RollbackStep::Write(_))
+}
+
+#[test]
+fn rollback_from_kraft_mode_takes_each_step_in_order() {
+    let mut rollback = Rollback::new(false);
+    let mut says = |second, world: &World, part: &str| {
+        let (step, text) = step(&mut rollback, second, world);
+        assert!(text.contains(part), "{step:?}: {text}");
+        step
+    };
+    let mut world = world(DUAL_WRITE);
+    let second_broker = world.zookeeper.brokers.remove(&NodeId(2)).expect("a broker");
+    world.register_broker(2, false);
+    says(0, &world, "restart broker(s) 2 in ZooKeeper mode");
+    world.register_broker(2, true);
+    assert_eq!(says(1, &world, "WAIT broker 2"), RollbackStep::Wait);
+    world.zookeeper.brokers.insert(NodeId(2), second_broker);
+    says(2, &world, "stop all controllers");
+    (world.image, world.responding) = (None, Some(vec!["c:9093".to_owned()]));
+    assert_eq!(says(3, &world, "some run, at c:9093. Stop them"), RollbackStep::Wait);
+    stop_controllers(&mut world);
+    assert_eq!(says(4, &world, "no write from them"), RollbackStep::Wait);
+    // A controller that the command does not reach still writes.
+    world.zookeeper.versions.insert(path::MIGRATION, 14);
+    assert_eq!(says(8, &world, "no write from them"), RollbackStep::Wait);
+    let expected = vec![
+        Write::Check { path: path::CLUSTER_ID.into(), version: 10 },
+        Write::Set { path: path::CONTROLLER_EPOCH.into(), data: b"52".into(), version: Some(12) },
+        Write::Delete { path: path::MIGRATION.into(), version: Some(14) },
+        Write::Delete { path: path::CONTROLLER.into(), version: Some(11) },
+    ];
+    assert_eq!(says(11, &world, ""), RollbackStep::Write(expected));
+
+    let state = &mut world.zookeeper;
+    (state.controller, state.migration, state.controller_epoch) = (None, None, Some(52));
+    assert_eq!(says(12, &world, "no broker is the controller"), RollbackStep::Wait);
+    world.zookeeper.controller = Some(ControllerNode { id: NodeId(1), kraft_epoch: None });
+    says(13, &world, "restart broker(s) 1, 2 without the settings");
+    [1, 2].into_iter().for_each(|id| world.set(id, FLAG, "false", None));
+    assert_eq!(says(14, &world, ""), RollbackStep::Done);
+}
+
+/// A reason not to write, and whether `--accept-loss` overrides it.
+type Obstacle = (fn(&mut World), bool);
+
+const OBSTACLES: [Obstacle; 9] = [
+    (|it| it.reports.cluster_id = Some("other".to_owned()), false),
+    (|it| it.reports.cluster_id = None, false),
+    (|it| it.responding = None, true),
+    (|it| it.responding = Some(vec!["c:9093".to_owned()]), false),
+    (|it| it.set(2, "process.roles", "broker", None), false),
+    (|it| it.zookeeper.brokers.clear(), false),
+    (|it| it.zookeeper.denied.push(path::USERS.to_owned()), false),
+    (|it| it.zookeeper.controller_epoch = Some(i32::MAX), false),
+    (|it| it.reports.leader_epochs.values_mut().for_each(|epoch| *epoch += 1), true),
+];
+
+#[test]
+fn no_combination_of_obstacles_lets_it_write() {
+    for chosen in 0..1 << OBSTACLES.len() {
+        for (accepts_loss, has_compared) in
+            [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let (mut rollback, mut world) = (Rollback::new(accepts_loss), world(DUAL_WRITE));
+            if has_compared {
+                step(&mut rollback, 0, &world);
+            }
+            stop_controllers(&mut world);
+            let mut expected = accepts_loss || has_compared;
+            for (index, (change, can_be_accepted)) in OBSTACLES.iter().enumerate() {
+                if chosen & (1 << index) != 0 {
+                    change(&mut world);
+                    expected &= accepts_loss && *can_be_accepted;
+                }
+            }
+            let case = format!("{chosen:b}, {accepts_loss}, {has_compared}");
+            assert_eq!(writes(&mut rollback, 1, &world), expected, "{case}");
+        }
+    }
+}
+
+#[test]
+fn only_the_last_comparison_counts() {
+    let faults: [fn(&mut World); 4] = [
+        |it| it.comparison.differences.push("topic new".to_owned()),
+        |it| it.comparison.is_behind = true,
+        |it| it.register_controller(3001, false),
+        |it| it.register_broker(2, false),
+    ];
+    for fault in faults {
+        let (mut rollback, mut world) = (Rollback::new(false), world(DUAL_WRITE));
+        step(&mut rollback, 0, &world);
+        fault(&mut world);
+        let (_, text) = step(&mut rollback, 1, &world);
+        assert!(!text.contains("stop all controllers"), "{text}");
+        stop_controllers(&mut world);
+        assert!(!writes(&mut rollback, 2, &world));
+    }
+}
+
+#[test]
+fn comparison_that_is_old_or_before_the_copy_does_not_count() {
+    for (state, second, is_copied, expected) in [
+        (DUAL_WRITE, 1, true, true),
+        (DUAL_WRITE, 601, true, false),
+        (BEFORE_COPY, 1, false, true),
+        (BEFORE_COPY, 1, true, false),
+    ] {
+        let (mut rollback, mut world) = (Rollback::new(false), world(state));
+        step(&mut rollback, 0, &world);
+        stop_controllers(&mut world);
+        world.zookeeper.controller =
+            Some(ControllerNode { id: NodeId(3000), kraft_epoch: Some(2) });
+        let node = if is_copied { MigrationNode::Copied(COPIED) } else { MigrationNode::NotCopied };
+        world.zookeeper.migration = Some(node);
+        assert_eq!(writes(&mut rollback, second, &world), expected, "{state}, {second}");
+    }
+}
+
+#[test]
+fn migration_that_has_ended_is_never_rolled_back() {
+    let mut world = world(FINISHED);
+    for _ in ["with the state in the log", "after a snapshot without it"] {
+        let (step, text) = step(&mut Rollback::new(true), 0, &world);
+        assert!(step == RollbackStep::Impossible && text.contains("no way back"), "{text}");
+        world.image.as_mut().expect("a quorum").zk_migration = None;
+    }
+}
+
+#[test]
+fn broker_stays_the_controller_if_its_epoch_is_high_enough() {
+    let mut state = world(BEFORE_COPY).zookeeper;
+    (state.controller_epoch, state.migration) = (Some(51), Some(MigrationNode::NotCopied));
+    let expected = [
+        Write::Check { path: path::CLUSTER_ID.into(), version: 10 },
+        Write::Check { path: path::CONTROLLER_EPOCH.into(), version: 12 },
+        Write::Delete { path: path::MIGRATION.into(), version: Some(13) },
+    ];
+    assert_eq!(rollback_writes(&state), expected);
+    state.migration = None;
+    assert_eq!(rollback_writes(&state), []);
+}
