@@ -8,7 +8,8 @@ use crate::{maven, real_kafka, steps};
 const AT_ONCE: usize = 2;
 
 /// Tests that CI has no time for. CI runs one drill of each kind, for one to three rounds.
-const DRILLS_ONLY: [&str; 20] = [
+const DRILLS_ONLY: [&str; 21] = [
+    "migrate_zk_drill::",
     "brokers_of_3_9_1_serve",
     "damage_is_found_on_brokers_of_3_9_1",
     "brokers_of_4_1_1_serve",
@@ -42,7 +43,8 @@ const QUICK: [&str; 3] = [
 ];
 
 /// Test files whose number of rounds can be set.
-const DRILLS: [&str; 15] = [
+const DRILLS: [&str; 16] = [
+    "migrate_zk_drill::",
     "verify::",
     "brokers_and_tools::",
     "quorum::",

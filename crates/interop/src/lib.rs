@@ -67,4 +67,4 @@ pub use verifiable_clients::VerifiableClients;
 pub use view::{PartitionView, TopicView, topic_seen_by};
 pub use wait::{DEADLINE, wait_for};
 pub use workdir::WorkDir;
-pub use zookeeper::{CHROOT, ZooKeeperClient, ZooKeeperCluster};
+pub use zookeeper::{CHROOT, Watch, ZooKeeperClient, ZooKeeperCluster};

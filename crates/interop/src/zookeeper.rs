@@ -35,7 +35,9 @@ pub struct ZooKeeperCluster {
     /// The KRaft controllers by id.
     pub controllers: BTreeMap<i32, Node>,
     port: u16,
-    _server: Process,
+    server: Process,
+    /// The option that names the JAAS file of all JVMs.
+    jaas_option: Option<String>,
     // The last field, so that the folder is removed after the processes have ended.
     work: WorkDir,
 }
@@ -43,14 +45,22 @@ pub struct ZooKeeperCluster {
 impl ZooKeeperCluster {
     /// Starts a ZooKeeper server without brokers.
     pub fn start(name: &str) -> TestResult<ZooKeeperCluster> {
+        ZooKeeperCluster::start_with(name, "", None)
+    }
+
+    /// The same with more lines in the server's file. The server and the brokers get this JAAS file.
+    pub fn start_with(name: &str, more: &str, jaas: Option<&Path>) -> TestResult<ZooKeeperCluster> {
+        let jaas_option =
+            jaas.map(|it| format!("-Djava.security.auth.login.config={}", it.display()));
         let work = WorkDir::new(name)?;
         let (port, file) = (free_port(), work.path().join("zookeeper.properties"));
         let text = format!(
-            "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n",
+            "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n{more}",
             work.path().join("zookeeper").display()
         );
         fs::write(&file, text).map_err(|e| Failure(format!("{}: {e}", file.display())))?;
         let mut command = KAFKA.java(128, "WARN")?;
+        command.args(&jaas_option);
         command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(&file);
         let log = work.path().join("zookeeper.log");
         let mut server = Process::spawn("zookeeper", command.stdin(Stdio::null()), &log)?;
@@ -61,7 +71,7 @@ impl ZooKeeperCluster {
             TcpStream::connect(("127.0.0.1", port)).map(drop).map_err(|e| Failure(e.to_string()))
         })?;
         let (brokers, controllers) = Default::default();
-        Ok(ZooKeeperCluster { brokers, controllers, port, _server: server, work })
+        Ok(ZooKeeperCluster { brokers, controllers, port, server, jaas_option, work })
     }
 
     /// `zookeeper.connect` for a chroot.
@@ -72,9 +82,22 @@ impl ZooKeeperCluster {
     /// Starts a broker in ZooKeeper mode, with these settings in addition to the usual ones. An id of `None` lets ZooKeeper
     /// generate one; `key` is the broker's place in [`ZooKeeperCluster::brokers`].
     pub fn add_broker(&mut self, key: i32, settings: &[(&str, &str)]) -> TestResult<()> {
+        self.add_broker_with_listener(key, None, settings)
+    }
+
+    /// The same with a second listener, such as `NAME://127.0.0.1:9094`.
+    pub fn add_broker_with_listener(
+        &mut self,
+        key: i32,
+        listener: Option<&str>,
+        settings: &[(&str, &str)],
+    ) -> TestResult<()> {
         let (port, name) = (free_port(), format!("broker-{key}"));
         let dir = self.work.path().join(&name);
         let mut all = broker_properties(key, &NodeLocation::default(), port, &dir, 1);
+        for (_, value) in all.iter_mut().filter(|(name, _)| name.ends_with("listeners")) {
+            value.extend(listener.map(|it| format!(",{it}")));
+        }
         all.remove("process.roles");
         all.remove("node.id");
         all.insert("broker.id".to_owned(), key.to_string());
@@ -84,6 +107,7 @@ impl ZooKeeperCluster {
         }
         let program = Program::Kafka(KAFKA);
         let mut node = Node::new(self.work.path(), &name, key, port, program, &lines(&all))?;
+        self.jaas_option.iter().for_each(|option| node.jvm_option(option));
         node.start()?;
         self.brokers.insert(key, node);
         Ok(())
@@ -101,20 +125,39 @@ impl ZooKeeperCluster {
         cluster_id: Uuid,
         settings: &[(&str, &str)],
     ) -> TestResult<()> {
-        let (port, name) = (free_port(), format!("controller-{id}"));
-        let dir = self.work.path().join(&name);
-        let voters = format!("{id}@127.0.0.1:{port}");
-        let mut all = quorum_properties("controller.quorum.voters", voters);
-        all.extend(controller_properties(id, &NodeLocation::default(), port, &dir));
-        for (name, value) in settings {
-            all.insert((*name).to_owned(), (*value).to_owned());
+        self.format_controllers(&[id], cluster_id, settings)?;
+        self.controllers.get_mut(&id).map_or(Ok(()), Node::start)
+    }
+
+    /// Formats the controllers of a static quorum, and does not start them.
+    pub fn format_controllers(
+        &mut self,
+        ids: &[i32],
+        cluster_id: Uuid,
+        settings: &[(&str, &str)],
+    ) -> TestResult<()> {
+        let ports: BTreeMap<i32, u16> = ids.iter().map(|id| (*id, free_port())).collect();
+        let voters: Vec<String> =
+            ports.iter().map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+        for (id, port) in ports {
+            let name = format!("controller-{id}");
+            let dir = self.work.path().join(&name);
+            let mut all = quorum_properties("controller.quorum.voters", voters.join(","));
+            all.extend(controller_properties(id, &NodeLocation::default(), port, &dir));
+            for (name, value) in settings {
+                all.insert((*name).to_owned(), (*value).to_owned());
+            }
+            let program = Program::Kafka(KAFKA);
+            let node = Node::new(self.work.path(), &name, id, port, program, &lines(&all))?;
+            format_controller(&node, cluster_id, None, &[])?;
+            self.controllers.insert(id, node);
         }
-        let program = Program::Kafka(KAFKA);
-        let mut node = Node::new(self.work.path(), &name, id, port, program, &lines(&all))?;
-        format_controller(&node, cluster_id, None, &[])?;
-        node.start()?;
-        self.controllers.insert(id, node);
         Ok(())
+    }
+
+    /// The process of the ZooKeeper server.
+    pub fn server(&mut self) -> &mut Process {
+        &mut self.server
     }
 
     /// `host:port` of every broker.
@@ -142,17 +185,39 @@ impl ZooKeeperCluster {
 
     /// `quorate migrate-zk` with this subcommand, for the cluster at a chroot. The brokers are those of [`CHROOT`].
     pub fn migrate_zk(&self, subcommand: &str, chroot: &str) -> TestResult<Command> {
-        let (connect, bootstrap) = (self.connect(chroot), self.bootstrap());
+        self.migrate_zk_at(subcommand, &self.connect(chroot))
+    }
+
+    fn migrate_zk_at(&self, subcommand: &str, connect: &str) -> TestResult<Command> {
+        let bootstrap = self.bootstrap();
         let mut command = Command::new(quorate_binary()?);
-        command.args(["migrate-zk", subcommand, "--zookeeper", &connect]);
+        command.args(["migrate-zk", subcommand, "--zookeeper", connect]);
         command.args(["--bootstrap", &bootstrap]);
         Ok(command)
     }
 
     /// Runs `quorate migrate-zk check` until it exits.
     pub fn check(&self, chroot: &str, args: &[&str]) -> TestResult<ToolOutput> {
-        let mut command = self.migrate_zk("check", chroot)?;
-        output(&format!("migrate-zk check of {chroot}"), command.args(args))
+        self.check_at(&self.connect(chroot), args)
+    }
+
+    /// The same for any value of `zookeeper.connect`.
+    pub fn check_at(&self, connect: &str, args: &[&str]) -> TestResult<ToolOutput> {
+        let mut command = self.migrate_zk_at("check", connect)?;
+        output(&format!("migrate-zk check of {connect}"), command.args(args))
+    }
+
+    /// Starts `quorate migrate-zk watch` for the brokers' chroot. `name` is that of its log.
+    pub fn watch(&self, name: &str, args: &[&str]) -> TestResult<Watch> {
+        let log = self.path().join(format!("{name}.log"));
+        let process = Process::spawn(name, self.migrate_zk("watch", CHROOT)?.args(args), &log)?;
+        Ok(Watch { process, seen: 0 })
+    }
+
+    /// Runs `quorate migrate-zk watch --rollback` until it exits.
+    pub fn rollback(&self, chroot: &str, args: &[&str]) -> TestResult<ToolOutput> {
+        let mut command = self.migrate_zk("watch", chroot)?;
+        output(&format!("rollback of {chroot}"), command.arg("--rollback").args(args))
     }
 
     /// A client that changes znodes.
@@ -176,6 +241,39 @@ impl Drop for ZooKeeperCluster {
         for node in self.brokers.values_mut().chain(self.controllers.values_mut()) {
             node.kill();
         }
+    }
+}
+
+/// A running `quorate migrate-zk watch`. Dropping it kills the process.
+pub struct Watch {
+    process: Process,
+    /// The number of lines up to the last one that was awaited.
+    seen: usize,
+}
+
+impl Watch {
+    /// Waits for a line with this beginning and this part, after the last line that was awaited.
+    pub fn await_line(&mut self, start: &str, part: &str) -> TestResult<()> {
+        self.seen += wait_for(&format!("watch prints {start}...{part}"), DEADLINE, || {
+            let printed = self.printed();
+            let mut lines = printed.lines().skip(self.seen);
+            let found = lines.position(|it| it.starts_with(start) && it.contains(part));
+            found.map(|it| it + 1).ok_or_else(|| Failure(self.process.log_tail()))
+        })?;
+        Ok(())
+    }
+
+    /// Waits until it has exited with code 0, and returns all its output.
+    pub fn await_success(mut self) -> TestResult<String> {
+        match self.process.wait_exit(DEADLINE)? {
+            status if status.success() => Ok(self.printed()),
+            status => Err(Failure(format!("watch ended with {status}:\n{}", self.printed()))),
+        }
+    }
+
+    /// Its output so far.
+    pub fn printed(&self) -> String {
+        fs::read_to_string(self.process.log()).unwrap_or_default()
     }
 }
 

@@ -38,6 +38,8 @@ mod logins;
 mod lost_quorum_state;
 mod membership;
 mod migrate_zk_check;
+mod migrate_zk_drill;
+mod migrate_zk_secured;
 mod migration;
 mod mixed_mistakes;
 mod mixed_quorum;

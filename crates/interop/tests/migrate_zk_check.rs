@@ -4,8 +4,8 @@
 use quorate_base::Uuid;
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
-    CHROOT, DEADLINE, Failure, Process, STOP_DEADLINE, TestResult, Tool, ToolOutput,
-    ZooKeeperClient, ZooKeeperCluster, ensure, wait_for,
+    CHROOT, DEADLINE, Failure, STOP_DEADLINE, TestResult, Tool, ToolOutput, ZooKeeperClient,
+    ZooKeeperCluster, ensure, wait_for,
 };
 use serde_json::Value;
 
@@ -37,15 +37,20 @@ impl Edit<'_> {
 
 const STATE: &str = "/brokers/topics/orders/partitions/0/state";
 const TOPIC: &str = "/brokers/topics/orders";
-const COPIED: &str = r#"{"version":0,"kraft_metadata_offset":454,"kraft_controller_id":3000,"kraft_metadata_epoch":2,
+pub const COPIED: &str = r#"{"version":0,"kraft_metadata_offset":454,"kraft_controller_id":3000,"kraft_metadata_epoch":2,
                          "kraft_controller_epoch":2}"#;
 
-const CASES: [Case; 14] = [
+const CASES: [Case; 15] = [
     Case { name: "healthy", change: |_| Ok(()), expected: &[] },
     Case {
         name: "leftover-copy",
         change: |it| it.write("/migration", COPIED),
         expected: &["refused /migration: in an earlier attempt"],
+    },
+    Case {
+        name: "other-cluster",
+        change: |it| it.write("/cluster/id", r#"{"version":"1","id":"other"}"#),
+        expected: &["refused the brokers: has cluster other"],
     },
     Case {
         name: "migration-without-data",
@@ -131,6 +136,7 @@ fn each_fault_is_reported_and_a_healthy_cluster_is_not() -> TestResult<()> {
         reports(&cluster.check(&root, &["--json"])?, case.expected)?;
     }
     passwords_need_the_secret(&cluster, &client)?;
+    rollback_removes_what_an_earlier_one_has_left(&cluster, &client)?;
     // The command reports a wrong address.
     let nowhere = cluster.check("/nowhere", &[])?;
     ensure!(nowhere.code == 1 && nowhere.err.contains("no Kafka cluster"), "{nowhere:?}");
@@ -139,6 +145,30 @@ fn each_fault_is_reported_and_a_healthy_cluster_is_not() -> TestResult<()> {
     quorum_that_never_migrates(&mut cluster)?;
     cluster.discard();
     Ok(())
+}
+
+/// Uses the copies of the cases.
+fn rollback_removes_what_an_earlier_one_has_left(
+    cluster: &ZooKeeperCluster,
+    client: &ZooKeeperClient,
+) -> TestResult<()> {
+    let forced = ["--execute", "--accept-loss"];
+    client.write("/other-cluster/migration", COPIED.as_bytes())?;
+    let refused = cluster.rollback("/other-cluster", &forced)?.says("has cluster other")?;
+    ensure!(refused.code == 3 && client.read("/other-cluster/migration")? == COPIED, "{refused:?}");
+
+    let healthy = cluster.rollback("/healthy", &forced)?.ok()?.says("DONE")?;
+    ensure!(!healthy.out.contains("CHANGED"), "{healthy:?}");
+    cluster
+        .rollback("/epoch-too-low", &[])?
+        .ok()?
+        .says("set /controller_epoch to 52, delete /controller.")?;
+    cluster.rollback("/leftover-copy", &["--execute"])?.says("does not know their addresses")?;
+    cluster
+        .rollback("/leftover-copy", &forced)?
+        .ok()?
+        .says("CHANGED ZooKeeper: delete /migration\n")?;
+    reports(&cluster.check("/leftover-copy", &["--json"])?, &[])
 }
 
 fn passwords_need_the_secret(
@@ -177,22 +207,16 @@ fn broker_that_cannot_migrate(cluster: &mut ZooKeeperCluster) -> TestResult<()> 
     let version = ("inter.broker.protocol.version", "3.5");
     cluster.add_broker(id, &[("broker.id", "-1"), ("log.dirs", &dirs), version])?;
     cluster.await_brokers()?;
-    let expected = [
-        "refused the brokers: different values of inter.broker.protocol.version",
-        "refused broker 1001: ZooKeeper has generated its id",
-        "refused broker 1001: 2 log directories",
-    ];
-    reports(&cluster.check(CHROOT, &["--json"])?, &expected)?;
-    cluster.brokers.remove(&id);
-    let client = cluster.client()?;
-    wait_for("its session has ended", DEADLINE, || {
-        let gone = client.read(&format!("{CHROOT}/brokers/ids/{id}")).is_err();
-        ensure!(gone, "it is still there");
-        Ok(())
-    })
+    reports(&cluster.check(CHROOT, &["--json"])?, &CANNOT_MIGRATE)
 }
 
-/// A controller that was started without the flag, and formatted for another cluster.
+const CANNOT_MIGRATE: [&str; 3] = [
+    "refused the brokers: different values of inter.broker.protocol.version",
+    "refused broker 1001: ZooKeeper has generated its id",
+    "refused broker 1001: 2 log directories",
+];
+
+/// A controller that was started without the flag, and formatted for another cluster and version than the second broker's.
 fn quorum_that_never_migrates(cluster: &mut ZooKeeperCluster) -> TestResult<()> {
     cluster.add_controller(3000, Uuid::from_u128(7), &[])?;
     let controller = &cluster.controllers[&3000];
@@ -200,7 +224,9 @@ fn quorum_that_never_migrates(cluster: &mut ZooKeeperCluster) -> TestResult<()> 
     let expected = [
         "refused the quorum: it was formatted for cluster AAAAAAAAAAAAAAAAAAAABw",
         "refused the quorum: it never migrates a cluster",
+        "refused broker 1001: the quorum's metadata.version is 3.9-IV0",
     ];
+    let expected = [expected, CANNOT_MIGRATE].concat();
     wait_for("the controller is observed", DEADLINE, || {
         reports(&cluster.check(CHROOT, &["--json", "--controllers", &file])?, &expected)
     })
@@ -214,10 +240,7 @@ fn each_phase_is_recognized_and_mistakes_are_reported() -> TestResult<()> {
     cluster.await_brokers()?;
     create_topic(&cluster, "orders")?;
     let client = cluster.client()?;
-    let id = client.read(&format!("{CHROOT}/cluster/id"))?;
-    let id: Value = serde_json::from_str(&id).map_err(|e| Failure::new(format!("{id}: {e}")))?;
-    let id = id["id"].as_str().and_then(|it| it.parse().ok());
-    let id = id.ok_or_else(|| Failure::new("ZooKeeper has no cluster id"))?;
+    let id = cluster_id(&client)?;
     let connect = cluster.connect(CHROOT);
     let flag = ("zookeeper.metadata.migration.enable", "true");
     let listener = ("inter.broker.listener.name", "PLAINTEXT");
@@ -232,16 +255,14 @@ fn each_phase_is_recognized_and_mistakes_are_reported() -> TestResult<()> {
     let expected = ["refused /migration: Stop its controllers now"];
     reports(&cluster.check("/leftover", &["--json", "--controllers", &file])?, &expected)?;
 
-    let mut watch = cluster.migrate_zk("watch", CHROOT)?;
-    watch.args(controllers).args(["--until", "dualWrite"]);
-    let log = cluster.path().join("watch.log");
-    let mut watch = Process::spawn("watch", &mut watch, &log)?;
-    let printed = || std::fs::read_to_string(&log).unwrap_or_default();
-    wait_for("the watch has started", DEADLINE, || {
-        let begins = printed().contains("CONTINUE: restart broker(s) 1 with the settings");
-        ensure!(begins, "{}", printed());
-        Ok(())
-    })?;
+    // A broker that has not registered with the quorum.
+    client.copy(CHROOT, "/unregistered")?;
+    client.copy(&format!("{CHROOT}/brokers/ids/1"), "/unregistered/brokers/ids/7")?;
+    let expected = ["wait broker 7: has not registered"];
+    reports(&cluster.check("/unregistered", &["--json", "--controllers", &file])?, &expected)?;
+
+    let mut watch = cluster.watch("watch", &["--controllers", &file, "--until", "dualWrite"])?;
+    watch.await_line("CONTINUE: restart broker(s) 1 with the settings", "")?;
 
     let voters = format!("3000@{}", cluster.controllers[&3000].address());
     let broker = cluster.brokers.get_mut(&1).expect("it was added");
@@ -252,10 +273,15 @@ fn each_phase_is_recognized_and_mistakes_are_reported() -> TestResult<()> {
     broker.set_property(flag.0, flag.1)?;
     broker.stop(STOP_DEADLINE)?;
     broker.start()?;
-    let status = watch.wait_exit(DEADLINE)?;
+    let printed = watch.await_success()?;
     let end = "CONTINUE: restart broker(s) 1 in KRaft mode, one after the other\n";
-    ensure!(status.success() && printed().ends_with(end), "{status}: {}", printed());
+    ensure!(printed.ends_with(end), "{printed}");
     await_step(&cluster, &[], "restart broker(s) 1 in KRaft mode")?;
+
+    let too_early = ["refused the end of the migration: broker(s) 1 have not run in KRaft mode"];
+    wait_for("the end is refused", DEADLINE, || {
+        reports(&cluster.check(CHROOT, &["--json", "--finalize"])?, &too_early)
+    })?;
 
     // As if the controller had lost a write.
     let settings = format!("{CHROOT}/config/topics/orders");
@@ -283,12 +309,23 @@ fn each_phase_is_recognized_and_mistakes_are_reported() -> TestResult<()> {
     controller.remove_property(flag.0)?;
     controller.stop(STOP_DEADLINE)?;
     controller.start()?;
-    let expected = ["refused the quorum: broker(s) 1 still run in ZooKeeper mode"];
-    wait_for("the migration has ended", DEADLINE, || {
-        reports(&cluster.check(CHROOT, &["--json"])?, &expected)
-    })?;
+    let mut watch = cluster.watch("after-the-end", &[])?;
+    watch.await_line("REFUSED the quorum: broker(s) 1 still run in ZooKeeper mode", "")?;
+    watch.await_line("WAIT, because something must be corrected", "the quorum")?;
+    let refused = cluster.rollback(CHROOT, &["--execute", "--accept-loss"])?.says("no way back")?;
+    ensure!(
+        refused.code == 3 && client.read(&format!("{CHROOT}/migration")).is_ok(),
+        "{refused:?}"
+    );
     cluster.discard();
     Ok(())
+}
+
+pub fn cluster_id(client: &ZooKeeperClient) -> TestResult<Uuid> {
+    let id = client.read(&format!("{CHROOT}/cluster/id"))?;
+    let id: Value = serde_json::from_str(&id).map_err(|e| Failure::new(format!("{id}: {e}")))?;
+    let id = id["id"].as_str().and_then(|it| it.parse().ok());
+    id.ok_or_else(|| Failure::new("ZooKeeper has no cluster id"))
 }
 
 /// Waits until nothing blocks this step.
@@ -298,7 +335,7 @@ fn await_step(cluster: &ZooKeeperCluster, args: &[&str], step: &str) -> TestResu
     })
 }
 
-fn create_topic(cluster: &ZooKeeperCluster, name: &str) -> TestResult<()> {
+pub fn create_topic(cluster: &ZooKeeperCluster, name: &str) -> TestResult<()> {
     let mut admin = Admin::connect(&cluster.brokers[&1].address())?;
     let partitions = Some(2);
     admin.create_topic(NewTopic { name: name.to_owned(), partitions, ..NewTopic::default() })?;
@@ -306,7 +343,7 @@ fn create_topic(cluster: &ZooKeeperCluster, name: &str) -> TestResult<()> {
 }
 
 /// Fails unless the command refuses or waits for exactly this: `SEVERITY SUBJECT: A PART OF THE TEXT`.
-fn reports(ran: &ToolOutput, expected: &[&str]) -> TestResult<()> {
+pub fn reports(ran: &ToolOutput, expected: &[&str]) -> TestResult<()> {
     let document: Value =
         serde_json::from_str(&ran.out).map_err(|_| ran.fault("printed no JSON"))?;
     let text = |finding: &Value, name: &str| finding[name].as_str().unwrap_or_default().to_owned();
