@@ -41,6 +41,11 @@ fn every_test_named_for_verify_exists() {
 }
 
 #[test]
+fn every_test_named_for_zookeeper_exists() {
+    check("zookeeper.md", 10);
+}
+
+#[test]
 fn every_test_named_for_quality_exists() {
     check("quality.md", 8);
 }
