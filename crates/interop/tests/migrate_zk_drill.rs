@@ -202,9 +202,10 @@ impl Drill {
             "deleteall",
         )?;
         for name in names.iter().map(String::as_str).chain(["orders"]) {
-            let node = format!("{topics}/{name}");
-            if self.client.read(&node).is_ok() {
-                self.client.delete(&node)?;
+            for node in [format!("{topics}/{name}"), format!("{CHROOT}/config/topics/{name}")] {
+                if self.client.read(&node).is_ok() {
+                    self.client.delete(&node)?;
+                }
             }
         }
         restart(self.controller(leader))?;
