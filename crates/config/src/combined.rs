@@ -87,6 +87,11 @@ pub fn split(properties: &Properties) -> Result<Option<CombinedNode>, ConfigErro
         let why = "expected the controller listeners of all nodes, as HOST:PORT,...";
         v.wrong_named("controller.quorum.bootstrap.servers", why);
     }
+    if v.boolean(crate::ZK_MIGRATION_FLAG) {
+        let why =
+            "a combined node cannot migrate a cluster from ZooKeeper. Use process.roles=controller";
+        v.wrong_named(crate::ZK_MIGRATION_FLAG, why);
+    }
     let ids = read_ids(v, properties);
     let (mut controller, mut broker) = (properties.clone(), properties.clone());
     split_listeners(v, &mut controller, &mut broker);

@@ -19,6 +19,7 @@ mod setting;
 pub mod table;
 mod topic_policy;
 mod values;
+mod zk_migration;
 
 pub use audit::AuditConfig;
 pub use dialect::Dialect;
@@ -33,3 +34,4 @@ pub use server::{
 pub use setting::{ConfigType, Limit, Listing, Setting, parts, trimmed};
 pub use topic_policy::{Rule, TopicPolicy};
 pub use values::Problem;
+pub use zk_migration::{ZK_MIGRATION_FLAG, ZkMigrationConfig};

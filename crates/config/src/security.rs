@@ -184,10 +184,19 @@ fn read_outgoing(
     properties: &Properties,
     name: &str,
 ) -> Option<OutgoingSettings> {
+    read_outgoing_with(v, properties, name, "sasl.mechanism.controller.protocol")
+}
+
+/// The settings for connections to another node's listener. The setting `key` has the SASL mechanism.
+pub(super) fn read_outgoing_with(
+    v: &mut Values<'_>,
+    properties: &Properties,
+    name: &str,
+    key: &str,
+) -> Option<OutgoingSettings> {
     let protocol = protocol_of(v, name)?;
     let get = lookup(properties, name);
     let mut problems = Vec::new();
-    let key = "sasl.mechanism.controller.protocol";
     let settings = OutgoingSettings::read(protocol, key, &get, &mut problems);
     report(v, properties, name, problems);
     Some(settings)

@@ -15,6 +15,7 @@ use crate::properties::{Properties, PropertiesError};
 use crate::security::{SecurityConfig, read_listener_with, read_security};
 use crate::topic_policy::{TopicPolicy, read_topic_policy};
 use crate::values::{Problem, Values};
+use crate::zk_migration::{ZK_MIGRATION_FLAG, ZkMigrationConfig, read_zk_migration};
 use crate::{Dialect, FastFencing, Secret, table};
 use quorate_base::NodeId;
 use std::collections::BTreeMap;
@@ -86,6 +87,8 @@ pub struct ServerConfig {
     pub http: Option<Listener>,
     /// `quorate.balancer.enable` and what belongs to it. `None`: this node runs no balancer.
     pub balancer: Option<BalancerConfig>,
+    /// `None` unless this controller migrates a cluster from ZooKeeper.
+    pub zk_migration: Option<ZkMigrationConfig>,
     /// `quorate.metrics.dialects`.
     pub metrics_dialects: Vec<Dialect>,
     /// Settings of the audit log.
@@ -185,6 +188,8 @@ pub struct ControllerSettings {
     pub fast_fencing: FastFencing,
     /// `quorate.topic.policy.*`.
     pub topic_policy: TopicPolicy,
+    /// `zookeeper.metadata.migration.enable`.
+    pub migrates_from_zookeeper: bool,
 }
 
 /// `delegation.token.*`.
@@ -291,6 +296,7 @@ impl ServerConfig {
             api_port: own(properties, "webserver.http.port").unwrap_or(BALANCER_API_PORT),
             api_has_tls: own(properties, "webserver.ssl.enable").unwrap_or(false),
         });
+        let zk_migration = read_zk_migration(v, properties);
         let metrics_dialects = read_dialects(v);
         let audit = read_audit(v);
         let log_level = v.text("quorate.log.level").unwrap_or_default();
@@ -316,6 +322,7 @@ impl ServerConfig {
             network,
             http,
             balancer,
+            zk_migration,
             metrics_dialects,
             audit,
             log_level,
@@ -422,6 +429,7 @@ fn read_controller(v: &mut Values<'_>, properties: &Properties) -> ControllerSet
             .and_then(|it| FastFencing::from_name(&it))
             .unwrap_or_default(),
         topic_policy: read_topic_policy(v, properties),
+        migrates_from_zookeeper: v.boolean(ZK_MIGRATION_FLAG),
     }
 }
 

@@ -166,6 +166,29 @@ fn broker_id_is_an_alias_of_node_id() {
 }
 
 #[test]
+fn migration_from_zookeeper_needs_supported_settings() {
+    const ON: &str = "zookeeper.metadata.migration.enable=true\n";
+    let without_flag = load_with("zookeeper.connect=z:1\ncontrol.plane.listener.name=A\n").unwrap();
+    assert!(
+        without_flag.zk_migration.is_none() && !without_flag.controller.migrates_from_zookeeper
+    );
+    let map = "listener.security.protocol.map=CONTROLLER:PLAINTEXT,INNER:PLAINTEXT";
+    let good = format!("{ON}{map}\ninter.broker.listener.name=inner\n");
+    let migration =
+        load_with(&format!("{good}zookeeper.connect=z:1/k\n")).unwrap().zk_migration.unwrap();
+    assert_eq!((&*migration.connect, &*migration.broker_listener), ("z:1/k", "INNER"));
+    for (line, expected) in [
+        ("", "zookeeper.connect: missing"),
+        ("inter.broker.listener.name=OTHER", "listener OTHER is missing in the map"),
+        ("control.plane.listener.name=A", "Remove the setting from the controllers"),
+        ("password.encoder.cipher.algorithm=AES/GCM/NoPadding", "only Kafka's default"),
+    ] {
+        let problems = load_with(&format!("{good}{line}\n")).unwrap_err().to_string();
+        assert!(problems.contains(expected), "{problems}");
+    }
+}
+
+#[test]
 fn only_unknown_settings_are_reported() {
     let config = load_with(
         "num.io.threads=8\nzookeeper.connect=x\nlistener.name.x.ssl.keystore.type=PEM\n\

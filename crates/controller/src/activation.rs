@@ -2,7 +2,7 @@
 //! a transaction that its predecessor left open (KIP-868, 778, 966).
 
 use crate::decide::features::min_insync_replicas;
-use crate::{ControllerConfig, Draft};
+use crate::{ControllerConfig, Draft, zk_migration};
 use quorate_protocol::features::{Feature, MetadataVersion};
 use quorate_protocol::records::*;
 use quorate_protocol::{KStr, MetadataRecord};
@@ -54,6 +54,7 @@ fn push_bootstrap_records(config: &ControllerConfig, draft: &mut Draft) -> Resul
             config.bootstrap_source
         ));
     };
+    let migration = zk_migration::first_state(config, version)?;
     let has_elr = level_of(Feature::EligibleLeaderReplicas).unwrap_or(0) > 0;
     if version.supports_transactions() {
         draft.push(BeginTransactionRecord {
@@ -67,6 +68,9 @@ fn push_bootstrap_records(config: &ControllerConfig, draft: &mut Draft) -> Resul
         draft.try_push(record).map_err(|error| {
             format!("{}: its {name} cannot be applied: {error}", config.bootstrap_source)
         })?;
+    }
+    if let Some(state) = migration {
+        draft.push(state);
     }
     if has_elr {
         draft.push(min_insync_replicas("", Some(config.settings.min_insync_replicas)));

@@ -180,6 +180,7 @@ impl<'a> ClusterView<'a> {
         decide(&PartitionContext {
             metadata_version: self.metadata_version(),
             elr_enabled: self.image.features.elr_enabled(),
+            is_migrating: self.image.is_migrating(),
             min_isr: rules.min_isr,
             may_lead,
             default_directory: &|broker| self.default_directory(broker),

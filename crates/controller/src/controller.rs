@@ -1,5 +1,6 @@
 mod append;
 mod internal;
+mod migration;
 mod steps;
 
 use crate::access::{Access, refusal};
@@ -19,6 +20,7 @@ use crate::pace::{Pace, Postponed, Work};
 use crate::periodic::Periodic;
 use crate::size::fitting;
 use crate::timeline::{Reply, Timeline};
+use crate::zk_migration::must_wait_for_copy;
 use crate::{
     ControllerConfig, Draft, Env, Heartbeats, RaftView, ReadView, RequestContext, RequestId,
     TokenSecrets,
@@ -65,6 +67,7 @@ pub struct Controller {
     guesses: Guesses,
     /// Log lines about unclean elections, by the offset at which they are committed.
     unclean: BTreeMap<Offset, String>,
+    migration: migration::MigrationDuties,
 }
 
 /// State of a single step.
@@ -98,6 +101,7 @@ impl Controller {
             duplicates: Duplicates::default(),
             guesses: Guesses::default(),
             unclean: BTreeMap::new(),
+            migration: Default::default(),
         }
     }
 
@@ -132,7 +136,8 @@ impl Controller {
         let fencing = self.next_fencing().map(|at| (at, "broker session"));
         let has_work = self.backlog.is_due(self.timeline.committed_offset());
         let work = has_work.then_some((Time::ZERO, "the next step of a large decision"));
-        let all = [work, fencing, self.periodic.next(), guess].into_iter().flatten();
+        let migration = self.migration.next_check.map(|at| (at, "migration from ZooKeeper"));
+        let all = [work, fencing, self.periodic.next(), guess, migration].into_iter().flatten();
         all.min_by_key(|(at, _)| *at).filter(|_| self.is_active())
     }
 
@@ -190,6 +195,7 @@ impl Controller {
             offset: self.committed_offset(),
             raft,
             is_active: self.is_active(),
+            refused_copies: self.migration.refused_copies,
             acls_loaded: self.acls_loaded,
         }
     }
@@ -197,7 +203,9 @@ impl Controller {
     /// Whether [`Controller::read_view`] would return the same state.
     pub fn is_current(&self, view: &ReadView, raft: &RaftView) -> bool {
         let now = (self.committed_offset(), self.is_active(), self.acls_loaded);
-        (view.offset, view.is_active, view.acls_loaded) == now && view.raft == *raft
+        (view.offset, view.is_active, view.acls_loaded) == now
+            && view.raft == *raft
+            && view.refused_copies == self.migration.refused_copies
     }
 
     /// Handles one event and appends the resulting actions, in order. `next_offset` is raft's log end, `raft` its
@@ -236,6 +244,7 @@ impl Controller {
             }
             Event::WasPaused { length } => self.heartbeats.extend_all(length, now.time),
             Event::HeartbeatsQueued { since } => self.on_heartbeats_queued(now.time, since),
+            Event::ZooKeeperCopy { epoch, copy } => self.on_zookeeper_copy(step, epoch, copy),
             Event::Timeout => self.on_timeout(step),
         }
     }
@@ -259,6 +268,9 @@ impl Controller {
         match contained(self.config.survives_panics, || self.access().reject(&context, &request)) {
             Ok(Some(response)) => step.respond(token, response),
             Ok(None) if self.active.is_none() && handler(&request) == Handler::ActiveController => {
+                self.refuse(step, token, version, &request, ErrorCode::NotController)
+            }
+            Ok(None) if must_wait_for_copy(self.timeline.latest().latest(), &request) => {
                 self.refuse(step, token, version, &request, ErrorCode::NotController)
             }
             Ok(None) if client_timeout(&request).is_some_and(|patience| waited >= patience) => {
@@ -421,6 +433,7 @@ impl Controller {
         }
         self.append(step, draft);
         self.register_self(step);
+        self.begin_migration_checks(step);
     }
 
     fn on_deactivated(&mut self, step: &mut Step<'_>) {

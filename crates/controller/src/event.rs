@@ -2,7 +2,7 @@
 
 use crate::{RequestContext, RequestId};
 use quorate_base::{Epoch, LogLevel, NodeId, Offset, OffsetAndEpoch, Time};
-use quorate_metadata::Image;
+use quorate_metadata::{Image, ZooKeeperCopy};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, MetadataRecord};
 use std::time::Duration;
 
@@ -89,6 +89,14 @@ pub enum Event {
         /// When the oldest one arrived.
         since: Time,
     },
+    /// The metadata in ZooKeeper, for the log. Ignored unless the quorum waits for it. A refusal counts in
+    /// [`crate::ReadView::refused_copies`].
+    ZooKeeperCopy {
+        /// The epoch in which this node has taken control of the cluster in ZooKeeper.
+        epoch: Epoch,
+        /// The metadata.
+        copy: ZooKeeperCopy,
+    },
     /// The time given by `next_timeout` has come.
     Timeout,
 }
@@ -135,6 +143,11 @@ pub enum Action {
     Resign {
         /// What went wrong.
         why: String,
+    },
+    /// Transfer the leadership to this voter, if it runs and has caught up.
+    HandOver {
+        /// Its node id.
+        to: NodeId,
     },
     /// The state of this node is wrong, or its log cannot be replayed: stop.
     Fatal {

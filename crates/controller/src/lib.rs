@@ -46,6 +46,7 @@ mod size;
 mod timeline;
 mod token_secrets;
 mod topic_names;
+mod zk_migration;
 
 pub use apis::{Effect, Handler, cluster_operation, effect, handler};
 pub use authorize::{AuthorizerConfig, authorize};

@@ -8,7 +8,7 @@
 //! 1. finish the reassignment if the target ISR has all it needs,
 //! 2. recompute the eligible leader replicas (ELR),
 //! 3. elect a leader,
-//! 4. increase the leader epoch if replicas were removed (and, below 3.6-IV0, if the ISR shrank).
+//! 4. increase the leader epoch if replicas were removed (and, below 3.6-IV0 or during a migration, if the ISR shrank).
 
 use crate::reassignment::Reassignment;
 use quorate_base::{NodeId, Uuid};
@@ -34,6 +34,8 @@ pub struct PartitionContext<'a> {
     pub metadata_version: MetadataVersion,
     /// True if `eligible.leader.replicas.version` is 1 or above.
     pub elr_enabled: bool,
+    /// True during a migration from ZooKeeper. Its brokers need a new leader epoch when the ISR shrinks (KAFKA-15021).
+    pub is_migrating: bool,
     /// Effective `min.insync.replicas` of the topic.
     pub min_isr: usize,
     /// True for a live broker whose directory with the replica is online.
@@ -302,7 +304,8 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn bump_epoch_if_isr_shrank(&mut self, record: &PartitionChangeRecord) {
-        if self.partition_context.metadata_version.bumps_leader_epoch_on_isr_shrink()
+        let context = self.partition_context;
+        if (context.metadata_version.bumps_leader_epoch_on_isr_shrink() || context.is_migrating)
             && self.leader == LeaderChange::None
             && record
                 .isr

@@ -23,6 +23,8 @@ pub struct ReadView {
     pub raft: RaftView,
     /// True if this node is the active controller.
     pub is_active: bool,
+    /// How many copies of the metadata in ZooKeeper this process has refused.
+    pub refused_copies: u64,
     pub(crate) acls_loaded: bool,
 }
 

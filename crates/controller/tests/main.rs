@@ -32,3 +32,4 @@ mod survival;
 mod tokens;
 mod topic_policy;
 mod topics;
+mod zk_migration;

@@ -66,6 +66,7 @@ fn build(line: &Line<'_>) -> Option<PartitionChangeRecord> {
     let around = PartitionContext {
         metadata_version: version(line),
         elr_enabled: line.number("elrOn") == 1,
+        is_migrating: false,
         min_isr: line.number("min") as usize,
         may_lead: &|broker| live.contains(&broker),
         default_directory: &|broker| Uuid::from_u128(300 + broker.0 as u128),

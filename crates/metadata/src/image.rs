@@ -29,8 +29,8 @@ pub struct Image {
     /// SCRAM credentials.
     pub scram: Scram,
     pub delegation_tokens: DelegationTokens,
-    /// The last state of a migration from ZooKeeper in the log; `None` if there is none. Only `quorate migrate-zk` reads
-    /// it. It is not part of snapshots and differences, because only Kafka 3.4 to 3.9 has such records.
+    /// The last state of a migration from ZooKeeper in the log; `None` if there is none. Snapshots have it only while the
+    /// migration lasts, because Kafka 4 does not keep it. It is not part of differences.
     pub zk_migration: Option<ZkMigration>,
 }
 
@@ -43,6 +43,11 @@ impl Image {
     /// The finalized `metadata.version`.
     pub fn metadata_version(&self) -> MetadataVersion {
         self.features.metadata_version()
+    }
+
+    /// True from the start of a migration from ZooKeeper until its end.
+    pub fn is_migrating(&self) -> bool {
+        matches!(self.zk_migration, Some(ZkMigration::BeforeCopy | ZkMigration::DualWrite))
     }
 
     /// Applies one record. On an error, the image is unchanged.
@@ -107,8 +112,10 @@ impl Image {
         let version = self.metadata_version();
         let scram = version.supports_scram().then(|| self.scram.records());
         let tokens = version.supports_delegation_tokens().then(|| self.delegation_tokens.records());
+        let migration = self.zk_migration.filter(|_| self.is_migrating());
         self.features
             .records()
+            .chain(migration.map(ZkMigration::to_record))
             .chain(self.cluster.records(version))
             .chain(self.topics.records(version))
             .chain(self.configs.records())

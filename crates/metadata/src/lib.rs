@@ -53,4 +53,4 @@ pub use snapshot_stream::{LoadedSnapshot, SnapshotError, SnapshotStream};
 pub use tags::KeptTags;
 pub use text::Str;
 pub use topics::{Found, Position, Topic, Topics};
-pub use zk_migration::ZkMigration;
+pub use zk_migration::{ZkMigration, ZooKeeperCopy};

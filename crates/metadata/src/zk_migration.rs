@@ -1,3 +1,8 @@
+use quorate_base::NodeId;
+use quorate_protocol::MetadataRecord;
+use quorate_protocol::records::ZkMigrationStateRecord;
+use std::fmt;
+
 /// How far a quorum has migrated a cluster from ZooKeeper (KIP-866).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ZkMigration {
@@ -21,5 +26,34 @@ impl ZkMigration {
             3 => Some(ZkMigration::Finished),
             _ => None,
         }
+    }
+
+    /// The record that sets this state.
+    pub fn to_record(self) -> MetadataRecord {
+        let zk_migration_state = match self {
+            ZkMigration::Never => 0,
+            ZkMigration::DualWrite => 1,
+            ZkMigration::BeforeCopy => 2,
+            ZkMigration::Finished => 3,
+        };
+        MetadataRecord::ZkMigrationState(ZkMigrationStateRecord {
+            zk_migration_state,
+            ..Default::default()
+        })
+    }
+}
+
+/// All metadata of a cluster in ZooKeeper, for the log of its new quorum.
+pub struct ZooKeeperCopy {
+    /// The records, without the markers of their transaction.
+    pub records: Vec<MetadataRecord>,
+    /// The brokers that hold the partitions, with their epochs. The copy is outdated if one has stopped or restarted.
+    pub brokers: Vec<(NodeId, i64)>,
+}
+
+/// Prints counts only: the records contain passwords.
+impl fmt::Debug for ZooKeeperCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ZooKeeperCopy({} records)", self.records.len())
     }
 }

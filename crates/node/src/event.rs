@@ -1,9 +1,9 @@
 //! Everything that can happen to a node. The node has no other input.
 
 use bytes::Bytes;
-use quorate_base::{NodeId, Offset, OffsetAndEpoch, Time};
+use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time};
 use quorate_controller::RequestContext;
-use quorate_metadata::Image;
+use quorate_metadata::{Image, ZooKeeperCopy};
 use quorate_protocol::{AnyResponse, ControllerRequest};
 use quorate_raft::{RpcFailure, VoterSet};
 use std::time::Duration;
@@ -120,6 +120,12 @@ pub enum Event {
     HeartbeatsQueued {
         /// When the oldest one arrived.
         since: Time,
+    },
+    /// The metadata in ZooKeeper, for the log of a quorum that waits for it.
+    ZooKeeperCopy {
+        /// The epoch in which this node has taken control of the cluster in ZooKeeper.
+        epoch: Epoch,
+        copy: ZooKeeperCopy,
     },
     /// The time returned by `next_timeout` has come.
     Timeout,

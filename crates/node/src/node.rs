@@ -201,6 +201,9 @@ impl Node {
             Event::HeartbeatsQueued { since } => {
                 self.step_controller(now, ControllerEvent::HeartbeatsQueued { since })
             }
+            Event::ZooKeeperCopy { epoch, copy } => {
+                self.step_controller(now, ControllerEvent::ZooKeeperCopy { epoch, copy })
+            }
             Event::Timeout => {
                 self.step_raft(now, RaftEvent::Timeout);
                 self.run_until_idle(now, out);
@@ -482,6 +485,9 @@ impl Node {
                 let message = format!("resigning as leader: {why}");
                 out.push(Action::Log { level: LogLevel::Error, message });
                 self.step_raft(now, RaftEvent::TransferLeader { to: None });
+            }
+            ControllerAction::HandOver { to } => {
+                self.step_raft(now, RaftEvent::TransferLeader { to: Some(to) })
             }
             ControllerAction::Explain { token, why } => out.push(Action::Explain { token, why }),
             ControllerAction::Resume { token } => out.push(Action::Resume { token }),

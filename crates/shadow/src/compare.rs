@@ -72,7 +72,7 @@ pub fn compare(
     checkpoint: &mut SnapshotReader,
 ) -> Result<Comparison, StorageError> {
     let mut expected: BTreeMap<RecordKey, (i16, Bytes)> = BTreeMap::new();
-    for (record, version) in ours.to_records() {
+    for (record, version) in ours.to_records().filter(|(it, _)| !keeps_nothing(it)) {
         let key = RecordKey::of(&record);
         expected.insert(key, (version, canonical(record, version)));
     }

@@ -19,6 +19,7 @@ pub static CHAPTERS: &[Chapter] = &[
     Chapter { title: "Defaults for topics", settings: TOPICS },
     Chapter { title: "Network", settings: NETWORK },
     Chapter { title: "Security", settings: SECURITY },
+    Chapter { title: "Migration from ZooKeeper", settings: ZOOKEEPER },
     Chapter { title: "Quorate's own", settings: QUORATE },
 ];
 
@@ -175,6 +176,15 @@ const SECURITY: &[Setting] = &[
     long("delegation.token.max.lifetime.ms").default("604800000").at_least(1).doc("Longest lifetime of a token, including renewals."),
     long("delegation.token.expiry.time.ms").default("86400000").at_least(1).doc("Lifetime of a token without renewal."),
     long("delegation.token.expiry.check.interval.ms").default("3600000").at_least(1).doc("How often expired tokens are removed."),
+];
+
+/// Kafka 4 does not define these any more.
+#[rustfmt::skip]
+const ZOOKEEPER: &[Setting] = &[
+    boolean("zookeeper.metadata.migration.enable").default("false").not_in_kafka().doc("Whether this controller migrates a cluster from ZooKeeper. It must be set from the first start of the quorum. The controller then connects to brokers in ZooKeeper mode as they do to each other: with `inter.broker.listener.name` or `security.inter.broker.protocol`, and `sasl.mechanism.inter.broker.protocol`. It connects to ZooKeeper as they do too: with `zookeeper.ssl.*`, `zookeeper.set.acl`, and the section `Client` of the JAAS file in `KAFKA_OPTS`."),
+    text("zookeeper.connect").not_in_kafka().doc("ZooKeeper's addresses and the chroot, as on the brokers. Only used during a migration."),
+    int("zookeeper.session.timeout.ms").default("18000").at_least(1).not_in_kafka().doc("The timeout of the session with ZooKeeper. Only used during a migration."),
+    password("password.encoder.secret").not_in_kafka().doc("The brokers' secret for the passwords in their dynamic settings in ZooKeeper. Only used during a migration."),
 ];
 
 #[rustfmt::skip]

@@ -107,6 +107,7 @@ impl Controller {
             return;
         }
         self.guesses.judge(step.now.time);
+        self.check_migration(step);
         // One broker at a time, in the order of their last contact.
         if self.next_fencing().is_some_and(|at| at <= step.now.time)
             && let Some(session) = self.heartbeats.take_expired(step.now.time)

@@ -61,6 +61,7 @@ pub fn api_versions(
                 ..Default::default()
             })
             .collect(),
+        zk_migration_ready: config.settings.migrates_from_zookeeper,
         finalized_features_epoch: offset - 1,
         finalized_features: finalized(image, raft)
             .into_iter()

@@ -10,6 +10,7 @@ use crate::decide::registration_limits::{
 };
 use crate::leaving::Departure;
 use crate::pace::Postponed;
+use crate::zk_migration::wrong_mode;
 use crate::{Draft, Env, Heartbeats, RequestContext};
 use quorate_base::{NodeId, Offset, Uuid};
 use quorate_metadata::Image;
@@ -81,9 +82,7 @@ fn check_registration(
                    another node.id";
         return Err(refuse(ErrorCode::DuplicateBrokerRegistration, why));
     }
-    if request.is_migrating_zk_broker {
-        let why =
-            "it is still migrating from ZooKeeper: finish that with Kafka's own controllers of 3.9";
+    if let Some(why) = wrong_mode(draft.image(), request.is_migrating_zk_broker) {
         return Err(refuse(ErrorCode::BrokerIdNotRegistered, why));
     }
     if draft.image().features.metadata_version().supports_directories() {
@@ -129,6 +128,7 @@ fn register(
     env.heartbeats.register(id, fenced, draft.next_offset());
     draft.push(RegisterBrokerRecord {
         broker_id: id.0,
+        is_migrating_zk_broker: request.is_migrating_zk_broker,
         incarnation_id: request.incarnation_id,
         broker_epoch: epoch,
         end_points: endpoints(&request.listeners),

@@ -55,8 +55,8 @@ pub fn register_controller(
     draft.push(RegisterControllerRecord {
         controller_id: request.controller_id,
         incarnation_id: request.incarnation_id,
-        // The migration is over. Kafka 4 drops the flag too.
-        zk_migration_ready: false,
+        // Outside a migration, Kafka 4 drops the flag too.
+        zk_migration_ready: request.zk_migration_ready && draft.image().is_migrating(),
         end_points: request
             .listeners
             .iter()
@@ -140,7 +140,7 @@ pub fn own_registration(config: &ControllerConfig) -> ControllerRegistrationRequ
     ControllerRegistrationRequest {
         controller_id: config.node_id.0,
         incarnation_id: own.incarnation_id,
-        zk_migration_ready: false,
+        zk_migration_ready: config.settings.migrates_from_zookeeper,
         listeners: own
             .listeners
             .iter()

@@ -168,6 +168,10 @@ fn check(env: &Env<'_>, image: &Image, update: &Update) -> Result<(), String> {
         Some(Feature::KRaftVersion) => env.raft.kraft_version,
         _ => image.features.level(&update.feature),
     };
+    // Brokers in ZooKeeper mode support only the levels with which they have registered.
+    if image.is_migrating() && update.level != current {
+        return Err(update.invalid("Features cannot change during the migration from ZooKeeper."));
+    }
     let is_upgrade = update.upgrade_type == UpgradeType::Upgrade;
     if update.level < current && is_upgrade {
         return Err(update.invalid(

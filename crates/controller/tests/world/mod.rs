@@ -27,6 +27,8 @@ pub struct World {
     pub appends: Vec<(Offset, Vec<(MetadataRecord, i16)>)>,
     pub answers: BTreeMap<RequestId, AnyResponse>,
     pub upgrades: Vec<(RequestId, u16, bool)>,
+    /// The voters to which it has tried to transfer the leadership.
+    pub handed_over: Vec<NodeId>,
     pub fatal: Option<String>,
     pub told: Vec<(LogLevel, String)>,
     /// Reasons for the audit log, by request.
@@ -76,6 +78,7 @@ impl World {
             appends: Vec::new(),
             answers: BTreeMap::new(),
             upgrades: Vec::new(),
+            handed_over: Vec::new(),
             fatal: None,
             told: Vec::new(),
             explained: BTreeMap::new(),
@@ -113,6 +116,7 @@ impl World {
                 Action::UpgradeKraftVersion { token, level, validate_only } => {
                     self.upgrades.push((token, level, validate_only));
                 }
+                Action::HandOver { to } => self.handed_over.push(to),
                 Action::Fatal { message } => self.fatal = Some(message),
                 Action::Resign { why } => panic!("resigned: {why}"),
                 Action::Explain { token, why } => {

@@ -196,12 +196,12 @@ mod tests {
     #[test]
     fn settings_without_effect_are_listed_and_accepted() {
         let findings =
-            checked("metric.reporters=a.B\nnum.io.threads=8\nmy.own=x\nzookeeper.connect=z:1\n");
+            checked("metric.reporters=a.B\nnum.io.threads=8\nmy.own=x\nzookeeper.set.acl=false\n");
         assert!(!findings.refuses(), "{findings:?}");
         let text = findings.text();
         assert!(text.contains("WARNING node 1: metric.reporters=a.B"), "{text}");
         assert!(text.contains("neither Kafka nor Quorate, ignored: my.own"), "{text}");
-        assert!(text.contains("zookeeper.connect"), "{text}");
+        assert!(text.contains("zookeeper.set.acl"), "{text}");
     }
 
     #[test]

@@ -254,10 +254,9 @@ pub(super) fn unfinished_topics(it: &Observation<'_>, findings: &mut Findings) {
         let node = format!("{}/{topic}", path::TOPICS);
         let remedy = match it.kraft_controller() {
             Some(_) => format!(
-                "From its next election on, the controller writes nothing more to ZooKeeper. Run `{}` and `{}`. \
-                 Then restart the leading controller, and the next one writes the topic again",
-                it.command(&format!("deleteall {node}")),
-                it.command(&format!("delete {}/{topic}", path::TOPIC_CONFIGS))
+                "From its next election on, the controller writes nothing more to ZooKeeper. Delete the znode, and the \
+                 controller writes it again: `{}`",
+                it.command(&format!("deleteall {node}"))
             ),
             None => "Its creation has not ended. Start a broker of its assignment, and the controller finishes it; or \
                      delete the topic"

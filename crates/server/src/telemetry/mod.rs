@@ -188,7 +188,9 @@ impl EventKind {
             Event::WasPaused { .. } | Event::HeartbeatsQueued { .. } | Event::Timeout => {
                 EventKind::Timeout
             }
-            Event::TransferLeader { .. } | Event::Shutdown => EventKind::Order,
+            Event::TransferLeader { .. } | Event::ZooKeeperCopy { .. } | Event::Shutdown => {
+                EventKind::Order
+            }
             _ => EventKind::Snapshot,
         }
     }

@@ -425,6 +425,7 @@ fn describe(event: &Event) -> String {
         Event::LogStartMoved { start } => format!("log starts at {start}"),
         Event::SnapshotsDeleted { ids } => format!("{} snapshots deleted", ids.len()),
         Event::WasPaused { length } => format!("was paused for {length:?}"),
+        Event::ZooKeeperCopy { copy, .. } => format!("{copy:?}"),
         Event::HeartbeatsQueued { .. } => "heartbeats wait".to_owned(),
         Event::Timeout => "timeout".to_owned(),
         Event::TransferLeader { to } => format!("told to hand leadership to {to:?}"),

@@ -1,0 +1,91 @@
+//! The two steps of a migration from ZooKeeper that change the log: the copy, and the end.
+
+use super::{Controller, Step};
+use crate::LogLevel;
+use crate::event::Action;
+use crate::zk_migration::{WithoutFlag, push_copy, without_flag};
+use quorate_base::{Epoch, Time};
+use quorate_config::ZK_MIGRATION_FLAG as FLAG;
+use quorate_metadata::{ZkMigration, ZooKeeperCopy};
+use std::time::Duration;
+
+/// How often a leader without the flag looks at an unfinished migration.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// It repeats its log line after so many checks.
+const CHECKS_PER_LINE: usize = 60;
+
+/// What the active controller remembers about a migration.
+#[derive(Default)]
+pub(super) struct MigrationDuties {
+    /// When to check again; `None` unless this node lacks the flag during a migration.
+    pub(super) next_check: Option<Time>,
+    checks: usize,
+    /// How many copies this process has refused.
+    pub(super) refused_copies: u64,
+}
+
+impl Controller {
+    pub(super) fn on_zookeeper_copy(
+        &mut self,
+        step: &mut Step<'_>,
+        epoch: Epoch,
+        copy: ZooKeeperCopy,
+    ) {
+        let state = self.timeline.latest().latest().zk_migration;
+        if self.active != Some(epoch) || state != Some(ZkMigration::BeforeCopy) {
+            return;
+        }
+        let mut draft = self.draft(step);
+        match push_copy(&mut draft, copy) {
+            Ok(()) => self.append(step, draft),
+            Err(why) => {
+                self.migration.refused_copies += 1;
+                let line = format!("wrote nothing of the metadata from ZooKeeper: {why}");
+                step.log(LogLevel::Warn, line);
+            }
+        }
+    }
+
+    /// Called when this node has become active.
+    pub(super) fn begin_migration_checks(&mut self, step: &mut Step<'_>) {
+        let is_needed = self.timeline.latest().latest().is_migrating()
+            && !self.config.settings.migrates_from_zookeeper;
+        self.migration.next_check = is_needed.then_some(step.now.time);
+        self.migration.checks = 0;
+    }
+
+    /// A leader without the flag ends the migration if that is safe. Until then, a voter with the flag should lead.
+    pub(super) fn check_migration(&mut self, step: &mut Step<'_>) {
+        if self.migration.next_check.is_none_or(|at| at > step.now.time) {
+            return;
+        }
+        let turn = self.migration.checks;
+        self.migration.checks += 1;
+        self.migration.next_check = Some(step.now.time + CHECK_INTERVAL);
+        let image = self.timeline.latest().latest();
+        let (level, line) = match without_flag(image, self.config.node_id, &step.raft.voters) {
+            WithoutFlag::Finish => {
+                self.migration.next_check = None;
+                let mut draft = self.draft(step);
+                draft.push(ZkMigration::Finished.to_record());
+                self.append(step, draft);
+                let line = "ends the migration from ZooKeeper: no broker and no controller uses it any more";
+                return step.log(LogLevel::Info, line.to_owned());
+            }
+            WithoutFlag::HandOver(voters) => {
+                // Raft keeps the leadership if that voter does not fetch. Then it is the next one's turn.
+                let to = voters[turn % voters.len()];
+                step.actions.push(Action::HandOver { to });
+                let line = format!(
+                    "the migration from ZooKeeper has not ended, and this controller runs without {FLAG}. It hands the \
+                     leadership to controller {to}, which has that setting"
+                );
+                (LogLevel::Warn, line)
+            }
+            WithoutFlag::Stuck(line) => (LogLevel::Error, line),
+        };
+        if turn.is_multiple_of(CHECKS_PER_LINE) {
+            step.log(level, line);
+        }
+    }
+}
