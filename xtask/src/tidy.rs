@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("raft", &["protocol"]),
     ("controller", &["metadata", "config", "placement"]),
     ("zookeeper", &["metadata"]),
+    ("zk-migration", &["zookeeper", "config"]),
     ("ops", &["controller", "zookeeper"]),
     ("node", &["raft", "controller"]),
     ("storage", &["protocol", "config"]),
@@ -30,7 +31,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["metadata", "security"]),
     ("verify-io", &["verify", "client"]),
     ("zookeeper-io", &["zookeeper", "client"]),
-    ("server", &["node-io", "zookeeper-io", "ops", "allocator"]),
+    ("server", &["node-io", "zookeeper-io", "zk-migration", "ops", "allocator"]),
     ("inspect", &["metadata", "storage", "client"]),
     ("shadow", &["controller", "storage", "client"]),
     ("operations", &["balancer", "placement"]),
@@ -64,6 +65,7 @@ const PURE: &[&str] = &[
     "operations",
     "reconciler",
     "zookeeper",
+    "zk-migration",
 ];
 
 /// Files of pure crates that may start threads, because their result does not depend on them.

@@ -207,8 +207,8 @@ impl Connection {
         }
     }
 
-    /// Sends raw header and body, and returns those of the response. For tests with invalid requests. `api` is for
-    /// error messages only.
+    /// Sends raw header and body, and returns those of the response. For requests that are not in the schema, and
+    /// for tests with invalid ones. `api` is for error messages only.
     pub fn exchange(&mut self, api: ApiKey, request: &[u8]) -> Result<Bytes, ClientError> {
         assert!(self.session.pending() == 0, "requests wait for their responses");
         self.session.send_raw(api, request, Instant::now());

@@ -19,5 +19,7 @@ pub mod risks;
 pub mod run;
 mod runtimes;
 pub mod telemetry;
+mod zk_migration;
 
 pub use node_config::own_login;
+pub use zk_migration::decrypt_zookeeper_password;

@@ -28,6 +28,7 @@ use crate::observations::{ObservationsFile, ObservationsWriter};
 use crate::risks::Risks;
 use crate::runtimes::Runtimes;
 use crate::telemetry::Telemetry;
+use crate::zk_migration::{self, NodeAccess};
 use crate::{logging, random};
 use quorate_base::{NodeId, Prng};
 use quorate_config::address::Listener;
@@ -346,7 +347,7 @@ impl Server {
         let (disk, disk_thread) =
             DiskThread::start(log, committed_store, queue.clone(), telemetry.clone())?;
         let source: Arc<dyn LogSource> =
-            Arc::new(DiskSource::new(reader, snapshots.clone(), disk.clone()));
+            Arc::new(DiskSource::new(reader.clone(), snapshots.clone(), disk.clone()));
         let (snapshots, snapshots_thread) = SnapshotThread::start(SnapshotTools {
             snapshots,
             disk: disk.clone(),
@@ -373,6 +374,11 @@ impl Server {
         let audit = Arc::new(audit);
         let (standing, _) = watch::channel(QuorumRole::default());
         let (reads, reads_seen) = watch::channel(None);
+        if let Some(migration) = &config.zk_migration {
+            let (core, views) = (queue.clone(), reads_seen.clone());
+            let node = NodeAccess { clock, core, log: reader, views };
+            zk_migration::start(migration, &node_config.controller, node)?;
+        }
         let tools = CoreTools {
             clock,
             inbox,

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod comparable;
+mod layout;
 mod parse;
 mod records;
 mod rights;
@@ -17,6 +18,7 @@ pub use cluster::{
 pub use comparable::{
     comparable_quorum, comparable_zookeeper, lacks_producer_ids, without_secrets,
 };
+pub use layout::{Entry, config_data};
 pub use records::{ConvertedMetadata, convert};
 pub use rights::{Grant, Identity, Rights};
 pub use write::Write;

@@ -16,11 +16,11 @@ use quorate_protocol::records::{
 use std::collections::BTreeMap;
 
 /// The name of the default entity in a path.
-const DEFAULT: &str = "<default>";
-const LITERAL: i8 = 3;
-const PREFIXED: i8 = 4;
+pub(crate) const DEFAULT: &str = "<default>";
+pub(crate) const LITERAL: i8 = 3;
+pub(crate) const PREFIXED: i8 = 4;
 /// The operations of ACLs in the order of their numbers, which start at 2.
-const OPERATIONS: [&str; 13] = [
+pub(crate) const OPERATIONS: [&str; 13] = [
     "All",
     "Read",
     "Write",

@@ -127,6 +127,8 @@ pub enum Read {
     Children(String),
 }
 
+type Results<T> = BTreeMap<String, Found<T>>;
+
 /// All results so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Znodes {
@@ -184,6 +186,11 @@ impl Znodes {
         let (node, below) =
             (format!("{}/{topic}", path::TOPICS), format!("{}/{topic}/", path::TOPICS));
         self.data.retain(|path, _| *path != node && !path.starts_with(&below));
+    }
+
+    /// The results of [`Read::Data`], and those of [`Read::Children`], by path.
+    pub fn into_parts(self) -> (Results<Znode>, Results<Vec<String>>) {
+        (self.data, self.children)
     }
 
     pub(crate) fn data(&self, path: &str) -> Option<&Znode> {

@@ -1,0 +1,105 @@
+//! The connections to brokers in ZooKeeper mode, each on its own thread.
+
+use super::Results;
+use quorate_base::NodeId;
+use quorate_client::{ClientError, Connection, Options};
+use quorate_protocol::ApiKey;
+use quorate_security::outgoing::ClientSecurity;
+use quorate_zk_migration::{BrokerRequest, BrokerResponse, CallId, Event};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+/// A broker creates logs and starts fetchers before it responds. With thousands of partitions, that takes long.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(120);
+/// An idle connection is closed after this long, before the broker or a firewall does it.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+
+type Call = (CallId, String, Box<BrokerRequest>);
+
+/// The threads by broker.
+pub(super) struct BrokerConnections {
+    options: Options,
+    results: Results,
+    threads: BTreeMap<NodeId, mpsc::Sender<Call>>,
+}
+
+impl BrokerConnections {
+    pub(super) fn new(me: NodeId, security: Arc<ClientSecurity>, results: Results) -> Self {
+        let options = Options {
+            client_id: format!("quorate-{me}"),
+            request_timeout: RESPONSE_TIME_MAX,
+            security,
+            ..Options::default()
+        };
+        BrokerConnections { options, results, threads: BTreeMap::new() }
+    }
+
+    /// Sends a request in the background. `Event::Responded` always follows.
+    pub(super) fn send(
+        &mut self,
+        call: CallId,
+        broker: NodeId,
+        address: String,
+        request: Box<BrokerRequest>,
+    ) {
+        let thread = self.threads.entry(broker).or_insert_with(|| {
+            let (calls, inbox) = mpsc::channel();
+            let (options, results) = (self.options.clone(), self.results.clone());
+            let thread = std::thread::Builder::new().name(format!("quorate-zk-{broker}"));
+            // Without a thread the queue is closed, and the call fails below.
+            let _ = thread.spawn(move || serve(broker, &inbox, &options, &results));
+            calls
+        });
+        if thread.send((call, address, request)).is_err() {
+            self.threads.remove(&broker);
+            let result = Err("this controller cannot start a thread".to_owned());
+            let _ = self.results.send(Event::Responded { call, broker, result });
+        }
+    }
+
+    /// The broker's thread ends after its current request.
+    pub(super) fn disconnect(&mut self, broker: NodeId) {
+        self.threads.remove(&broker);
+    }
+}
+
+fn serve(broker: NodeId, inbox: &mpsc::Receiver<Call>, options: &Options, results: &Results) {
+    let mut open = None;
+    loop {
+        match inbox.recv_timeout(IDLE_MAX) {
+            Ok((call, address, request)) => {
+                let result = exchange(&mut open, &address, options, &request);
+                let _ = results.send(Event::Responded { call, broker, result });
+            }
+            Err(RecvTimeoutError::Timeout) => open = None,
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+fn exchange(
+    open: &mut Option<Connection>,
+    address: &str,
+    options: &Options,
+    request: &BrokerRequest,
+) -> Result<BrokerResponse, String> {
+    let frame = request.encode().map_err(|why| format!("it cannot be encoded: {why}"))?;
+    let mut connection = match open.take().filter(|it| it.address() == address) {
+        Some(connection) => connection,
+        None => Connection::connect(address, options.clone()).map_err(|why| why.to_string())?,
+    };
+    // The client does not know these requests. It uses the key only in the text of a timeout.
+    let response = connection.exchange(ApiKey::Metadata, &frame).map_err(|why| match why {
+        ClientError::Timeout { timeout, .. } => {
+            format!("{address} has not responded within {} s", timeout.as_secs())
+        }
+        other => other.to_string(),
+    })?;
+    let response = request.decode_response(response);
+    let response =
+        response.map_err(|why| format!("the response of {address} is invalid: {why}"))?;
+    *open = Some(connection);
+    Ok(response)
+}

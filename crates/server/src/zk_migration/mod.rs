@@ -1,0 +1,157 @@
+//! Runs the driver of a migration from ZooKeeper. Nothing here exists unless `zookeeper.metadata.migration.enable` is set.
+//!
+//! The driver has its own thread, and reads the published image. The session with ZooKeeper and the connection to each broker
+//! have their own threads too. The core thread never waits for any of them, and they never wait for each other.
+
+mod brokers;
+mod passwords;
+mod session;
+
+pub use passwords::decrypt_zookeeper_password;
+
+use crate::driver::clock::Clock;
+use crate::driver::core::exit;
+use crate::driver::queue::CoreQueue;
+use crate::random;
+use crate::run::StartError;
+use brokers::BrokerConnections;
+use quorate_base::{Epoch, LogLevel, Offset};
+use quorate_config::{ConfigError, Problem, ZkMigrationConfig};
+use quorate_controller::{ControllerConfig, ReadView};
+use quorate_security::outgoing::ClientSecurity;
+use quorate_storage::LogReader;
+use quorate_zk_migration::{Action, Driver, DriverConfig, Event, QuorumState};
+use quorate_zookeeper_io::Access;
+use session::Session;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use tokio::sync::{mpsc, watch};
+
+/// Results for the driver. It has one call to ZooKeeper and one to each broker at a time, so the queue is short.
+type Results = mpsc::UnboundedSender<Event>;
+
+/// What the driver needs of the node.
+pub(crate) struct NodeAccess {
+    pub(crate) clock: Clock,
+    pub(crate) core: CoreQueue,
+    pub(crate) log: LogReader,
+    pub(crate) views: watch::Receiver<Option<Arc<ReadView>>>,
+}
+
+/// Starts the threads. They end with the core thread.
+pub(crate) fn start(
+    config: &ZkMigrationConfig,
+    controller: &ControllerConfig,
+    node: NodeAccess,
+) -> Result<(), StartError> {
+    let wrong = |why: String| ConfigError::Problems(vec![Problem(why)]);
+    let security = ClientSecurity::load(&config.broker_security).map_err(|why| {
+        wrong(format!("listener {} of the brokers: {why}", config.broker_listener))
+    })?;
+    let access = Access::read(&config.properties, None).map_err(wrong)?;
+    let settings = DriverConfig {
+        node_id: controller.node_id,
+        cluster_id: controller.cluster_id.to_string(),
+        listener: config.broker_listener.as_str().into(),
+        cipher: Box::new(passwords::KafkaCipher::new(config.password_secret.clone())),
+    };
+    let (results, inbox) = mpsc::unbounded_channel();
+    let core = node.core.clone();
+    let edge = Edge {
+        driver: Driver::new(settings, random::seed()?),
+        session: Session::start(config, access, results.clone(), core.clone())?,
+        brokers: BrokerConnections::new(controller.node_id, Arc::new(security), results),
+        epoch_starts: Arc::default(),
+        node,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    Ok(spawn("quorate-migration", core, move || runtime.block_on(edge.run(inbox)))?)
+}
+
+/// Runs a task on a new thread. If it panics, the process ends: another controller has to serve ZooKeeper and the brokers.
+fn spawn(
+    name: &'static str,
+    core: CoreQueue,
+    task: impl FnOnce() + Send + 'static,
+) -> io::Result<()> {
+    let run = move || {
+        if catch_unwind(AssertUnwindSafe(task)).is_err() {
+            core.fail(format!("the thread {name} panicked; its message is above"), exit::FAILED);
+        }
+    };
+    std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
+}
+
+struct Edge {
+    driver: Driver,
+    session: Session,
+    brokers: BrokerConnections,
+    epoch_starts: Arc<[(Offset, Epoch)]>,
+    node: NodeAccess,
+}
+
+impl Edge {
+    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Event>) {
+        let (clock, mut actions) = (self.node.clock, Vec::new());
+        loop {
+            let due = self.driver.next_timeout().map(|(at, _)| clock.instant(at));
+            let timeout = async {
+                match due {
+                    Some(due) => tokio::time::sleep_until(due.into()).await,
+                    None => std::future::pending().await,
+                }
+            };
+            let event = tokio::select! {
+                changed = self.node.views.changed() => match changed {
+                    Ok(()) => self.quorum(),
+                    Err(_) => return,
+                },
+                result = inbox.recv() => result,
+                () = timeout => Some(Event::Timeout),
+            };
+            if let Some(event) = event {
+                self.driver.step(clock.now(), event, &mut actions);
+                actions.drain(..).for_each(|action| self.execute(action));
+            }
+        }
+    }
+
+    fn quorum(&mut self) -> Option<Event> {
+        let view = self.node.views.borrow_and_update().clone()?;
+        // A leader's log gets no further epoch, so the disk thread is asked once in each.
+        if view.is_active && self.epoch_starts.last().is_none_or(|(_, it)| *it != view.raft.epoch) {
+            let epochs = self.node.log.epochs();
+            self.epoch_starts =
+                epochs.starts().iter().map(|it| (it.start_offset, it.epoch)).collect();
+        }
+        Some(Event::Quorum(Box::new(QuorumState {
+            image: view.image.clone(),
+            offset: view.offset,
+            active: view.is_active.then_some(view.raft.epoch),
+            epoch_starts: self.epoch_starts.clone(),
+            voters: view.raft.voters.clone(),
+            refused_copies: view.refused_copies,
+        })))
+    }
+
+    fn execute(&mut self, action: Action) {
+        match action {
+            Action::Read { call, parts } => self.session.read(call, parts),
+            Action::Write { call, writes } => self.session.write(call, writes),
+            Action::Copy { epoch, copy } => {
+                self.node.core.tell(quorate_node::Event::ZooKeeperCopy { epoch, copy })
+            }
+            Action::Send { call, broker, address, request } => {
+                self.brokers.send(call, broker, address, request)
+            }
+            Action::Disconnect { broker } => self.brokers.disconnect(broker),
+            Action::Log { level, message } => match level {
+                LogLevel::Debug => tracing::debug!("migration: {message}"),
+                LogLevel::Info => tracing::info!("migration: {message}"),
+                LogLevel::Warn => tracing::warn!("migration: {message}"),
+                LogLevel::Error | LogLevel::Incident(_) => tracing::error!("migration: {message}"),
+            },
+        }
+    }
+}

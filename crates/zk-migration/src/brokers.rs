@@ -1,0 +1,282 @@
+//! Keeps the brokers in ZooKeeper mode up to date. Each has its own link, so that none waits for another.
+
+use crate::event::Out;
+use crate::problem::{Problem, some_of};
+use crate::request::{DELETED, error_name, live_brokers};
+use crate::{
+    Action, BrokerRequest, BrokerResponse, CallId, DriverConfig, Instruction, StoppedReplica,
+};
+use quorate_base::{LogLevel, NodeId, Time, Uuid};
+use quorate_config::address::HostPort;
+use quorate_metadata::{Broker, Image};
+use quorate_protocol::ErrorCode;
+use quorate_protocol::records::RemoveTopicRecord;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// The pause after a failure doubles from the first value to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// A broker always fails a full LeaderAndIsr if one of its logs has no topic id. It still needs its leaders, so after this many
+/// failures it gets the same partitions as changes.
+const FULL_LISTS_MAX: u32 = 5;
+
+/// The links to all brokers, while this controller has control.
+pub(crate) struct Brokers {
+    /// The number in `/controller_epoch`.
+    pub(crate) controller_epoch: i32,
+    /// The newest image whose topics are in ZooKeeper, or were committed before this controller took control.
+    pub(crate) stored: Image,
+    links: BTreeMap<NodeId, Link>,
+}
+
+#[derive(Default)]
+struct Link {
+    /// The epoch of the broker's registration, and whether it is fenced.
+    registration: (i64, bool),
+    /// The image of the last round that the broker has confirmed.
+    confirmed: Option<Image>,
+    /// False if the broker may know more or less than `confirmed`. Then the next round sends everything.
+    is_in_step: bool,
+    round: Option<Round>,
+    /// The end and the length of the pause after a failure.
+    pause: Option<(Time, Duration)>,
+    /// How often it has failed to handle a full LeaderAndIsr since the last round that it confirmed.
+    failed_full_lists: u32,
+    problem: Problem,
+}
+
+/// The requests that bring a broker to one image.
+struct Round {
+    image: Image,
+    /// The request on its way, with its name, and whether it is a full LeaderAndIsr.
+    sent: Option<(CallId, &'static str, bool)>,
+    rest: VecDeque<Instruction>,
+}
+
+impl Brokers {
+    pub(crate) fn new(controller_epoch: i32, image: Image) -> Brokers {
+        Brokers { controller_epoch, stored: image, links: BTreeMap::new() }
+    }
+
+    /// Closes all connections.
+    pub(crate) fn end(self, out: &mut Out<'_>) {
+        out.actions.extend(self.links.into_keys().map(|broker| Action::Disconnect { broker }));
+    }
+
+    /// When the next pause ends.
+    pub(crate) fn next_timeout(&self) -> Option<Time> {
+        let waiting = self.links.values().filter(|it| it.round.is_none() && !it.registration.1);
+        waiting.filter_map(|it| it.pause).map(|(end, _)| end).min()
+    }
+
+    /// Sends the next request to each broker that is not busy.
+    pub(crate) fn advance(
+        &mut self,
+        now: Time,
+        config: &DriverConfig,
+        image: &Image,
+        out: &mut Out<'_>,
+    ) {
+        let is_gone = |id: &NodeId, _: &mut Link| {
+            !image.cluster.broker(*id).is_some_and(|it| it.is_migrating_zk_broker)
+        };
+        let gone = self.links.extract_if(.., is_gone);
+        out.actions.extend(gone.map(|(broker, _)| Action::Disconnect { broker }));
+        for broker in image.cluster.brokers().filter(|it| it.is_migrating_zk_broker) {
+            let link = self.links.entry(broker.id).or_default();
+            link.follow_registration(broker, out);
+            // Everything is sent only to a broker that is known to run.
+            let may_begin = link.is_in_step || !broker.fenced;
+            if link.round.is_none() && may_begin && link.pause.is_none_or(|(end, _)| end <= now) {
+                link.begin_round(broker.id, image, &self.stored);
+            }
+            let Some(round) = link.round.as_mut().filter(|it| it.sent.is_none()) else { continue };
+            let Some(listener) = broker.listener(&config.listener) else {
+                let why = format!(
+                    "it has no listener {}. Set inter.broker.listener.name on the controllers as on the brokers",
+                    config.listener
+                );
+                link.fail(now, broker.id, &why, out);
+                continue;
+            };
+            let Some(instruction) = round.rest.pop_front() else { continue };
+            let is_full = matches!(instruction, Instruction::Replicas { is_full: true, .. });
+            let request = Box::new(BrokerRequest {
+                controller: config.node_id,
+                controller_epoch: self.controller_epoch,
+                broker_epoch: broker.epoch,
+                listener: config.listener.clone(),
+                image: round.image.clone(),
+                instruction,
+            });
+            let address = HostPort { host: &listener.host, port: listener.port }.to_string();
+            let name = request.name();
+            let call = out.call(|call| Action::Send { call, broker: broker.id, address, request });
+            round.sent = Some((call, name, is_full));
+        }
+    }
+
+    pub(crate) fn on_response(
+        &mut self,
+        now: Time,
+        (call, broker): (CallId, NodeId),
+        result: Result<BrokerResponse, String>,
+        out: &mut Out<'_>,
+    ) {
+        let Some(link) = self.links.get_mut(&broker) else { return };
+        let Some(round) = &mut link.round else { return };
+        let Some((_, name, is_full)) = round.sent.take_if(|(sent, ..)| *sent == call) else {
+            return;
+        };
+        let response = match result {
+            Ok(response) if response.error_code == 0 => response,
+            Ok(BrokerResponse { error_code, .. }) => {
+                let error = ErrorCode::from_code(error_code);
+                link.failed_full_lists +=
+                    u32::from(is_full && error == Some(ErrorCode::UnknownServerError));
+                let advice = match error {
+                    Some(ErrorCode::ClusterAuthorizationFailed) => {
+                        ". Give the controllers' user the ClusterAction permission on the brokers"
+                    }
+                    _ => "",
+                };
+                let why = format!("it refuses {name} with {}{advice}", error_name(error_code));
+                return link.fail(now, broker, &why, out);
+            }
+            Err(why) => return link.fail(now, broker, &format!("{name} failed: {why}"), out),
+        };
+        let errors = response.partition_errors.iter();
+        if let Some(errors) =
+            some_of(errors.map(|(it, code)| format!("{it} ({})", error_name(*code))))
+        {
+            out.log(LogLevel::Warn, format!("broker {broker} has not applied {name} to {errors}"));
+        }
+        if round.rest.is_empty() {
+            link.confirmed = link.round.take().map(|it| it.image);
+            (link.is_in_step, link.pause, link.failed_full_lists) = (true, None, 0);
+            if link.problem.end() {
+                out.log(LogLevel::Info, format!("broker {broker} gets updates again"));
+            }
+        }
+    }
+}
+
+impl Link {
+    /// A new process knows nothing. A request to a broker that was fenced may hang in a dead connection.
+    fn follow_registration(&mut self, broker: &Broker, out: &mut Out<'_>) {
+        let (epoch, was_fenced) =
+            std::mem::replace(&mut self.registration, (broker.epoch, broker.fenced));
+        let has_returned = was_fenced && !broker.fenced;
+        if epoch != broker.epoch || (has_returned && self.round.is_some()) {
+            (self.round, self.is_in_step, self.failed_full_lists) = (None, false, 0);
+            out.actions.push(Action::Disconnect { broker: broker.id });
+        }
+        if has_returned {
+            self.pause = None;
+        }
+    }
+
+    fn fail(&mut self, now: Time, broker: NodeId, why: &str, out: &mut Out<'_>) {
+        let pause = self.pause.map_or(PAUSES.0, |(_, last)| (last * 2).min(PAUSES.1));
+        (self.round, self.is_in_step, self.pause) = (None, false, Some((now + pause, pause)));
+        let text = format!("broker {broker} runs in ZooKeeper mode, and gets no updates: {why}");
+        self.problem.report(now, LogLevel::Warn, text, out);
+    }
+
+    fn begin_round(&mut self, broker: NodeId, newest: &Image, stored: &Image) {
+        let (image, rest) = match self.confirmed.as_ref().filter(|_| self.is_in_step) {
+            Some(known) => {
+                let image = without_unstored_topics(newest, stored, known);
+                let rest = changes(broker, known, &image);
+                (image, rest)
+            }
+            None => {
+                let known = self.confirmed.as_ref().unwrap_or(newest);
+                let is_full = self.failed_full_lists < FULL_LISTS_MAX;
+                (newest.clone(), everything(broker, known, newest, is_full))
+            }
+        };
+        match rest.is_empty() {
+            true => self.confirmed = Some(image),
+            false => self.round = Some(Round { image, sent: None, rest: rest.into() }),
+        }
+    }
+}
+
+/// A broker reads the settings of a new topic from ZooKeeper. If it came too early, it would use the defaults. If ZooKeeper is
+/// down, it would wait, and handle no change of a leader in that time. So a new topic waits until ZooKeeper has it.
+fn without_unstored_topics(newest: &Image, stored: &Image, known: &Image) -> Image {
+    let mut image = newest.clone();
+    for change in stored.diff(newest).topics() {
+        if change.old.is_none() && known.topics.by_id(change.key).is_none() {
+            let record = RemoveTopicRecord { topic_id: change.key, ..Default::default() };
+            image.apply(&record.into()).expect("the topic is in the image");
+        }
+    }
+    image
+}
+
+/// The replicas that the broker has in `old`, and not in `new`.
+fn lost_replicas(broker: NodeId, old: &Image, new: &Image) -> Vec<StoppedReplica> {
+    let lost = old.diff(new).partitions().filter(|it| {
+        it.old.is_some_and(|it| it.is_on(broker)) && !it.new.is_some_and(|it| it.is_on(broker))
+    });
+    let stopped = lost.filter_map(|it| {
+        let topic = old.topics.by_id(it.key.0)?.name.clone();
+        let leader_epoch = it.new.map_or(DELETED, |it| it.leader_epoch());
+        Some(StoppedReplica { topic, index: it.key.1, leader_epoch })
+    });
+    let mut stopped: Vec<StoppedReplica> = stopped.collect();
+    stopped.sort();
+    stopped
+}
+
+/// For a broker in any state. `known` is an image that it had at some time.
+fn everything(broker: NodeId, known: &Image, image: &Image, is_full: bool) -> Vec<Instruction> {
+    // A follower refuses a leader that is not among its live brokers, so those come first.
+    let mut all = vec![Instruction::AllMetadata];
+    // Without this, the broker would only set these logs aside. It may already have the log of a new topic with the same name.
+    let mut lost = lost_replicas(broker, known, image);
+    lost.retain(|it| {
+        let topic = image.topics.by_name(&it.topic);
+        let namesake = topic.and_then(|topic| image.topics.partition(topic.id, it.index));
+        !namesake.is_some_and(|it| it.is_on(broker))
+    });
+    all.extend((!lost.is_empty()).then_some(Instruction::Delete(lost)));
+    let mut partitions: Vec<(Uuid, i32)> = image.topics.on_broker(broker).collect();
+    partitions.sort_unstable();
+    all.push(Instruction::Replicas { partitions, is_full });
+    all
+}
+
+/// For a broker that has exactly `old`.
+fn changes(broker: NodeId, old: &Image, new: &Image) -> Vec<Instruction> {
+    let (diff, mut all) = (old.diff(new), Vec::new());
+    // These come first, because a new topic may have the name of a deleted one.
+    let deleted = diff.topics().filter(|it| it.new.is_none()).filter_map(|it| it.old.cloned());
+    let (deleted, lost): (Vec<_>, _) = (deleted.collect(), lost_replicas(broker, old, new));
+    all.extend((!deleted.is_empty()).then_some(Instruction::Forget(deleted)));
+    all.extend((!lost.is_empty()).then_some(Instruction::Delete(lost)));
+
+    let (mut changed, mut own) = (BTreeSet::new(), Vec::new());
+    for (key, partition) in diff.partitions().filter_map(|it| Some((it.key, it.new?))) {
+        changed.insert(key);
+        own.extend(partition.is_on(broker).then_some(key));
+    }
+    own.sort_unstable();
+    let live = |image| live_brokers(image).map(|it| (it.id, it.epoch)).collect::<BTreeSet<_>>();
+    let (before, after) = (live(old), live(new));
+    // Their replicas have gone offline, or have returned.
+    for (id, _) in before.symmetric_difference(&after) {
+        changed.extend(new.topics.on_broker(*id));
+    }
+    let has_news = !changed.is_empty() || diff.brokers().next().is_some();
+    let metadata = has_news.then(|| Instruction::Metadata(changed.into_iter().collect()));
+    let replicas =
+        (!own.is_empty()).then_some(Instruction::Replicas { partitions: own, is_full: false });
+    // A leader should know before its clients do. But a follower must first know the broker that leads.
+    let ordered =
+        if after.is_subset(&before) { [replicas, metadata] } else { [metadata, replicas] };
+    all.extend(ordered.into_iter().flatten());
+    all
+}

@@ -1,0 +1,182 @@
+//! Who may control the cluster in ZooKeeper, and how control changes hands.
+//!
+//! Each write checks the version of `/controller_epoch`, and each claim raises that version. So after a claim no earlier write
+//! can arrive: neither one of another controller, nor a late one of this controller.
+
+use crate::{DriverConfig, QuorumState, Tree};
+use quorate_base::{Epoch, NodeId, Now, Offset};
+use quorate_metadata::ZkMigration;
+use quorate_zookeeper::{ClusterState, ControllerNode, MigrationNode, Write, path};
+use serde_json::{Value, json};
+
+const WAY_BACK: &str = "See \"The way back to ZooKeeper\" in docs/guide/migrate-zookeeper.md";
+
+/// This controller's control of the cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Claim {
+    /// The number in `/controller_epoch`. Brokers and partition states get this one, never the epoch of the quorum.
+    pub(crate) controller_epoch: i32,
+    /// The version of `/controller_epoch`.
+    epoch_version: i32,
+    /// The version of `/migration`.
+    progress_version: i32,
+}
+
+impl Claim {
+    /// The first operation of each transaction.
+    pub(crate) fn check(&self) -> Write {
+        Write::Check { path: path::CONTROLLER_EPOCH.to_owned(), version: self.epoch_version }
+    }
+
+    /// Records that ZooKeeper has everything below the offset `end`.
+    pub(crate) fn progress(&mut self, me: NodeId, epoch: Epoch, end: Offset) -> Write {
+        let version = self.progress_version;
+        self.progress_version = version.wrapping_add(1);
+        let data = progress_data(me, epoch, Some(end - 1));
+        Write::Set { path: path::MIGRATION.to_owned(), data, version: Some(version) }
+    }
+}
+
+fn progress_data(me: NodeId, epoch: Epoch, offset: Option<Offset>) -> Vec<u8> {
+    let data = json!({
+        "version": 0,
+        "kraft_controller_id": me.0,
+        "kraft_controller_epoch": epoch,
+        "kraft_metadata_offset": offset.unwrap_or(-1),
+        // An active controller has committed a record in its own epoch.
+        "kraft_metadata_epoch": offset.map_or(-1, |_| epoch),
+    });
+    data.to_string().into_bytes()
+}
+
+/// Why this controller must neither write to ZooKeeper nor instruct brokers.
+pub(crate) fn forbidden(
+    config: &DriverConfig,
+    quorum: &QuorumState,
+    epoch: Epoch,
+    (tree, zookeeper): (&Tree, &ClusterState),
+) -> Option<String> {
+    match &zookeeper.cluster_id {
+        Some(id) if *id == config.cluster_id => {}
+        Some(id) => {
+            return Some(format!(
+                "ZooKeeper has cluster {id}, but this quorum was formatted for {}. Correct zookeeper.connect, or format the \
+                 controllers with the id of the cluster",
+                config.cluster_id
+            ));
+        }
+        None => {
+            let text = "ZooKeeper has no Kafka cluster at zookeeper.connect. Copy the setting from a broker, with its chroot";
+            return Some(text.to_owned());
+        }
+    }
+    let control = [path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
+    if let Some(it) = zookeeper.unreadable.iter().find(|it| control.contains(&it.path.as_str())) {
+        return Some(format!("Kafka cannot have written {}: {}. Repair it", it.path, it.why));
+    }
+    if zookeeper.controller_epoch.is_none() {
+        return Some("/controller_epoch is missing in ZooKeeper. Start the brokers".to_owned());
+    }
+    let holder = zookeeper.controller.and_then(|it| Some((it.id, it.kraft_epoch?)));
+    let copied = match zookeeper.migration {
+        Some(MigrationNode::Copied(progress)) => Some((progress.offset, progress.epoch)),
+        _ => None,
+    };
+    let is_copied = quorum.image.zk_migration == Some(ZkMigration::DualWrite);
+    match (holder, copied) {
+        (Some((id, theirs)), _)
+            if theirs > epoch
+                || (theirs == epoch && id != config.node_id)
+                || (!is_copied && !quorum.voters.contains(&id)) =>
+        {
+            Some(format!(
+                "/controller names KRaft controller {id} in epoch {theirs}, and this one leads in epoch {epoch}. If that \
+                 controller belongs to an earlier attempt, finish its rollback. {WAY_BACK}"
+            ))
+        }
+        (_, Some((offset, _))) if !is_copied => Some(format!(
+            "/migration says that the metadata was copied (offset {offset}), but not to this quorum. If no controller of that \
+             attempt runs any more, finish its rollback, which deletes /migration. {WAY_BACK}"
+        )),
+        // This controller has lost its leadership, and does not know yet. Its claim would hide that brokers were in control.
+        (None, None) if !is_copied && last_claim(tree) > Some(epoch.into()) => Some(format!(
+            "/migration was written in a later epoch than {epoch}, in which this controller leads. If it is left from an \
+             earlier attempt, delete it"
+        )),
+        // The brokers may have changed anything since then. This quorum would undo that, and they would set logs aside.
+        (None, _) if is_copied => Some(format!(
+            "control has returned to the brokers in ZooKeeper mode, so the metadata of this quorum is outdated. Finish the \
+             rollback: stop the controllers, and delete their directories and /migration. {WAY_BACK}"
+        )),
+        // The offset alone says nothing: every log passes it after some time, even without a change.
+        (_, Some((offset, epoch))) if !quorum.may_have_record(offset, epoch) => Some(format!(
+            "ZooKeeper has the metadata up to offset {offset} of epoch {epoch}, which the log of this quorum lacks. It is an old \
+             copy, was recovered, or belongs to another attempt. Start the controllers with their current directories, or roll \
+             back. To replace the metadata in ZooKeeper by that of this quorum, delete /migration. {WAY_BACK}"
+        )),
+        _ => None,
+    }
+}
+
+/// The epoch of the quorum in `/migration`.
+fn last_claim(tree: &Tree) -> Option<i64> {
+    let data: Value = serde_json::from_slice(&tree.get(path::MIGRATION)?.data).ok()?;
+    data["kraft_controller_epoch"].as_i64()
+}
+
+/// The transaction that takes control, or renews it. It fails if anything has changed since `tree` was read.
+///
+/// [`forbidden`] must have accepted the state.
+pub(crate) fn claim(
+    now: Now,
+    me: NodeId,
+    epoch: Epoch,
+    tree: &Tree,
+    zookeeper: &ClusterState,
+) -> Option<(Claim, Vec<Write>)> {
+    let (number, version) =
+        (zookeeper.controller_epoch?, tree.get(path::CONTROLLER_EPOCH)?.version);
+    let is_mine = zookeeper.controller == Some(ControllerNode { id: me, kraft_epoch: Some(epoch) });
+    // Kafka's controllers write the epoch of the quorum into partition states. After a rollback, ZooKeeper's controller elects
+    // no leader for a partition whose state has a higher number than its own.
+    let controller_epoch = if is_mine { number } else { number.max(epoch).checked_add(1)? };
+    let data = controller_epoch.to_string().into_bytes();
+    let mut writes =
+        vec![Write::Set { path: path::CONTROLLER_EPOCH.to_owned(), data, version: Some(version) }];
+    if tree.contains_key(path::CONTROLLER) {
+        writes.push(Write::Delete { path: path::CONTROLLER.to_owned(), version: None });
+    }
+    let data = json!({
+        "version": 2,
+        "brokerid": me.0,
+        "timestamp": now.wall_ms.to_string(),
+        "kraftControllerEpoch": epoch,
+    });
+    let data = data.to_string().into_bytes();
+    writes.push(Write::Create { path: path::CONTROLLER.to_owned(), data, is_sequential: false });
+    let (path, not_copied) = (path::MIGRATION.to_owned(), progress_data(me, epoch, None));
+    let progress = tree.get(&path);
+    writes.push(match progress {
+        None => Write::Create { path, data: not_copied, is_sequential: false },
+        Some(it) => {
+            let is_copied = matches!(zookeeper.migration, Some(MigrationNode::Copied(_)));
+            let data = if is_copied { it.data.clone() } else { not_copied };
+            Write::Set { path, data, version: Some(it.version) }
+        }
+    });
+    let progress_version = progress.map_or(0, |it| it.version.wrapping_add(1));
+    Some((
+        Claim { controller_epoch, epoch_version: version.wrapping_add(1), progress_version },
+        writes,
+    ))
+}
+
+/// The transaction that lets a broker become the controller again; `None` if no KRaft controller has control.
+pub(crate) fn release(tree: &Tree, zookeeper: &ClusterState) -> Option<Vec<Write>> {
+    zookeeper.controller?.kraft_epoch?;
+    let version = tree.get(path::CONTROLLER_EPOCH)?.version;
+    Some(vec![
+        Write::Check { path: path::CONTROLLER_EPOCH.to_owned(), version },
+        Write::Delete { path: path::CONTROLLER.to_owned(), version: None },
+    ])
+}

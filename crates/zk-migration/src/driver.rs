@@ -1,0 +1,401 @@
+//! The steps of a migration, as long as this node is the active controller.
+//!
+//! ```text
+//! before the copy:  pause ─▶ survey ─▶ rehearse ─▶ claim ─▶ read ─▶ copy ─▶ mirror
+//! after the copy:   pause ─▶ survey ─────────────▶ claim ─▶ read ─────────▶ mirror
+//! ```
+//!
+//! Each failure leads back to the pause. After the copy, brokers get updates from the claim on, whatever ZooKeeper does.
+
+use crate::brokers::Brokers;
+use crate::control::{self, Claim};
+use crate::event::Out;
+use crate::mirror::{self, Mirror};
+use crate::problem::{Problem, some_of};
+use crate::tree::{LOG_IN, all_parts, control_parts, to_znodes};
+use crate::{Action, CallId, Event, PasswordCipher, QuorumState, Tree, WriteError, copy};
+use quorate_base::{Epoch, LogLevel, NodeId, Now, Offset, Prng, Time};
+use quorate_config::ZK_MIGRATION_FLAG as FLAG;
+use quorate_metadata::{Image, Str, ZkMigration};
+use quorate_zookeeper::{ClusterState, Write};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The pause before the next attempt.
+const PAUSE: Duration = Duration::from_millis(500);
+/// After a rehearsal that failed, the pause is so many times as long as its reads took. ZooKeeper has other work.
+const PAUSE_PER_READ: u32 = 4;
+
+/// The settings of the driver.
+pub struct DriverConfig {
+    /// `node.id`.
+    pub node_id: NodeId,
+    /// The cluster id, as formatted.
+    pub cluster_id: String,
+    /// The listener on which brokers get requests.
+    pub listener: Str,
+    /// Converts the passwords in the settings of brokers.
+    pub cipher: Box<dyn PasswordCipher + Send>,
+}
+
+/// The migration as a state machine: it takes events and returns actions, without a clock or socket.
+pub struct Driver {
+    config: DriverConfig,
+    prng: Prng,
+    last_call: CallId,
+    term: Option<Term>,
+    /// Whether the log says that this quorum does not migrate.
+    has_reported_idle: bool,
+}
+
+/// One epoch as the active controller of a quorum that migrates.
+struct Term {
+    epoch: Epoch,
+    quorum: QuorumState,
+    stage: Stage,
+    /// The call to ZooKeeper that the stage waits for, and since when.
+    call: Option<(CallId, Time)>,
+    /// Set from the claim on, once the metadata is copied.
+    brokers: Option<Brokers>,
+    /// The znodes on which ZooKeeper has refused an operation.
+    refused: BTreeSet<String>,
+    problem: Problem,
+}
+
+enum Stage {
+    /// Until the next survey.
+    Pause(Time),
+    /// Reads who controls the cluster.
+    Survey,
+    /// Reads everything, and makes a copy that it drops. A claim leaves the cluster without a controller until the copy is
+    /// committed, so all obstacles must be known before.
+    Rehearse,
+    Claim(Claim),
+    /// Reads everything.
+    Read(Claim),
+    /// Waits until the copy is committed, or refused.
+    Copy {
+        claim: Claim,
+        tree: Tree,
+        refused_copies: u64,
+    },
+    /// Returns control to the brokers, because the copy cannot happen now.
+    Release,
+    Mirror(Box<Mirroring>),
+}
+
+struct Mirroring {
+    claim: Claim,
+    mirror: Mirror,
+    /// The image of the current plan, and the end of its records.
+    target: Option<(Image, Offset)>,
+    /// Whether ZooKeeper has had one whole image since it was read.
+    is_complete: bool,
+}
+
+/// What one step may use.
+struct Step<'a> {
+    now: Now,
+    config: &'a DriverConfig,
+    prng: &'a mut Prng,
+    out: Out<'a>,
+}
+
+impl Driver {
+    /// Creates the driver of a node that is not active. The seed decides the ids of ACLs.
+    pub fn new(config: DriverConfig, seed: u64) -> Driver {
+        Driver { config, prng: Prng::new(seed), last_call: 0, term: None, has_reported_idle: false }
+    }
+
+    /// When to send [`Event::Timeout`], and the reason.
+    pub fn next_timeout(&self) -> Option<(Time, &'static str)> {
+        let term = self.term.as_ref()?;
+        let survey = match term.stage {
+            Stage::Pause(end) => Some((end, "look at ZooKeeper again")),
+            _ => None,
+        };
+        let broker = term.brokers.as_ref().and_then(Brokers::next_timeout);
+        survey.into_iter().chain(broker.map(|at| (at, "try a broker again"))).min()
+    }
+
+    /// Handles one event and appends the resulting actions, in order.
+    pub fn step(&mut self, now: Now, event: Event, actions: &mut Vec<Action>) {
+        let out = Out { actions, last_call: &mut self.last_call };
+        let step = &mut Step { now, config: &self.config, prng: &mut self.prng, out };
+        match (event, &mut self.term) {
+            (Event::Quorum(quorum), term) => {
+                let is_idle = quorum.active.is_some()
+                    && quorum.image.features.has_metadata_version()
+                    && !quorum.image.is_migrating();
+                if is_idle && !std::mem::replace(&mut self.has_reported_idle, true) {
+                    let text = format!(
+                        "{FLAG}=true has no effect. If the migration has ended, remove the setting. Otherwise the controllers \
+                         were first started without it: delete their directories, and format them again"
+                    );
+                    step.out.log(LogLevel::Warn, text);
+                }
+                follow_quorum(term, *quorum, step);
+            }
+            (_, None) | (Event::Timeout, _) => {}
+            (Event::Read { call, result }, Some(term)) => {
+                if let Some((_, since)) = term.call.take_if(|(awaited, _)| *awaited == call) {
+                    term.on_read(step, result, now.time.since(since));
+                }
+            }
+            (Event::Written { call, result }, Some(term)) => {
+                if term.call.take_if(|(awaited, _)| *awaited == call).is_some() {
+                    term.on_written(step, result);
+                }
+            }
+            (Event::Responded { call, broker, result }, Some(term)) => {
+                if let Some(brokers) = &mut term.brokers {
+                    brokers.on_response(now.time, (call, broker), result, &mut step.out);
+                }
+            }
+        }
+        if let Some(term) = &mut self.term {
+            term.advance(step);
+        }
+    }
+}
+
+/// Begins and ends terms.
+fn follow_quorum(term: &mut Option<Term>, quorum: QuorumState, step: &mut Step<'_>) {
+    let active = quorum.active.filter(|_| quorum.image.is_migrating());
+    if let Some(mut ended) = term.take_if(|it| Some(it.epoch) != active) {
+        ended.leave_brokers(step);
+    }
+    match (term.as_mut(), active) {
+        (Some(term), _) => term.quorum = quorum,
+        (None, None) => {}
+        (None, Some(epoch)) => {
+            *term = Some(Term {
+                epoch,
+                quorum,
+                stage: Stage::Pause(step.now.time),
+                call: None,
+                brokers: None,
+                refused: BTreeSet::new(),
+                problem: Problem::default(),
+            })
+        }
+    }
+}
+
+impl Term {
+    fn is_copied(&self) -> bool {
+        self.quorum.image.zk_migration == Some(ZkMigration::DualWrite)
+    }
+
+    /// Begins what does not wait for a result.
+    fn advance(&mut self, step: &mut Step<'_>) {
+        match self.take_stage(step) {
+            Stage::Pause(end) if end <= step.now.time => self.read(step, Stage::Survey),
+            Stage::Copy { claim, tree, .. } if self.is_copied() => {
+                step.out.log(LogLevel::Info, "has copied the metadata from ZooKeeper");
+                self.instruct_brokers(claim);
+                self.begin_mirror(claim, tree);
+            }
+            Stage::Copy { tree, refused_copies, .. }
+                if refused_copies != self.quorum.refused_copies =>
+            {
+                self.give_up_copy(step, &tree, &ClusterState::new(&to_znodes(&tree)), PAUSE)
+            }
+            stage => self.stage = stage,
+        }
+        if let Some(brokers) = &mut self.brokers {
+            brokers.advance(step.now.time, step.config, &self.quorum.image, &mut step.out);
+        }
+        self.write_changes(step);
+    }
+
+    /// Leaves a pause in place of the stage. That is right after a failure.
+    fn take_stage(&mut self, step: &Step<'_>) -> Stage {
+        std::mem::replace(&mut self.stage, Stage::Pause(step.now.time + PAUSE))
+    }
+
+    fn read(&mut self, step: &mut Step<'_>, stage: Stage) {
+        let parts = if matches!(stage, Stage::Survey) { control_parts() } else { all_parts() };
+        self.call = Some((step.out.call(|call| Action::Read { call, parts }), step.now.time));
+        self.stage = stage;
+    }
+
+    fn write(&mut self, step: &mut Step<'_>, writes: Vec<Write>) {
+        self.call = Some((step.out.call(|call| Action::Write { call, writes }), step.now.time));
+    }
+
+    fn report(&mut self, step: &mut Step<'_>, level: LogLevel, text: String) {
+        self.problem.report(step.now.time, level, text, &mut step.out);
+    }
+
+    fn on_read(&mut self, step: &mut Step<'_>, result: Result<Tree, String>, took: Duration) {
+        match (self.take_stage(step), result) {
+            (_, Err(why)) => {
+                let text = format!("cannot read ZooKeeper, and keeps trying: {why}");
+                self.report(step, LogLevel::Warn, text)
+            }
+            (Stage::Read(claim), Ok(tree)) if self.is_copied() => self.begin_mirror(claim, tree),
+            (stage, Ok(tree)) => self.judge(step, stage, tree, PAUSE.max(took * PAUSE_PER_READ)),
+        }
+    }
+
+    /// Decides whether to go on, after a read of the stage.
+    fn judge(&mut self, step: &mut Step<'_>, stage: Stage, tree: Tree, pause: Duration) {
+        let znodes = to_znodes(&tree);
+        let zookeeper = ClusterState::new(&znodes);
+        let found = (&tree, &zookeeper);
+        if let Some(why) = control::forbidden(step.config, &self.quorum, self.epoch, found) {
+            self.leave_brokers(step);
+            let text = format!("does not take control of the cluster in ZooKeeper: {why}");
+            return self.report(step, LogLevel::Error, text);
+        }
+        if self.is_copied() {
+            return self.claim(step, &tree, &zookeeper);
+        }
+        let copy = match copy::obstacle(&self.quorum, &zookeeper, &step.config.listener) {
+            Some(why) => Err(why),
+            None if matches!(stage, Stage::Survey) => return self.read(step, Stage::Rehearse),
+            None => {
+                copy::prepare(&self.quorum, (&znodes, &zookeeper), &*step.config.cipher, step.prng)
+            }
+        };
+        match (copy, stage) {
+            (Err(why), _) => {
+                let text = format!("waits with the copy from ZooKeeper: {why}");
+                self.report(step, LogLevel::Info, text);
+                self.give_up_copy(step, &tree, &zookeeper, pause);
+            }
+            (Ok(copy), Stage::Read(claim)) => {
+                let text = format!("copies {} records from ZooKeeper", copy.records.len());
+                step.out.log(LogLevel::Info, text);
+                step.out.actions.push(Action::Copy { epoch: self.epoch, copy });
+                let refused_copies = self.quorum.refused_copies;
+                self.stage = Stage::Copy { claim, tree, refused_copies };
+            }
+            (Ok(_), _) => self.claim(step, &tree, &zookeeper),
+        }
+    }
+
+    /// No copy is on its way to the log. The cluster must not stay without a controller until the next attempt.
+    fn give_up_copy(
+        &mut self,
+        step: &mut Step<'_>,
+        tree: &Tree,
+        zookeeper: &ClusterState,
+        pause: Duration,
+    ) {
+        self.stage = Stage::Pause(step.now.time + pause);
+        if let Some(writes) = control::release(tree, zookeeper) {
+            self.stage = Stage::Release;
+            self.write(step, writes);
+        }
+    }
+
+    fn claim(&mut self, step: &mut Step<'_>, tree: &Tree, zookeeper: &ClusterState) {
+        match control::claim(step.now, step.config.node_id, self.epoch, tree, zookeeper) {
+            Some((claim, writes)) => {
+                self.stage = Stage::Claim(claim);
+                self.write(step, writes);
+            }
+            None => {
+                let text = "does not take control of the cluster in ZooKeeper: /controller_epoch has the highest possible number";
+                self.report(step, LogLevel::Error, text.to_owned());
+            }
+        }
+    }
+
+    fn on_written(&mut self, step: &mut Step<'_>, result: Result<(), WriteError>) {
+        match (self.take_stage(step), result) {
+            (stage, Err(error)) => {
+                let why = match error {
+                    WriteError::Conflict { path } => format!("another client has changed {path}"),
+                    WriteError::Unknown(why) => why,
+                    WriteError::Denied { path } => {
+                        let text = format!(
+                            "its ACL does not allow this controller to change {path}. {LOG_IN}"
+                        );
+                        self.refused.extend(matches!(stage, Stage::Mirror(_)).then_some(path));
+                        text
+                    }
+                };
+                let text = format!(
+                    "cannot write to ZooKeeper, and will compare it with the log again: {why}"
+                );
+                self.report(step, LogLevel::Warn, text);
+            }
+            (Stage::Claim(claim), Ok(())) => {
+                let number = claim.controller_epoch;
+                let text =
+                    format!("controls the cluster in ZooKeeper, with controller epoch {number}");
+                step.out.log(LogLevel::Info, text);
+                if self.is_copied() {
+                    self.instruct_brokers(claim);
+                }
+                self.read(step, Stage::Read(claim));
+            }
+            (Stage::Mirror(mut it), Ok(())) => {
+                if let (false, Some((image, end))) = (it.mirror.has_writes(), &it.target) {
+                    self.brokers.iter_mut().for_each(|brokers| brokers.stored = image.clone());
+                    if !std::mem::replace(&mut it.is_complete, true) {
+                        self.problem.end();
+                        let text = format!(
+                            "ZooKeeper has the metadata up to offset {}, and gets every change",
+                            end - 1
+                        );
+                        step.out.log(LogLevel::Info, text);
+                    }
+                }
+                self.stage = Stage::Mirror(it);
+            }
+            (_, Ok(())) => {
+                let text = "has returned control of the cluster to the brokers in ZooKeeper mode";
+                step.out.log(LogLevel::Info, text);
+            }
+        }
+    }
+
+    fn instruct_brokers(&mut self, claim: Claim) {
+        let (number, image) = (claim.controller_epoch, &self.quorum.image);
+        let brokers = self.brokers.get_or_insert_with(|| Brokers::new(number, image.clone()));
+        brokers.controller_epoch = number;
+    }
+
+    fn leave_brokers(&mut self, step: &mut Step<'_>) {
+        self.brokers.take().into_iter().for_each(|it| it.end(&mut step.out));
+    }
+
+    fn begin_mirror(&mut self, claim: Claim, tree: Tree) {
+        let mirror = Mirror::new(tree);
+        let it = Mirroring { claim, mirror, target: None, is_complete: false };
+        self.stage = Stage::Mirror(Box::new(it));
+    }
+
+    /// Sends the next transaction. The last one for an image records its offset in `/migration`.
+    fn write_changes(&mut self, step: &mut Step<'_>) {
+        let (Stage::Mirror(it), None) = (&mut self.stage, self.call) else { return };
+        let QuorumState { image, offset, .. } = &self.quorum;
+        if !it.mirror.has_writes() {
+            if it.target.as_ref().is_some_and(|(_, end)| end == offset) {
+                return;
+            }
+            let context = mirror::Context {
+                controller_epoch: it.claim.controller_epoch,
+                cipher: &*step.config.cipher,
+                refused: &self.refused,
+            };
+            if let Some(skipped) = some_of(it.mirror.plan(image, &context)) {
+                let text = format!(
+                    "ZooKeeper cannot store {skipped}. Brokers in ZooKeeper mode do not get that, and a rollback loses it"
+                );
+                step.out.log(LogLevel::Warn, text);
+            }
+            it.target = Some((image.clone(), *offset));
+        }
+        let mut writes = vec![it.claim.check()];
+        writes.extend(it.mirror.take_writes());
+        if let (false, Some((_, end))) = (it.mirror.has_writes(), &it.target) {
+            writes.push(it.claim.progress(step.config.node_id, self.epoch, *end));
+        }
+        self.write(step, writes);
+    }
+}

@@ -1,0 +1,26 @@
+//! The active controller's work during a migration from ZooKeeper (KIP-866), as a state machine without I/O.
+//!
+//! The [`Driver`] takes control of the cluster in ZooKeeper and copies its metadata to the log. After that it writes every
+//! committed change back to ZooKeeper, and tells the brokers that still run in ZooKeeper mode.
+//!
+//! It keeps no queue of changes. For ZooKeeper and for each broker it remembers the last image that has arrived there, and
+//! sends the difference to the newest one. After any failure it compares or sends everything. So no change is dropped, and an
+//! outage costs no memory.
+#![forbid(unsafe_code)]
+
+mod brokers;
+mod control;
+mod copy;
+mod driver;
+mod event;
+mod mirror;
+mod passwords;
+mod problem;
+mod request;
+mod tree;
+
+pub use driver::{Driver, DriverConfig};
+pub use event::{Action, CallId, Event, QuorumState};
+pub use passwords::PasswordCipher;
+pub use request::{BrokerRequest, BrokerResponse, Instruction, StoppedReplica};
+pub use tree::{Part, Tree, WriteError, read_tree, to_znodes};

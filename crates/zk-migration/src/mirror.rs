@@ -1,0 +1,343 @@
+//! Plans the writes that make ZooKeeper hold the metadata of an image.
+
+use crate::passwords::is_password;
+use crate::tree::{
+    CONFIG_CHANGES, LITERAL_ACL_CHANGES, PREFIXED_ACL_CHANGES, TOKEN_CHANGES, below, size_bytes,
+};
+use crate::{PasswordCipher, Tree};
+use quorate_metadata::Image;
+use quorate_zookeeper::{Entry, Write, Znode, config_data, path};
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// ZooKeeper closes the connection at a request of more than 1 MiB.
+const ZNODE_BYTES_MAX: usize = 950 * 1024;
+/// A transaction with more than one group of writes stays below this size.
+const TRANSACTION_BYTES: usize = 256 * 1024;
+/// How often one state is written to raise its version.
+const CATCH_UP_MAX: i32 = 1_000;
+
+/// What ZooKeeper holds once the planned writes are done. After a failed write it is useless: ZooKeeper must be read again.
+pub(crate) struct Mirror {
+    tree: Tree,
+    /// The image of the last plan; `None` before the first.
+    planned: Option<Image>,
+    /// The writes of one group belong into one transaction: a change and its notification.
+    groups: VecDeque<Vec<Write>>,
+}
+
+/// What a plan needs in addition to the image.
+pub(crate) struct Context<'a> {
+    pub(crate) controller_epoch: i32,
+    pub(crate) cipher: &'a dyn PasswordCipher,
+    /// The znodes on which ZooKeeper has refused an operation.
+    pub(crate) refused: &'a BTreeSet<String>,
+}
+
+/// What a znode is for, according to its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind<'a> {
+    Topic,
+    /// With the znode of the partition, the parent of its state.
+    State(&'a str),
+    TopicConfig,
+    BrokerConfig,
+    Quotas,
+    Acls {
+        is_prefixed: bool,
+        resource_type: &'a str,
+        name: &'a str,
+    },
+    Token(&'a str),
+    ProducerIds,
+}
+
+impl Kind<'_> {
+    /// `None` for a znode that holds no metadata of an image.
+    fn of(path: &str) -> Option<Kind<'_>> {
+        let parts: Vec<&str> = path.split('/').skip(1).collect();
+        Some(match parts[..] {
+            ["brokers", "topics", _] => Kind::Topic,
+            ["brokers", "topics", _, "partitions", _, "state"] => {
+                Kind::State(path.rsplit_once('/')?.0)
+            }
+            ["config", "topics", _] => Kind::TopicConfig,
+            ["config", "brokers", _] => Kind::BrokerConfig,
+            ["config", "users" | "clients" | "ips", _] | ["config", "users", _, "clients", _] => {
+                Kind::Quotas
+            }
+            ["kafka-acl", resource_type, name] => {
+                Kind::Acls { is_prefixed: false, resource_type, name }
+            }
+            ["kafka-acl-extended", "prefixed", resource_type, name] => {
+                Kind::Acls { is_prefixed: true, resource_type, name }
+            }
+            ["delegation_token", "tokens", id] => Kind::Token(id),
+            ["latest_producer_id_block"] => Kind::ProducerIds,
+            _ => return None,
+        })
+    }
+
+    /// The parent, name and data of the znode that tells brokers about a change.
+    fn notification(self, path: &str) -> Option<(&'static str, &'static str, String)> {
+        match self {
+            Kind::Topic | Kind::State(_) | Kind::ProducerIds => None,
+            Kind::TopicConfig | Kind::BrokerConfig | Kind::Quotas => {
+                let data = json!({"version": 2, "entity_path": path.strip_prefix("/config/")?});
+                Some((CONFIG_CHANGES, "config_change_", data.to_string()))
+            }
+            Kind::Acls { is_prefixed, resource_type, name } => {
+                let kind = match resource_type {
+                    "TransactionalId" => "TRANSACTIONAL_ID".to_owned(),
+                    "DelegationToken" => "DELEGATION_TOKEN".to_owned(),
+                    one_word => one_word.to_ascii_uppercase(),
+                };
+                if !is_prefixed {
+                    return Some((LITERAL_ACL_CHANGES, "acl_changes_", format!("{kind}:{name}")));
+                }
+                let data = json!({"version": 1, "resourceType": kind, "name": name, "patternType": "PREFIXED"});
+                Some((PREFIXED_ACL_CHANGES, "acl_changes_", data.to_string()))
+            }
+            Kind::Token(id) => Some((TOKEN_CHANGES, "token_change_", id.to_owned())),
+        }
+    }
+}
+
+impl Mirror {
+    /// Starts from everything that ZooKeeper holds.
+    pub(crate) fn new(tree: Tree) -> Mirror {
+        Mirror { tree, planned: None, groups: VecDeque::new() }
+    }
+
+    /// True while planned writes remain.
+    pub(crate) fn has_writes(&self) -> bool {
+        !self.groups.is_empty()
+    }
+
+    /// The next writes that fit into one transaction.
+    pub(crate) fn take_writes(&mut self) -> Vec<Write> {
+        let (mut writes, mut bytes) = (Vec::new(), 0);
+        while let Some(group) = self.groups.front() {
+            bytes += group.iter().map(size_bytes).sum::<usize>();
+            if bytes > TRANSACTION_BYTES && !writes.is_empty() {
+                break;
+            }
+            writes.extend(self.groups.pop_front().into_iter().flatten());
+        }
+        writes
+    }
+
+    /// Plans the writes for this image. The first plan compares everything, later ones only what has changed since. Returns
+    /// what ZooKeeper cannot hold, which never stops the rest.
+    pub(crate) fn plan(&mut self, image: &Image, context: &Context<'_>) -> Vec<String> {
+        let before = self.planned.replace(image.clone());
+        let mut entries: BTreeMap<String, Option<Entry>> = BTreeMap::new();
+        if before.is_none() {
+            let stored = self.tree.keys().filter(|it| Kind::of(it).is_some());
+            entries.extend(stored.map(|path| (path.clone(), None)));
+            // After a rollback, ZooKeeper's controller would delete these topics, although the quorum has not.
+            let marks: Vec<String> =
+                below(&self.tree, path::DELETIONS).map(str::to_owned).collect();
+            marks.iter().for_each(|it| self.delete(it, context));
+        }
+        let mut skipped = Vec::new();
+        for entry in Entry::changed(before.unwrap_or_default().diff(image)) {
+            match entry.path() {
+                Some(path) => drop(entries.insert(path, Some(entry))),
+                None if entry.data(image, 0).is_some() => skipped.push(entry.to_string()),
+                None => {}
+            }
+        }
+        // A parent comes before its children, and a deleted topic before its settings.
+        for (path, entry) in entries {
+            let Some(kind) = Kind::of(&path) else { continue };
+            let data = entry.as_ref().and_then(|it| it.data(image, context.controller_epoch));
+            let version = match &entry {
+                Some(Entry::Partition(topic, index)) => partition_epoch(image, topic, *index),
+                _ => 0,
+            };
+            let empty = || config_data(Map::new());
+            let done = match (data, kind) {
+                (Some(data), _) => self.put(&path, kind, data, version, context),
+                (None, Kind::BrokerConfig | Kind::Quotas) if self.tree.contains_key(&path) => {
+                    self.put(&path, kind, empty(), 0, context)
+                }
+                (None, _) => {
+                    self.remove(&path, kind, context);
+                    Ok(())
+                }
+            };
+            skipped.extend(done.err().map(|why| format!("{path} ({why})")));
+        }
+        skipped
+    }
+
+    /// Gives a znode this data, and at least this version.
+    ///
+    /// After a rollback, the version of a state is the partition epoch. A broker ignores a new leader with a lower epoch than
+    /// it knows. So a state is written once for each change, even if the driver has seen several at once.
+    fn put(
+        &mut self,
+        path: &str,
+        kind: Kind<'_>,
+        mut data: Value,
+        version_min: i32,
+        context: &Context<'_>,
+    ) -> Result<(), String> {
+        let stored = self.tree.get(path).map(|it| meaning(kind, &it.data, context.cipher));
+        if stored.as_ref() == Some(&normalized(data.clone()))
+            && self.tree.get(path).is_some_and(|it| it.version >= version_min)
+        {
+            return Ok(());
+        }
+        if ancestors(path).chain([path]).any(|it| self.cannot_write(it, path, context)) {
+            return Err("ZooKeeper refuses it".to_owned());
+        }
+        if let Kind::State(_) = kind
+            && !ancestors(path).nth(2).is_some_and(|topic| self.tree.contains_key(topic))
+        {
+            return Err("its topic is not stored".to_owned());
+        }
+        if kind == Kind::Topic && stored.is_some_and(|it| it["topic_id"] != data["topic_id"]) {
+            self.delete(path, context);
+        }
+        if kind == Kind::BrokerConfig {
+            convert_passwords(&mut data, |it| context.cipher.encrypt(it))?;
+        }
+        let data = data.to_string().into_bytes();
+        if data.len() > ZNODE_BYTES_MAX {
+            return Err(format!("{} bytes are too many", data.len()));
+        }
+        let mut group = Vec::new();
+        ancestors(path).for_each(|it| self.create_empty(it, &mut group));
+        let (path, mut version) = (path.to_owned(), self.tree.get(path).map(|it| it.version));
+        for _ in 0..CATCH_UP_MAX {
+            let (path, data) = (path.clone(), data.clone());
+            group.push(match version {
+                None => Write::Create { path, data, is_sequential: false },
+                Some(version) => Write::Set { path, data, version: Some(version) },
+            });
+            version = Some(version.map_or(0, |it| it.wrapping_add(1)));
+            if version >= Some(version_min) {
+                break;
+            }
+        }
+        self.notify(&path, kind, &mut group, context);
+        let version = version.unwrap_or_default();
+        self.tree.insert(path, Znode { data, version, is_ephemeral: false });
+        self.groups.push_back(group);
+        Ok(())
+    }
+
+    /// Whether `put` would repeat an operation on `node` that ZooKeeper has refused.
+    fn cannot_write(&self, node: &str, target: &str, context: &Context<'_>) -> bool {
+        context.refused.contains(node) && (node == target || !self.tree.contains_key(node))
+    }
+
+    fn remove(&mut self, path: &str, kind: Kind<'_>, context: &Context<'_>) {
+        match kind {
+            _ if !self.tree.contains_key(path) => {}
+            // No id may be used twice.
+            Kind::ProducerIds => {}
+            Kind::State(partition) => self.delete(partition, context),
+            Kind::Acls { .. } | Kind::Token(_) => {
+                self.delete(path, context);
+                if !self.tree.contains_key(path) {
+                    let mut group = self.groups.pop_back().unwrap_or_default();
+                    self.notify(path, kind, &mut group, context);
+                    self.groups.push_back(group);
+                }
+            }
+            _ => self.delete(path, context),
+        }
+    }
+
+    /// Deletes a znode with everything below it, unless ZooKeeper refuses a part of that.
+    fn delete(&mut self, path: &str, context: &Context<'_>) {
+        let own = self.tree.contains_key(path).then_some(path);
+        let all: Vec<String> =
+            own.into_iter().chain(below(&self.tree, path)).map(str::to_owned).collect();
+        if all.iter().any(|it| context.refused.contains(it)) {
+            return;
+        }
+        for path in all.into_iter().rev() {
+            self.tree.remove(&path);
+            self.groups.push_back(vec![Write::Delete { path, version: None }]);
+        }
+    }
+
+    fn notify(
+        &mut self,
+        path: &str,
+        kind: Kind<'_>,
+        group: &mut Vec<Write>,
+        context: &Context<'_>,
+    ) {
+        let Some((parent, name, data)) = kind.notification(path) else { return };
+        let path = format!("{parent}/{name}");
+        if !ancestors(&path).chain([&*path]).any(|it| self.cannot_write(it, &path, context)) {
+            ancestors(&path).for_each(|it| self.create_empty(it, group));
+            group.push(Write::Create { path, data: data.into_bytes(), is_sequential: true });
+        }
+    }
+
+    fn create_empty(&mut self, path: &str, group: &mut Vec<Write>) {
+        if !self.tree.contains_key(path) {
+            let node = Znode { data: Vec::new(), version: 0, is_ephemeral: false };
+            self.tree.insert(path.to_owned(), node);
+            group.push(Write::Create {
+                path: path.to_owned(),
+                data: Vec::new(),
+                is_sequential: false,
+            });
+        }
+    }
+}
+
+fn partition_epoch(image: &Image, topic: &str, index: i32) -> i32 {
+    let partition = image.topics.by_name(topic).and_then(|it| image.topics.partition(it.id, index));
+    partition.map_or(0, |it| it.partition_epoch())
+}
+
+/// `/a` and `/a/b` for `/a/b/c`.
+fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').skip(1).map(|(at, _)| &path[..at])
+}
+
+/// The stored data in a form that equals the wanted data if no write is needed.
+fn meaning(kind: Kind<'_>, data: &[u8], cipher: &dyn PasswordCipher) -> Value {
+    // The znode of a user may exist only as the parent of its clients.
+    if data.is_empty() && kind == Kind::Quotas {
+        return config_data(Map::new());
+    }
+    let mut value = serde_json::from_slice(data).unwrap_or(Value::Null);
+    if kind == Kind::BrokerConfig && convert_passwords(&mut value, |it| cipher.decrypt(it)).is_err()
+    {
+        return Value::Null;
+    }
+    normalized(value)
+}
+
+/// Removes who has written the data, and the order of ACLs.
+fn normalized(mut data: Value) -> Value {
+    if let Some(all) = data.as_object_mut() {
+        all.remove("controller_epoch");
+        all.remove("broker");
+        if let Some(Value::Array(acls)) = all.get_mut("acls") {
+            let keys = ["principal", "host", "operation", "permissionType"];
+            acls.sort_by_cached_key(|acl| keys.map(|key| acl[key].to_string()));
+        }
+    }
+    data
+}
+
+fn convert_passwords(
+    data: &mut Value,
+    convert: impl Fn(&str) -> Result<String, String>,
+) -> Result<(), String> {
+    let settings = data.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
+    for (_, value) in settings.filter(|(name, _)| is_password(name)) {
+        *value = convert(value.as_str().unwrap_or_default())?.into();
+    }
+    Ok(())
+}

@@ -1,0 +1,254 @@
+//! One case for each loss or stall that Kafka's own controller has during a migration.
+
+use crate::world::changes::{acl, config, fence, topic};
+use crate::world::zookeeper::{BEFORE, ZooKeeper};
+use crate::world::{BROKERS, Fate, World};
+use quorate_base::{NodeId, Uuid};
+use quorate_metadata::{ConfigResource, Str};
+use quorate_protocol::records::{
+    PartitionChangeRecord, RegisterControllerRecord, RemoveTopicRecord, UnregisterControllerRecord,
+};
+use quorate_zookeeper::path;
+
+const ID: Uuid = Uuid([7; 16]);
+const ORDERS_0: &str = "/brokers/topics/orders/partitions/0/state";
+
+fn copied() -> World {
+    let mut world = World::new(BEFORE);
+    world.settle();
+    world.assert_in_step();
+    world
+}
+
+fn orders(world: &World) -> Uuid {
+    world.image.topics.by_name("orders").unwrap().id
+}
+
+fn move_leader(world: &mut World, leader: i32) {
+    let change = PartitionChangeRecord {
+        topic_id: orders(world),
+        partition_id: 0,
+        leader,
+        ..Default::default()
+    };
+    world.commit(vec![change.into()]);
+}
+
+/// The leader of `orders-0` according to broker 1.
+fn known_leader(world: &World) -> Option<NodeId> {
+    world.brokers[&NodeId(1)].logs[&(Str::from("orders"), 0)].1.leader()
+}
+
+#[test]
+fn copy_decrypts_passwords_and_changes_no_metadata() {
+    let world = copied();
+    let setting = "listener.name.sasl_plaintext.ssl.key.password";
+    let password = world.image.configs.value(&ConfigResource::broker(NodeId(1)), setting);
+    assert_eq!(password.map(Str::as_str), Some("recorded"));
+    assert_eq!(world.metadata_writes, 1, "only the next block of producer ids");
+}
+
+#[test]
+fn obstacles_leave_the_brokers_in_control() {
+    type Change = fn(&mut ZooKeeper);
+    let cases: [(Change, &str); 9] = [
+        (|it| it.put(path::CLUSTER_ID, r#"{"id":"other"}"#), "ZooKeeper has cluster other"),
+        (|it| it.delete_all("/brokers/ids/2"), "broker(s) 2 have replicas, but do not run"),
+        (|it| it.put("/brokers/ids/4", "{}"), "broker(s) 4 have not joined"),
+        (|it| it.put("/admin/delete_topics/orders", ""), "the deletion of topic(s) orders"),
+        (|it| it.delete_all(ORDERS_0), "partition(s) orders-0 have no leader"),
+        (|it| it.put("/brokers/topics/old", r#"{"partitions":{}}"#), "topic(s) old have no id"),
+        (|it| it.put("/config/users/alice", "?"), "Kafka cannot have written /config/users/alice"),
+        (
+            |it| it.put("/config/brokers/2", r#"{"config":{"ssl.key.password":"x"}}"#),
+            "ssl.key.password of broker 2 cannot be decrypted",
+        ),
+        (
+            |it| {
+                let progress = r#"{"kraft_metadata_offset":4,"kraft_controller_id":3000,
+                                   "kraft_metadata_epoch":1,"kraft_controller_epoch":1}"#;
+                it.put(path::MIGRATION, progress)
+            },
+            "the metadata was copied (offset 4), but not to this quorum",
+        ),
+    ];
+    for (change, expected) in cases {
+        let mut world = World::new(BEFORE);
+        change(&mut world.zookeeper);
+        let before = world.zookeeper.tree.clone();
+        world.settle();
+        world.elect(1);
+        world.settle();
+        assert!(world.has_logged(expected), "{expected}: {:#?}", world.log);
+        assert!(!world.is_copied() && world.zookeeper.tree == before, "{expected}");
+    }
+}
+
+#[test]
+fn empty_migration_znode_is_replaced() {
+    let mut world = World::new(BEFORE);
+    world.zookeeper.put(path::MIGRATION, "");
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn refused_copy_returns_control_to_the_brokers() {
+    let mut world = World::new(BEFORE);
+    while world.serve_zookeeper(0, Fate::Done) {}
+    assert!(!world.zookeeper.has_broker_in_control());
+    world.restart_broker(NodeId(2));
+    world.settle();
+    assert!(!world.is_copied() && world.zookeeper.has_broker_in_control());
+    world.unfence(NodeId(2));
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn old_quorum_changes_nothing_after_a_rollback() {
+    let mut world = copied();
+    world.zookeeper.delete_all(path::CONTROLLER);
+    world.elect_broker();
+    let before = world.zookeeper.tree.clone();
+    world.commit(vec![RemoveTopicRecord { topic_id: orders(&world), ..Default::default() }.into()]);
+    world.elect(1);
+    world.settle();
+    assert!(world.has_logged("control has returned to the brokers"));
+    assert!(world.zookeeper.tree == before && known_leader(&world).is_some());
+}
+
+#[test]
+fn old_copy_of_the_log_changes_nothing_however_long_it_grows() {
+    let mut world = copied();
+    let backup = (world.image.clone(), world.end);
+    world.commit(topic("new", ID, &BROKERS));
+    world.settle();
+    let before = world.zookeeper.tree.clone();
+    (world.image, world.end) = backup;
+    for leader in [1, 2, 0] {
+        world.elect(leader);
+        world.settle();
+    }
+    assert!(world.has_logged("which the log of this quorum lacks"));
+    assert!(world.zookeeper.tree == before);
+}
+
+#[test]
+fn failover_rewrites_nothing() {
+    let mut world = copied();
+    world.commit([topic("new", ID, &BROKERS), vec![acl(ID, "t", 4)]].concat());
+    world.commit(vec![config(4, "2", "ssl.key.password", Some("p"))]);
+    world.settle();
+    let written = world.metadata_writes;
+    world.elect(1);
+    world.settle();
+    world.assert_in_step();
+    assert_eq!(world.metadata_writes, written);
+}
+
+#[test]
+fn leaders_change_while_zookeeper_is_down() {
+    let mut world = copied();
+    world.commit(topic("new", ID, &BROKERS));
+    world.publish(0);
+    world.serve_zookeeper(0, Fate::Lost);
+    for leader in [2, 1, 2] {
+        move_leader(&mut world, leader);
+        world.publish(0);
+        world.serve_brokers();
+        assert_eq!(known_leader(&world), Some(NodeId(leader)));
+    }
+    let has_new = |world: &World| world.brokers[&NodeId(1)].logs.contains_key(&("new".into(), 0));
+    assert!(!has_new(&world), "the broker could not read its settings");
+    world.settle();
+    world.assert_in_step();
+    // After a rollback, this is the partition epoch.
+    let epoch = world.image.topics.partition(orders(&world), 0).unwrap().partition_epoch();
+    assert_eq!(world.zookeeper.tree[ORDERS_0].version, epoch);
+}
+
+#[test]
+fn new_leader_tells_brokers_before_it_compares() {
+    let mut world = copied();
+    move_leader(&mut world, 2);
+    world.elect(1);
+    // The survey and the claim.
+    assert!(world.serve_zookeeper(1, Fate::Done) && world.serve_zookeeper(1, Fate::Done));
+    world.serve_brokers();
+    assert_eq!(known_leader(&world), Some(NodeId(2)));
+    assert!(world.zookeeper.text(ORDERS_0).contains(r#""leader":1"#));
+}
+
+#[test]
+fn what_zookeeper_cannot_hold_stops_nothing_else() {
+    let mut world = copied();
+    let large = "x".repeat(1 << 20);
+    world.zookeeper.protected.insert("/config/topics/moved".to_owned());
+    world.commit(vec![
+        acl(ID, "a/b", 3),
+        config(16, "subscription", "interval.ms", Some("1")),
+        config(2, "a.b_c", "follower.replication.throttled.replicas", Some(&large)),
+        config(2, "moved", "retention.ms", Some("5")),
+        config(2, "orders", "retention.ms", Some("5")),
+    ]);
+    world.settle();
+    for skipped in
+        ["the ACLs of \"a/b\"", "subscription", "bytes are too many", "moved (ZooKeeper refuses"]
+    {
+        assert!(world.has_logged(skipped), "{skipped}: {:#?}", world.log);
+    }
+    assert!(world.zookeeper.text("/config/topics/orders").contains(r#""retention.ms":"5""#));
+}
+
+#[test]
+fn half_written_topic_is_completed() {
+    let mut world = copied();
+    world.zookeeper.delete_all(ORDERS_0);
+    world.zookeeper.delete_all("/brokers/topics/moved/partitions");
+    move_leader(&mut world, 2);
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn broker_deletes_what_was_deleted_in_its_absence() {
+    let mut world = copied();
+    world.commit(fence(&world.image, NodeId(1), 0));
+    world.commit(vec![RemoveTopicRecord { topic_id: orders(&world), ..Default::default() }.into()]);
+    world.restart_broker(NodeId(1));
+    world.settle();
+    world.unfence(NodeId(1));
+    world.settle();
+    world.assert_in_step();
+    assert_eq!(world.brokers[&NodeId(1)].strays, 0);
+}
+
+#[test]
+fn broker_that_fails_the_full_list_still_gets_its_leaders() {
+    let mut world = copied();
+    world.brokers.get_mut(&NodeId(1)).unwrap().has_log_without_id = true;
+    move_leader(&mut world, 2);
+    world.elect(1);
+    world.settle();
+    assert!(world.has_logged("it refuses LeaderAndIsr with UNKNOWN_SERVER_ERROR"));
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn copy_waits_for_every_voter() {
+    let mut world = World::new(BEFORE);
+    let register = |zk_migration_ready| {
+        RegisterControllerRecord { controller_id: 3002, zk_migration_ready, ..Default::default() }
+            .into()
+    };
+    let unregister = UnregisterControllerRecord { controller_id: 3002, ..Default::default() };
+    for (record, is_copied) in
+        [(unregister.into(), false), (register(false), false), (register(true), true)]
+    {
+        world.commit(vec![record]);
+        world.settle();
+        assert_eq!(world.is_copied(), is_copied);
+    }
+}
