@@ -43,7 +43,7 @@ const QUICK: [&str; 3] = [
 ];
 
 /// Test files whose number of rounds can be set.
-const DRILLS: [&str; 16] = [
+const DRILLS: [&str; 17] = [
     "migrate_zk_drill::",
     "verify::",
     "brokers_and_tools::",
@@ -56,6 +56,7 @@ const DRILLS: [&str; 16] = [
     "quorum_commands::",
     "network_cuts::",
     "migration::",
+    "zookeeper_migration_drills::",
     "partition_drills::",
     "logins::",
     "kerberos::",

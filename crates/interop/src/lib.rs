@@ -39,6 +39,7 @@ mod view;
 mod wait;
 mod workdir;
 mod zookeeper;
+mod zookeeper_quorum;
 
 pub use binary::quorate_binary;
 pub use cluster::{Cluster, ClusterBuilder, Controller, STOP_DEADLINE};
@@ -68,3 +69,4 @@ pub use view::{PartitionView, TopicView, topic_seen_by};
 pub use wait::{DEADLINE, wait_for};
 pub use workdir::WorkDir;
 pub use zookeeper::{CHROOT, Watch, ZooKeeperClient, ZooKeeperCluster};
+pub use zookeeper_quorum::ZooKeeperMigration;

@@ -160,7 +160,7 @@ impl Node {
         fs::write(&self.properties, lines.join("\n")).map_err(fault)
     }
 
-    /// Adds an option for the node's JVM. It takes effect at the next start.
+    /// Adds an option for the node's JVM. Quorate gets it in `KAFKA_OPTS`. It takes effect at the next start.
     pub fn jvm_option(&mut self, option: &str) {
         self.jvm_options.push(option.to_owned());
     }
@@ -176,6 +176,9 @@ impl Node {
             Program::Quorate => {
                 let mut command = Command::new(quorate_binary()?);
                 command.arg("server").arg(&self.properties);
+                if !self.jvm_options.is_empty() {
+                    command.env("KAFKA_OPTS", self.jvm_options.join(" "));
+                }
                 command
             }
             Program::Kafka(version) => {

@@ -1,11 +1,14 @@
 //! Produces and consumes records with Kafka's own verifiable clients during a drill.
 
+use crate::tools::Toolbox;
 use crate::{
     DEADLINE, Failure, KafkaVersion, Node, Quorum, RunningTool, STOP_DEADLINE, TestResult, Tool,
     ensure, wait_for,
 };
-use quorate_client::{Admin, NewTopic};
+use quorate_client::{Admin, ClientError, NewTopic};
+use quorate_protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 const TOPIC: &str = "ledger";
 /// Records per second: enough that some are always in flight.
@@ -27,7 +30,16 @@ impl VerifiableClients {
 
     /// Creates the topic with a replica on every broker, and starts both clients.
     pub fn start(quorum: &Quorum, version: KafkaVersion) -> TestResult<VerifiableClients> {
-        VerifiableClients::start_with(quorum, version, 6, quorum.brokers.len(), None)
+        VerifiableClients::start_at(&quorum.brokers, quorum.path(), version)
+    }
+
+    /// Like `start`, for these brokers. The clients' files go to `dir`.
+    pub(crate) fn start_at(
+        brokers: &BTreeMap<i32, Node>,
+        dir: &Path,
+        version: KafkaVersion,
+    ) -> TestResult<VerifiableClients> {
+        VerifiableClients::start_with(brokers, Toolbox { version, dir }, 6, brokers.len(), None)
     }
 
     /// Like `start`, with this many partitions and replicas. The records have keys, so that nearly all partitions get
@@ -39,8 +51,14 @@ impl VerifiableClients {
         replicas: usize,
     ) -> TestResult<VerifiableClients> {
         let keys = 2 * partitions;
-        let mut ledger =
-            VerifiableClients::start_with(quorum, version, partitions, replicas, Some(keys))?;
+        let tools = Toolbox { version, dir: quorum.path() };
+        let mut ledger = VerifiableClients::start_with(
+            &quorum.brokers,
+            tools,
+            partitions,
+            replicas,
+            Some(keys),
+        )?;
         // Wait until each partition has a record. Until then, a broker accepts any sequence number of an idempotent
         // producer.
         ledger.await_more(usize::try_from(keys).unwrap_or_default())?;
@@ -48,22 +66,28 @@ impl VerifiableClients {
     }
 
     fn start_with(
-        quorum: &Quorum,
-        version: KafkaVersion,
+        brokers: &BTreeMap<i32, Node>,
+        tools: Toolbox<'_>,
         partitions: i32,
         replicas: usize,
         keys: Option<i32>,
     ) -> TestResult<VerifiableClients> {
-        let addresses: Vec<String> = quorum.brokers.values().map(Node::address).collect();
+        let addresses: Vec<String> = brokers.values().map(Node::address).collect();
         let bootstrap = addresses.join(",");
-        Admin::connect(&addresses[0])?.create_topic(NewTopic {
+        let topic = NewTopic {
             name: TOPIC.to_owned(),
             partitions: Some(partitions),
             replication_factor: i16::try_from(replicas).ok(),
             ..NewTopic::default()
-        })?;
+        };
+        // In ZooKeeper mode, only the broker that is the controller creates topics.
+        let mut attempts =
+            addresses.iter().map(|it| Admin::connect(it)?.create_topic(topic.clone()));
+        let is_elsewhere = |it: &ClientError| it.error_code() == Some(ErrorCode::NotController);
+        let created = attempts.find(|it| !it.as_ref().is_err_and(is_elsewhere));
+        created.ok_or_else(|| Failure::new("each broker responds with NOT_CONTROLLER"))??;
         // Without this file, the tool never retries, and so it is not idempotent.
-        let config = quorum.path().join("producer.properties");
+        let config = tools.dir.join("producer.properties");
         let mut text = "enable.idempotence=true\nacks=all\nretries=2147483647\n".to_owned();
         if keys.is_some() {
             // A broker that lost a log directory responds to a produce request only after the request's timeout, if any
@@ -79,8 +103,7 @@ impl VerifiableClients {
         let produce = ["--throughput", RATE, "--acks", "-1", "--producer.config", &config];
         let produce = [&produce[..], &keys].concat();
         let consume = ["--group-id", "auditors", "--verbose", "--reset-policy", "earliest"];
-        let start =
-            |tool, args: &[&str]| quorum.start_tool(version, tool, &[&common[..], args].concat());
+        let start = |tool, args: &[&str]| tools.start(tool, &[&common[..], args].concat());
         let mut ledger = VerifiableClients {
             producer: start(Tool::VerifiableProducer, &produce)?,
             consumer: start(Tool::VerifiableConsumer, &consume)?,

@@ -39,6 +39,7 @@ mod lost_quorum_state;
 mod membership;
 mod migrate_zk_check;
 mod migrate_zk_drill;
+mod migrate_zk_quorum;
 mod migrate_zk_secured;
 mod migration;
 mod mixed_mistakes;
@@ -70,3 +71,4 @@ mod verify_schedule;
 mod verify_under_load;
 
 use quorate_interop::balancer;
+mod zookeeper_migration_drills;

@@ -202,10 +202,9 @@ impl Drill {
             "deleteall",
         )?;
         for name in names.iter().map(String::as_str).chain(["orders"]) {
-            for node in [format!("{topics}/{name}"), format!("{CHROOT}/config/topics/{name}")] {
-                if self.client.read(&node).is_ok() {
-                    self.client.delete(&node)?;
-                }
+            let node = format!("{topics}/{name}");
+            if self.client.read(&node).is_ok() {
+                self.client.delete(&node)?;
             }
         }
         restart(self.controller(leader))?;
