@@ -132,6 +132,9 @@ impl Controller {
 
     /// When to send [`Event::Timeout`], and the reason.
     pub fn next_timeout(&self) -> Option<(Time, &'static str)> {
+        if self.is_copying() {
+            return self.is_copy_due().then_some((Time::ZERO, "the next step of the copy"));
+        }
         let guess = self.guesses.next_due().map(|at| (at, "judge a guess of fast fencing"));
         let fencing = self.next_fencing().map(|at| (at, "broker session"));
         let has_work = self.backlog.is_due(self.timeline.committed_offset());
@@ -239,12 +242,14 @@ impl Controller {
             Event::KraftVersionUpgraded { token, error, message } => {
                 self.on_kraft_version_upgraded(step, token, error, message)
             }
+            Event::BrokerProcessDead { .. } if self.is_copying() => {}
             Event::BrokerProcessDead { broker, epoch, silent_since } => {
                 self.on_broker_process_dead(step, broker, epoch, silent_since)
             }
             Event::WasPaused { length } => self.heartbeats.extend_all(length, now.time),
             Event::HeartbeatsQueued { since } => self.on_heartbeats_queued(now.time, since),
             Event::ZooKeeperCopy { epoch, copy } => self.on_zookeeper_copy(step, epoch, copy),
+            Event::Timeout if self.is_copying() => self.copy_step(step),
             Event::Timeout => self.on_timeout(step),
         }
     }
@@ -270,7 +275,10 @@ impl Controller {
             Ok(None) if self.active.is_none() && handler(&request) == Handler::ActiveController => {
                 self.refuse(step, token, version, &request, ErrorCode::NotController)
             }
-            Ok(None) if must_wait_for_copy(self.timeline.latest().latest(), &request) => {
+            Ok(None)
+                if self.is_copying()
+                    || must_wait_for_copy(self.timeline.latest().latest(), &request) =>
+            {
                 self.refuse(step, token, version, &request, ErrorCode::NotController)
             }
             Ok(None) if client_timeout(&request).is_some_and(|patience| waited >= patience) => {
@@ -441,6 +449,7 @@ impl Controller {
         let mut waiting = self.timeline.resign();
         waiting.extend(std::mem::take(&mut self.awaiting_raft).into_values());
         self.mutation_quotas.clear();
+        self.migration.copying = None;
         self.guesses.drop_open();
         self.duplicates = Duplicates::default();
         for line in std::mem::take(&mut self.unclean).into_values() {

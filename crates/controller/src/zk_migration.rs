@@ -6,13 +6,15 @@
 use crate::{ControllerConfig, Draft};
 use quorate_base::NodeId;
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
-use quorate_metadata::{Image, ZkMigration, ZooKeeperCopy};
+use quorate_metadata::{Image, ZkMigration};
 use quorate_protocol::features::MetadataVersion;
 use quorate_protocol::records::{BeginTransactionRecord, EndTransactionRecord};
 use quorate_protocol::{ControllerRequest, KStr, MetadataRecord};
 
 /// Kafka's name of the transaction.
 const COPY_TRANSACTION: &str = "ZK Migration";
+/// The leader must respond to fetches between two steps. Otherwise the voters elect another one, whose copy fails the same way.
+const COPY_RECORDS_PER_STEP: usize = 1_000;
 
 /// The record with which a new quorum begins to wait for the copy; `None` if it does not migrate.
 pub(crate) fn first_state(
@@ -61,22 +63,31 @@ pub(crate) fn wrong_mode(image: &Image, is_in_zookeeper_mode: bool) -> Option<&'
     }
 }
 
-/// Pushes the whole copy as one transaction. After an error the draft must be dropped.
-pub(crate) fn push_copy(draft: &mut Draft, copy: ZooKeeperCopy) -> Result<(), String> {
-    // A broker that has left since then would stay the leader of its partitions.
-    for (id, epoch) in copy.brokers {
-        let broker = draft.image().cluster.broker(id);
-        if !broker.is_some_and(|it| it.epoch == epoch && it.is_active()) {
+/// Begins the transaction of a copy, unless one of its brokers has left. That one would stay the leader of its partitions.
+pub(crate) fn begin_copy(draft: &mut Draft, brokers: &[(NodeId, i64)]) -> Result<(), String> {
+    for (id, epoch) in brokers {
+        let broker = draft.image().cluster.broker(*id);
+        if !broker.is_some_and(|it| it.epoch == *epoch && it.is_active()) {
             return Err(format!("broker {id} has stopped or restarted since ZooKeeper was read"));
         }
     }
     let name = Some(KStr::from_static(COPY_TRANSACTION));
     draft.push(BeginTransactionRecord { name, ..Default::default() });
-    for record in copy.records {
+    Ok(())
+}
+
+/// Pushes the next records of a copy, and after the last one its end. After an error the draft must be dropped.
+pub(crate) fn continue_copy(
+    draft: &mut Draft,
+    rest: &mut std::vec::IntoIter<MetadataRecord>,
+) -> Result<(), String> {
+    for record in rest.by_ref().take(COPY_RECORDS_PER_STEP) {
         draft.try_push(record).map_err(|error| error.to_string())?;
     }
-    draft.push(ZkMigration::DualWrite.to_record());
-    draft.push(EndTransactionRecord::default());
+    if rest.len() == 0 {
+        draft.push(ZkMigration::DualWrite.to_record());
+        draft.push(EndTransactionRecord::default());
+    }
     draft.unwritable_record().map_or(Ok(()), |it| Err(it.why.clone()))
 }
 

@@ -1,6 +1,6 @@
 //! The controller during a migration from ZooKeeper: before the copy, the copy, and the end.
 
-use crate::world::{Wants, World, broker, config, error};
+use crate::world::{SESSION, Wants, World, broker, config, error};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::{ControllerConfig, Event};
 use quorate_metadata::{Image, ZkMigration, ZooKeeperCopy};
@@ -41,12 +41,15 @@ fn copy(world: &mut World, epoch: i32, brokers: &[(NodeId, i64)]) {
             replicas,
             isr,
             leader: 11,
+            leader_epoch: 0,
             ..Default::default()
         }
         .into(),
     ];
     let copy = ZooKeeperCopy { records, brokers: brokers.to_vec() };
     world.step(Event::ZooKeeperCopy { epoch, copy });
+    world.commit();
+    world.step(Event::Timeout);
     world.commit();
 }
 
@@ -111,6 +114,47 @@ fn copy_is_one_transaction_and_happens_once() {
     let names = ["BeginTransaction", "Topic", "Partition", "ZkMigrationState", "EndTransaction"];
     assert_eq!(world.written(), names.map(|it| format!("{it}Record")));
     assert_eq!(state(&world), Some(ZkMigration::DualWrite));
+}
+
+/// Begins a copy of 2,500 records. With `repeated`, the last one contradicts the first.
+fn begin_large_copy(repeated: bool) -> (World, i64) {
+    let mut world = World::active_with(migrating(KAFKA_3_9));
+    let broker = join(&mut world, 11);
+    let topic = |number: u128| {
+        let (name, topic_id) = (format!("t{number}").into(), Uuid::from_u128(100 + number));
+        TopicRecord { name, topic_id, ..Default::default() }.into()
+    };
+    let records = (1..2_500).chain([u128::from(repeated)]).map(topic).collect();
+    world.take_records();
+    let copy = ZooKeeperCopy { records, brokers: vec![broker] };
+    world.step(Event::ZooKeeperCopy { epoch: 1, copy });
+    (world, broker.1)
+}
+
+#[test]
+fn large_copy_takes_steps_and_nothing_comes_between() {
+    let (mut world, epoch) = begin_large_copy(false);
+    for _ in 0..3 {
+        assert_eq!(world.controller.next_timeout(), None, "the last step is not committed");
+        assert_eq!(error(world.beat(11, epoch, Wants::Fence).error_code), ErrorCode::NotController);
+        world.wait(SESSION);
+        assert_eq!(world.timeout(), "the next step of the copy");
+    }
+    let sizes: Vec<usize> = world.appends.iter().map(|(_, records)| records.len()).collect();
+    assert_eq!(sizes, [1, 1_000, 1_000, 502]);
+    check(&mut world);
+    assert_eq!(state(&world), Some(ZkMigration::DualWrite));
+    assert!(world.controller.committed().cluster.broker(NodeId(11)).unwrap().is_active());
+}
+
+#[test]
+fn copy_with_a_bad_record_is_aborted() {
+    let (mut world, _) = begin_large_copy(true);
+    (0..4).for_each(|_| check(&mut world));
+    assert!(world.written().contains(&"AbortTransactionRecord"));
+    assert_eq!(world.controller.read_view(world.raft.clone()).refused_copies, 1);
+    assert_eq!(world.controller.committed().topics.topic_count(), 0);
+    assert_eq!(state(&world), Some(ZkMigration::BeforeCopy));
 }
 
 #[test]

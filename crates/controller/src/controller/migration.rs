@@ -3,10 +3,12 @@
 use super::{Controller, Step};
 use crate::LogLevel;
 use crate::event::Action;
-use crate::zk_migration::{WithoutFlag, push_copy, without_flag};
+use crate::zk_migration::{WithoutFlag, begin_copy, continue_copy, without_flag};
 use quorate_base::{Epoch, Time};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
 use quorate_metadata::{ZkMigration, ZooKeeperCopy};
+use quorate_protocol::MetadataRecord;
+use quorate_protocol::records::AbortTransactionRecord;
 use std::time::Duration;
 
 /// How often a leader without the flag looks at an unfinished migration.
@@ -20,6 +22,8 @@ pub(super) struct MigrationDuties {
     /// When to check again; `None` unless this node lacks the flag during a migration.
     pub(super) next_check: Option<Time>,
     checks: usize,
+    /// The records of the copy that are not appended yet. Nothing else is decided in that time: an abort would undo it.
+    pub(super) copying: Option<std::vec::IntoIter<MetadataRecord>>,
     /// How many copies this process has refused.
     pub(super) refused_copies: u64,
 }
@@ -32,18 +36,52 @@ impl Controller {
         copy: ZooKeeperCopy,
     ) {
         let state = self.timeline.latest().latest().zk_migration;
-        if self.active != Some(epoch) || state != Some(ZkMigration::BeforeCopy) {
+        if self.active != Some(epoch) || state != Some(ZkMigration::BeforeCopy) || self.is_copying()
+        {
             return;
         }
         let mut draft = self.draft(step);
-        match push_copy(&mut draft, copy) {
-            Ok(()) => self.append(step, draft),
+        match begin_copy(&mut draft, &copy.brokers) {
+            Ok(()) => {
+                self.append(step, draft);
+                self.migration.copying = Some(copy.records.into_iter());
+            }
+            Err(why) => self.refuse_copy(step, &why),
+        }
+    }
+
+    pub(super) fn is_copying(&self) -> bool {
+        self.migration.copying.is_some()
+    }
+
+    /// Each step of the copy waits until the one before is committed.
+    pub(super) fn is_copy_due(&self) -> bool {
+        self.timeline.committed_offset() >= self.timeline.end_offset()
+    }
+
+    /// Appends the next records of the copy, if they are due.
+    pub(super) fn copy_step(&mut self, step: &mut Step<'_>) {
+        let is_due = self.is_copy_due();
+        let Some(mut rest) = self.migration.copying.take_if(|_| is_due) else { return };
+        let mut draft = self.draft(step);
+        match continue_copy(&mut draft, &mut rest) {
+            Ok(()) => self.migration.copying = (rest.len() > 0).then_some(rest),
             Err(why) => {
-                self.migration.refused_copies += 1;
-                let line = format!("wrote nothing of the metadata from ZooKeeper: {why}");
-                step.log(LogLevel::Warn, line);
+                draft = self.draft(step);
+                draft.push(AbortTransactionRecord::default());
+                self.refuse_copy(step, &why);
             }
         }
+        self.append(step, draft);
+        if !self.is_copying() {
+            // Heartbeats were refused until now, so all sessions begin again.
+            self.heartbeats.activate(step.now.time, &self.timeline.latest().latest().cluster);
+        }
+    }
+
+    fn refuse_copy(&mut self, step: &mut Step<'_>, why: &str) {
+        self.migration.refused_copies += 1;
+        step.log(LogLevel::Warn, format!("has not copied the metadata from ZooKeeper: {why}"));
     }
 
     /// Called when this node has become active.
