@@ -146,7 +146,7 @@ impl ZooKeeperMigration {
             for broker in self.cluster.brokers.values() {
                 let log = std::fs::read_to_string(broker.log()).unwrap_or_default();
                 ensure!(
-                    log.contains("UpdateMetadata request sent by controller 300"),
+                    log.contains("LeaderAndIsr request from KRaft controller 300"),
                     "not {}",
                     broker.id
                 );
@@ -167,9 +167,10 @@ impl ZooKeeperMigration {
         name: &str,
         is_so: impl Fn(&TopicView) -> bool,
     ) -> TestResult<()> {
-        for broker in
-            self.cluster.brokers.values_mut().filter_map(|it| it.is_running().then_some(it))
-        {
+        for broker in self.cluster.brokers.values_mut() {
+            if !broker.is_running() {
+                continue;
+            }
             wait_for(&format!("broker {} reports topic {name}", broker.id), DEADLINE, || {
                 let topic = topic_seen_by(&broker.address(), name)?;
                 ensure!(is_so(&topic), "{topic:?}");
