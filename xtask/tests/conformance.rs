@@ -15,6 +15,11 @@ fn every_test_named_for_metadata_exists() {
 }
 
 #[test]
+fn every_test_named_for_the_zookeeper_quorum_exists() {
+    check("zookeeper-quorum.md", 12);
+}
+
+#[test]
 fn every_test_named_for_raft_exists() {
     check("raft.md", 100);
 }
