@@ -78,9 +78,13 @@ fn rollback_from_kraft_mode_takes_each_step_in_order() {
     (state.controller, state.migration, state.controller_epoch) = (None, None, Some(52));
     assert_eq!(says(12, &world, "no broker is the controller"), RollbackStep::Wait);
     world.zookeeper.controller = Some(ControllerNode { id: NodeId(1), kraft_epoch: None });
-    says(13, &world, "restart broker(s) 1, 2 without the settings");
+    world.reports.controller_is_starting = true;
+    assert_eq!(says(20, &world, "still hearing of their new controller"), RollbackStep::Wait);
+    world.reports.controller_is_starting = false;
+    assert_eq!(says(21, &world, "still hearing of their new controller"), RollbackStep::Wait);
+    says(23, &world, "restart broker(s) 1, 2 without the settings");
     [1, 2].into_iter().for_each(|id| world.set(id, FLAG, "false", None));
-    assert_eq!(says(14, &world, ""), RollbackStep::Done);
+    assert_eq!(says(24, &world, ""), RollbackStep::Done);
 }
 
 /// A reason not to write, and whether `--accept-loss` overrides it.

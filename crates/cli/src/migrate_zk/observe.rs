@@ -11,7 +11,9 @@ use quorate_client::{Brokers, ClientError, LiveError, LiveImage, Options, Quorum
 use quorate_config::Properties;
 use quorate_ops::ObservedQuorum;
 use quorate_ops::zookeeper::{BrokerReports, BrokerSettings};
-use quorate_protocol::messages::MetadataRequest;
+use quorate_protocol::ErrorCode;
+use quorate_protocol::messages::{ListPartitionReassignmentsRequest, MetadataRequest};
+use quorate_zookeeper::ClusterState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -36,23 +38,30 @@ pub fn options() -> Options {
     Options { client_id: "quorate-migrate-zk".to_owned(), ..Options::default() }
 }
 
-/// The settings of all running brokers, and what else they report.
+/// The settings of all running brokers, and what else they report. `rollback` has the state of ZooKeeper, if this is one.
 pub fn brokers(
     args: &Parsed,
-    with_partitions: bool,
+    rollback: Option<&ClusterState>,
     timeout: Duration,
 ) -> Result<(Settings, BrokerReports), Failure> {
     let bootstrap = Bootstrap::from_args(args)?.addresses;
     let options = client_options(args, &bootstrap, options())?;
-    let brokers = Brokers::connect(bootstrap.clone(), options.clone())?;
+    let mut brokers = Brokers::connect(bootstrap.clone(), options.clone())?;
     let asked = ask_each(&Quorum::new(bootstrap, options, timeout), brokers.addresses().clone());
-    let topics = (!with_partitions).then(Vec::new);
+    let topics = rollback.is_none().then(Vec::new);
     let metadata = brokers.call_any(MetadataRequest { topics, ..Default::default() })?;
     let leader_epochs = metadata.topics.iter().flat_map(|topic| {
         let name = topic.name.as_ref().map(ToString::to_string).unwrap_or_default();
         topic.partitions.iter().map(move |it| ((name.clone(), it.partition_index), it.leader_epoch))
     });
+    // A new controller responds to this when it has read ZooKeeper and has begun to tell the brokers.
+    let controller = rollback.and_then(|it| it.controller).filter(|it| it.kraft_epoch.is_none());
+    let controller_is_starting = controller.is_some_and(|it| {
+        let response = brokers.call(it.id, ListPartitionReassignmentsRequest::default(), i16::MAX);
+        !response.is_ok_and(|it| it.error_code != ErrorCode::NotController.code())
+    });
     let reports = BrokerReports {
+        controller_is_starting,
         cluster_id: metadata.cluster_id.as_ref().map(ToString::to_string),
         silent: asked.iter().filter(|(_, it)| it.info.is_err()).map(|(id, _)| *id).collect(),
         leader_epochs: leader_epochs.collect(),

@@ -40,7 +40,8 @@ impl ObservedCluster {
         // ZooKeeper comes first, so the quorum's log is never older than what ZooKeeper says about it.
         let (mut znodes, rights) = zookeeper.read()?;
         let is_rollback = known.is_some();
-        let (brokers, mut reports) = brokers(args, is_rollback, timeout)?;
+        let first = is_rollback.then(|| ClusterState::new(&znodes));
+        let (brokers, mut reports) = brokers(args, first.as_ref(), timeout)?;
         let mut quorum = quorum(args, controller_file.as_ref(), &brokers, known, timeout)?;
         let comparison = match &mut quorum {
             SeenQuorum::Running { live, .. }

@@ -66,6 +66,8 @@ pub struct BrokerReports {
     pub silent: BTreeSet<NodeId>,
     /// The leader epoch of each partition, as one broker knows it. Only read for a rollback.
     pub leader_epochs: BTreeMap<(String, i32), i32>,
+    /// The broker that ZooKeeper names as the controller does not respond as one yet. Only asked for a rollback.
+    pub controller_is_starting: bool,
     /// The brokers that the controllers may be unable to control. Only tried with a controller's file.
     pub control_faults: BTreeMap<NodeId, ControlFault>,
 }

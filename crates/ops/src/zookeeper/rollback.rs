@@ -201,7 +201,17 @@ impl Rollback {
             return RollbackStep::Wait;
         }
         if writes.is_empty() {
-            return after_the_transaction(it, findings);
+            let step = after_the_transaction(it, findings);
+            let is_starting = it.reports.controller_is_starting;
+            if is_starting {
+                self.unchanged = None;
+            }
+            if (is_starting || step != RollbackStep::Done) && !self.is_quiet(now, it) {
+                let text = "they are still hearing of their new controller. A broker that stops before that waits five minutes \
+                            for the quorum";
+                findings.add(Wait, "the brokers", text);
+            }
+            return step;
         }
         match doubt {
             Some(doubt) if self.accepts_loss => findings.add(Warning, "ZooKeeper", doubt),
@@ -215,10 +225,7 @@ impl Rollback {
             None => {}
         }
         // The transaction has these versions as its condition, so it fails if the quiet has ended meanwhile.
-        let versions = &it.zookeeper.versions;
-        self.unchanged.take_if(|(_, seen)| seen != versions);
-        let (since, _) = self.unchanged.get_or_insert_with(|| (now, versions.clone()));
-        if is_claimed(it) && now.saturating_sub(*since) < QUIET {
+        if is_claimed(it) && !self.is_quiet(now, it) {
             let text = format!(
                 "none responds. ZooKeeper must see no write from them for {} s. If this lasts, one runs where this command \
                  does not reach it: stop it",
@@ -227,6 +234,14 @@ impl Rollback {
             findings.add(Wait, CONTROLLERS, text);
         }
         RollbackStep::Write(writes)
+    }
+
+    /// Whether no controller has taken charge or written for [`QUIET`].
+    fn is_quiet(&mut self, now: Duration, it: &Observation<'_>) -> bool {
+        let versions = &it.zookeeper.versions;
+        self.unchanged.take_if(|(_, seen)| seen != versions);
+        let (since, _) = self.unchanged.get_or_insert_with(|| (now, versions.clone()));
+        now.saturating_sub(*since) >= QUIET
     }
 
     /// Why ZooKeeper may lack changes of a quorum that is still named as the controller.
