@@ -253,3 +253,30 @@ fn converted_line(record: &MetadataRecord) -> String {
         other => panic!("not part of the copy: {other:?}"),
     }
 }
+
+#[test]
+fn comparison_finds_old_producer_ids_and_can_leave_out_secrets() {
+    use quorate_zookeeper::{comparable_zookeeper, lacks_producer_ids, without_secrets};
+    let znodes = read(&server(BEFORE)).0;
+    let converted = convert(&znodes, &ClusterState::new(&znodes));
+    let ids = converted.records.iter().find_map(|record| match record {
+        MetadataRecord::ProducerIds(it) => Some(it.clone()),
+        _ => None,
+    });
+    for (ahead, lacks) in [(-1, false), (0, false), (1, true)] {
+        let (mut quorum, mut ids) = (quorate_metadata::Image::empty(), ids.clone().expect("ids"));
+        ids.next_producer_id += ahead;
+        quorum.apply(&MetadataRecord::ProducerIds(ids)).expect("applies");
+        assert_eq!(lacks_producer_ids(&converted, &quorum), lacks);
+    }
+
+    let mut readable = server(BEFORE);
+    readable.retain(|node, _| !path::is_secret(node));
+    let readable = read(&readable).0;
+    let sides = [converted, convert(&readable, &ClusterState::new(&readable))];
+    let [all, part] = sides.map(|it| comparable_zookeeper(&it).expect("applies"));
+    let records = |it: &quorate_metadata::Image| Vec::from_iter(it.to_records().map(|it| it.0));
+    assert_ne!(records(&all), records(&part));
+    let [all, part] = [all, part].map(|it| without_secrets(&it).expect("applies"));
+    assert_eq!(records(&all), records(&part));
+}
