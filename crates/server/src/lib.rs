@@ -22,4 +22,3 @@ pub mod telemetry;
 mod zk_migration;
 
 pub use node_config::own_login;
-pub use zk_migration::decrypt_zookeeper_password;

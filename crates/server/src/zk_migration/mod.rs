@@ -7,8 +7,6 @@ mod brokers;
 mod passwords;
 mod session;
 
-pub use passwords::decrypt_zookeeper_password;
-
 use crate::driver::clock::Clock;
 use crate::driver::core::exit;
 use crate::driver::queue::CoreQueue;

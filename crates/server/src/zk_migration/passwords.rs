@@ -40,11 +40,6 @@ impl KafkaCipher {
     }
 }
 
-/// The password in a value of `/config/brokers`, or why this secret does not open it.
-pub fn decrypt_zookeeper_password(secret: &Secret, stored: &str) -> Result<String, String> {
-    KafkaCipher::new(Some(secret.clone())).decrypt(stored)
-}
-
 fn decrypted<D: KeyIvInit + BlockModeDecrypt>(
     key: &[u8],
     iv: &[u8],
