@@ -108,7 +108,12 @@ mod tests {
     use std::path::Path;
 
     /// Commands that no test runs from their page, each with the reason.
-    const NOT_RUN: [(&str, &str); 16] = [
+    const NOT_RUN: [(&str, &str); 17] = [
+        (
+            "quorate migrate-zk watch --rollback --execute --zookeeper 127.0.0.1:2181/kafka --bootstrap \
+             $BROKERS --controllers controller-1.properties",
+            "the guide's cluster goes forward: tests/migrate_zk_drill.rs rolls one back so",
+        ),
         (
             "openssl pkeyutl -verify -pubin -inkey quorate.pub -rawin -in SHA256SUMS -sigfile \
              SHA256SUMS.sig",

@@ -7,7 +7,8 @@ use crate::migrate_zk_quorum::{
 use quorate_client::NewTopic;
 use quorate_interop::{
     CHROOT, Controller, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, Signal, TestResult, Tool,
-    WorkDir, ZooKeeperCluster, ZooKeeperMigration, ensure, free_port, run_guide, wait_for,
+    WorkDir, ZooKeeperCluster, ZooKeeperMigration, ensure, free_port, run_guide, topic_seen_by,
+    wait_for,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -146,6 +147,55 @@ fn roll_back(it: &mut ZooKeeperMigration) -> TestResult<()> {
     it.await_line("but not to this quorum")?;
     stop(it);
     zookeeper.delete(&format!("{CHROOT}/migration"))
+}
+
+#[test]
+fn watch_rolls_back_from_kraft_mode() -> TestResult<()> {
+    let mut it = ZooKeeperMigration::new(ZooKeeperCluster::start("zk-rollback")?)?;
+    start_quorum(&mut it)?;
+    for id in [1, 2] {
+        it.add_prepared_broker(id, &[REPLICATED_OFFSETS])?;
+    }
+    it.await_control()?;
+    it.cluster.await_brokers()?;
+    let mut clients = it.start_clients()?;
+    let roll = |it: &mut ZooKeeperMigration,
+                restart: fn(&mut ZooKeeperMigration, i32) -> TestResult<()>| {
+        [1, 2].into_iter().try_for_each(|id| {
+            restart(it, id)?;
+            it.await_topic(LEDGER, |it| it.isr_is(2))
+        })
+    };
+    roll(&mut it, ZooKeeperMigration::restart_in_kraft_mode)?;
+    let file = it.controller(3001).properties().display().to_string();
+    let mut watch =
+        it.cluster.watch("rollback", &["--rollback", "--execute", "--controllers", &file])?;
+    watch.await_line("CONTINUE: restart broker(s) 1, 2 in ZooKeeper mode", "")?;
+    roll(&mut it, |it, id| it.restart_in_zookeeper_mode(id, true))?;
+    watch.await_line("CONTINUE: stop all controllers", "")?;
+    VOTERS.into_iter().for_each(|id| it.controller(id).kill());
+    watch.await_line("CONTINUE: restart broker(s) 1, 2 without the settings", "")?;
+    it.restart_in_zookeeper_mode(1, false)?;
+    await_follower_or_kafkas_fault(&mut it)?;
+    it.restart_in_zookeeper_mode(2, false)?;
+    it.await_topic(LEDGER, |it| it.isr_is(2))?;
+    watch.await_success()?;
+    clients.await_more(20)?;
+    clients.finish()?;
+    it.cluster.discard();
+    Ok(())
+}
+
+/// A broker of Kafka 3.9.1 can lose the thread that sends its ISR changes, when it turns from the quorum to ZooKeeper's
+/// controller. Only its own restart helps, as the guide says.
+fn await_follower_or_kafkas_fault(it: &mut ZooKeeperMigration) -> TestResult<()> {
+    let (address, log) = (it.broker(2).address(), it.broker(2).log().to_owned());
+    wait_for("broker 1 is in sync, or broker 2 is stuck", DEADLINE, || {
+        let log = std::fs::read_to_string(&log).unwrap_or_default();
+        let is_stuck = log.contains("alter-partition-channel-manager]: Error due to");
+        ensure!(is_stuck || topic_seen_by(&address, LEDGER)?.isr_is(2), "neither");
+        Ok(())
+    })
 }
 
 #[test]
