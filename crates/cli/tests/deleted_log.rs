@@ -1,10 +1,11 @@
-//! Somebody deletes the metadata log of a running controller.
+//! Somebody deletes or empties the metadata log of a running controller.
 
 use crate::support::requests::quota;
-use crate::support::{Node, wait_for};
+use crate::support::{Node, decides, wait_for};
 use quorate_client::Admin;
 use std::cell::RefCell;
 use std::fs;
+use std::path::PathBuf;
 
 #[test]
 fn changes_survive_deletion_of_log_under_running_controller() {
@@ -44,4 +45,37 @@ fn delete_and_start_again(deleted: &str) {
     let records = fs::read(log.join("00000000000000000000.log")).expect("written again");
     let has_change = records.windows(8).any(|bytes| bytes == b"precious");
     assert!(has_change || !is_acknowledged);
+}
+
+/// The second round also has a snapshot, and a log that starts after 0.
+#[test]
+fn changes_survive_emptied_and_deleted_files() {
+    let node = Node::standalone(1);
+    let log = node.dir().join("__cluster_metadata-0");
+    let files = |suffix: &str| -> Vec<PathBuf> {
+        let all = fs::read_dir(&log).expect("it exists").map(|it| it.expect("readable").path());
+        all.filter(|it| it.extension().is_some_and(|it| it == suffix)).collect()
+    };
+    // The controller notices it by itself, or it is stopped at once.
+    let rounds = [("log", true, false), ("checkpoint", false, true), ("log", true, true)];
+    for (round, (suffix, empties, is_stopped)) in rounds.into_iter().enumerate() {
+        let server = node.start();
+        wait_for("it is active", || decides(&server.address()).then_some(()));
+        let mut admin = Admin::connect(&server.address()).expect("it leads");
+        let response = admin.connection().send(&quota(&format!("precious{round}"), 1.0));
+        assert!(response.expect("a response").error_codes().iter().all(|code| *code == 0));
+        for file in files(suffix) {
+            if empties { fs::write(file, b"") } else { fs::remove_file(file) }.expect("changed");
+        }
+        if is_stopped {
+            server.signal("TERM");
+        }
+        let (_, output) = server.end();
+        assert!(output.contains("has written"), "{output}");
+    }
+    let server = node.start();
+    assert!(server.ready.contains("role leader"), "{}", server.ready);
+    let [snapshot] = &files("checkpoint")[..] else { panic!("{:?}", files("checkpoint")) };
+    let records = fs::read(snapshot).expect("readable");
+    assert_eq!(records.windows(8).filter(|bytes| bytes == b"precious").count(), rounds.len());
 }

@@ -6,11 +6,13 @@
 mod disk_reads;
 mod log;
 mod recover;
+mod rescue;
 mod snapshots;
 mod votes;
 
 pub use disk_reads::{DiskRead, LogSource, read_into_response, read_log, read_snapshot};
 pub use log::{RetentionResult, append, apply_retention, sync, truncate};
 pub use recover::recover;
+pub use rescue::rescue;
 pub use snapshots::{InstallError, LoadedSnapshot, SnapshotManager, load_snapshot};
 pub use votes::{ElectionStore, VoteFiles};

@@ -10,7 +10,7 @@ use quorate_raft::{BatchId, LogSummary, VoterSet};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader, NodeDir, StorageError};
 
 /// The size of one read from the log.
-const READ_BYTES: usize = 4 * 1024 * 1024;
+pub(crate) const READ_BYTES: usize = 4 * 1024 * 1024;
 
 /// Reads the newest snapshot, and scans the log for raft's own records. The metadata records are read later, once it is
 /// known which of them are committed.

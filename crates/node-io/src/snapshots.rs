@@ -68,7 +68,11 @@ impl SnapshotManager {
         }
     }
 
-    fn try_write(&mut self, job: &SnapshotJob, now_ms: i64) -> Result<u64, StorageError> {
+    pub(crate) fn try_write(
+        &mut self,
+        job: &SnapshotJob,
+        now_ms: i64,
+    ) -> Result<u64, StorageError> {
         let last_ms = job.last_contained_log_timestamp_ms;
         let voters = snapshot_voters(&job.control_records);
         let mut writer = self.snapshots.create(job.id, last_ms, now_ms, &voters, &mut self.prng)?;

@@ -171,6 +171,17 @@ pub struct SnapshotJob {
     pub last_contained_log_timestamp_ms: i64,
 }
 
+/// What a node has in memory of its snapshot and its log.
+#[derive(Debug)]
+pub struct MemoryCopy {
+    /// The applied records.
+    pub snapshot: SnapshotJob,
+    /// Where `batches` begin. That is the end of the snapshot, unless the node has not caught up since it started.
+    pub start: Offset,
+    /// The rest of the log.
+    pub batches: Vec<Bytes>,
+}
+
 /// Address of a peer. The driver resolves the host name again on each attempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerAddress {

@@ -1,6 +1,6 @@
 //! Applies committed records: replay on a standby, release on the active controller, and snapshots.
 
-use crate::action::{Action, LogLevel, SnapshotJob};
+use crate::action::{Action, LogLevel, MemoryCopy, SnapshotJob};
 use crate::node::Node;
 use bytes::Bytes;
 use quorate_base::{Now, Offset, OffsetAndEpoch};
@@ -228,16 +228,30 @@ impl Node {
         if !due || !something_new || !stable || self.snapshots.writing || self.fatal.is_some() {
             return;
         }
-        let id = OffsetAndEpoch { offset: self.applied.end, epoch: self.applied.epoch };
         self.snapshots.writing = true;
         self.snapshots.at = now.time;
         self.snapshots.bytes = 0;
-        out.push(Action::WriteSnapshot(Box::new(SnapshotJob {
-            id,
+        out.push(Action::WriteSnapshot(Box::new(self.snapshot_job())));
+    }
+
+    fn snapshot_job(&self) -> SnapshotJob {
+        SnapshotJob {
+            id: OffsetAndEpoch { offset: self.applied.end, epoch: self.applied.epoch },
             image: self.controller.committed().clone(),
-            control_records: self.snapshot_control_records(id.offset),
+            control_records: self.snapshot_control_records(self.applied.end),
             last_contained_log_timestamp_ms: self.applied.timestamp_ms,
-        })));
+        }
+    }
+
+    /// The state from which damaged files can be written again. `None` after a fatal error, and inside a metadata
+    /// transaction, where no snapshot may end.
+    pub fn memory_copy(&self) -> Option<MemoryCopy> {
+        if self.fatal.is_some() || self.controller.in_transaction() {
+            return None;
+        }
+        let start = self.tail.start().max(self.applied.end);
+        let batches = self.tail.from(start)?.map(|it| it.bytes.clone()).collect();
+        Some(MemoryCopy { snapshot: self.snapshot_job(), start, batches })
     }
 
     /// When a burst ends, which a snapshot may wait for.

@@ -18,7 +18,7 @@ mod registration;
 mod tail;
 mod view;
 
-pub use action::{Action, LogAppend, LogLevel, PeerAddress, SnapshotJob};
+pub use action::{Action, LogAppend, LogLevel, MemoryCopy, PeerAddress, SnapshotJob};
 pub use config::{NodeConfig, Recovered, SnapshotPolicy};
 pub use event::{Event, RequestId, RpcId};
 pub use node::{Node, Status};

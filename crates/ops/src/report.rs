@@ -102,7 +102,7 @@ pub struct NodeReport {
     pub own_broker: Option<NodeId>,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
-    /// Why it could not start with its stores or keytabs as they are now.
+    /// Why it could not start with its metadata files, stores or keytabs as they are now.
     pub unusable_file: Option<String>,
     /// The newest refused logins and registrations, each with its time in milliseconds since 1970.
     pub refusals: Vec<(i64, String)>,

@@ -126,6 +126,10 @@ impl Disk for SimDisk {
 }
 
 impl DiskFile for SimFile {
+    fn has_name(&self, path: &Path) -> bool {
+        self.file.has_name(path)
+    }
+
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }

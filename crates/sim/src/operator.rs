@@ -4,6 +4,7 @@
 //! At most one disk loses its data, and only after every voter has data. The quorum must tolerate that:
 //! then nothing that was acknowledged may be lost, whatever the mistake.
 
+mod clean_up;
 mod disks;
 mod hostile;
 mod names;
@@ -45,6 +46,8 @@ pub enum Mistake {
     RunsCopy,
     /// `quorate recover` for one voter that was down, while the others work.
     RecoversAlone,
+    /// A clean-up job deletes or empties snapshots and segments under all running controllers.
+    CleansUp,
 }
 
 impl Mistake {
@@ -64,6 +67,7 @@ impl Mistake {
         ("opens-port", Mistake::OpensPort),
         ("runs-copy", Mistake::RunsCopy),
         ("recovers-alone", Mistake::RecoversAlone),
+        ("cleans-up", Mistake::CleansUp),
     ];
 
     fn draw(p: &mut Prng) -> Mistake {
@@ -208,6 +212,7 @@ impl World {
             Mistake::OpensPort => self.attack(),
             Mistake::RunsCopy => self.run_copy(),
             Mistake::RecoversAlone => self.recover_alone(),
+            Mistake::CleansUp => self.clean_up(),
         };
         if let Some(pause) = done {
             self.schedule_in(pause, SimEvent::Mistake(mistake));

@@ -214,6 +214,25 @@ pub enum StorageError {
         /// Where its records are now, and what to do.
         outcome: String,
     },
+    /// A file of a running node was truncated or overwritten.
+    #[error(
+        "another program has truncated or overwritten {}: {why}. Keep clean-up jobs and log rotation away from this directory",
+        file.display()
+    )]
+    FileDamaged {
+        /// A segment or the newest snapshot.
+        file: PathBuf,
+        /// What shows it.
+        why: String,
+    },
+    /// A file of a running node was deleted, and only this process still has it.
+    #[error("{} was deleted, and this process cannot write it again: {why}", file.display())]
+    FileMissing {
+        /// The deleted file.
+        file: PathBuf,
+        /// The error of the write.
+        why: String,
+    },
     /// After a failed sync, the content of the disk is unknown. Only a restart, which reads the disk, can continue.
     #[error(
         "an earlier write or fsync of the metadata log failed, so the end of the log is unknown. Fix the disk, then \

@@ -4,6 +4,7 @@
 //! appended records, which are not necessarily synced: see [`LogWriter::synced_end`]. For group commit, call `append`
 //! for all waiting batches, then `sync` once.
 
+mod damaged_files;
 mod removed_files;
 
 use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_file};
@@ -67,7 +68,7 @@ pub struct LogWriter {
     /// The content of `leader-epoch-checkpoint`.
     checkpointed: Option<String>,
     /// Kept open, so that it can be written again if it is deleted.
-    newest_snapshot: Option<(PathBuf, Arc<dyn DiskFile>)>,
+    newest_snapshot: Option<removed_files::OpenSnapshot>,
     /// `meta.properties` with its text, without which no start finds the log.
     meta_properties: Option<(PathBuf, String)>,
     poisoned: bool,
@@ -240,6 +241,8 @@ impl LogWriter {
         drop(shared);
         self.synced_end = id.offset;
         self.poisoned = false;
+        self.newest_snapshot = None;
+        self.keep_newest_snapshot_open()?;
         self.write_epoch_checkpoint()
     }
 
@@ -247,6 +250,7 @@ impl LogWriter {
     /// number of removed segments. After a restart the log starts at its first segment again, as in Kafka.
     pub fn advance_start(&mut self, offset: Offset) -> Result<usize, StorageError> {
         self.check_not_poisoned()?;
+        self.keep_newest_snapshot_open()?;
         let shared = self.shared.clone();
         let mut shared = write_lock(&shared);
         if offset <= shared.log_start {
@@ -316,6 +320,8 @@ impl LogWriter {
             let active = last(&shared);
             (active.file.clone(), active.path.clone(), active.size)
         };
+        // A write after the end of a truncated file succeeds, and leaves a hole.
+        self.check_length(file.as_ref(), &path, size)?;
         let written = file.write_at(batches, size).at("append to", &path);
         if written.is_err() && file.set_len(size).is_err() {
             self.poisoned = true;
@@ -324,10 +330,13 @@ impl LogWriter {
     }
 
     fn remove_segment(&self, segment: Option<Segment>) -> Result<(), StorageError> {
-        let Some(segment) = segment else { return Ok(()) };
-        remove_if_there(self.disk.as_ref(), &segment.path)?;
+        segment.map_or(Ok(()), |it| self.remove_segment_files(&it.path))
+    }
+
+    fn remove_segment_files(&self, path: &Path) -> Result<(), StorageError> {
+        remove_if_there(self.disk.as_ref(), path)?;
         for suffix in COMPANION_SUFFIXES {
-            remove_if_there(self.disk.as_ref(), &segment.path.with_extension(suffix))?;
+            remove_if_there(self.disk.as_ref(), &path.with_extension(suffix))?;
         }
         self.disk.sync_dir(&self.dir).at("sync", &self.dir)
     }

@@ -120,6 +120,7 @@ pub fn open_node_dir(
     let (mut log, mut recovery) =
         open_log(&disk, &dir, config.log, newest_snapshot, mark.as_ref())?;
     log.remember_meta_properties(root)?;
+    log.keep_newest_snapshot_open()?;
     recovery.damaged_mark = damaged_mark;
     if mark.is_none() {
         // From now on, a log that a power cut left broken can be distinguished from a damaged one.

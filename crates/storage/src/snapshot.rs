@@ -206,14 +206,22 @@ impl PartFile {
     }
 
     pub fn verify(&self) -> Result<(), StorageError> {
-        let mut reader = SnapshotReader::open(self.disk.as_ref(), &self.path)?;
-        while reader.next_values()?.is_some() {}
-        Ok(())
+        SnapshotReader::verify(self.disk.as_ref(), &self.path)
     }
 
-    pub fn finish(mut self) -> Result<(), StorageError> {
+    pub fn finish(self) -> Result<(), StorageError> {
         self.sync()?;
         self.disk.set_read_only(&self.path).at("make read-only", &self.path)?;
+        self.rename()
+    }
+
+    /// Like [`PartFile::finish`], for a segment.
+    pub fn finish_writable(self) -> Result<(), StorageError> {
+        self.sync()?;
+        self.rename()
+    }
+
+    fn rename(mut self) -> Result<(), StorageError> {
         self.disk.rename(&self.path, &self.named).at("rename", &self.path)?;
         self.finished = true;
         crate::disk::sync_parent(self.disk.as_ref(), &self.named)

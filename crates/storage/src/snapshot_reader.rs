@@ -22,6 +22,13 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
+    /// Checks a whole file, from header to footer.
+    pub(crate) fn verify(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+        let mut reader = SnapshotReader::open(disk, path)?;
+        while reader.next_values()?.is_some() {}
+        Ok(())
+    }
+
     /// Opens the file and reads its header.
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<SnapshotReader, StorageError> {
         let file = disk.open_read(path).at("open", path)?;

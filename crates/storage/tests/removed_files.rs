@@ -3,11 +3,12 @@
 use quorate_base::{NodeId, OffsetAndEpoch, Prng};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_storage::{
-    FileDisk, LogConfig, METADATA_DIR, MetaProperties, NodeDir, NodeDirConfig, SnapshotVoters,
-    StorageError, open_node_dir,
+    Disk, FileDisk, LogConfig, METADATA_DIR, MemDisk, MetaProperties, NodeDir, NodeDirConfig,
+    Retention, SnapshotVoters, Snapshots, StorageError, clean, open_log, open_node_dir,
 };
 use std::fs;
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 fn open(root: &Path) -> NodeDir {
@@ -91,4 +92,140 @@ fn log_in_place_of_another_is_not_overwritten() {
     assert!(outcome.contains("00000000000000000002.log.saved"), "{outcome}");
     assert_eq!(fs::read(&active).expect("readable"), b"another log");
     assert_eq!(fs::read(active.with_extension("log.saved")).expect("readable"), records);
+}
+
+const SNAPSHOT: OffsetAndEpoch = OffsetAndEpoch { offset: 1, epoch: 1 };
+
+/// Three segments, and a snapshot of the first one.
+fn with_snapshot(root: &Path) -> NodeDir {
+    let mut node = with_three_batches(root);
+    write_snapshot(&node, SNAPSHOT);
+    assert!(node.log.check_in_place().expect("nothing is missing").is_empty());
+    node
+}
+
+fn write_snapshot(node: &NodeDir, id: OffsetAndEpoch) {
+    let snapshot =
+        node.snapshots.create(id, 1000, 1000, &SnapshotVoters::Static, &mut Prng::new(2));
+    snapshot.expect("created").finish().expect("written");
+}
+
+fn segment(root: &Path, base_offset: i64) -> PathBuf {
+    root.join(METADATA_DIR).join(format!("{base_offset:020}.log"))
+}
+
+#[test]
+fn single_deleted_files_are_put_back() {
+    // Each bit is one file.
+    for deleted in 1..16 {
+        let temp = tempfile::tempdir().expect("a directory");
+        let root = temp.path();
+        let mut node = with_snapshot(root);
+        let all = [
+            node.snapshots.path(SNAPSHOT),
+            segment(root, 0),
+            segment(root, 1),
+            root.join("meta.properties"),
+        ];
+        let all = all.into_iter().enumerate().filter(|(bit, _)| (deleted >> bit) & 1 == 1);
+        let mut needed: Vec<PathBuf> = all.map(|(_, path)| path).collect();
+        needed.iter().for_each(|path| fs::remove_file(path).expect("deleted"));
+        // The snapshot has its records.
+        needed.retain(|path| *path != segment(root, 0));
+        assert_eq!(node.log.check_in_place().expect("the log still works"), needed);
+        assert!(node.log.check_in_place().expect("the log still works").is_empty());
+        drop(node);
+        let node = open(root);
+        assert_eq!((node.newest_snapshot, node.log_end.offset), (Some(SNAPSHOT), 3), "{deleted}");
+    }
+}
+
+#[test]
+fn files_that_the_log_gave_up_stay_away() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut node = with_snapshot(temp.path());
+    write_snapshot(&node, OffsetAndEpoch { offset: 2, epoch: 1 });
+    let retention = Retention { max_bytes: Some(1), max_ms: None };
+    let cleaned = clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
+    assert_eq!(cleaned.snapshots, [SNAPSHOT]);
+    assert!(node.log.check_in_place().expect("nothing is missing").is_empty());
+
+    // Somebody copies a snapshot of another log here, and removes it again.
+    let foreign = OffsetAndEpoch { offset: 3, epoch: 7 };
+    write_snapshot(&node, foreign);
+    assert!(node.log.check_in_place().expect("nothing is missing").is_empty());
+    fs::remove_file(node.snapshots.path(foreign)).expect("deleted");
+    assert!(node.log.check_in_place().expect("nothing is missing").is_empty());
+
+    // The snapshot of a leader may have a lower offset.
+    let leaders = OffsetAndEpoch { offset: 1, epoch: 9 };
+    write_snapshot(&node, leaders);
+    node.log.reset_to_snapshot(leaders).expect("installed");
+    assert!(node.log.check_in_place().expect("nothing is missing").is_empty());
+    assert_eq!(node.snapshots.list().expect("listed"), [leaders]);
+}
+
+#[test]
+fn rotated_segment_is_written_again() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut node = with_three_batches(temp.path());
+    let active = segment(temp.path(), 2);
+    fs::rename(&active, active.with_extension("log.1")).expect("renamed");
+    fs::write(&active, b"").expect("created");
+    outcome(&mut node);
+    drop(node);
+    assert_eq!(open(temp.path()).log_end.offset, 3);
+}
+
+#[test]
+fn truncated_and_overwritten_files_are_noticed() {
+    let changes: [fn(Vec<u8>) -> Vec<u8>; 3] =
+        [|_| Vec::new(), |old| old[..old.len() - 1].to_vec(), |old| vec![0; old.len()]];
+    for (change, index) in changes.iter().flat_map(|it| (0..4).map(move |index| (it, index))) {
+        let temp = tempfile::tempdir().expect("a directory");
+        let mut node = with_snapshot(temp.path());
+        let path =
+            if index < 3 { segment(temp.path(), index) } else { node.snapshots.path(SNAPSHOT) };
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("writable");
+        fs::write(&path, change(fs::read(&path).expect("readable"))).expect("written");
+        let found = node.log.check_in_place();
+        assert!(
+            matches!(&found, Err(StorageError::FileDamaged { file, .. }) if *file == path),
+            "{found:?}"
+        );
+        assert!(matches!(node.log.sync(), Err(StorageError::Poisoned)));
+    }
+}
+
+#[test]
+fn nothing_is_appended_to_an_emptied_segment() {
+    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+    let dir = Path::new("/log");
+    disk.create_dir_all(dir).expect("created");
+    let (mut log, _) = open_log(&disk, dir, LogConfig::default(), None, None).expect("opened");
+    let batch = |offset| encode_data_batch(offset, 1, 0, &[bytes::Bytes::from_static(b"x")]);
+    log.append(&batch(0), 0).expect("appended");
+    disk.create(&dir.join("00000000000000000000.log")).expect("emptied");
+    assert!(matches!(log.append(&batch(1), 0), Err(StorageError::FileDamaged { .. })));
+}
+
+#[test]
+fn deleted_snapshot_stays_open_while_the_disk_is_full() {
+    let memory = MemDisk::new();
+    let disk: Arc<dyn Disk> = Arc::new(memory.clone());
+    let dir = Path::new("/log");
+    disk.create_dir_all(dir).expect("created");
+    let snapshots = Snapshots::new(disk.clone(), dir);
+    let snapshot = snapshots.create(SNAPSHOT, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+    snapshot.expect("created").finish().expect("written");
+    let opened = open_log(&disk, dir, LogConfig::default(), Some(SNAPSHOT), None);
+    let (mut log, _) = opened.expect("opened");
+    log.check_in_place().expect("nothing is missing");
+    disk.remove(&snapshots.path(SNAPSHOT)).expect("deleted");
+    let files = disk.list(dir).expect("listed");
+    memory.set_full(true);
+    assert!(matches!(log.check_in_place(), Err(StorageError::FileMissing { .. })));
+    assert_eq!(disk.list(dir).expect("listed"), files, "the attempt takes no space");
+    memory.set_full(false);
+    assert_eq!(log.check_in_place().expect("there is space"), [snapshots.path(SNAPSHOT)]);
 }

@@ -102,7 +102,7 @@ pub fn run(config: NodeConfig, recovered: Recovered, tools: CoreTools) -> NodeEx
         Core { node, tools, replies, writings, ending, meter, was_caught_up: false, last_run };
     let ended = core.execute(&mut actions);
     let end = ended.unwrap_or_else(|| core.run_loop(&mut actions));
-    core.tools.disk.close();
+    core.tools.disk.close(core.node.memory_copy());
     core.tools.snapshots.close();
     end
 }

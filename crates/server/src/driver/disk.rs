@@ -2,11 +2,14 @@
 //!
 //! Group commit without a timer: appends that arrive during a sync are written together, with one sync, after it.
 
+use super::clock::wall_ms;
+use super::file_check::FileCheck;
+use super::marks::MarkThread;
 use super::queue::{CoreQueue, FailIfPanicking};
 use super::votes::wait_in_steps;
 use crate::telemetry::{Telemetry, since_start};
 use quorate_base::{CommittedMark, OffsetAndEpoch};
-use quorate_node::LogAppend;
+use quorate_node::{LogAppend, MemoryCopy};
 use quorate_node_io::RetentionResult;
 use quorate_storage::{
     BYTES_PER_SYNC_MAX, CommittedStore, LogWriter, Retention, Snapshots, StorageError,
@@ -14,7 +17,7 @@ use quorate_storage::{
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -37,7 +40,7 @@ enum Job {
         in_use: Vec<OffsetAndEpoch>,
         done: Sender<RetentionResult>,
     },
-    Close,
+    Close(Option<Box<MemoryCopy>>),
 }
 
 /// A handle to the disk thread; cheap to clone.
@@ -70,17 +73,13 @@ impl DiskThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<(DiskThread, JoinHandle<()>)> {
         let (jobs, queue) = channel();
+        let mut marks = MarkThread::start(committed)?;
         let handle = DiskThread { jobs, generation: Arc::default(), telemetry: telemetry.clone() };
         let thread =
             std::thread::Builder::new().name("quorate-disk".to_owned()).spawn(move || {
                 let _guard = FailIfPanicking { core: core.clone(), thread: "disk" };
                 let _no_waiting = EndOfQueue(&telemetry);
-                if let Err(error) = run(log, &committed, &queue, &core, &telemetry) {
-                    core.fail(
-                        format!("the metadata log cannot be written: {error}"),
-                        error.exit_code(),
-                    );
-                }
+                run(log, &mut marks, &queue, &core, &telemetry);
             })?;
         Ok((handle, thread))
     }
@@ -133,9 +132,9 @@ impl DiskThread {
         wait.recv().map_err(|_| DiskThreadStopped)
     }
 
-    /// Syncs queued appends and ends the thread.
-    pub fn close(&self) {
-        let _ = self.jobs.send(Job::Close);
+    /// Syncs queued appends and ends the thread. If the files are damaged, it writes them again from `copy`.
+    pub fn close(&self, copy: Option<MemoryCopy>) {
+        let _ = self.jobs.send(Job::Close(copy.map(Box::new)));
     }
 
     /// Changes before each truncation or reset of the log.
@@ -146,31 +145,99 @@ impl DiskThread {
 
 fn run(
     mut log: LogWriter,
-    committed: &CommittedStore,
+    marks: &mut MarkThread,
     jobs: &Receiver<Job>,
     core: &CoreQueue,
     telemetry: &Telemetry,
-) -> Result<(), StorageError> {
-    let mut next = jobs.recv().ok();
-    while let Some(job) = next.take() {
-        match job {
-            Job::Append(batch) => next = append_all(&mut log, batch, jobs, core, telemetry)?,
-            Job::SaveCommitted(mark) => {
-                // A process can write to a deleted log, and would lose all of it when it exits.
-                if let Err(error @ StorageError::FilesRemoved { .. }) = log.check_in_place() {
-                    return Err(error);
-                }
-                // The mark may be out of date: the next one is written within a second.
-                let end = mark.end;
-                if let Err(error) = committed.save(mark) {
-                    tracing::warn!(mark = %end, "the committed offset could not be saved: {error}");
-                }
+) {
+    let mut files = FileCheck::new(telemetry);
+    let copy = match work(&mut log, &mut files, marks, jobs, core, telemetry) {
+        Ok(copy) => match files.now(&mut log) {
+            Err(error @ StorageError::FileDamaged { .. }) => {
+                tracing::error!("{error}");
+                copy
             }
+            checked => {
+                if let Err(error) = checked.and_then(|()| log.close()) {
+                    tracing::error!("the metadata log cannot be closed: {error}");
+                }
+                return;
+            }
+        },
+        Err(error) => {
+            core.fail(format!("the metadata log cannot be written: {error}"), error.exit_code());
+            if !matches!(error, StorageError::FileDamaged { .. }) {
+                return;
+            }
+            telemetry.queues.log_bytes.close();
+            wait_for_copy(marks, jobs)
+        }
+    };
+    rescue(&mut log, copy.as_deref());
+}
+
+/// Waits until the node has stopped. Meanwhile nothing is appended, so the node acknowledges nothing.
+fn wait_for_copy(marks: &mut MarkThread, jobs: &Receiver<Job>) -> Option<Box<MemoryCopy>> {
+    loop {
+        match jobs.recv().ok()? {
+            Job::SaveCommitted(mark) => marks.save(mark),
+            Job::Close(copy) => return copy,
+            _ => {}
+        }
+    }
+}
+
+fn rescue(log: &mut LogWriter, copy: Option<&MemoryCopy>) {
+    let why = match copy.map(|it| quorate_node_io::rescue(log, it, wall_ms())) {
+        Some(Ok(())) => {
+            return tracing::warn!(
+                "this process has written the metadata again from its memory, as a snapshot and a new log. Nothing is lost. \
+                 Start it again"
+            );
+        }
+        Some(Err(error)) => error.to_string(),
+        None => "it had stopped with an error, or inside a metadata transaction".to_owned(),
+    };
+    tracing::error!(
+        "this process could not write the metadata again from its memory: {why}. If the other voters work, run `quorate \
+         quorum replace-controller` here. If their files are damaged too, see docs/guide/recover.md"
+    );
+}
+
+/// Executes jobs until [`Job::Close`], and returns its content.
+fn work(
+    log: &mut LogWriter,
+    files: &mut FileCheck,
+    marks: &mut MarkThread,
+    jobs: &Receiver<Job>,
+    core: &CoreQueue,
+    telemetry: &Telemetry,
+) -> Result<Option<Box<MemoryCopy>>, StorageError> {
+    let mut next = None;
+    loop {
+        let job = match next.take().map_or_else(|| jobs.recv_timeout(files.due_in()), Ok) {
+            Ok(job) => job,
+            Err(RecvTimeoutError::Timeout) => {
+                files.now(log)?;
+                continue;
+            }
+            Err(RecvTimeoutError::Disconnected) => return Ok(None),
+        };
+        match job {
+            Job::Append(batch) => {
+                files.if_due(log)?;
+                next = append_all(log, batch, jobs, core, telemetry)?;
+            }
+            Job::SaveCommitted(mark) => marks.save(mark),
             Job::Truncate { to, done } => {
-                quorate_node_io::truncate(&mut log, to)?;
+                // A truncation would give a damaged segment the right length again.
+                files.now(log)?;
+                marks.flush();
+                quorate_node_io::truncate(log, to)?;
                 let _ = done.send(());
             }
             Job::Reset { to, done } => {
+                marks.flush();
                 let end = log.log_end();
                 let reset = log.reset_to_snapshot(to);
                 if reset.is_ok() && end > 0 {
@@ -184,21 +251,15 @@ fn run(
                 let _ = done.send(reset);
             }
             Job::Clean { snapshots, retention, now_ms, in_use, done } => {
-                let retained = quorate_node_io::apply_retention(
-                    &mut log, &snapshots, retention, now_ms, &in_use,
-                );
+                // Older files must not be deleted for a snapshot that is damaged.
+                files.now(log)?;
+                let retained =
+                    quorate_node_io::apply_retention(log, &snapshots, retention, now_ms, &in_use);
                 let _ = done.send(retained);
             }
-            Job::Close => {
-                log.close()?;
-                return Ok(());
-            }
-        }
-        if next.is_none() {
-            next = jobs.recv().ok();
+            Job::Close(copy) => return Ok(copy),
         }
     }
-    Ok(())
 }
 
 /// Writes `first` and all appends queued after it, syncs once, and reports once. Returns the next job that is not an

@@ -4,7 +4,9 @@
 pub mod clock;
 pub mod core;
 pub mod disk;
+mod file_check;
 pub mod lanes;
+mod marks;
 pub mod meter;
 pub mod pending_writes;
 pub mod queue;

@@ -36,7 +36,9 @@ impl HttpState {
             fast_fencing: self.fencing(view.as_deref()),
             own_broker: telemetry.supervised_broker.get().copied(),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
-            unusable_file: telemetry.certificates.unusable_file.borrow().clone(),
+            unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
+                .iter()
+                .find_map(|it| it.borrow().clone()),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }

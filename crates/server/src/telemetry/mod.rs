@@ -72,6 +72,8 @@ pub struct Telemetry {
     pub core: CoreStats,
     /// Time of an append and sync, measured by the disk thread.
     pub fsync: Histogram,
+    /// Why the next start would lack a file of the metadata directory.
+    pub missing_file: tokio::sync::watch::Sender<Option<String>>,
     /// What waits for the core thread's helpers.
     pub queues: Queues,
     /// Client requests, by API.
@@ -104,6 +106,7 @@ impl Telemetry {
             clock,
             core: CoreStats::default(),
             fsync: Histogram::default(),
+            missing_file: tokio::sync::watch::Sender::default(),
             queues: Queues::default(),
             requests: RequestStats::default(),
             connections: ConnectionStats::default(),

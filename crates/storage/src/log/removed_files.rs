@@ -1,12 +1,15 @@
 //! Notices that the files of a running node were deleted, renamed or replaced, and writes their content again.
 //!
-//! A process can continue to write to a deleted file. All that it writes is lost when the process ends.
+//! A process can continue to use a deleted file. Its content is lost when the process ends.
 
-use super::{LogWriter, last, read_lock};
+use super::{LogWriter, last, read_lock, write_lock};
 use crate::disk::{Disk, DiskFile, read_at, read_text, replace_file, with_suffix};
 use crate::error::{At, StorageError};
 use crate::meta_properties::META_PROPERTIES;
-use crate::snapshot::Snapshots;
+use crate::segment::Segment;
+use crate::snapshot::{PartFile, Snapshots};
+use crate::snapshot_reader::SnapshotReader;
+use quorate_base::OffsetAndEpoch;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,20 +17,45 @@ const COPY_BYTES: usize = 4 * 1024 * 1024;
 /// For files whose name now belongs to another file.
 const SAVED_SUFFIX: &str = ".saved";
 
+/// A snapshot that is kept open, so that it can be written again if it is deleted.
+#[derive(Clone, Debug)]
+pub(super) struct OpenSnapshot {
+    id: OffsetAndEpoch,
+    pub path: PathBuf,
+    pub file: Arc<dyn DiskFile>,
+    pub size: u64,
+}
+
 impl LogWriter {
-    /// Checks that the open segment still has its name; call it about once per second. If not, the error is
-    /// [`StorageError::FilesRemoved`], and later calls return [`StorageError::Poisoned`]. Before that, the log and its
-    /// newest snapshot are written again from the open files, so that the next start finds them. No existing file is
-    /// changed.
-    pub fn check_in_place(&mut self) -> Result<(), StorageError> {
+    /// Checks that the next start would find all that it needs. Call it about once per second, and before the log is
+    /// closed. Deleted files are written again from the open ones, and their paths are returned. No existing file with
+    /// content is changed.
+    ///
+    /// | error | cause | afterwards |
+    /// |---|---|---|
+    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has that of a segment | the files are written again, and the log is [`StorageError::Poisoned`] |
+    /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten | only [`LogWriter::replace_damaged`] works |
+    /// | [`StorageError::FileMissing`] | a deleted file could not be written again | the log works, and the next call tries again |
+    pub fn check_in_place(&mut self) -> Result<Vec<PathBuf>, StorageError> {
         self.check_not_poisoned()?;
         let (file, path) = {
             let shared = read_lock(&self.shared);
             (last(&shared).file.clone(), last(&shared).path.clone())
         };
-        if file.has_name(&path) {
-            return self.keep_newest_snapshot_open();
+        if !file.has_name(&path) {
+            return Err(self.give_up(path));
         }
+        self.keep_newest_snapshot_open()?;
+        self.check_content()?;
+        let mut written = Vec::new();
+        written.extend(self.put_back_snapshot()?);
+        written.extend(self.put_back_segments()?);
+        written.extend(self.put_back_meta_properties()?);
+        Ok(written)
+    }
+
+    /// Writes all files again, and ends the use of this log.
+    fn give_up(&mut self, file: PathBuf) -> StorageError {
         self.poisoned = true;
         let outcome = match self.write_again() {
             Ok(saved) if saved.is_empty() => {
@@ -44,7 +72,7 @@ impl LogWriter {
                  them, they are lost"
             ),
         };
-        Err(StorageError::FilesRemoved { file: path, outcome })
+        StorageError::FilesRemoved { file, outcome }
     }
 
     /// Remembers the `meta.properties` of the directory in which the log is.
@@ -54,48 +82,123 @@ impl LogWriter {
         Ok(())
     }
 
-    /// A log that starts after offset 0 is useless without a snapshot.
-    fn keep_newest_snapshot_open(&mut self) -> Result<(), StorageError> {
-        let snapshots = Snapshots::new(self.disk.clone(), &self.dir);
-        let newest = snapshots.newest()?.map(|id| snapshots.path(id));
-        if newest.as_deref() != self.newest_snapshot.as_ref().map(|(path, _)| path.as_path()) {
-            self.newest_snapshot = match newest {
-                Some(path) => {
-                    let file = self.disk.open_read(&path).at("open", &path)?;
-                    Some((path, file))
-                }
-                None => None,
-            };
+    /// A log that starts after offset 0 is useless without a snapshot. So the open one is only given up for a newer one
+    /// of the same log.
+    pub(crate) fn keep_newest_snapshot_open(&mut self) -> Result<(), StorageError> {
+        let ids = self.snapshots().list()?;
+        let newest = {
+            let shared = read_lock(&self.shared);
+            ids.into_iter().rfind(|id| {
+                id.offset == shared.log_start
+                    || (shared.log_start..=shared.log_end).contains(&id.offset)
+                        && shared.epochs.epoch_at(id.offset - 1) == Some(id.epoch)
+            })
+        };
+        let open = self.newest_snapshot.as_ref().map(|it| it.id.offset);
+        match newest {
+            Some(id) if Some(id.offset) > open => self.open_snapshot(id),
+            _ => Ok(()),
         }
+    }
+
+    fn open_snapshot(&mut self, id: OffsetAndEpoch) -> Result<(), StorageError> {
+        let path = self.snapshots().path(id);
+        let file = self.disk.open_read(&path).at("open", &path)?;
+        let size = file.len().at("look at", &path)?;
+        self.newest_snapshot = Some(OpenSnapshot { id, path, file, size });
         Ok(())
+    }
+
+    /// The snapshots in the log's directory.
+    pub fn snapshots(&self) -> Snapshots {
+        Snapshots::new(self.disk.clone(), &self.dir)
+    }
+
+    /// The segments that the next start would read. The oldest ones may be gone if the snapshot has all their records.
+    pub(super) fn needed_segments<'a>(&self, all: &'a [Segment]) -> &'a [Segment] {
+        let covered = self.newest_snapshot.as_ref().map_or(0, |it| it.id.offset);
+        let is_gone = |path| self.disk.len(path).is_ok_and(|len| len.is_none());
+        let gone =
+            all.windows(2).take_while(|it| it[1].base_offset <= covered && is_gone(&it[0].path));
+        &all[gone.count()..]
+    }
+
+    fn put_back_snapshot(&mut self) -> Result<Option<PathBuf>, StorageError> {
+        let open = self.newest_snapshot.clone();
+        let Some(open) = open.filter(|it| !it.file.has_name(&it.path)) else { return Ok(None) };
+        let is_taken = self.is_taken(&open.path)?;
+        if is_taken {
+            // Two whole snapshots with one id are the same.
+            match SnapshotReader::verify(self.disk.as_ref(), &open.path) {
+                Err(StorageError::Corrupt { why, .. }) => return Err(self.damaged(&open.path, why)),
+                result => result?,
+            }
+        } else {
+            self.put_back(&open.file, open.size, &open.path)?;
+            self.disk.set_read_only(&open.path).at("make read-only", &open.path)?;
+        }
+        self.open_snapshot(open.id)?;
+        Ok((!is_taken).then_some(open.path))
+    }
+
+    fn put_back_segments(&mut self) -> Result<Vec<PathBuf>, StorageError> {
+        let removed: Vec<_> = {
+            let shared = read_lock(&self.shared);
+            let needed = self.needed_segments(&shared.segments).iter();
+            let removed = needed.filter(|it| !it.file.has_name(&it.path));
+            removed.map(|it| (it.path.clone(), it.file.clone(), it.size)).collect()
+        };
+        for (path, file, size) in &removed {
+            if self.is_taken(path)? {
+                return Err(self.give_up(path.clone()));
+            }
+            self.put_back(file, *size, path)?;
+            let file = self.disk.open_write(path).at("open", path)?;
+            let mut shared = write_lock(&self.shared);
+            if let Some(segment) = shared.segments.iter_mut().find(|it| it.path == *path) {
+                segment.file = file;
+            }
+        }
+        Ok(removed.into_iter().map(|(path, ..)| path).collect())
+    }
+
+    fn put_back_meta_properties(&self) -> Result<Option<PathBuf>, StorageError> {
+        let Some((path, text)) = &self.meta_properties else { return Ok(None) };
+        if self.disk.len(path).at("look at", path)?.is_some() {
+            return Ok(None);
+        }
+        replace_file(self.disk.as_ref(), path, text.as_bytes()).map_err(missing(path))?;
+        Ok(Some(path.clone()))
+    }
+
+    fn put_back(&self, file: &Arc<dyn DiskFile>, size: u64, to: &Path) -> Result<(), StorageError> {
+        copy(&self.disk, file, size, to).map_err(missing(to))
+    }
+
+    /// Whether a file with content has this name. Log rotation leaves an empty one.
+    fn is_taken(&self, path: &Path) -> Result<bool, StorageError> {
+        Ok(self.disk.len(path).at("look at", path)?.is_some_and(|len| len > 0))
     }
 
     /// Returns the files that could not get their own name.
     fn write_again(&self) -> Result<Vec<PathBuf>, StorageError> {
         self.disk.create_dir_all(&self.dir).at("create", &self.dir)?;
-        if let Some((path, text)) = &self.meta_properties
-            && self.disk.len(path).at("look at", path)?.is_none()
-        {
-            replace_file(self.disk.as_ref(), path, text.as_bytes())?;
-        }
+        self.put_back_meta_properties()?;
         let shared = read_lock(&self.shared);
-        let snapshot = self.newest_snapshot.iter().map(|(path, file)| (path, file, None));
+        let snapshot = self.newest_snapshot.iter().map(|it| (&it.path, &it.file, it.size, true));
         // In order: if this is interrupted, the log ends early, but has no gap.
-        let segments = shared.segments.iter().map(|it| (&it.path, &it.file, Some(it.size)));
+        let segments = shared.segments.iter().map(|it| (&it.path, &it.file, it.size, false));
         let mut saved = Vec::new();
-        for (path, file, size) in snapshot.chain(segments) {
+        for (path, file, size, is_snapshot) in snapshot.chain(segments) {
             if file.has_name(path) {
                 continue;
             }
-            let is_taken = self.disk.len(path).at("look at", path)?.is_some();
+            let is_taken = self.is_taken(path)?;
             let to = if is_taken { with_suffix(path, SAVED_SUFFIX) } else { path.clone() };
-            let is_snapshot = size.is_none();
-            let size = size.map_or_else(|| file.len().at("look at", path), Ok)?;
-            copy(self.disk.as_ref(), file, size, &to)?;
+            copy(&self.disk, file, size, &to)?;
             if is_snapshot {
                 self.disk.set_read_only(&to).at("make read-only", &to)?;
             }
-            self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
             if is_taken {
                 saved.push(to);
             }
@@ -104,14 +207,20 @@ impl LogWriter {
     }
 }
 
+fn missing(file: &Path) -> impl FnOnce(StorageError) -> StorageError {
+    let file = file.to_owned();
+    move |error| StorageError::FileMissing { file, why: error.to_string() }
+}
+
+/// Writes a file durably.
 fn copy(
-    disk: &dyn Disk,
+    disk: &Arc<dyn Disk>,
     from: &Arc<dyn DiskFile>,
     size: u64,
     to: &Path,
 ) -> Result<(), StorageError> {
-    let temporary = with_suffix(to, ".tmp");
-    let file = disk.create(&temporary).at("create", &temporary)?;
+    // If the disk is full, this removes the part that was written.
+    let file = PartFile::new(disk.clone(), with_suffix(to, ".tmp"), to.to_owned())?;
     let mut position = 0;
     while position < size {
         let count = (size - position).min(COPY_BYTES as u64) as usize;
@@ -119,9 +228,8 @@ fn copy(
         if bytes.is_empty() {
             break;
         }
-        file.write_at(&bytes, position).at("write", &temporary)?;
+        file.write_at(&bytes, position)?;
         position += bytes.len() as u64;
     }
-    file.sync().at("sync", &temporary)?;
-    disk.rename(&temporary, to).at("rename", &temporary)
+    file.finish_writable()
 }

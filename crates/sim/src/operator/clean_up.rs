@@ -1,0 +1,68 @@
+//! A clean-up job that deletes or empties files under running controllers.
+
+use crate::world::{ROOT, World};
+use quorate_base::NodeId;
+use quorate_storage::{Disk, METADATA_DIR, StorageError};
+use std::path::Path;
+use std::time::Duration;
+
+impl World {
+    /// The job runs on all voters whose process can save its state: it runs, has caught up, and has a healthy disk.
+    pub(super) fn clean_up(&mut self) -> Option<Duration> {
+        let voters: Vec<NodeId> =
+            self.options.voter_ids().filter(|id| self.can_save(*id)).collect();
+        if voters.len() <= self.options.voter_count.unsigned_abs() as usize / 2 {
+            return Some(Duration::from_millis(200));
+        }
+        let suffix = [".log", ".checkpoint"][self.operator.prng.below(2) as usize];
+        let empties = self.operator.prng.chance(1, 2);
+        for id in voters {
+            self.clean_up_on(id, suffix, empties);
+        }
+        None
+    }
+
+    fn can_save(&self, id: NodeId) -> bool {
+        let host = &self.hosts[&id];
+        let Some(process) = &host.process else { return false };
+        let copy = process.node.memory_copy();
+        let has_all = copy.is_some_and(|it| it.start == it.snapshot.id.offset);
+        has_all && !host.disk_ails && !process.disk_gone && host.frozen_until.is_none()
+    }
+
+    fn clean_up_on(&mut self, id: NodeId, suffix: &str, empties: bool) {
+        let how = if empties { "empties" } else { "deletes" };
+        self.note("op", &format!("c{id}: {how} some of *{suffix}"));
+        let now_ms = self.wall_ms();
+        let host = self.hosts.get_mut(&id).expect("it exists");
+        let process = host.process.as_mut().expect("it runs");
+        process.disk.spare();
+        // The server checks once per second.
+        process.log.check_in_place().expect("nothing has happened yet");
+        let dir = Path::new(ROOT).join(METADATA_DIR);
+        for name in host.disk.list(&dir).expect("it is there") {
+            // Only the first start reads this file, and it may not be the newest snapshot.
+            let is_bootstrap = name.starts_with("00000000000000000000-");
+            if !name.ends_with(suffix) || is_bootstrap || self.operator.prng.chance(1, 4) {
+                continue;
+            }
+            let path = dir.join(name);
+            let done = match empties {
+                true => host.disk.create(&path).and_then(|file| file.sync()),
+                false => host.disk.remove(&path),
+            };
+            done.expect("a healthy disk");
+        }
+        host.disk.sync_dir(&dir).expect("a healthy disk");
+        match process.log.check_in_place() {
+            Ok(_) | Err(StorageError::FilesRemoved { .. }) => {}
+            Err(StorageError::FileDamaged { .. }) => {
+                let copy = process.node.memory_copy().expect("it can save its state");
+                quorate_node_io::rescue(&mut process.log, &copy, now_ms).expect("a healthy disk");
+            }
+            Err(error) => panic!("c{id} cannot check its files: {error}"),
+        }
+        // Only a start shows what is on the disk.
+        self.crash(id, "is restarted after the clean-up");
+    }
+}
