@@ -269,6 +269,13 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                 one = one.display(),
                 other = other.display()
             )),
+            Refusal::BothSides { recovered, left_behind } => out.push(format!(
+                "- the log in {recovered} was recovered or restored without {left_behind}, and may lack changes that are committed \
+                 there. Its higher numbers do not make it the better one. Give the directories of one side only: to undo that recovery or \
+                 restore, leave out {recovered} and the nodes that followed it. To keep it, leave out {left_behind}",
+                recovered = recovered.display(),
+                left_behind = left_behind.display()
+            )),
             Refusal::MajorityAvailable { here, of } => {
                 out.push(format!(
                     "- these directories hold {} of {of} voters ({here:?}), which is a majority. Nothing is lost: \

@@ -2,7 +2,10 @@
 //! `interop/tests/recover.rs` checks that nodes start on the result.
 
 use crate::golden::Golden;
-use quorate_base::{Attempt, CommittedMark, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_MARGIN, Uuid};
+use quorate_base::{
+    Attempt, CommittedMark, NodeId, OffsetAndEpoch, Prng, RECOVERY_EPOCH_MARGIN,
+    RESTORE_OFFSET_MARGIN, Uuid,
+};
 use quorate_inspect::recover::{
     EndpointChange, ExecuteError, NewVoters, PRODUCER_ID_MARGIN, Plan, PlanError, Refusal, Request,
     execute, plan,
@@ -12,7 +15,10 @@ use quorate_metadata::Image;
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::encode_data_batch;
 use quorate_protocol::records::{BeginTransactionRecord, TopicRecord};
-use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, CommittedStore, Disk, FileDisk};
+use quorate_storage::{
+    BOOTSTRAP_SNAPSHOT_ID, CommittedStore, Disk, ElectionState, FileDisk, QuorumStateVersion,
+    SnapshotVoters, Snapshots, VoteStore,
+};
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -512,5 +518,94 @@ fn recovered_files_belong_to_the_owner_of_the_directory() {
             assert_eq!(own(&path), USER, "{}", path.display());
             folders.extend(path.is_dir().then_some(path));
         }
+    }
+}
+
+#[test]
+fn no_directory_is_left_out_silently() {
+    let usable = Golden::new(KILLED[0]);
+    shorten(&usable, 20);
+    let [damaged, backup] = [KILLED[1], KILLED[2]].map(Golden::new);
+    fs::write(damaged.root.join("meta.properties"), "").expect("can be written");
+    fs::remove_file(backup.root.join("meta.properties")).expect("can be removed");
+    fs::write(backup.root.join("mirror.json"), "{}").expect("can be written");
+    for (directory, wanted) in [
+        (damaged.root.clone(), "Its log ends at offset 42"),
+        (backup.root.clone(), "quorate restore"),
+        (usable.root.with_file_name("typo"), "no such directory"),
+    ] {
+        let mut request = request(&[&usable]);
+        request.directories.push(directory.clone());
+        let Err(PlanError::Wrong(why)) = plan(&request) else { panic!("{wanted}") };
+        assert!(why.contains(&directory.display().to_string()) && why.contains(wanted), "{why}");
+    }
+}
+
+#[test]
+fn recovering_voter_makes_no_majority() {
+    let golden = KILLED.map(Golden::new);
+    let state = ElectionState { epoch: 1, recovering: true, ..ElectionState::default() };
+    let votes = VoteStore::new(Arc::new(FileDisk), &golden[1].root, &golden[1].dir);
+    votes.save(&state, QuorumStateVersion::V1).expect("can be written");
+    let found = plan(&request(&[&golden[0], &golden[1]])).expect("a plan");
+    assert_eq!(found.refusals, [Refusal::DataLossNotAccepted { here: 1, needed: 2 }]);
+}
+
+fn mark_all_committed(golden: &Golden, refused_recovery: Option<i32>) {
+    let mark = CommittedMark { refused_recovery, ..look(golden).log_end().into() };
+    CommittedStore::new(Arc::new(FileDisk), &golden.root).save(mark).expect("can be written");
+}
+
+fn left_behind(plan: &Plan) -> Vec<&Path> {
+    let found = plan.refusals.iter().map(|it| match it {
+        Refusal::BothSides { left_behind, .. } => left_behind.as_path(),
+        other => panic!("{other:?}"),
+    });
+    found.collect()
+}
+
+#[test]
+fn recovered_log_is_not_kept_for_voters_that_refused_it() {
+    let golden = KILLED.map(Golden::new);
+    let all: Vec<&Golden> = golden.iter().collect();
+    let mistaken = plan(&request(&all[..1])).expect("a plan");
+    run(&mistaken);
+    all[1..].iter().for_each(|it| mark_all_committed(it, Some(mistaken.epoch + 1)));
+    assert_eq!(left_behind(&plan(&request(&all)).expect("a plan")), [&all[1].root, &all[2].root]);
+
+    // The recovery that undoes it is interrupted before the last mark, and run again.
+    let later =
+        Request { attempt: Attempt::from_number(ATTEMPT.number() + 60), ..request(&all[1..]) };
+    run(&plan(&later).expect("a plan"));
+    mark_all_committed(all[2], Some(mistaken.epoch + 1));
+    assert_eq!(plan(&later).expect("a plan").refusals, []);
+}
+
+/// Node 1 was restored from an old backup, with the same voters. The others may not have seen that yet.
+#[test]
+fn restored_log_is_not_kept_for_voters_with_another() {
+    let golden = KILLED.map(Golden::new);
+    let all: Vec<&Golden> = golden.iter().collect();
+    let old = look(all[0]).log;
+    fs::remove_dir_all(&all[0].dir).expect("can be removed");
+    fs::create_dir(&all[0].dir).expect("can be made");
+    let id = OffsetAndEpoch { offset: RESTORE_OFFSET_MARGIN + 20, epoch: ATTEMPT.leader_epoch() };
+    let voters =
+        SnapshotVoters::Dynamic { kraft_version: 1, voters: old.voters.expect("dynamic").voters };
+    let snapshots = Snapshots::new(Arc::new(FileDisk), &all[0].dir);
+    let mut writer = snapshots.create(id, 1, 1, &voters, &mut Prng::new(1)).expect("can be made");
+    for (record, version) in old.image.expect("replays").image.to_records() {
+        writer.append(record.encode_framed(version).expect("can be encoded")).expect("written");
+    }
+    writer.finish().expect("written");
+    for refused in [None, Some(id.epoch + 1)] {
+        all[1..].iter().for_each(|it| mark_all_committed(it, refused));
+        let found = plan(&request(&all)).expect("a plan");
+        assert_eq!(left_behind(&found), [&all[1].root, &all[2].root]);
+        assert!(
+            found.may_lose.iter().any(|it| it.contains("may lack any")),
+            "{:?}",
+            found.may_lose
+        );
     }
 }

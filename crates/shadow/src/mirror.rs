@@ -276,8 +276,8 @@ impl Mirror {
         Ok(Step::Appended { from, to })
     }
 
-    /// Saves that everything in this copy is committed, as controllers do for their own logs. `quorate recover`,
-    /// `fsck`, and a node that starts on these files need that. While the copy grows, the saved offset may be up to a
+    /// Saves that everything in this copy is committed, as controllers do for their own logs. `fsck` and `restore`
+    /// need that. While the copy grows, the saved offset may be up to a
     /// second old.
     fn mark_committed(&mut self) -> Result<(), ShadowError> {
         let end = self.end()?;

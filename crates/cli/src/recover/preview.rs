@@ -196,6 +196,13 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
         writeln!(out, "  written: {}", it.display())?;
     }
     let id = plan.target().key.id;
+    if plan.candidates.len() > 1 {
+        writeln!(
+            out,
+            "  If {} is a copy, put the written files on the disk of node {id} before you start any controller.",
+            plan.target().directory.display()
+        )?;
+    }
     let ids = plan.new_voters.ids();
     let old = |is_asked: &dyn Fn(&NodeId) -> bool| {
         let found = plan.old_voters.iter().map(|it| it.id).filter(is_asked);

@@ -14,8 +14,10 @@
 
 mod backup;
 mod bump;
+mod directories;
 mod execute;
 mod new_log;
+mod other_logs;
 mod owner;
 mod plan;
 mod probe;

@@ -1,15 +1,16 @@
 //! Plans a recovery: chooses the log, the voters and the epoch, and lists the reasons against it.
 
 use super::bump::CounterBumps;
-use crate::copies::{Relation, compare_logs};
+use super::directories::read_all;
+use super::other_logs::compare;
 use crate::finding::{Kind, Severity};
-use crate::inspection::{InspectOptions, Inspection, inspect};
+use crate::inspection::Inspection;
 use crate::vote::same_replica;
 use quorate_base::{
     Attempt, Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RECOVERY_EPOCH_MARGIN, ReplicaKey,
 };
 use quorate_protocol::control::{Voter, VoterEndpoint};
-use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LOCK, lock_holder};
+use quorate_storage::BOOTSTRAP_SNAPSHOT_ID;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -57,9 +58,9 @@ pub struct Candidate {
     /// Whether the node is a voter, according to the best log.
     pub is_voter: bool,
     /// The process that uses the directory, if any.
-    holder: Option<String>,
+    pub(super) holder: Option<String>,
     /// Whether it is [`Request::target`].
-    is_requested_target: bool,
+    pub(super) is_requested_target: bool,
 }
 
 impl Candidate {
@@ -110,6 +111,9 @@ pub enum Refusal {
     /// Two logs have different records at the same offset and epoch, so they belong to two quorums. Offsets and epochs
     /// do not show which of them is the right one.
     NotCopies { one: PathBuf, other: PathBuf, at: OffsetAndEpoch },
+    /// The best log was recovered or restored without this voter, and may lack its committed records. Only the operator
+    /// knows which side is right.
+    BothSides { recovered: PathBuf, left_behind: PathBuf },
     /// The directories are a majority of the voters, so the controllers only need to start.
     MajorityAvailable { here: Vec<NodeId>, of: usize },
     /// Records may be lost, and the operator has not accepted that.
@@ -251,52 +255,6 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
     Ok(plan)
 }
 
-fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
-    let mut candidates: Vec<Candidate> = Vec::new();
-    let mut useless = Vec::new();
-    let mut directories: Vec<&PathBuf> = request.directories.iter().collect();
-    directories.extend(request.target.iter().filter(|it| !request.directories.contains(it)));
-    for directory in directories {
-        let found = inspect(&InspectOptions::of(directory));
-        let Some(meta) = found.meta() else {
-            let why = found.findings.iter().map(|it| it.kind.text().what).collect::<Vec<_>>();
-            useless.push(format!("  {}: {}", directory.display(), why.join("; ")));
-            continue;
-        };
-        if let Some(first) = candidates.first().and_then(|it| it.inspection.meta())
-            && first.cluster_id != meta.cluster_id
-        {
-            return Err(PlanError::Wrong(format!(
-                "{} belongs to cluster {}, {} to {}: recover one cluster at a time",
-                candidates[0].directory.display(),
-                first.cluster_id,
-                directory.display(),
-                meta.cluster_id
-            )));
-        }
-        if let Some(owner) = found.other_owner() {
-            return Err(PlanError::Wrong(format!(
-                "{} is the directory of node {owner}, but its meta.properties names node {}. Write node.id={owner} there again. If \
-                 disks were swapped, give each one back to its node and start them: nothing has to be recovered",
-                directory.display(),
-                meta.node_id
-            )));
-        }
-        let key = ReplicaKey { id: meta.node_id, directory_id: meta.directory_id };
-        let directory = found.root().map_or_else(|| directory.clone(), |root| root.path.clone());
-        candidates.push(Candidate {
-            holder: lock_holder(&directory.join(LOCK)).unwrap_or_default(),
-            is_requested_target: request.target.iter().any(|it| same_path(&directory, it)),
-            directory,
-            inspection: found,
-            key,
-            is_voter: false,
-        });
-    }
-    let has_log = candidates.iter().any(|it| it.inspection.log_end().offset > 0);
-    if has_log { Ok(candidates) } else { Err(PlanError::NothingThere(useless.join("\n"))) }
-}
-
 /// The voters according to the log. In a static quorum they have no directory ids.
 fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     if let Some(dynamic) = &best.log.voters {
@@ -320,11 +278,6 @@ fn pick_target(request: &Request, candidates: &[Candidate]) -> Result<usize, Pla
                 .to_owned(),
         )
     })
-}
-
-fn same_path(a: &Path, b: &Path) -> bool {
-    a == b
-        || std::fs::canonicalize(a).ok().is_some_and(|a| std::fs::canonicalize(b).ok() == Some(a))
 }
 
 fn pick_voters(
@@ -478,36 +431,6 @@ fn judge(request: &Request, plan: &mut Plan) {
     compare(plan);
 }
 
-/// Compares every other log with the kept one.
-fn compare(plan: &mut Plan) {
-    let source = plan.source();
-    let (kept, kept_directory) = (&source.inspection.log, source.directory.clone());
-    let (mut refusals, mut losses) = (Vec::new(), Vec::new());
-    for (_, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
-        let common = match compare_logs(kept, &it.inspection.log) {
-            Relation::Different(at) => {
-                let (one, other) = (kept_directory.clone(), it.directory.clone());
-                refusals.push(Refusal::NotCopies { one, other, at });
-                continue;
-            }
-            Relation::Diverged(at) => at,
-            Relation::Copies | Relation::Incomparable => plan.end.offset,
-        };
-        let committed = it.inspection.committed_end();
-        if committed > common {
-            losses.push(format!(
-                "committed changes: {} knows that everything before offset {committed} was committed, and the kept log \
-                 of {} has only what is before offset {common} of it. To keep the other log, give only its \
-                 directory and those of its copies",
-                it.directory.display(),
-                kept_directory.display()
-            ));
-        }
-    }
-    plan.refusals.extend(refusals);
-    plan.may_lose.extend(losses);
-}
-
 /// The voters whose directories have everything that they ever acknowledged. If they are a majority, nothing committed
 /// is lost.
 fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
@@ -519,6 +442,10 @@ fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
 /// has a log with records, so an empty one is a new disk.
 fn is_whole(it: &Candidate) -> bool {
     if it.is_empty() || it.inspection.log_end().offset < it.inspection.committed_end() {
+        return false;
+    }
+    // Its disk was replaced, and it has not caught up since.
+    if it.inspection.vote.own.as_ref().is_some_and(|vote| vote.recovering) {
         return false;
     }
     let lost = |kind: &Kind| {

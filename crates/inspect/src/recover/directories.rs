@@ -1,0 +1,89 @@
+//! Reads the directories that a recovery is given.
+
+use super::plan::{Candidate, PlanError, Request};
+use crate::finding::Kind;
+use crate::inspection::{InspectOptions, Inspection, inspect};
+use quorate_base::ReplicaKey;
+use quorate_storage::{LOCK, lock_holder};
+use std::path::{Path, PathBuf};
+
+/// Inspects the directories of the request. None is left out silently: it may have the best log.
+pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
+    let mut candidates: Vec<Candidate> = Vec::new();
+    let mut useless = Vec::new();
+    let mut directories: Vec<&PathBuf> = request.directories.iter().collect();
+    directories.extend(request.target.iter().filter(|it| !request.directories.contains(it)));
+    for directory in directories {
+        let found = inspect(&InspectOptions::of(directory));
+        let Some(meta) = found.meta().filter(|_| !hides_log(&found)) else {
+            useless.push(why_useless(directory, &found));
+            continue;
+        };
+        if let Some(first) = candidates.first().and_then(|it| it.inspection.meta())
+            && first.cluster_id != meta.cluster_id
+        {
+            return Err(PlanError::Wrong(format!(
+                "{} belongs to cluster {}, {} to {}: recover one cluster at a time",
+                candidates[0].directory.display(),
+                first.cluster_id,
+                directory.display(),
+                meta.cluster_id
+            )));
+        }
+        if let Some(owner) = found.other_owner() {
+            return Err(PlanError::Wrong(format!(
+                "{} is the directory of node {owner}, but its meta.properties names node {}. Write node.id={owner} there again. If \
+                 disks were swapped, give each one back to its node and start them: nothing has to be recovered",
+                directory.display(),
+                meta.node_id
+            )));
+        }
+        let key = ReplicaKey { id: meta.node_id, directory_id: meta.directory_id };
+        let directory = found.root().map_or_else(|| directory.clone(), |root| root.path.clone());
+        candidates.push(Candidate {
+            holder: lock_holder(&directory.join(LOCK)).unwrap_or_default(),
+            is_requested_target: request.target.iter().any(|it| same_path(&directory, it)),
+            directory,
+            inspection: found,
+            key,
+            is_voter: false,
+        });
+    }
+    let has_log = candidates.iter().any(|it| it.inspection.log_end().offset > 0);
+    match (has_log, useless.join("\n")) {
+        (false, useless) => Err(PlanError::NothingThere(useless)),
+        (true, useless) if useless.is_empty() => Ok(candidates),
+        (true, useless) => Err(PlanError::Wrong(format!(
+            "these directories cannot be used, and may have records that the others lack. Repair each one, or leave it out:\n{useless}"
+        ))),
+    }
+}
+
+/// Whether no record was found because files could not be read.
+fn hides_log(found: &Inspection) -> bool {
+    found.log_end().offset == 0
+        && found.findings.iter().any(|it| matches!(it.kind, Kind::Unreadable { .. }))
+}
+
+fn why_useless(directory: &Path, found: &Inspection) -> String {
+    let problems = found.findings.iter().filter(|it| it.severity().is_problem());
+    let problems: Vec<String> = problems.map(|it| it.kind.text().what).collect();
+    let (directory, problems, log) = (directory.display(), problems.join("; "), found.log_text());
+    if found.root().is_some_and(|it| it.backup_of.is_some()) {
+        format!(
+            "  {directory}: this is a backup, and its log {log}. If that is later than the end of all other logs, use `quorate \
+             restore` instead"
+        )
+    } else if found.log_end().offset > 0 {
+        format!(
+            "  {directory}: {problems}. Its log {log}. `quorate fsck {directory}` says how to repair it"
+        )
+    } else {
+        format!("  {directory}: {problems}")
+    }
+}
+
+fn same_path(a: &Path, b: &Path) -> bool {
+    a == b
+        || std::fs::canonicalize(a).ok().is_some_and(|a| std::fs::canonicalize(b).ok() == Some(a))
+}

@@ -1,0 +1,66 @@
+//! Compares the logs that a recovery gives up with the one that it keeps.
+
+use super::plan::{Candidate, Plan, Refusal};
+use crate::copies::{Relation, compare_logs};
+use crate::log::LogState;
+use quorate_base::{OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN};
+
+/// Adds the losses and refusals that the other logs show.
+pub(super) fn compare(plan: &mut Plan) {
+    let source = plan.source();
+    let (kept, kept_directory) = (&source.inspection.log, source.directory.clone());
+    let (mut refusals, mut losses) = (Vec::new(), Vec::new());
+    for (_, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
+        let was_recovered = was_recovered_since(plan.end, it.inspection.log_end());
+        let common = match compare_logs(kept, &it.inspection.log) {
+            Relation::Different(at) => {
+                let (one, other) = (kept_directory.clone(), it.directory.clone());
+                refusals.push(Refusal::NotCopies { one, other, at });
+                continue;
+            }
+            Relation::Diverged(at) => Some(at),
+            // The higher offsets of such a log do not mean that it has the lower ones.
+            Relation::Incomparable if was_recovered => None,
+            Relation::Copies | Relation::Incomparable => Some(plan.end.offset),
+        };
+        let committed = it.inspection.committed_end();
+        let may_lack = committed > common.unwrap_or(0);
+        // Voters that keep such a log could elect each other, and then the result is not the planned one.
+        let can_vote = it.is_voter || it.inspection.refused_recovery.is_some();
+        if (was_recovered && may_lack && can_vote) || has_refused(it, kept) {
+            let (recovered, left_behind) = (kept_directory.clone(), it.directory.clone());
+            refusals.push(Refusal::BothSides { recovered, left_behind });
+        }
+        if may_lack {
+            let has = match common {
+                Some(common) => format!("has only what is before offset {common} of it"),
+                None => "was restored or recovered since, and may lack any of it".to_owned(),
+            };
+            losses.push(format!(
+                "committed changes: {} knows that everything before offset {committed} was committed, and the kept log \
+                 of {} {has}. To keep the other log, give only its directory and those of its copies",
+                it.directory.display(),
+                kept_directory.display()
+            ));
+        }
+    }
+    if refusals.iter().any(|it| matches!(it, Refusal::BothSides { .. })) {
+        plan.refusals.retain(|it| !matches!(it, Refusal::MajorityAvailable { .. }));
+    }
+    plan.refusals.extend(refusals);
+    plan.may_lose.extend(losses);
+}
+
+/// Whether a recovery or a restore lies between the end of the other log and that of the kept one.
+fn was_recovered_since(kept: OffsetAndEpoch, other: OffsetAndEpoch) -> bool {
+    kept.epoch.saturating_sub(other.epoch) >= RECOVERY_EPOCH_GAP
+        || kept.offset.saturating_sub(other.offset) >= RESTORE_OFFSET_MARGIN / 2
+}
+
+/// Whether the kept log is that of the recovered quorum which this node has refused. A later recovery has higher epochs.
+fn has_refused(it: &Candidate, kept: &LogState) -> bool {
+    let Some(refused) = it.inspection.refused_recovery else { return false };
+    let first = it.inspection.log_end().epoch.saturating_add(RECOVERY_EPOCH_GAP);
+    let epochs = kept.epochs.iter().map(|it| it.epoch);
+    epochs.chain([kept.end.epoch]).any(|epoch| (first..=refused).contains(&epoch))
+}
