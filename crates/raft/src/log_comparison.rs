@@ -68,11 +68,25 @@ impl Raft {
     }
 
     /// The first check of a candidate, for a replica with committed records. False if the candidate's log was refused,
-    /// or if the quorum was recovered and the candidate does not have the recovered log.
+    /// if it is a restored backup that would be refused after the election, or if the quorum was recovered and the candidate
+    /// does not have the recovered log.
     pub(crate) fn may_have_right_log(&self, now: Time, id: NodeId, log: OffsetAndEpoch) -> bool {
         let refused = self.refused_logs.get(&id).is_some_and(|until| now < *until);
         let recovered = log.epoch.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP;
-        !refused && (recovered || !self.is_left_behind_by_recovery())
+        !refused
+            && !self.refuses_as_backup(log)
+            && (recovered || !self.is_left_behind_by_recovery())
+    }
+
+    /// Whether a leader's log begins with a backup that was restored since this log ended. The backup may be older than this log.
+    fn was_restored_since(&self, theirs: OffsetAndEpoch) -> bool {
+        theirs.offset.saturating_sub(self.log.end().offset) >= RESTORE_OFFSET_MARGIN / 2
+    }
+
+    /// Whether this replica keeps its log instead of a restored one. A voter may have acknowledged its records, even if it does
+    /// not know that.
+    fn refuses_as_backup(&self, theirs: OffsetAndEpoch) -> bool {
+        self.is_voter() && self.has_records_to_lose() && self.was_restored_since(theirs)
     }
 
     /// Whether the quorum was recovered without this replica: it has refused the log of a recovered leader. It must
@@ -283,9 +297,7 @@ impl AsFollower<'_> {
         if snapshot.epoch >= 0 || snapshot.end_offset >= 0 {
             // The leader has deleted that part of its log.
             let at = OffsetAndEpoch { offset: snapshot.end_offset, epoch: snapshot.epoch };
-            // A voter may have acknowledged its records, even if it does not know that.
-            let is_backup =
-                self.is_voter() && self.has_records_to_lose() && self.was_restored_since(at);
+            let is_backup = self.refuses_as_backup(at);
             if is_backup || self.holds_committed_records() && self.was_recovered_without_this(at) {
                 self.refuse_leader(cx);
                 return Err(self.recovered_without_this_node());
@@ -359,11 +371,6 @@ impl AsFollower<'_> {
     /// committed here.
     fn was_recovered_without_this(&self, theirs: OffsetAndEpoch) -> bool {
         self.recovery_since_log_end().is_some() || self.was_restored_since(theirs)
-    }
-
-    /// Whether a leader's log begins with a backup that was restored since this log ended. The backup may be older than this log.
-    fn was_restored_since(&self, theirs: OffsetAndEpoch) -> bool {
-        theirs.offset.saturating_sub(self.log.end().offset) >= RESTORE_OFFSET_MARGIN / 2
     }
 
     fn recovered_without_this_node(&self) -> String {

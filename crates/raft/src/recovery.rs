@@ -21,6 +21,8 @@
 //!
 //! - All other voters are empty too, or were replaced by an empty directory. The quorum is new.
 //! - Its log matches the leader's, and its disk holds everything below the leader's high watermark.
+//! - It has no leader, rule 4 would let it vote for its own log, and that log has all that it knew to be committed. So a
+//!   quorum continues if the logs of all voters were moved to new disks.
 //! - Only its vote files were missing, and all other voters have reported their epochs.
 //!
 //! The proof is in docs/decisions/0003-empty-log.md. The rules are those of a recovering replica in Viewstamped
@@ -55,6 +57,8 @@ pub(crate) struct EmptyLogRecovery {
     /// no vote up to this epoch.
     no_vote_through_epoch: Option<Epoch>,
     report_at: Time,
+    /// The voters that still have to hear where this log ends.
+    to_announce: Vec<ReplicaKey>,
 }
 
 impl EmptyLogRecovery {
@@ -124,6 +128,7 @@ impl Raft {
             replaced: BTreeMap::new(),
             no_vote_through_epoch: None,
             report_at: cx.now.time + self.config.fetch_timeout * 2,
+            to_announce: Vec::new(),
         });
     }
 
@@ -201,6 +206,7 @@ impl Raft {
         if recovery.report_at <= now {
             self.report_recovery(cx);
         }
+        self.announce_log(cx);
         let Some(recovery) = &self.recovery else { return };
         if !recovery.only_votes_lost
             && self.may_fetch_as_voter()
@@ -225,6 +231,38 @@ impl Raft {
                 self.probe(cx, to, voter);
             }
         }
+    }
+
+    /// Tells the other voters where this log ends. They may be recovering too, and only a request shows that to them.
+    fn announce_log(&mut self, cx: &mut Cx) {
+        let Some(recovery) = &mut self.recovery else { return };
+        let mut waiting = std::mem::take(&mut recovery.to_announce);
+        if !self.has_log_and_no_leader() {
+            return;
+        }
+        waiting.retain(|voter| match self.voter_address(voter.id) {
+            Some(to) if self.peers.is_ready(&to, cx.now.time) => {
+                self.probe(cx, to, *voter);
+                false
+            }
+            to => to.is_some(),
+        });
+        if let Some(recovery) = &mut self.recovery {
+            recovery.to_announce = waiting;
+        }
+    }
+
+    fn has_log_and_no_leader(&self) -> bool {
+        let hears_leader = matches!(&self.role, RoleState::Follower(state) if state.has_fetched);
+        self.log.end() != NOTHING && !hears_leader
+    }
+
+    /// Whether no voter has a longer log, so that this one has every committed record that is left.
+    fn has_longest_log(&self) -> bool {
+        self.has_log_and_no_leader()
+            && !self.lost_committed_records()
+            && self.log.persisted() == self.log.end().offset
+            && self.longest_other_log().is_some_and(|end| self.log.end() >= end)
     }
 
     /// An empty log grants a pre-vote only to an empty log. Voters without pre-vote get an anonymous fetch, whose
@@ -336,7 +374,8 @@ impl Raft {
         let all_heard =
             self.other_voters().iter().all(|key| recovery.reported_log_ends.contains_key(&key.id));
         let votes_known = recovery.only_votes_lost && all_heard;
-        if !all_new && !votes_known && !self.holds_what_is_committed() {
+        let is_longest = self.has_longest_log();
+        if !all_new && !votes_known && !is_longest && !self.holds_what_is_committed() {
             return;
         }
         self.recovery = None;
@@ -350,6 +389,11 @@ impl Raft {
         } else if votes_known {
             let epoch = self.epoch;
             format!("no voter knows an epoch after {epoch}: this voter votes again in later epochs")
+        } else if is_longest {
+            format!(
+                "no voter has a longer log than this one, which ends at {}; this voter can vote again",
+                self.log.end()
+            )
         } else {
             format!("caught up with the leader at {}; this voter can vote again", self.log.end())
         };
@@ -383,6 +427,7 @@ impl Raft {
         let others = self.other_voters();
         let Some(recovery) = &mut self.recovery else { return };
         recovery.report_at = cx.now.time + REPORT;
+        recovery.to_announce.clone_from(&others);
         let state = |key: &ReplicaKey| match recovery.reported_log_ends.get(&key.id) {
             None if recovery.replaced.get(&key.id) == Some(&true) => {
                 format!("{} replaced by an empty disk", key.id)

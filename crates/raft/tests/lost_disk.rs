@@ -70,6 +70,34 @@ fn lose_disks(seed: u64) {
     }
 }
 
+/// Only Kafka's files were moved to new disks, so every voter is recovering. One may be behind.
+#[test]
+fn quorum_continues_after_all_logs_were_copied() {
+    for seed in 0..40 {
+        let voters: Vec<NodeId> = (1..=[2, 3, 3, 5][seed as usize % 4]).map(NodeId).collect();
+        let mut world = World::new(Kind::Static, &voters, seed);
+        world.start_all();
+        settle(&mut world);
+        let leader = world.leader().expect("it has settled");
+        if seed % 8 > 3 {
+            world.crash(*voters.iter().find(|it| **it != leader).expect("there are several"));
+        }
+        world.append(leader, 2);
+        world.run(Duration::from_millis(500));
+        for id in &voters {
+            world.crash(*id);
+            let disk = &mut world.nodes.get_mut(id).expect("a node").disk;
+            disk.committed = None;
+            disk.election.as_mut().expect("it has voted").recovering = true;
+        }
+        for id in &voters {
+            world.start(*id);
+            world.run(Duration::from_secs(seed % 3 * 5));
+        }
+        settle(&mut world);
+    }
+}
+
 #[test]
 fn committed_records_survive_single_disk_losses() {
     let seeds: u64 = std::env::var("SEEDS").ok().and_then(|s| s.parse().ok()).unwrap_or(100);

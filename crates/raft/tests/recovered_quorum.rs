@@ -118,3 +118,16 @@ fn observer_with_leader_ignores_later_epochs() {
     one.until(Role::Unattached);
     assert!(one.vote(Ask { log: at(1000, 900), ..vote(3, 1000) }).0.vote_granted);
 }
+
+/// One voter was restored from a backup, with the old voters. As the leader, it would send its snapshot to the brokers.
+#[test]
+fn voter_with_records_does_not_elect_a_restored_log() {
+    for (offset, is_granted) in [(1_000, true), (1_000_000_005, false)] {
+        for ask in [pre_vote(2, 20_000), vote(2, 20_000)] {
+            let setup =
+                Setup { state: Some(epoch(4)), committed: Some(at(10, 4)), ..Setup::default() };
+            let (response, _) = setup.start().0.vote(Ask { log: at(offset, 19_999), ..ask });
+            assert_eq!(response.vote_granted, is_granted, "{offset}");
+        }
+    }
+}
