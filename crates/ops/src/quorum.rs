@@ -217,18 +217,21 @@ impl ObservedQuorum {
         controller.info.as_ref().err().map(|why| (controller.address.as_str(), why.as_str()))
     }
 
-    /// Why a controller that the leader counts as a voter does not vote. In a static quorum each node needs
-    /// `controller.quorum.voters`. Without it the node only observes, but the leader sees a voter that has caught up.
-    pub fn missing_vote(&self, id: NodeId) -> Option<String> {
+    /// The ids in a controller's `controller.quorum.voters`. `None` if the quorum is dynamic, or the setting is not known.
+    pub fn configured_voters(&self, id: NodeId) -> Option<Vec<NodeId>> {
         let settings = &self.info(id)?.settings;
         if !self.is_static() || settings.is_empty() {
             return None;
         }
         let voters = settings.get("controller.quorum.voters").and_then(|it| it.value.as_deref());
-        let names_itself = |entry: &str| {
-            entry.trim().split_once('@').is_some_and(|(voter, _)| voter.parse() == Ok(id))
-        };
-        (!voters.unwrap_or_default().split(',').any(names_itself)).then(|| {
+        let entries = voters.unwrap_or_default().split(',');
+        Some(entries.filter_map(|it| it.trim().split_once('@')?.0.parse().ok()).collect())
+    }
+
+    /// Why a controller that the leader counts as a voter does not vote. In a static quorum each node needs
+    /// `controller.quorum.voters`. Without it the node only observes, but the leader sees a voter that has caught up.
+    pub fn missing_vote(&self, id: NodeId) -> Option<String> {
+        (!self.configured_voters(id)?.contains(&id)).then(|| {
             format!(
                 "node {id} does not vote: kraft.version is 0, and its controller.quorum.voters does not name it. Put \
                  the setting back and restart node {id} first"

@@ -39,12 +39,14 @@ pub struct StopController {
     pub caught_up: Vec<NodeId>,
     /// The other voters that do not.
     pub behind: Vec<NodeId>,
+    /// Why none of them could be elected after this leader, because they are configured with other voters.
+    pub other_lists: Option<String>,
 }
 
 impl StopController {
     /// True if the other voters are a majority.
     pub fn keeps_majority(&self) -> bool {
-        self.is_observer || self.caught_up.len() >= self.majority
+        self.is_observer || (self.caught_up.len() >= self.majority && self.other_lists.is_none())
     }
 
     /// How many more voters can fail while it is stopped.
@@ -63,15 +65,40 @@ pub fn stop_controller(observed: &ObservedQuorum, id: NodeId) -> StopController 
             && observed.is_caught_up(replica)
     });
     let ids = |voters: Vec<(&NodeId, &Replica)>| voters.into_iter().map(|(id, _)| *id).collect();
+    let caught_up: Vec<NodeId> = ids(caught_up);
+    let has_majority = caught_up.len() >= majority(observed.voters.len());
+    let needs_election = observed.leader_id == id && has_majority;
     StopController {
         id,
         voters: observed.voters.len(),
         majority: majority(observed.voters.len()),
         is_leader: observed.leader_id == id,
         is_observer: !observed.voters.contains_key(&id),
-        caught_up: ids(caught_up),
+        other_lists: needs_election.then(|| no_successor(observed, &caught_up)).flatten(),
+        caught_up,
         behind: ids(behind),
     }
+}
+
+/// Why none of these voters can win an election. In a static quorum a candidate also needs a majority of its own list. The leader
+/// may know the new voters in that list as observers.
+fn no_successor(observed: &ObservedQuorum, caught_up: &[NodeId]) -> Option<String> {
+    let is_there = |id: NodeId| {
+        caught_up.contains(&id)
+            || (!observed.voters.contains_key(&id)
+                && observed.unreachable_reason(id).is_none()
+                && observed.replica(id).is_some_and(|it| observed.is_caught_up(it)))
+    };
+    let lacks_votes = |candidate: &NodeId| {
+        let voters = observed.configured_voters(*candidate)?;
+        let (count, needed) =
+            (voters.iter().filter(|it| is_there(**it)).count(), majority(voters.len()));
+        (count < needed).then(|| {
+            format!("node {candidate} has the voters {}, of which {count} would be there, and needs {needed}", list(&voters))
+        })
+    };
+    let reasons: Vec<String> = caught_up.iter().map(lacks_votes).collect::<Option<_>>()?;
+    Some(reasons.join("; "))
 }
 
 /// Whether this controller may be stopped now, with the reason. `accept_outage`: a quorum of one or two voters may have no
@@ -87,6 +114,12 @@ pub fn may_stop(
     }
     let broker = other_half(id, |it| observed.replica(it).is_some()).unwrap_or_default();
     let (count, needed) = (stop.voters, stop.majority);
+    if let Some(why) = &stop.other_lists {
+        return Err(format!(
+            "no other voter could be elected after node {id}, because controller.quorum.voters differs: {why}. Start the missing \
+             voters first"
+        ));
+    }
     if !stop.keeps_majority() {
         if count <= 2 && stop.behind.is_empty() {
             let why = format!(
@@ -283,13 +316,14 @@ mod tests {
         assert!(ask(&seen, NodeId(3)).is_ok());
     }
 
-    /// A roll that removes `controller.quorum.voters`: the first node is back, fetches, and does not vote.
-    #[test]
-    fn node_that_came_back_without_its_vote_stops_the_roll() {
+    const THREE: &str = "1@h:1,2@h:2,3@h:3";
+
+    /// A static quorum whose voters have these values of `controller.quorum.voters`.
+    fn with_lists(lists: [Option<&str>; 3]) -> ObservedQuorum {
         let mut seen = healthy();
         seen.finalized.insert("metadata.version".to_owned(), 21);
-        for id in 1..=3 {
-            let value = (id != 3).then(|| "1@h:1,2@h:2,3@h:3".to_owned());
+        for (id, value) in (1..).zip(lists) {
+            let value = value.map(str::to_owned);
             let setting = Setting { value, in_file: true, default: None };
             let info = ControllerInfo {
                 program: Program::Quorate,
@@ -299,6 +333,26 @@ mod tests {
             seen.controllers
                 .insert(NodeId(id), Controller { address: format!("h:{id}"), info: Ok(info) });
         }
+        seen
+    }
+
+    /// The quorum grows to five voters, and the followers have the new list already.
+    #[test]
+    fn leader_may_not_stop_before_a_successor_has_its_voters() {
+        let five = format!("{THREE},4@h:4,5@h:5");
+        assert!(ask(&with_lists([Some(THREE), Some(&five), Some(THREE)]), NodeId(1)).is_ok());
+        let mut seen = with_lists([Some(THREE), Some(&five), Some(&five)]);
+        let no = ask(&seen, NodeId(1)).unwrap_err();
+        assert!(no.contains("of which 2 would be there, and needs 3"), "{no}");
+        assert!(ask(&seen, NodeId(2)).is_ok(), "the leader continues with its own list");
+        seen.observers = vec![replica(ReplicaKey { id: NodeId(4), directory_id: None }, Some(0))];
+        assert!(ask(&seen, NodeId(1)).is_ok());
+    }
+
+    /// A roll that removes `controller.quorum.voters`: the first node is back, fetches, and does not vote.
+    #[test]
+    fn node_that_came_back_without_its_vote_stops_the_roll() {
+        let seen = with_lists([Some(THREE), Some(THREE), None]);
         for next in [1, 2] {
             let no = ask(&seen, NodeId(next)).unwrap_err();
             assert!(no.contains("node 3 does not vote: kraft.version is 0"), "{no}");
