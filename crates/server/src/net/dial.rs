@@ -1,10 +1,44 @@
 //! Connects to a host with several addresses. One of them may drop all packets: a filtered IPv6 address, or an old record.
 
 use quorate_client::NEXT_ADDRESS_AFTER;
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+
+/// Peers can name any number of hosts.
+const NAMES_MAX: usize = 256;
+
+/// Which address of each name to try first. An old address may accept connections and never respond, like a proxy or a frozen
+/// process. It would win every time.
+#[derive(Default)]
+pub(super) struct AddressOrder(Mutex<BTreeMap<String, (SocketAddr, bool)>>);
+
+impl AddressOrder {
+    /// Begins with the address that accepted the last connection if it responded, and with the next one if not.
+    pub(super) fn sort(&self, name: &str, addresses: &mut [SocketAddr]) {
+        if let Some((last, responded)) = self.lock().get(name)
+            && let Some(index) = addresses.iter().position(|it| it == last)
+        {
+            addresses.rotate_left(index + usize::from(!responded));
+        }
+    }
+
+    /// This address has accepted a connection, and has `responded` on it or not yet.
+    pub(super) fn note(&self, name: &str, address: SocketAddr, responded: bool) {
+        let mut names = self.lock();
+        if names.len() >= NAMES_MAX {
+            names.clear();
+        }
+        names.insert(name.to_owned(), (address, responded));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (SocketAddr, bool)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// The first connection that is accepted, with its address. The caller sets the timeout.
 pub(super) async fn dial(addresses: Vec<SocketAddr>) -> io::Result<(TcpStream, SocketAddr)> {
@@ -52,6 +86,20 @@ mod tests {
         };
         tokio::time::timeout(Duration::from_secs(2), first_success(addresses.to_vec(), attempt))
             .await?
+    }
+
+    #[test]
+    fn address_that_only_accepts_does_not_hide_the_next() {
+        let all = [1, 2, 3].map(|host| SocketAddr::from(([127, 0, 0, host], 9093)));
+        let order = AddressOrder::default();
+        // All accept connections. Only the second one responds, and not to the fourth connection.
+        let tried = [false, true, true, false, false, false].map(|responds| {
+            let mut addresses = all;
+            order.sort("name", &mut addresses);
+            order.note("name", addresses[0], responds);
+            addresses[0]
+        });
+        assert_eq!(tried, [0, 1, 1, 1, 2, 0].map(|it| all[it]));
     }
 
     #[tokio::test(start_paused = true)]

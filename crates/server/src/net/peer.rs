@@ -4,7 +4,7 @@
 //! wait behind a parked fetch. Idle connections are reused. Each new connection resolves the name again, on separate
 //! threads.
 
-use super::dial::dial;
+use super::dial::{AddressOrder, dial};
 use super::resolver::Resolver;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
@@ -17,6 +17,7 @@ use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 use quorate_security::outgoing::ClientSecurity;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
@@ -53,6 +54,7 @@ struct Shared {
     free: Mutex<BTreeMap<(String, u16), Vec<Peer>>>,
     telemetry: Arc<Telemetry>,
     names: Resolver,
+    order: AddressOrder,
     /// The addresses at which logins fail, and when to report that next.
     failed_logins: Failing,
     /// The addresses that close connections without a response, and when to look for the reason next.
@@ -207,6 +209,7 @@ impl Peers {
             free: Mutex::default(),
             telemetry,
             names: Resolver::new(LOOK_UPS_MAX),
+            order: AddressOrder::default(),
             failed_logins: Failing::default(),
             closing: Failing::default(),
         };
@@ -390,9 +393,9 @@ impl Shared {
     async fn connect(&self, to: &PeerAddress) -> Result<Peer, Failed> {
         self.drop_closed();
         let address = HostPort { host: &to.host, port: to.port }.to_string();
-        let dialling = tokio::time::timeout(self.options.connect_timeout, self.dial(to));
-        let stream = match dialling.await {
-            Ok(Ok(stream)) => stream,
+        let dialling = tokio::time::timeout(self.options.connect_timeout, self.dial(to, &address));
+        let (stream, reached) = match dialling.await {
+            Ok(Ok(connected)) => connected,
             Ok(Err(source)) => return Err(ClientError::Connect { address, source }.into()),
             Err(late) => return Err(Failed::new(RpcFailure::Timeout, late)),
         };
@@ -403,6 +406,7 @@ impl Shared {
             peer_down: it.peer_down && self.options.security.tls.is_none(),
             ..it
         })?;
+        self.order.note(&address, reached, true);
         if self.failed_logins.was_last(&address) {
             self.telemetry.incidents.end(Incident::LoginRefused);
         }
@@ -410,10 +414,13 @@ impl Shared {
     }
 
     /// Tries each current address of the host name.
-    async fn dial(&self, to: &PeerAddress) -> io::Result<TcpStream> {
-        let (stream, _) = dial(self.names.addresses(&to.host, to.port).await?).await?;
+    async fn dial(&self, to: &PeerAddress, name: &str) -> io::Result<(TcpStream, SocketAddr)> {
+        let mut addresses = self.names.addresses(&to.host, to.port).await?;
+        self.order.sort(name, &mut addresses);
+        let (stream, reached) = dial(addresses).await?;
+        self.order.note(name, reached, false);
         stream.set_nodelay(true)?;
-        Ok(stream)
+        Ok((stream, reached))
     }
 }
 
