@@ -448,3 +448,27 @@ fn users_wait_while_too_many_bytes_are_uncommitted() {
     assert_eq!(world.controller.uncommitted_bytes(), 0);
     assert!(world.ask(request(12)).error_codes().iter().all(|it| *it == 0));
 }
+
+/// A request of 430 kB had a response of 100 MB.
+#[test]
+fn long_unknown_name_is_not_repeated_for_each_partition() {
+    let (mut world, long) = (World::active(30), KStr::from("x".repeat(32_000)));
+    let topic = TopicPartitions { topic: long.clone(), partitions: vec![0], ..Default::default() };
+    let elect = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
+    let AnyResponse::ElectLeaders(elected) = world.ask(elect.into()) else {
+        panic!("another response")
+    };
+    let partitions = vec![ReassignablePartition::default()];
+    let topics = vec![ReassignableTopic { name: long, partitions, ..Default::default() }];
+    let reassign = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+    let AnyResponse::AlterPartitionReassignments(moved) = world.ask(reassign.into()) else {
+        panic!("another response")
+    };
+    for message in [
+        &elected.replica_election_results[0].partition_result[0].error_message,
+        &moved.responses[0].partitions[0].error_message,
+    ] {
+        let length = message.as_ref().map_or(0, |it| it.len());
+        assert!((250..300).contains(&length), "{message:?}");
+    }
+}

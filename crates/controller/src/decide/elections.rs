@@ -152,8 +152,11 @@ fn find<'a>(
     index: i32,
 ) -> Result<(&'a Topic, &'a Partition), ApiError> {
     let unknown = |what| ApiError::new(ErrorCode::UnknownTopicOrPartition, what);
-    let topic =
-        image.topics.by_name(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
+    // Each partition gets its own message, so a name that no topic can have is cut.
+    let topic = image
+        .topics
+        .by_name(name)
+        .ok_or_else(|| unknown(format!("No such topic as {name:.255}")))?;
     let partition = image.topics.partition(topic.id, index);
     let partition =
         partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;

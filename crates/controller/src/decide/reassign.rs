@@ -92,7 +92,9 @@ fn alter(
     let index = requested.partition_index;
     let topics = &view.image().topics;
     let topic = topics.by_name(name);
-    let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
+    // Each partition gets its own message, so a name that no topic can have is cut.
+    let topic =
+        topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name:.255}.")))?;
     let partition = topics.partition(topic.id, index);
     let partition =
         partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
