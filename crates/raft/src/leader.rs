@@ -434,8 +434,8 @@ impl AsLeader<'_> {
             format!(
                 "voter {id} fetches from offset {offset}, but has acknowledged {had} in this epoch ({epoch}): its disk \
                  was put back to an older state or loses synced data, or a copy of its directory runs elsewhere under \
-                 the same node.id. It does not count until it has {had} again. Stop the copy if there is one; if not, \
-                 check the disk of node {id}, or format it again"
+                 the same node.id. It does not count until it has {had} again. If this happens once, it may only be a \
+                 delayed request. Otherwise stop the copy if there is one, or check the disk of node {id}"
             ),
         );
     }

@@ -70,8 +70,8 @@ fn deleted_snapshot_is_written_again() {
     let voters = SnapshotVoters::Static;
     let snapshot = node.snapshots.create(id, 1000, 1000, &voters, &mut Prng::new(2));
     snapshot.expect("created").finish().expect("written");
+    // No check has seen the snapshot yet.
     assert_eq!(node.log.advance_start(2).expect("deleted"), 2);
-    node.log.check_in_place().expect("nothing is missing");
     fs::remove_dir_all(temp.path().join(METADATA_DIR)).expect("deleted");
     outcome(&mut node);
     drop(node);
