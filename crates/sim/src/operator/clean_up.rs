@@ -11,7 +11,7 @@ impl World {
     pub(super) fn clean_up(&mut self) -> Option<Duration> {
         let voters: Vec<NodeId> =
             self.options.voter_ids().filter(|id| self.can_save(*id)).collect();
-        if voters.len() <= self.options.voter_count.unsigned_abs() as usize / 2 {
+        if voters.is_empty() {
             return Some(Duration::from_millis(200));
         }
         let suffix = [".log", ".checkpoint"][self.operator.prng.below(2) as usize];
@@ -27,7 +27,7 @@ impl World {
         let Some(process) = &host.process else { return false };
         let copy = process.node.memory_copy();
         let has_all = copy.is_some_and(|it| it.start == it.snapshot.id.offset);
-        has_all && !host.disk_ails && !process.disk_gone && host.frozen_until.is_none()
+        has_all && !host.disk.is_failing() && !process.disk_gone
     }
 
     fn clean_up_on(&mut self, id: NodeId, suffix: &str, empties: bool) {
