@@ -49,6 +49,7 @@ fn view(role: Role, name: &'static str, at: Now) -> CoreView {
                 applied: 100,
                 log_end: 100,
             },
+            uncommitted_bytes: 0,
             quorum: quorate_raft::QuorumView {
                 role,
                 is_voter: true,
