@@ -159,6 +159,10 @@ fn last_below(log: &LogState, limit: Offset) -> Option<(Mark, Epoch)> {
 
 /// The start of the log: 0, or the end of a snapshot.
 fn start(log: &LogState) -> OffsetAndEpoch {
+    if log.segments.is_empty() {
+        // No node has started on this restored directory yet.
+        return log.end;
+    }
     let snapshot = log.snapshots.iter().map(|it| it.id).find(|id| id.offset == log.start);
     snapshot.unwrap_or(OffsetAndEpoch { offset: log.start, epoch: 0 })
 }
@@ -193,6 +197,10 @@ fn read_at(
         },
         Step::Diverged(common) => Found::CommonEnd(common.offset),
         Step::Idle => Found::End,
+        // Up to the same offset, the leader's log has a later epoch than this one. Epoch 0 is not known.
+        Step::Snapshot(id) if id.offset <= place.offset && (1..id.epoch).contains(&place.epoch) => {
+            Found::CommonEnd(id.offset - 1)
+        }
         Step::Snapshot(_) | Step::NoLeader(_) => Found::Nothing,
     })
 }

@@ -289,10 +289,20 @@ fn controllers_are_restored_to_different_offsets() -> TestResult<()> {
             offset.unwrap_or_default().chars().take_while(char::is_ascii_digit).collect();
         site.change(&ALL, 2)?;
         site.quorum.quorate(&copy)?.ok()?;
+        let attempt = attempt(0);
         for (index, id) in ALL.into_iter().enumerate() {
             site.kill_and_remove(id, &[""])?;
             let file = text(site.quorum.controllers[&id].properties());
-            let all = ["restore", "--from", &backup, "--config", &file, "--no-probe"];
+            let all = [
+                "restore",
+                "--from",
+                &backup,
+                "--config",
+                &file,
+                "--no-probe",
+                "--attempt",
+                &attempt,
+            ];
             let to = ["--offset", &offset];
             let options: &[&str] = if index < later { &[] } else { &to };
             site.quorum.quorate(&[&all[..], options].concat())?.ok()?;
@@ -325,6 +335,40 @@ fn controllers_are_restored_to_different_offsets() -> TestResult<()> {
         }
         site.quorum.discard();
     }
+    Ok(())
+}
+
+/// A value for `restore --attempt`.
+fn attempt(seconds_ago: u64) -> String {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    (now.as_secs() - seconds_ago).to_string()
+}
+
+/// The snapshots end at the same offset, in different epochs.
+#[test]
+fn controller_of_an_earlier_restore_is_replaced() -> TestResult<()> {
+    let (mut site, _) = three(Quorum::builder("mistake-restore-attempts"))?;
+    let backup = text(&site.quorum.path().join("backup"));
+    let address = site.quorum.controllers[&ALL[0]].address();
+    site.quorum.quorate(&["backup", "--bootstrap", &address, "--to", &backup, "--once"])?.ok()?;
+    let (earlier, later) = (attempt(10), attempt(0));
+    for (id, attempt) in ALL.into_iter().zip([&later, &later, &earlier]) {
+        site.kill_and_remove(id, &[""])?;
+        let file = text(site.quorum.controllers[&id].properties());
+        let restore =
+            ["restore", "--from", &backup, "--config", &file, "--no-probe", "--attempt", attempt];
+        site.quorum.quorate(&restore)?.ok()?;
+    }
+    for id in &ALL[..2] {
+        site.quorum.controller(*id).start()?;
+    }
+    site.wait("a change is acknowledged", |it| it.try_change(&ALL[..2], 6))?;
+    site.replace(ALL[2])?;
+    site.wait("it has the change", |it| {
+        ensure!(it.changes_on(ALL[2])?.contains(&6), "not yet");
+        Ok(())
+    })?;
+    site.quorum.discard();
     Ok(())
 }
 
