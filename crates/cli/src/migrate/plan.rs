@@ -16,7 +16,7 @@ use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
 
-/// Refused to protect data.
+/// The exit code for a refusal that protects data.
 const REFUSED: i32 = 3;
 
 /// Runs the command; ends with 3 if something must be corrected first.
@@ -94,7 +94,7 @@ fn text(observed: &ObservedQuorum, plan: &Plan, to_kafka: bool) -> String {
     );
     text.push_str(&plan.findings.text());
     if plan.findings.refuses() {
-        text.push_str("\nNothing should be done before what is REFUSED above is put right.\n");
+        text.push_str("\nDo nothing until you have corrected what is REFUSED above.\n");
         return text;
     }
     if plan.steps.is_empty() {

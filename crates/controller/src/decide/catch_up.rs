@@ -1,4 +1,4 @@
-//! Applies pending broker removals to one partition. The result is the same as if each removal had been atomic.
+//! Applies unfinished departures and elections to one partition. The result is the same as if each had been one decision.
 
 use crate::cluster_view::{ClusterView, ElectionConfigCache, TopicElectionConfig, push_all};
 use crate::decide::broker_changes::{Known, departure_change, first_leader};
@@ -63,7 +63,8 @@ pub(crate) fn is_behind(
     !changes.is_empty()
 }
 
-/// Lets the partitions catch up that a request may change. With `is_electing`, they also get their unfinished election.
+/// Applies the unfinished departures to the partitions that a request may change. With `is_electing`, they also get
+/// their unfinished election.
 pub(crate) fn catch_up_for(
     env: &Env<'_>,
     draft: &mut Draft,
