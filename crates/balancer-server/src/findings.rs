@@ -161,7 +161,9 @@ impl Findings {
     pub fn save(&mut self) {
         match self.topic.write(self.unsaved.clone()) {
             Ok(()) => self.unsaved.clear(),
-            Err(why) => tracing::warn!("The differences were not saved. The balancer tries again: {why}"),
+            Err(why) => {
+                tracing::warn!("The differences were not saved. The balancer tries again: {why}")
+            }
         }
     }
 }

@@ -199,8 +199,9 @@ impl State {
     }
 
     fn stop_controller(&self, id: NodeId) -> Result<StopController, InvalidQuestion> {
-        let unknown =
-            || InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned());
+        let unknown = || {
+            InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned())
+        };
         Ok(stop_controller(self.quorum.as_ref().ok_or_else(unknown)?, id))
     }
 

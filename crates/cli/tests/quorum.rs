@@ -193,7 +193,10 @@ fn wrong_usage_ends_with_2_and_says_what_is_missing() {
         (&["-b", "x:1", "transfer-leader"], "<ID>"),
         (&["-b", "x:1", "transfer-leader", "me"], "me is not a node id"),
         (&["-b", "x:1", "transfer-leader", "1", "2"], "'2'"),
-        (&["-b", "x:1", "add-controller", "--id", "3", "--directory-id", "a"], "a is not a directory"),
+        (
+            &["-b", "x:1", "add-controller", "--id", "3", "--directory-id", "a"],
+            "a is not a directory",
+        ),
         (&["-b", "x:1", "--timeout-ms", "soon", "status"], "soon is not a number of milliseconds"),
     ];
     for (args, hint) in cases {

@@ -74,6 +74,7 @@ fn kafka(text: &str) -> Result<KafkaVersion, String> {
 }
 
 fn list(text: &str) -> Result<Vec<u64>, String> {
-    let number = |it: &str| it.parse().map_err(|_| format!("--only {text}: {it:?} is not a number"));
+    let number =
+        |it: &str| it.parse().map_err(|_| format!("--only {text}: {it:?} is not a number"));
     text.split(',').filter(|it| !it.is_empty()).map(number).collect()
 }

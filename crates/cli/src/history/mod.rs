@@ -173,9 +173,10 @@ impl Request {
         };
         let number = |name: &str| match parsed.value(name) {
             None => Ok(None),
-            Some(text) => {
-                text.parse::<u64>().map(Some).map_err(|_| format!("--{name}: {text} is not a number"))
-            }
+            Some(text) => text
+                .parse::<u64>()
+                .map(Some)
+                .map_err(|_| format!("--{name}: {text} is not a number")),
         };
         let kinds: Vec<String> = parsed.values("kind").map(str::to_owned).collect();
         if let Some(kind) = kinds.iter().find(|it| !KINDS.contains(&it.as_str())) {

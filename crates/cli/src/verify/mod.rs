@@ -77,8 +77,9 @@ fn number(
 ) -> Result<f64, Failure> {
     let Some(text) = parsed.value(name) else { return Ok(default) };
     let number = text.parse().ok().filter(|it| (min..=max).contains(it));
-    number
-        .ok_or_else(|| Failure::usage(format!("--{name}: {text} is not a number from {min} to {max}")))
+    number.ok_or_else(|| {
+        Failure::usage(format!("--{name}: {text} is not a number from {min} to {max}"))
+    })
 }
 
 /// Prints a line to standard error. The comparison goes on if nobody reads it.

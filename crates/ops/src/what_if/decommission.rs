@@ -76,7 +76,9 @@ pub fn brokers_named(image: &Image, what: &str) -> Result<Vec<NodeId>, InvalidQu
         return Ok(of_rack);
     }
     what.split(',')
-        .map(|id| id.trim().parse().map_err(|_| InvalidQuestion(format!("{id} is not a broker id"))))
+        .map(|id| {
+            id.trim().parse().map_err(|_| InvalidQuestion(format!("{id} is not a broker id")))
+        })
         .collect()
 }
 
