@@ -13,6 +13,7 @@ mod import_schema;
 mod interop;
 mod kube;
 mod maven;
+mod python_client;
 mod real_kafka;
 mod schema;
 mod schema_json;

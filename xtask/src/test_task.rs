@@ -4,8 +4,8 @@ use crate::steps::{cargo, run};
 use crate::test_programs::{self, Job, TestProgram};
 use crate::tools::{self, Purpose};
 use crate::{
-    background, codegen, demo, differential, dist, interop, maven, real_kafka, sim, suites, tidy,
-    verify_schema,
+    background, codegen, demo, differential, dist, interop, maven, python_client, real_kafka, sim,
+    suites, tidy, verify_schema,
 };
 use std::time::Instant;
 
@@ -300,6 +300,14 @@ fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> 
             }
             let mut command = program.command();
             command.args(["--quiet", "--exact"]).args(tests);
+            if name == python_client::TESTS {
+                match python_client::environment() {
+                    Ok(variables) => _ = command.envs(variables),
+                    Err(why) => {
+                        println!("left out: {name}, because its client is not installed: {why}")
+                    }
+                }
+            }
             let runs_alone = UNIT_TESTS_ALONE.contains(&name.as_str());
             command.args(runs_alone.then_some("--test-threads=1"));
             jobs.push(Job { name, command, runs_alone });

@@ -21,7 +21,7 @@ const KAFKA: [Tool; 2] = [
 ];
 
 /// Additional tools for the tests.
-const TESTS: [Tool; 11] = [
+const TESTS: [Tool; 12] = [
     needed("javac", "openjdk-17-jdk-headless", Some("openjdk@17")),
     needed("ip", "iproute2", None),
     needed("iptables", "iptables", None),
@@ -32,6 +32,7 @@ const TESTS: [Tool; 11] = [
     needed("kinit", "krb5-user", Some("krb5")),
     needed("unshare", "util-linux", None),
     Tool { name: "promtool", apt: "prometheus", brew: Some("prometheus"), is_optional: true },
+    Tool { name: "pip3", apt: "python3-pip", brew: Some("python"), is_optional: true },
     Tool { name: "chromium", apt: "chromium", brew: None, is_optional: true },
 ];
 

@@ -1,5 +1,5 @@
 //! Cruise Control's Python client (`cccli` in the package `cruise-control-client`) works with the REST API. This test
-//! runs only if the client is installed. The variable `CCCLI` can contain its path.
+//! runs only if the client is installed. The variable `CCCLI` can contain its path. `cargo xtask test` installs it.
 
 use crate::common::{Fixture, settings};
 use std::process::{Command, Output};
@@ -45,7 +45,7 @@ async fn python_client_understands_every_response() {
     settings.wait_max = Duration::from_millis(300);
     let fixture = Fixture::start(settings).await;
     let address = fixture.client.address.expect("started").to_string();
-    if run(address.clone(), "--help").await.is_err() {
+    if std::env::var_os("CCCLI").is_none() && run(address.clone(), "--help").await.is_err() {
         println!("left out: cccli is not installed on this machine");
         return;
     }
