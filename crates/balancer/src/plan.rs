@@ -74,7 +74,7 @@ pub fn plan(
         }
         Request::ChangeReplication(changes) => {
             let holders = scope.roles.iter().filter(|role| role.holds).count();
-            let wanted = with_replication(cluster, changes, holders)?;
+            let wanted = with_replication(cluster, changes, holders, &exclusions.restarting)?;
             let scope = Scope::new(&wanted, request, exclusions)?;
             between_brokers(cluster, &wanted, request, exclusions, settings, scope)
         }

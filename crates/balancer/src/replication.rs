@@ -14,6 +14,7 @@ pub(crate) fn with_replication(
     cluster: &Cluster,
     changes: &[(String, u8)],
     holders: usize,
+    restarting: &[NodeId],
 ) -> Result<Cluster, Refusal> {
     let mut wanted: BTreeMap<&str, u8> =
         changes.iter().map(|(topic, replicas)| (topic.as_str(), *replicas)).collect();
@@ -39,7 +40,7 @@ pub(crate) fn with_replication(
             let leader = slots.start + cluster.placement.partition(partition).leader;
             if let Some(replicas) = replicas.map(usize::from) {
                 while kept.len() > replicas {
-                    kept.remove(least_useful(cluster, &usage, &kept, leader));
+                    kept.remove(least_useful(cluster, &usage, &kept, leader, restarting));
                 }
             }
             let leader = kept.iter().position(|slot| *slot == leader).unwrap_or(0);
@@ -73,7 +74,13 @@ pub(crate) fn with_replication(
 }
 
 /// Selects which of these slots to remove.
-fn least_useful(cluster: &Cluster, usage: &Usage, slots: &[usize], leader: usize) -> usize {
+fn least_useful(
+    cluster: &Cluster,
+    usage: &Usage,
+    slots: &[usize],
+    leader: usize,
+    restarting: &[NodeId],
+) -> usize {
     let broker = |slot: usize| cluster.placement.brokers[slot];
     let rack = |slot: usize| cluster.rack(broker(slot));
     let shares_rack = |at: usize| {
@@ -86,7 +93,9 @@ fn least_useful(cluster: &Cluster, usage: &Usage, slots: &[usize], leader: usize
     let is_offline = |at: usize| {
         let disk =
             cluster.disks_of(broker(slots[at])).get(cluster.placement.disk(index_u32(slots[at])));
-        cluster.brokers[usize::from(broker(slots[at]))].state != BrokerState::Alive
+        let broker = &cluster.brokers[usize::from(broker(slots[at]))];
+        broker.state != BrokerState::Alive
+            || restarting.contains(&broker.id)
             || disk.is_some_and(|it| !it.is_alive)
     };
     let candidates = (0..slots.len()).filter(|at| slots[*at] != leader || is_offline(*at));

@@ -68,6 +68,9 @@ pub struct Exclusions {
     pub removed: Vec<NodeId>,
     /// Brokers that get no new leaders.
     pub no_new_leaders: Vec<NodeId>,
+    /// Brokers that count as alive, although they are not running now. They keep their replicas, and get no new replicas or
+    /// leaders.
+    pub restarting: Vec<NodeId>,
     /// The maximum data that the plan moves, in MB. The most useful moves come first.
     pub data_max_mb: Option<f64>,
 }
@@ -160,6 +163,11 @@ impl Scope {
         }
         for broker in find(cluster, &exclusions.no_new_leaders)? {
             roles[usize::from(broker)].leads = false;
+        }
+        for broker in find(cluster, &exclusions.restarting)? {
+            let role = &mut roles[usize::from(broker)];
+            (role.receives, role.leads) = (false, false);
+            role.gives &= matches!(request, Request::RelieveBroker(_));
         }
         let fixed_topics = topics(cluster, &exclusions.topics)?;
         let mut homeless = on_dead_disks(cluster);

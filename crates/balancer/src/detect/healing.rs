@@ -73,6 +73,13 @@ impl Watch {
         })
     }
 
+    /// Whether a broker is dead for less than this time. A repair of offline replicas would empty it too.
+    pub fn has_new_dead_broker(&self, now: Time, time: Duration) -> bool {
+        self.known
+            .iter()
+            .any(|it| it.finding.problem.kind() == Kind::DeadBroker && it.since + time > now)
+    }
+
     /// Call this when the operations have accepted a repair, or refused it permanently.
     pub fn note_requested(&mut self, now: Time, kind: Kind, request: Request) {
         self.requested.insert(kind, (request, now + retry_interval(kind)));
