@@ -5,6 +5,7 @@
 
 use crate::cluster::ObservedCluster;
 use crate::contents::{Contents, RunDecision, Standing};
+use crate::digest;
 use crate::event::{Action, Event, Failure, NewPlan, RequestNumber, Waiter, WriteResult};
 use crate::mutant::mutated;
 use crate::outdated::{count_left_out, outdated_plan, result_holds, stopped_broker};
@@ -553,9 +554,9 @@ fn proposal_records(
         parts += 1;
     }
     let left_out = count_left_out(&call.parameters.request, &moves, &plan.cluster);
-    let call = call.clone();
+    let (version, call, digest) = (VERSION, call.clone(), Some(digest::of_moves(&moves)));
     let proposal =
-        Proposal { version: VERSION, call, read_end, parts, left_out, report, other: other() };
+        Proposal { version, call, read_end, parts, digest, left_out, report, other: other() };
     records.push(Record::Proposal(id, Arc::new(proposal)));
     records
 }

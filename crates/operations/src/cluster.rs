@@ -40,9 +40,11 @@ impl fmt::Display for ConfigKey {
 
 impl ConfigKey {
     /// Whether it is one of the entries below. The balancer changes no others, whatever the records in its topic say.
-    pub fn is_throttle(&self) -> bool {
+    pub fn may_be_changed(&self) -> bool {
         match self {
-            ConfigKey::Broker(_, name) => [LEADER_RATE, FOLLOWER_RATE].contains(&name.as_str()),
+            ConfigKey::Broker(_, name) => {
+                [LEADER_RATE, FOLLOWER_RATE, CORDONED_DIRECTORIES].contains(&name.as_str())
+            }
             ConfigKey::Topic(_, name) => {
                 [LEADER_REPLICAS, FOLLOWER_REPLICAS].contains(&name.as_str())
             }
@@ -54,6 +56,8 @@ impl ConfigKey {
 pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
 /// Of a broker: bytes per second that its throttled replicas receive.
 pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+/// Of a broker: its log directories that get no new replicas. Kafka has it since 4.3.
+pub const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
 /// Of a topic: replicas that are throttled when they send.
 pub const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 /// Of a topic: replicas that are throttled when they receive.
@@ -73,6 +77,10 @@ pub struct ObservedCluster {
     pub listed: BTreeSet<NodeId>,
     /// The log directories that can get replicas, as far as they are known.
     pub disks: BTreeMap<NodeId, Vec<String>>,
+    /// Brokers whose log directories were all cordoned when they last listed them.
+    pub cordoned: BTreeSet<NodeId>,
+    /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`].
+    pub can_cordon: BTreeSet<NodeId>,
 }
 
 /// A registered broker.
@@ -103,4 +111,6 @@ pub struct ObservedPartition {
     pub directories: BTreeMap<NodeId, String>,
     /// The directories to which replicas are being copied within their broker (`isFutureKey` in DescribeLogDirs).
     pub next_directories: BTreeMap<NodeId, String>,
+    /// The bytes that its new replicas and its next directories lack, when their brokers last listed them.
+    pub bytes_to_copy: u64,
 }

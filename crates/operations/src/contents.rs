@@ -202,6 +202,14 @@ impl Contents {
         changed.or(own.unwrap_or_default()).or(settings.limits)
     }
 
+    /// The brokers that an operation empties.
+    pub fn removed_brokers(&self, id: TaskId) -> &[NodeId] {
+        match self.approvals.get(&id).map(|(_, it)| &it.call.parameters.request) {
+            Some(quorate_balancer::Request::RemoveBrokers(brokers)) => brokers,
+            _ => &[],
+        }
+    }
+
     /// The log directories that an operation empties.
     pub fn removed_disks(&self, id: TaskId) -> &[(NodeId, String)] {
         match self.approvals.get(&id).map(|(_, it)| &it.call.parameters.request) {
@@ -232,10 +240,9 @@ impl Contents {
     pub fn has_work(&self) -> bool {
         self.approvals.keys().any(|id| !self.operations.contains_key(id))
             || self.operations.values().any(|(_, operation)| !operation.phase.is_final())
-            || self
-                .owner
-                .as_ref()
-                .is_some_and(|(_, owner)| !owner.requested.is_empty() || !owner.configs.is_empty())
+            || self.owner.as_ref().is_some_and(|(_, owner)| {
+                !owner.requested.is_empty() || owner.has_removable_configs()
+            })
     }
 
     /// Decides about a request to run a plan.
@@ -335,11 +342,13 @@ impl Contents {
         };
         let moves = self.moves_of(approval.proposal).unwrap_or_default();
         let operation = self.operations.get(&id).map(|(_, it)| it);
+        let running = operation.filter(|it| it.phase == OperationPhase::Running);
         let bytes: u64 = moves.iter().fold(0, |sum, it| sum.saturating_add(it.bytes));
         ExecutorState {
             task: Some(id),
             phase: operation.map_or(Phase::Idle, |it| it.activity),
             reason: approval.call.reason.clone().unwrap_or_default(),
+            waiting: running.map(|it| it.reason.clone()).unwrap_or_default(),
             started_ms: operation.map_or(approval.call.received_ms, |it| it.started_ms),
             total_mb: bytes.div_ceil(MB),
             finished_mb: operation.map_or(0, |it| it.bytes_done / MB),

@@ -10,7 +10,7 @@ use crate::record::{
 };
 use crate::run;
 use crate::task::{Phase, TaskId};
-use crate::throttles::follow_edited_lists;
+use crate::throttles::{absent_brokers, follow_edited_lists};
 use crate::view::{Goal, View};
 use quorate_base::{Epoch, NodeId};
 use std::collections::BTreeSet;
@@ -64,6 +64,7 @@ pub(crate) fn decide(view: &View<'_>) -> Decision {
     decision.brokers =
         view.cluster.brokers.keys().copied().filter(|id| !known.contains(id)).collect();
     remember_requests(view, &mut decision.owner);
+    decision.owner.absent = absent_brokers(view, &decision.owner);
     decision
 }
 
@@ -97,6 +98,7 @@ fn resolve_approvals(view: &View<'_>, decision: &mut Decision) {
         let operation = Operation {
             version: VERSION,
             proposal,
+            digest: contents.proposals.get(&proposal).and_then(|(_, it)| it.digest),
             phase: if began { OperationPhase::Running } else { OperationPhase::Refused },
             activity: Phase::Idle,
             reason: reason.unwrap_or_default(),
@@ -108,6 +110,7 @@ fn resolve_approvals(view: &View<'_>, decision: &mut Decision) {
             bytes_done: 0,
             progress_ms: 0,
             partitions_cancelled: 0,
+            stall: None,
             other: OtherFields::new(),
         };
         decision.operations.push((id, operation));
@@ -185,6 +188,7 @@ impl Decision {
             && self.brokers.is_empty()
             && self.owner.next.is_empty()
             && self.owner.configs == before.configs
+            && self.owner.absent == before.absent
     }
 
     /// The owner's record is always among them: it shows that the owner is alive.

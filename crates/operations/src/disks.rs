@@ -73,6 +73,9 @@ fn add_leaving<'a>(
     for (broker, path) in removed {
         let failed = |why: String| format!("{path} of broker {broker} cannot be emptied: {why}");
         if view.is_lost(*broker) {
+            if view.cluster.partitions.values().all(|it| !it.replicas.contains(broker)) {
+                continue;
+            }
             return Err(failed(
                 "the broker is dead. Start it, then repeat the request.".to_owned(),
             ));

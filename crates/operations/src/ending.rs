@@ -1,5 +1,6 @@
 //! How an operation ends: it cancels its moves if it was stopped or has failed, and removes its throttles.
 
+use crate::cluster::TopicPartition;
 use crate::decide::Decision;
 use crate::disks::cancel_disk_moves;
 use crate::mutant::mutated;
@@ -50,7 +51,7 @@ pub(crate) fn stop(
     let stopped = view.contents.stops.contains(&id) || mutated!(view.settings, StopsAny);
     let phase = if stopped { OperationPhase::Stopped } else { OperationPhase::Failed };
     if operation.reason.starts_with(STOPPED) {
-        operation.reason = stopped_text(view, operation, goals);
+        operation.reason = stopped_text(view, operation, goals, still_moving.len() as u64);
     }
     finish(view, phase, operation, decision);
     if operation.phase.is_final() && !still_moving.is_empty() {
@@ -88,18 +89,40 @@ pub(crate) fn names(all: &[impl Display]) -> String {
 }
 
 /// Describes the state that a stopped operation leaves.
-fn stopped_text(view: &View<'_>, operation: &Operation, goals: &Goals<'_>) -> String {
+fn stopped_text(
+    view: &View<'_>,
+    operation: &Operation,
+    goals: &Goals<'_>,
+    still_moving: u64,
+) -> String {
     let (all, done) = (goals.len() as u64, operation.partitions_done);
     let rest = all.saturating_sub(done);
-    let cancelled = operation.partitions_cancelled.min(rest);
+    let begun = operation.partitions_cancelled.min(rest);
+    let cancelled = begun.saturating_sub(still_moving);
     let mut text = format!(
         "{STOPPED} Of {all} partitions, {done} are done, {cancelled} were rolled back, and {} had not begun.",
-        rest - cancelled
+        rest - begun
     );
     // Only a repair removes a copy in an intermediate step.
     let repairs =
         goals.iter().filter(|(_, goal)| goal.planned.is_some_and(|it| !it.via.is_empty()));
     let missing = repairs.map(|(partition, goal)| missing_replicas(view, partition, goal));
     text.extend(missing.filter(|it| !it.is_empty()).take(SENTENCES_MAX));
+    // If a move got another target, Kafka may count its first target among the old replicas.
+    let has_extra = |partition: &&TopicPartition| {
+        let (Some(goal), Some(state)) = (goals.get(partition), view.partition(partition)) else {
+            return false;
+        };
+        state.target.is_none()
+            && state.replicas.len() > goal.to.len().max(goal.planned.map_or(0, |it| it.from.len()))
+    };
+    let extra: Vec<_> =
+        operation.changed.iter().map(|it| &it.partition).filter(has_extra).collect();
+    if !extra.is_empty() {
+        text += &format!(
+            " There are more replicas than before of {}: `quorate balance run --replication` removes them.",
+            names(&extra)
+        );
+    }
     text
 }

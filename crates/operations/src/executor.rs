@@ -18,6 +18,7 @@ use crate::settings::Settings;
 use crate::throttles::throttles_to_observe;
 use crate::unrecorded_stop::{UnrecordedStop, cancel_moves, planned_moves};
 use crate::view::View;
+use crate::waiting::needs_sizes;
 use quorate_base::{Now, Offset, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -294,7 +295,11 @@ impl Executor {
         self.may_complete_removal = cx.now.time >= self.removal_after;
         self.stage = stage;
         let entries = throttles_to_observe(cx.contents, cx.settings, &self.owner);
-        cx.actions.push(Action::Observe(entries, brokers_to_list(cx.contents)));
+        let listed = match needs_sizes(cx.contents, cx.settings, cx.now.wall_ms) {
+            true => cx.contents.brokers.clone(),
+            false => brokers_to_list(cx.contents),
+        };
+        cx.actions.push(Action::Observe(entries, listed));
     }
 
     /// A standby decides whether to take over.
@@ -309,7 +314,9 @@ impl Executor {
             self.seen = offset;
         }
         // While there is no work, a take-over disturbs nobody: the newest process becomes the owner.
-        let is_free = !has_owner || self.is_new && !has_work;
+        // An owner that waits for absent brokers writes nothing. It may be dead, so this process looks for them too.
+        let has_absent = owner.is_some_and(|(_, it)| !it.absent.is_empty());
+        let is_free = !has_owner || (self.is_new || has_absent) && !has_work;
         self.is_new = false;
         if is_free || has_work && now >= self.silent_at {
             self.stage = Stage::TakeOver;
@@ -356,7 +363,7 @@ impl Executor {
         if !self.owner.next.is_empty() || !self.owner.requested.is_empty() {
             self.late_until = now + cx.settings.late_requests;
         }
-        self.beat_at = now;
+        (self.beat_at, self.look_at) = (now, now);
         cx.log(Level::Info, "This process now moves data.".to_owned());
         self.wait(now);
     }

@@ -36,7 +36,9 @@ mod clean_up;
 mod clients;
 mod cluster;
 mod contents;
+mod cordon;
 mod decide;
+mod digest;
 mod disks;
 mod ending;
 mod event;
@@ -52,6 +54,7 @@ mod process;
 mod rebuild;
 mod record;
 mod refusals;
+mod replacement;
 mod request;
 mod restrictions;
 mod run;
@@ -60,10 +63,11 @@ mod task;
 mod throttles;
 mod unrecorded_stop;
 mod view;
+mod waiting;
 
 pub use cluster::{
-    ConfigKey, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, ObservedBroker,
-    ObservedCluster, ObservedPartition, TopicPartition,
+    CORDONED_DIRECTORIES, ConfigKey, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE,
+    LEADER_REPLICAS, ObservedBroker, ObservedCluster, ObservedPartition, TopicPartition,
 };
 pub use event::{
     Action, Event, Failure, KafkaResponse, Level, NewPlan, RequestNumber, TopicContent, Waiter,
@@ -76,7 +80,7 @@ pub use process::Process;
 pub use record::{
     Approval, Broker, ChangedTarget, ConfigEntries, KafkaRequest, Key, MovesPart, NewLimits,
     Operation, OperationPhase, OtherFields, Owner, PartitionMove, Proposal, Record, RequestedMove,
-    Stop, VERSION,
+    Stall, Stop, VERSION,
 };
 pub use request::{Call, ClientRequest, MoveLimits, Parameters};
 pub use restrictions::Restrictions;

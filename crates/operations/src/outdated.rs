@@ -35,6 +35,9 @@ pub(crate) fn outdated_plan(
     moves.into_iter().find_map(|planned| {
         // The owner leaves out partitions that were deleted, and those that somebody else is moving.
         let state = cluster.partitions.get(&planned.partition).filter(|it| it.target.is_none())?;
+        if planned.topic_id.as_ref().is_some_and(|id| *id != state.topic_id.to_string()) {
+            return Some(format!("topic {} was created again", planned.partition.topic));
+        }
         if !is_same_set(&state.replicas, &planned.from) {
             return Some(format!("{} has other replicas now", planned.partition));
         }
@@ -52,18 +55,16 @@ pub(crate) fn stopped_broker(
     cluster: &ObservedCluster,
 ) -> Option<NodeId> {
     let (_, it) = contents.proposals.get(&proposal)?;
-    let removed = match &it.call.parameters.request {
-        // Self-healing has its own delay.
-        _ if it.call.client == Call::SELF_HEALING => return None,
-        // The client has seen that there was nothing to repair. So its request is about what has failed since.
-        Request::FixOffline if it.parts == 0 => return None,
-        Request::DemoteBrokers(_) | Request::PreferredLeaders => return None,
-        Request::RemoveBrokers(ids) => ids.as_slice(),
-        _ => &[],
-    };
+    // Plans for other requests leave a broker alone that may be restarting. Self-healing has its own delay. And if the client has
+    // seen that there was nothing to repair, its request is about what has failed since.
+    if it.call.parameters.request != Request::FixOffline
+        || it.call.client == Call::SELF_HEALING
+        || it.parts == 0
+    {
+        return None;
+    }
     let has_stopped = |id: &NodeId| {
         cluster.brokers.get(id).is_some_and(|it| !it.is_alive)
-            && !removed.contains(id)
             && cluster.partitions.values().any(|it| it.replicas.contains(id))
     };
     it.report.before.iter().filter(|it| it.is_alive).map(|it| it.broker).find(has_stopped)

@@ -84,6 +84,9 @@ pub struct Proposal {
     pub read_end: Offset,
     /// Number of [`Record::Moves`] that belong to it.
     pub parts: u32,
+    /// A digest of its moves. `None`: an earlier version wrote the record.
+    #[serde(default)]
+    pub digest: Option<u64>,
     /// Partitions that were not as the request wants them, and that the plan leaves as they are.
     #[serde(default)]
     pub left_out: u64,
@@ -214,6 +217,9 @@ pub struct Operation {
     pub version: u32,
     /// The plan that it executes.
     pub proposal: TaskId,
+    /// The [`Proposal::digest`] of that plan when the operation began. It executes no moves with another digest.
+    #[serde(default)]
+    pub digest: Option<u64>,
     /// How far it is.
     pub phase: OperationPhase,
     /// What it moves at this moment.
@@ -238,9 +244,23 @@ pub struct Operation {
     /// Partitions whose move was cancelled, because a client stopped the operation.
     #[serde(default)]
     pub partitions_cancelled: u64,
+    /// What was left to copy at the last check, while no partition is completed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stall: Option<Stall>,
     /// Fields of later versions.
     #[serde(flatten)]
     pub other: OtherFields,
+}
+
+/// What an operation without progress has measured. The next measurement shows whether its copies advance.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Stall {
+    /// When it was measured, in milliseconds since the Unix epoch.
+    pub measured_ms: i64,
+    /// A digest of the copies that were in progress.
+    pub copies: u64,
+    /// The bytes that these copies lacked.
+    pub bytes_to_copy: u64,
 }
 
 /// A target that differs from the approved plan.
@@ -305,6 +325,9 @@ pub struct Owner {
     /// Other administrators' lists of throttled replicas, as they were before it added its own.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub extended: ConfigEntries,
+    /// Dead brokers with entries in `configs`. Nothing is to do for them until they return.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub absent: BTreeSet<NodeId>,
     /// It ended in an orderly way: another process may take over at once.
     pub has_resigned: bool,
     /// Fields of later versions.
@@ -313,6 +336,13 @@ pub struct Owner {
 }
 
 impl Owner {
+    /// Whether it has entries to remove, other than those of absent brokers.
+    pub(crate) fn has_removable_configs(&self) -> bool {
+        let waits =
+            |key: &ConfigKey| matches!(key, ConfigKey::Broker(id, _) if self.absent.contains(id));
+        !self.configs.iter().all(|(key, _)| waits(key))
+    }
+
     /// The value that this entry gets back. `None`: it is removed.
     pub(crate) fn list_before(&self, key: &ConfigKey) -> Option<&String> {
         let (found, list) = self.extended.range((key.clone(), String::new())..).next()?;
@@ -421,10 +451,10 @@ impl Record {
             }
             Key::Owner => serde_json::from_slice(value).map(|mut owner: Owner| {
                 // Other clients may be able to write to the topic.
-                owner.configs.retain(|(key, _)| key.is_throttle());
+                owner.configs.retain(|(key, _)| key.may_be_changed());
                 owner.next.retain(|request| match request {
                     KafkaRequest::SetConfig(key, _) | KafkaRequest::RemoveConfig(key) => {
-                        key.is_throttle()
+                        key.may_be_changed()
                     }
                     _ => true,
                 });

@@ -1,6 +1,7 @@
 //! Brokers that an operation emptied or demoted. Later plans give them nothing, until a request adds them.
 
 use crate::contents::{Contents, Standing};
+use crate::cordon::own_cordons;
 use crate::record::OperationPhase;
 use crate::request::Call;
 use crate::task::TaskId;
@@ -15,6 +16,10 @@ pub struct Restrictions {
     pub removed: Vec<NodeId>,
     /// Brokers that were demoted. They get no leaders.
     pub demoted: Vec<NodeId>,
+    /// Log directories that were emptied. A request may name them although they are gone.
+    pub emptied_disks: Vec<(NodeId, String)>,
+    /// Brokers that the balancer has cordoned. It removes the cordon before they get a replica.
+    pub own_cordons: Vec<NodeId>,
 }
 
 /// The restricted brokers, each with the operation that is the reason.
@@ -22,12 +27,15 @@ pub struct Restrictions {
 pub(crate) struct Restricted {
     pub removed: BTreeMap<NodeId, TaskId>,
     pub demoted: BTreeMap<NodeId, TaskId>,
+    emptied_disks: BTreeMap<(NodeId, String), TaskId>,
+    own_cordons: Vec<NodeId>,
 }
 
 impl Restricted {
     /// The newest operation that names a broker counts. Those that were refused, stopped or failed do not.
     pub fn new(contents: &Contents) -> Restricted {
-        let mut restricted = Restricted::default();
+        let own_cordons = contents.owner.iter().flat_map(|(_, it)| own_cordons(it)).collect();
+        let mut restricted = Restricted { own_cordons, ..Restricted::default() };
         let standings = contents.standings();
         for (_, id) in contents.approvals_in_order() {
             let Some((_, approval)) = contents.approvals.get(&id) else { continue };
@@ -51,6 +59,9 @@ impl Restricted {
                 Request::DemoteBrokers(brokers) => {
                     restricted.demoted.extend(brokers.iter().map(|it| (*it, id)));
                 }
+                Request::RemoveDisks(disks) => {
+                    restricted.emptied_disks.extend(disks.iter().map(|it| (it.clone(), id)));
+                }
                 Request::AddBrokers(brokers) => {
                     restricted.removed.retain(|it, _| !brokers.contains(it));
                     restricted.demoted.retain(|it, _| !brokers.contains(it));
@@ -70,12 +81,18 @@ impl Restricted {
         let others = |all: &BTreeMap<NodeId, TaskId>| {
             all.keys().copied().filter(|id| !added.contains(id)).collect()
         };
-        Restrictions { removed: others(&self.removed), demoted: others(&self.demoted) }
+        Restrictions {
+            removed: others(&self.removed),
+            demoted: others(&self.demoted),
+            emptied_disks: self.emptied_disks.keys().cloned().collect(),
+            own_cordons: self.own_cordons.clone(),
+        }
     }
 
     /// The operations that must not be deleted, because they restrict a broker that still exists.
     pub fn reasons(&self, exists: impl Fn(&NodeId) -> bool) -> BTreeSet<TaskId> {
-        let all = self.removed.iter().chain(&self.demoted);
+        let disks = self.emptied_disks.iter().map(|((broker, _), id)| (broker, id));
+        let all = self.removed.iter().chain(&self.demoted).chain(disks);
         all.filter(|(broker, _)| exists(broker)).map(|(_, id)| *id).collect()
     }
 }

@@ -2,19 +2,22 @@
 
 use crate::clean_up::late_moves;
 use crate::cluster::TopicPartition;
+use crate::cordon::update_cordons;
 use crate::decide::{Decision, change, give_up, go_on};
+use crate::digest;
 use crate::disks::between_directories;
 use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
-use crate::news::note_waiting;
 use crate::outdated::is_moved_by_others;
 use crate::own_topics::is_own_topic;
 use crate::pacing::{election, moves_to_start};
 use crate::rebuild::{check_new_copy, danger, given_up, next_replicas};
 use crate::record::{KafkaRequest, Operation, OperationPhase, RequestedMove};
+use crate::replacement::{NoTarget, Replacements};
 use crate::task::{Phase, TaskId};
 use crate::throttles::set_throttles;
 use crate::view::{Goal, View};
+use crate::waiting::note_waiting;
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,12 +108,18 @@ fn run(
     decision: &mut Decision,
 ) {
     let removed: BTreeSet<NodeId> = view.removed_brokers(id).iter().copied().collect();
-    if adapt(view, goals, &removed, operation) {
+    let moves = view.contents.moves_of(operation.proposal);
+    if operation.digest.is_some() && operation.digest != moves.map(digest::of_moves) {
+        let reason = "The records of its plan were changed or deleted. Request a new plan.";
+        return fail(operation, reason.to_owned());
+    }
+    let replacements = Replacements::new(view, id);
+    if adapt(view, goals, &removed, &replacements, operation) {
         return;
     }
     // A removal first frees the topics that the balancer itself needs, also if they came to the broker after the plan.
     let changed = operation.changed.len();
-    is_empty(view, goals, &removed, operation, is_own_topic);
+    is_empty(view, goals, &removed, &replacements, operation, is_own_topic);
     if operation.changed.len() != changed || operation.phase != OperationPhase::Running {
         return;
     }
@@ -131,6 +140,7 @@ fn run(
         if decision.owner.next.is_empty() {
             decision.owner.next = moves_to_start(view, id, &open);
         }
+        update_cordons(view, id, &mut decision.owner);
         if !decision.owner.next.is_empty() {
             operation.activity = Phase::BrokerMoves;
             return;
@@ -146,7 +156,7 @@ fn run(
     {
         return;
     }
-    if !trusts && !is_empty(view, goals, &removed, operation, |_| true) {
+    if !trusts && !is_empty(view, goals, &removed, &replacements, operation, |_| true) {
         return;
     }
     let exists = removed.iter().any(|id| view.cluster.brokers.contains_key(id));
@@ -218,10 +228,10 @@ fn adapt(
     view: &View<'_>,
     goals: &Goals<'_>,
     removed: &BTreeSet<NodeId>,
+    replacements: &Replacements<'_>,
     operation: &mut Operation,
 ) -> bool {
-    let mut banned = view.banned();
-    banned.extend(removed);
+    let banned = &replacements.banned;
     let before = operation.changed.len();
     let has_new_target: BTreeSet<TopicPartition> =
         operation.changed.iter().map(|it| it.partition.clone()).collect();
@@ -298,7 +308,9 @@ fn adapt(
         }
         let is_new = |id: &NodeId| goal.planned.is_none_or(|it| !it.from.contains(id));
         let unfit = |id: &NodeId| {
-            view.is_lost(*id) || removed.contains(id) || (banned.contains(id) && is_new(id))
+            view.is_lost(*id)
+                || removed.contains(id)
+                || ((banned.contains(id) || replacements.is_cordoned(partition, *id)) && is_new(id))
         };
         let lost: Vec<NodeId> = goal.to.iter().copied().filter(unfit).collect();
         let is_good = |id: &NodeId| goal.planned.is_some_and(|it| it.is_good_copy(*id));
@@ -320,27 +332,24 @@ fn adapt(
             change(operation, partition, None, reason);
             continue;
         }
-        // A broker that still has its wrong copy would keep it.
-        let repaired = goal.planned.filter(|it| !it.via.is_empty()).into_iter();
-        let wrong = repaired.flat_map(|it| &it.from).filter(|id| !goal.to.contains(id));
-        let banned: BTreeSet<NodeId> = banned.iter().chain(wrong).copied().collect();
-        match view.replace(partition, &goal.to, &banned) {
-            Some(to) => {
+        match replacements.choose(partition, &goal.to, goal.planned) {
+            Ok(to) => {
                 change(
                     operation,
                     partition,
                     Some(to),
-                    format!("Brokers {lost:?} are dead or removed."),
+                    format!("Brokers {lost:?} are dead, removed or cordoned."),
                 );
             }
             // A broker restarts. The operation continues when it is back, or ends once it is lost.
-            None if view.has_brokers_soon(goal.to.len(), &banned) => return true,
-            None if removed.is_empty() || is_optional => {
-                let reason =
-                    format!("Brokers {lost:?} are dead and no other broker can replace them.");
+            Err(NoTarget::NotYet) => return true,
+            Err(NoTarget::TooFewBrokers) if removed.is_empty() || is_optional => {
+                let reason = format!(
+                    "Brokers {lost:?} are dead or cordoned, and no other broker can replace them."
+                );
                 give_up(operation, partition, reason);
             }
-            None => {
+            Err(NoTarget::TooFewBrokers) => {
                 fail(operation, too_few_brokers(partition));
                 return true;
             }
@@ -351,7 +360,7 @@ fn adapt(
 
 fn too_few_brokers(partition: &TopicPartition) -> String {
     format!(
-        "{partition} cannot leave the removed brokers: too few others are alive. Start brokers, then repeat the request."
+        "{partition} cannot leave the removed brokers: too few others are alive and may get it. Start brokers, then repeat the request."
     )
 }
 
@@ -393,14 +402,13 @@ fn is_empty(
     view: &View<'_>,
     goals: &Goals<'_>,
     removed: &BTreeSet<NodeId>,
+    replacements: &Replacements<'_>,
     operation: &mut Operation,
     counts: impl Fn(&TopicPartition) -> bool,
 ) -> bool {
     if removed.is_empty() {
         return true;
     }
-    let mut banned = view.banned();
-    banned.extend(removed);
     let mut is_empty = true;
     for (partition, state) in view.cluster.partitions.iter().filter(|(it, _)| counts(it)) {
         let on_removed = |id: &NodeId| removed.contains(id);
@@ -414,12 +422,13 @@ fn is_empty(
         if state.target.is_some() || goals.contains_key(partition) {
             continue;
         }
-        let Some(to) = view.replace(partition, &state.replicas, &banned) else {
-            if view.has_brokers_soon(state.replicas.len(), &banned) {
-                continue;
+        let to = match replacements.choose(partition, &state.replicas, None) {
+            Ok(to) => to,
+            Err(NoTarget::NotYet) => continue,
+            Err(NoTarget::TooFewBrokers) => {
+                fail(operation, too_few_brokers(partition));
+                return false;
             }
-            fail(operation, too_few_brokers(partition));
-            return false;
         };
         change(
             operation,

@@ -19,6 +19,8 @@ pub struct Settings {
     /// A broker that is dead for this time gets no replicas: its moves get another target. Shorter outages, such as restarts,
     /// change nothing.
     pub dead_broker_after: Duration,
+    /// An operation fails if it completes no partition for this time, and has no less to copy at its end.
+    pub stalled_after: Duration,
     /// After a take-over or a missing response, requested moves are remembered for this time. Kafka closes idle connections
     /// after `connections.max.idle.ms`, 10 minutes; a request that was delayed longer is lost.
     pub late_requests: Duration,
@@ -50,6 +52,7 @@ impl Default for Settings {
             heartbeat: Duration::from_secs(3),
             take_over_after: Duration::from_secs(10),
             dead_broker_after: Duration::from_secs(180),
+            stalled_after: Duration::from_secs(24 * 3600),
             late_requests: Duration::from_secs(600),
             client_patience: Duration::from_secs(30),
             unrecorded_stop: Duration::from_secs(2),

@@ -201,6 +201,9 @@ pub struct ExecutorState {
     pub phase: Phase,
     /// The reason that its client gave.
     pub reason: String,
+    /// What it waits for, if it has completed no partition for a while. Otherwise empty.
+    #[serde(default)]
+    pub waiting: String,
     /// When its execution began, in milliseconds since the Unix epoch.
     pub started_ms: i64,
     /// All data that it moves, in MB.

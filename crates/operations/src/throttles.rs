@@ -4,6 +4,7 @@ use crate::cluster::{
     ConfigKey, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, TopicPartition,
 };
 use crate::contents::Contents;
+use crate::cordon::cordons_to_observe;
 use crate::decide::Decision;
 use crate::record::{ConfigEntries, KafkaRequest, Owner, PartitionMove};
 use crate::run::REQUESTS_MAX;
@@ -24,6 +25,7 @@ pub(crate) fn throttles_to_observe(
     owner: &Owner,
 ) -> BTreeSet<ConfigKey> {
     let mut keys: BTreeSet<ConfigKey> = owner.configs.iter().map(|(key, _)| key.clone()).collect();
+    keys.extend(cordons_to_observe(contents));
     for (id, (_, operation)) in &contents.operations {
         if !operation.phase.is_final() {
             let limit = contents.limits_of(*id, settings).throttle_bytes_per_second;
@@ -142,6 +144,18 @@ pub(crate) fn remove_throttles(view: &View<'_>, decision: &mut Decision) {
     };
     let keys = keys.into_iter().filter(|key| view.can_change(key));
     owner.next = keys.map(request).take(REQUESTS_MAX).collect();
+}
+
+/// The brokers with entries of the balancer that are dead for so long that they may never return.
+pub(crate) fn absent_brokers(view: &View<'_>, owner: &Owner) -> BTreeSet<NodeId> {
+    let brokers = owner.configs.iter().filter_map(|(key, _)| match key {
+        ConfigKey::Broker(broker, _) => Some(*broker),
+        ConfigKey::Topic(..) => None,
+    });
+    // A new owner does not know for how long a broker is dead.
+    brokers
+        .filter(|id| view.is_lost(*id) || (owner.absent.contains(id) && !view.is_alive(*id)))
+        .collect()
 }
 
 /// The rate of each broker that takes part, and the replicas of each topic that it applies to. They depend on the targets only, so

@@ -120,10 +120,7 @@ impl<'a> View<'a> {
 
     /// The brokers that an operation empties.
     pub fn removed_brokers(&self, id: TaskId) -> &'a [NodeId] {
-        match self.contents.approvals.get(&id).map(|(_, it)| &it.call.parameters.request) {
-            Some(Request::RemoveBrokers(brokers)) => brokers,
-            _ => &[],
-        }
+        self.contents.removed_brokers(id)
     }
 
     /// The brokers that an operation demotes.

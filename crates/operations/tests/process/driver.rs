@@ -232,7 +232,7 @@ impl Driver {
             Action::TakeOver => Event::TakenOver(Ok(())),
             Action::Observe(entries, listed) => {
                 let mut cluster = self.cluster.clone();
-                cluster.listed = &listed - &self.paused;
+                cluster.listed = &(&listed | &cluster.cordoned) - &self.paused;
                 cluster.configs.retain(|key, _| entries.contains(key));
                 self.observed_entries = entries.len();
                 Event::Observed(Ok(cluster))

@@ -1,11 +1,14 @@
 //! What a process does for clients and with a cluster, step by step.
 #![forbid(unsafe_code)]
 
+mod cordons;
 mod driver;
 mod obstacles;
 mod outdated;
 mod pacing;
 mod rebuild;
+mod replacements;
+mod waiting;
 
 use driver::{Coordinator, Driver, call, partition};
 use quorate_balancer::Request;
@@ -213,13 +216,13 @@ fn only_throttles_that_matter_are_observed() {
     driver.holds_moves = true;
     driver.task(ClientRequest::Run(removal()));
     driver.pass(MINUTE);
-    assert_eq!(driver.observed_entries, 0, "without a limit there are no throttles");
+    assert_eq!(driver.observed_entries, 1, "without a limit there is only the cordon");
     driver.restart(Settings::default());
     let rate = MoveLimits { throttle_bytes_per_second: Some(1), ..MoveLimits::default() };
     driver.respond(ClientRequest::Limit(rate)).unwrap();
     driver.pass(MINUTE);
-    // Two for each of the four brokers that take part, and two for the topic.
-    assert_eq!(driver.observed_entries, 10);
+    // Two more for each of the four brokers that take part, and two for the topic.
+    assert_eq!(driver.observed_entries, 11);
     driver.end_moves();
     driver.pass(2 * MINUTE);
     assert_eq!(driver.observed_entries, 0);

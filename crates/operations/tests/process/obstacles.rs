@@ -6,13 +6,13 @@ use quorate_balancer::Request;
 use quorate_base::NodeId;
 use quorate_operations::*;
 
-fn throttled_removal() -> ClientRequest {
+pub fn throttled_removal() -> ClientRequest {
     let mut run = removal();
     run.parameters.limits.throttle_bytes_per_second = Some(1000);
     ClientRequest::Run(run)
 }
 
-fn reason(driver: &mut Driver, task: TaskId) -> String {
+pub fn reason(driver: &mut Driver, task: TaskId) -> String {
     match driver.status(task).status {
         TaskStatus::Failed { reason } => reason,
         other => panic!("{other:?}"),
@@ -79,6 +79,7 @@ fn stop_ends_although_kafka_refuses_everything() {
     driver.pass(MINUTE);
     let reason = reason(&mut driver, task.id);
     assert!(reason.contains("cannot cancel the moves of orders-0, orders-1"), "{reason}");
+    assert!(reason.contains("0 were rolled back, and 0 had not begun"), "{reason}");
     assert!(driver.lines.iter().any(|it| it.contains("no permission")), "{:?}", driver.lines);
     driver.refuses = None;
     driver.pass(MINUTE);
@@ -252,6 +253,42 @@ fn removal_of_disk_fails_if_replicas_stay() {
         driver.pass(4 * MINUTE);
         let reason = reason(&mut driver, task);
         assert!(reason.starts_with("/a of broker 3 cannot") && reason.contains(why), "{reason}");
+    }
+}
+
+/// Strimzi repeats its request after the volume is gone, or the whole broker.
+#[test]
+fn emptied_disk_is_remembered_while_its_broker_exists() {
+    let (mut driver, _) = remove_disk(&["/a", "/b"], |_| {});
+    driver.pass(25 * 60 * MINUTE);
+    let again = || call(Request::RemoveDisks(vec![(NodeId(3), "/a".to_owned())]));
+    driver.task(ClientRequest::Propose(again()));
+    assert_eq!(driver.restrictions.emptied_disks, [(NodeId(3), "/a".to_owned())]);
+    driver.cluster.brokers.remove(&NodeId(3));
+    driver.cluster.partitions.retain(|_, it| !it.replicas.contains(&NodeId(3)));
+    let task = driver.task(ClientRequest::Run(again())).id;
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task).status, TaskStatus::Completed);
+}
+
+#[test]
+fn operation_executes_no_plan_that_was_changed() {
+    for is_deleted in [false, true] {
+        let mut driver = cluster_to_drain();
+        driver.holds_moves = true;
+        let task = driver.task(ClientRequest::Run(call(Request::Rebalance)));
+        driver.pass(MINUTE);
+        let mut part = (*task.moves[0]).clone();
+        part.moves[1].to = NodeId::list(&[1, 0]);
+        let record = match is_deleted {
+            true => Record::Deleted(Key::Moves(task.id, 0)),
+            false => Record::Moves(task.id, 0, part.into()),
+        };
+        driver.log.push((driver.log.len().try_into().unwrap(), record));
+        driver.sent.clear();
+        driver.pass(MINUTE);
+        assert!(reason(&mut driver, task.id).contains("plan were changed or deleted"));
+        assert!(driver.sent.iter().all(|it| matches!(it, KafkaRequest::CancelMove(_))));
     }
 }
 

@@ -30,7 +30,11 @@ fn run_another(driver: &mut Driver, request: Request) {
 
 #[test]
 fn approval_of_outdated_plan_runs_a_new_one() {
-    let changes: [(Change, Option<&str>); 6] = [
+    let create_again: Change = |it| {
+        it.cluster.partitions.values_mut().for_each(|it| it.topic_id = quorate_base::Uuid::ONE)
+    };
+    let changes: [(Change, Option<&str>); 7] = [
+        (create_again, Some("topic orders was created again")),
         (|it| set_replicas(it, 0, &[0, 3, 2]), Some("orders-0 has other replicas now")),
         (|it| kill(it, 2), None),
         (|it| drop(it.cluster.brokers.remove(&NodeId(2))), Some("broker 2 would get replicas")),
@@ -82,15 +86,15 @@ fn approval_looks_at_what_the_plan_does_not_move() {
     }
 }
 
-/// A new plan moves all replicas away from a broker that is not running.
+/// A new plan for offline replicas would empty every broker that is not running.
 #[test]
 fn outdated_plan_is_not_replaced_while_a_broker_restarts() {
     for returns in [true, false] {
         let mut driver = cluster_to_drain();
-        driver.task(ClientRequest::Propose(removal()));
+        driver.task(ClientRequest::Propose(call(Request::FixOffline)));
         set_replicas(&mut driver, 0, &[0, 3, 2]);
         kill(&mut driver, 1);
-        let number = driver.request(ClientRequest::Run(removal()));
+        let number = driver.request(ClientRequest::Run(call(Request::FixOffline)));
         driver.pass(MINUTE / 6);
         assert!(driver.responses.is_empty() && driver.sent.is_empty());
         driver.cluster.brokers.get_mut(&NodeId(1)).unwrap().is_alive = returns;

@@ -230,6 +230,9 @@ fn execute_one(
             if to.iter().any(|id| world.cluster.gone.contains(id)) {
                 return (refused("no such broker"), None);
             }
+            if to.iter().any(|id| world.cluster.is_cordoned(*id)) {
+                return (KafkaResponse::NotSent(Failure { why: "cordoned".to_owned() }), None);
+            }
             let Some(it) = world.cluster.partitions.get_mut(partition) else {
                 return (refused("no such partition"), None);
             };

@@ -142,6 +142,22 @@ fn equal_request_runs_again_after_another_operation() {
 }
 
 #[test]
+fn cordon_ends_with_its_removal() {
+    let faults = Faults { crashes: 1, stops: 1, ..Faults::default() };
+    is_correct(
+        &Scenario { faults, throttles: true, operations: vec![REMOVE, ADD], ..there_and_back() },
+        &[],
+    );
+}
+
+/// It may return just before the operation's last record. Then only the good end shows that the throttle is removed.
+#[test]
+fn returning_broker_loses_its_throttle() {
+    let faults = Faults { brokers: 2, crashes: 1, ..Faults::default() };
+    removal_is_correct(1, true, faults, &[Fault::ThrottleLeft]);
+}
+
+#[test]
 fn leaders_and_disks_change_whatever_happens() {
     let details = |faults| {
         let scenario = Scenario { partitions: 1, has_details: true, faults, ..Scenario::default() };

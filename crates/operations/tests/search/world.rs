@@ -55,6 +55,8 @@ pub struct Cluster {
     pub alive: BTreeSet<NodeId>,
     pub gone: BTreeSet<NodeId>,
     pub configs: BTreeMap<ConfigKey, (String, By)>,
+    /// With throttles, there are cordons too. They must be removed in the same way.
+    pub can_cordon: bool,
 }
 
 /// What a process has begun and not finished.
@@ -271,6 +273,7 @@ impl Scenario {
                 alive: BROKERS.into(),
                 gone: BTreeSet::new(),
                 configs: BTreeMap::new(),
+                can_cordon: self.throttles,
             },
             client: Client {
                 index: 0,
@@ -347,6 +350,7 @@ impl Cluster {
             ObservedPartition {
                 topic_id: quorate_base::Uuid::ZERO,
                 leader_epoch: 0,
+                bytes_to_copy: 0,
                 directories: it.replicas.iter().filter(|_| has_disks).map(disk).collect(),
                 next_directories: it.copying.iter().map(|id| (*id, DISKS[1].to_owned())).collect(),
                 in_sync: it.replicas.iter().copied().filter(|id| self.alive.contains(id)).collect(),
@@ -357,6 +361,8 @@ impl Cluster {
         };
         ObservedCluster {
             disks: BTreeMap::new(),
+            cordoned: BROKERS.into_iter().filter(|id| self.is_cordoned(*id)).collect(),
+            can_cordon: self.alive.iter().copied().filter(|_| self.can_cordon).collect(),
             listed: self.alive.iter().copied().collect(),
             brokers: BROKERS
                 .iter()
@@ -366,6 +372,11 @@ impl Cluster {
             partitions: self.partitions.iter().map(|(id, it)| (id.clone(), of(it))).collect(),
             configs: self.configs.iter().map(|(key, (it, _))| (key.clone(), it.clone())).collect(),
         }
+    }
+
+    pub fn is_cordoned(&self, broker: NodeId) -> bool {
+        let is_cordon = |key: &ConfigKey| matches!(key, ConfigKey::Broker(id, name) if *id == broker && name == CORDONED_DIRECTORIES);
+        self.configs.keys().any(is_cordon)
     }
 
     /// The internal topic needs two replicas in sync.

@@ -1,0 +1,101 @@
+//! Which brokers may replace one that is dead or removed, while an operation runs.
+
+use crate::cluster::TopicPartition;
+use crate::cordon::own_cordons;
+use crate::own_topics::is_own_topic;
+use crate::record::PartitionMove;
+use crate::restrictions::Restricted;
+use crate::task::TaskId;
+use crate::view::View;
+use quorate_balancer::Request;
+use quorate_base::NodeId;
+use std::collections::BTreeSet;
+
+/// What an operation and earlier ones say about the brokers.
+pub(crate) struct Replacements<'a> {
+    view: &'a View<'a>,
+    /// Removed brokers. They lose their replicas.
+    pub banned: BTreeSet<NodeId>,
+    demoted: BTreeSet<NodeId>,
+    /// If there are any, only these brokers get new replicas.
+    destinations: &'a [NodeId],
+    /// If there are any, these brokers get new replicas before others do.
+    added: &'a [NodeId],
+}
+
+/// Why a partition has no new target.
+pub(crate) enum NoTarget {
+    /// There will be one when a broker has restarted.
+    NotYet,
+    TooFewBrokers,
+}
+
+impl<'a> Replacements<'a> {
+    pub fn new(view: &'a View<'a>, id: TaskId) -> Replacements<'a> {
+        let restricted = Restricted::new(view.contents);
+        let parameters = view.contents.approvals.get(&id).map(|(_, it)| &it.call.parameters);
+        let removed = view.removed_brokers(id).iter().copied();
+        Replacements {
+            view,
+            banned: restricted.removed.into_keys().chain(removed).collect(),
+            demoted: restricted.demoted.into_keys().collect(),
+            destinations: parameters
+                .map(|it| it.destination_brokers.as_slice())
+                .unwrap_or_default(),
+            added: match parameters.map(|it| &it.request) {
+                Some(Request::AddBrokers(added)) => added,
+                _ => &[],
+            },
+        }
+    }
+
+    /// Whether another administrator has cordoned a broker that does not have the partition yet.
+    pub fn is_cordoned(&self, partition: &TopicPartition, broker: NodeId) -> bool {
+        let view = self.view;
+        view.cluster.cordoned.contains(&broker)
+            && view.cluster.listed.contains(&broker)
+            && own_cordons(view.owner).all(|it| it != broker)
+            && view.partition(partition).is_none_or(|it| !it.replicas.contains(&broker))
+    }
+
+    /// New replicas instead of these. A broker that the plan takes the partition from may always keep it.
+    pub fn choose(
+        &self,
+        partition: &TopicPartition,
+        replicas: &[NodeId],
+        planned: Option<&PartitionMove>,
+    ) -> Result<Vec<NodeId>, NoTarget> {
+        let cluster = self.view.cluster;
+        let had = |id: &NodeId| planned.is_some_and(|it| it.from.contains(id));
+        let is_repair = planned.is_some_and(|it| !it.via.is_empty());
+        let is_outside =
+            |id: &NodeId, list: &[NodeId]| !list.is_empty() && !list.contains(id) && !had(id);
+        let others = || cluster.brokers.keys().filter(|id| !replicas.contains(id));
+        let mut excluded = self.banned.clone();
+        excluded.extend(cluster.cordoned.iter().filter(|id| self.is_cordoned(partition, **id)));
+        excluded.extend(others().filter(|id| {
+            // A broker that still has its wrong copy would keep it.
+            (is_repair && had(id))
+                || (is_outside(id, self.destinations) && !is_own_topic(partition))
+        }));
+        let Some(any) = self.view.replace(partition, replicas, &excluded) else {
+            return Err(match self.view.has_brokers_soon(replicas.len(), &excluded) {
+                true => NoTarget::NotYet,
+                false => NoTarget::TooFewBrokers,
+            });
+        };
+        excluded
+            .extend(others().filter(|id| self.demoted.contains(id) || is_outside(id, self.added)));
+        let racks = |ids: &[NodeId]| {
+            let brokers = ids.iter().filter_map(|id| cluster.brokers.get(id));
+            brokers.map(|it| &it.rack).collect::<BTreeSet<_>>().len()
+        };
+        let better = self.view.replace(partition, replicas, &excluded);
+        let mut to = better.filter(|it| racks(it) >= racks(&any)).unwrap_or(any);
+        // In a repair, the good copy is the first.
+        if !is_repair {
+            to.sort_by_key(|id| self.demoted.contains(id));
+        }
+        Ok(to)
+    }
+}

@@ -1,0 +1,89 @@
+//! Which broker gets a replica if the planned one dies.
+
+use crate::driver::{Driver, call, partition};
+use crate::{MINUTE, removal};
+use quorate_balancer::Request;
+use quorate_base::NodeId;
+use quorate_operations::*;
+
+/// A partition is to move from broker 3 to broker 2, which is dead. Returns the broker that has it in the end.
+fn replacement(call: Call, prepare: fn(&mut Driver)) -> Result<i32, TaskStatus> {
+    let mut driver = Driver::new(&[&[NodeId(3)]]);
+    prepare(&mut driver);
+    driver.pass(MINUTE);
+    driver.plan = vec![(partition(0), vec![NodeId(2)])];
+    driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = false;
+    let task = driver.task(ClientRequest::Run(call)).id;
+    driver.pass(5 * MINUTE);
+    match driver.status(task).status {
+        TaskStatus::Completed => Ok(driver.cluster.partitions[&partition(0)].replicas[0].0),
+        other => Err(other),
+    }
+}
+
+fn only_to(mut call: Call, brokers: &[i32]) -> Call {
+    call.parameters.destination_brokers = NodeId::list(brokers);
+    call
+}
+
+fn demote(driver: &mut Driver, brokers: &[i32]) {
+    driver.task(ClientRequest::Run(call(Request::DemoteBrokers(NodeId::list(brokers)))));
+}
+
+#[test]
+fn replacement_follows_the_request() {
+    assert_eq!(replacement(removal(), |_| {}), Ok(0));
+    assert_eq!(replacement(only_to(removal(), &[1, 2]), |_| {}), Ok(1));
+    assert_eq!(replacement(only_to(call(Request::Rebalance), &[2]), |_| {}), Ok(3));
+    let add = |ids: &[i32]| call(Request::AddBrokers(NodeId::list(ids)));
+    assert_eq!(replacement(add(&[1, 2]), |_| {}), Ok(1));
+    assert_eq!(replacement(add(&[2]), |_| {}), Ok(3));
+    let failed = replacement(only_to(removal(), &[2]), |_| {});
+    assert!(
+        matches!(&failed, Err(TaskStatus::Failed { reason }) if reason.contains("too few")),
+        "{failed:?}"
+    );
+}
+
+#[test]
+fn replacement_avoids_demoted_and_cordoned_brokers() {
+    assert_eq!(replacement(removal(), |it| demote(it, &[0])), Ok(1));
+    assert_eq!(replacement(removal(), |it| demote(it, &[0, 1])), Ok(0), "there is no other");
+    assert_eq!(replacement(removal(), |it| _ = it.cluster.cordoned.insert(NodeId(0))), Ok(1));
+}
+
+#[test]
+fn demoted_replica_does_not_become_the_first() {
+    let mut driver = Driver::new(&[&[3, 0].map(NodeId)]);
+    demote(&mut driver, &[0]);
+    driver.pass(MINUTE);
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    assert_eq!(driver.cluster.partitions[&partition(0)].replicas, [1, 0].map(NodeId));
+}
+
+#[test]
+fn target_that_was_cordoned_after_the_plan_is_replaced() {
+    let mut driver = Driver::new(&[&[NodeId(3)]]);
+    driver.plan = vec![(partition(0), vec![NodeId(0)])];
+    driver.cluster.cordoned.insert(NodeId(0));
+    driver.task(ClientRequest::Run(removal()));
+    driver.pass(MINUTE);
+    assert_eq!(
+        driver.sent,
+        [KafkaRequest::Move(RequestedMove { partition: partition(0), to: vec![NodeId(1)] })]
+    );
+}
+
+#[test]
+fn stop_names_partitions_that_keep_an_extra_replica() {
+    let mut driver = Driver::new(&[&[NodeId(3)]]);
+    driver.holds_moves = true;
+    let task = driver.task(ClientRequest::Run(removal())).id;
+    driver.pass(MINUTE);
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().replicas.push(NodeId(2));
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE);
+    let reason = crate::obstacles::reason(&mut driver, task);
+    assert!(reason.contains("more replicas than before of orders-0"), "{reason}");
+}
