@@ -21,7 +21,8 @@ impl DirectClient {
         std::thread::spawn(move || {
             let (_controls, controls) = watch::channel(Controls::default());
             let load = SharedLoad::start(&settings, controls, false, None);
-            let ended = Driver::run(&settings, &load, Role::Client, channel, Box::new(|| {}));
+            let ended =
+                Driver::run(&settings, &load, Role::Client, channel, Box::new(|| {}), &mut |_| {});
             if let Err(why) = ended {
                 tracing::error!("{why}");
             }

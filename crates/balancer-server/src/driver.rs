@@ -95,6 +95,7 @@ impl Driver {
         role: Role,
         (sender, inputs): (Sender<Input>, Receiver<Input>),
         on_ready: Box<dyn FnOnce()>,
+        before: &mut dyn FnMut(&Action),
     ) -> Result<(), String> {
         let timer =
             KillTimer::new().map_err(|error| format!("the system has no timer: {error}"))?;
@@ -121,10 +122,10 @@ impl Driver {
             last_job: 0,
             on_ready: Some(on_ready),
         };
-        driver.run_loop()
+        driver.run_loop(before)
     }
 
-    fn run_loop(mut self) -> Result<(), String> {
+    fn run_loop(mut self, before: &mut dyn FnMut(&Action)) -> Result<(), String> {
         let mut actions = Vec::new();
         // The first timeout starts the executor.
         let mut event = Some(Event::Timeout);
@@ -140,6 +141,7 @@ impl Driver {
                 if action == Action::Exit {
                     return Ok(());
                 }
+                before(&action);
                 self.execute(action)?;
             }
             self.workers.keep_plans(|it| self.clients.get(it).is_some_and(|it| !it.is_closed()));

@@ -11,7 +11,7 @@ use quorate_operations::{
     TaskStatus,
 };
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
@@ -36,6 +36,8 @@ pub type Detections = watch::Receiver<Vec<Detected>>;
 #[derive(Debug)]
 pub struct Healer {
     rules: Arc<Rules>,
+    /// A broker that is dead for less than this time may be restarting.
+    restart_time: Duration,
     controls: watch::Receiver<Controls>,
     operations: Channel,
     detections: watch::Sender<Vec<Detected>>,
@@ -56,6 +58,7 @@ impl Healer {
         let (detections, receiver) = watch::channel(Vec::new());
         let healer = Healer {
             rules: Arc::new(settings.detection.clone()),
+            restart_time: settings.operations.dead_broker_after,
             controls,
             operations: Channel::new(requests),
             detections,
@@ -107,11 +110,21 @@ impl Healer {
     async fn repair(&mut self, now: Time, measured: f64) {
         let mut healing = self.controls.borrow().healing.clone();
         if measured < MEASURED_MIN {
-            healing.delays.retain(|kind, _| {
-                matches!(kind, Kind::DeadBroker | Kind::DeadDisk | Kind::DemotedBroker)
+            healing.delays.retain(|kind, _| match kind {
+                // The load of partitions without a leader is never measured.
+                Kind::DeadBroker | Kind::DeadDisk => measured > 0.0,
+                // No data moves.
+                _ => *kind == Kind::DemotedBroker,
             });
         }
         let Some((kind, request)) = self.watch.next_repair(now, &healing) else { return };
+        let restart_time = healing
+            .delays
+            .get(&Kind::DeadBroker)
+            .map_or(self.restart_time, |it| self.restart_time.min(*it));
+        if request == Request::FixOffline && self.watch.has_new_dead_broker(now, restart_time) {
+            return;
+        }
         match self.request_repair(self.call(kind, &request)).await {
             Ok(ClientResponse::Task(task)) => {
                 tracing::info!("Task {} repairs {}.", task.id, kind.name());
@@ -190,4 +203,61 @@ fn find(observation: &Observation, state: &ExecutorState, rules: &Rules) -> Vec<
         demoted: &state.demoted_brokers,
     };
     detect(&facts, rules)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_balancer::detect::{Healing, Problem};
+    use quorate_base::NodeId;
+    use quorate_client::Options;
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// The repair that the healer requests after an hour. Each problem comes with its age in minutes, the oldest first.
+    async fn requested(problems: &[(Problem, u32)], measured: f64) -> Option<Request> {
+        let (requests, mut pending) = tokio::sync::mpsc::channel(1);
+        let healing = Healing { delays: Kind::ALL.map(|it| (it, it.default_delay())).into() };
+        let (_changes, controls) = watch::channel(Controls { healing, ..Controls::default() });
+        let (mut healer, _) =
+            Healer::new(&Settings::new(Vec::new(), Options::default()), requests, controls);
+        let mut findings = Vec::new();
+        for (problem, age) in problems {
+            findings.push(Finding { problem: problem.clone(), details: String::new() });
+            healer.watch.update(Time::ZERO + MINUTE * (60 - age), findings.clone());
+        }
+        tokio::select! {
+            () = healer.repair(Time::ZERO + MINUTE * 60, measured) => None,
+            request = pending.recv() => match request?.request {
+                ClientRequest::Run(call) => Some(call.parameters.request),
+                other => panic!("{other:?}"),
+            },
+        }
+    }
+
+    #[tokio::test]
+    async fn repairs_that_need_the_load_wait_for_it() {
+        for problem in [
+            Problem::EmptyBroker(NodeId(1)),
+            Problem::ViolatedGoal(quorate_balancer::Goal::RackAware),
+            Problem::FullDisk(NodeId(1), "/a".to_owned()),
+        ] {
+            let problems = [(problem, 60)];
+            assert_eq!(requested(&problems, 0.89).await, None, "{problems:?}");
+            assert!(requested(&problems, 0.9).await.is_some(), "{problems:?}");
+        }
+        let dead = [(Problem::DeadBroker(NodeId(1)), 60)];
+        assert_eq!(requested(&dead, 0.0).await, None);
+        assert_eq!(requested(&dead, 0.1).await, Some(Request::FixOffline));
+    }
+
+    #[tokio::test]
+    async fn repair_of_offline_replicas_waits_for_a_restarting_broker() {
+        for old in [Problem::DeadBroker(NodeId(1)), Problem::DeadDisk(NodeId(1), "/a".to_owned())] {
+            for (minutes, expected) in [(2, None), (3, Some(Request::FixOffline))] {
+                let problems = [(old.clone(), 60), (Problem::DeadBroker(NodeId(2)), minutes)];
+                assert_eq!(requested(&problems, 1.0).await, expected, "{problems:?}");
+            }
+        }
+    }
 }

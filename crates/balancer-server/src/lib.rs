@@ -21,6 +21,7 @@ mod pattern;
 mod permissions;
 mod planner;
 mod rebuild;
+mod restarting;
 mod run;
 mod settings;
 mod settings_reader;
@@ -34,7 +35,7 @@ pub use comparisons::{Compared, ComparisonSettings};
 pub use direct::DirectClient;
 pub use healer::{Detected, Detections};
 pub use observation::{Controls, Observation, Observations};
-pub use run::run;
+pub use run::{run, serve};
 pub use settings::Settings;
 
 use quorate_operations::{ClientRequest, ClientResponse, Refused};

@@ -4,6 +4,7 @@ use crate::clock::wall_ms;
 use crate::cluster::{LiveCluster, LoadMeter};
 use crate::comparisons::Comparisons;
 use crate::history::LoadHistory;
+use crate::own_replicas::adapt_min_in_sync;
 use crate::topic::HistoryTopic;
 use crate::{Controls, Observation, Observations, Settings};
 use quorate_balancer::{Forecast, Settings as PlanSettings, Sizing};
@@ -56,7 +57,7 @@ impl SharedLoad {
                 let is_paused = controls.borrow().measuring_paused.is_some();
                 let now = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
                 if !is_paused {
-                    match measure(&mut cluster, &plans, Time::from_millis(now)) {
+                    match measure(&mut cluster, &plans, Time::from_millis(now), keeps_history) {
                         Ok(mut observation) => {
                             if let Some(store) = &store {
                                 let topics = observation.cluster.topics.iter();
@@ -66,7 +67,7 @@ impl SharedLoad {
                             observation.forecast_errors = history.errors();
                             observation.compared = comparisons.as_ref().map(Comparisons::get);
                             let measured = match is_predictive {
-                                true => cluster.load().at_peak(|topic| history.peak(topic)),
+                                true => cluster.load().at_peak(|topic, it| history.peak(topic, it)),
                                 false => cluster.load().clone(),
                             };
                             let measured = Arc::new(measured);
@@ -137,7 +138,8 @@ impl HistoryStore {
         let hour = u64::try_from(wall_ms() / HOUR_MS).unwrap_or(0);
         // Each load is the sum of a topic's partitions.
         let loads: BTreeMap<&str, f64> = load.topics().collect();
-        let changed = history.add(hour, loads.iter().map(|(topic, load)| (*topic, *load)));
+        let mut changed = history.add(hour, loads.iter().map(|(topic, load)| (*topic, *load)));
+        changed.extend(history.add_partitions(hour, load.partitions()));
         let deleted = history.forget(hour, |topic| exist.contains(topic));
         let changes = changed.into_iter().map(|(topic, forecast)| (topic, Some(forecast)));
         let changes: Changes = changes.chain(deleted.into_iter().map(|it| (it, None))).collect();
@@ -173,10 +175,14 @@ fn measure(
     cluster: &mut LiveCluster,
     plans: &PlanSettings,
     now: Time,
+    keeps_own_topics: bool,
 ) -> Result<Observation, String> {
     cluster.measure(now).map_err(|error| error.to_string())?;
     let (model, confidence) = cluster.model().map_err(|error| error.to_string())?;
     let min_in_sync = cluster.min_in_sync();
+    if keeps_own_topics {
+        adapt_min_in_sync(cluster, &min_in_sync);
+    }
     let (mut out_of_sync, mut below_min_isr) = (Vec::new(), Vec::new());
     let mut moving = Vec::new();
     let topics = cluster.state().topics.iter();
@@ -235,7 +241,7 @@ mod tests {
 
         let mut history = LoadHistory::default();
         store.keep(&mut history, &LoadMeter::default(), &["a"].into(), true);
-        assert!(history.peak("a").is_some(), "no load is known yet, but the topic exists");
+        assert!(history.peak("a", None).is_some(), "no load is known yet, but the topic exists");
         assert!(saved.try_recv().is_err());
     }
 }

@@ -1,11 +1,12 @@
 //! The balancer's own topics have three replicas, or as many as the cluster has brokers. Plans that change the number of
 //! brokers adapt them.
 
-use crate::cluster::ClusterState;
-use crate::topic::REPLICAS_MAX;
+use crate::cluster::{ClusterState, LiveCluster, PartitionInfo};
+use crate::topic::{REPLICAS_MAX, min_in_sync_of};
 use quorate_balancer::Request;
 use quorate_base::NodeId;
 use quorate_operations::{PartitionMove, TopicPartition};
+use std::collections::BTreeMap;
 
 const PREFIX: &str = "__quorate_";
 
@@ -37,13 +38,11 @@ impl Resized {
                                 || free.checked_sub(1).map(|rest| free = rest).is_some()
                         });
                     }
-                    Request::AddBrokers(added) => {
-                        let is_alive = |id: &&NodeId| brokers.get(id).is_some_and(|it| it.is_alive);
-                        for id in added.iter().filter(is_open).filter(is_alive) {
-                            if it.replicas.len() < REPLICAS_MAX && !it.replicas.contains(id) {
-                                it.replicas.push(*id);
-                            }
-                        }
+                    Request::AddBrokers(_) | Request::Rebalance => {
+                        let is_named = |id: &NodeId| !matches!(request, Request::AddBrokers(added) if !added.contains(id));
+                        let running = brokers.iter().filter(|(id, it)| it.is_alive && is_named(id));
+                        let missing = REPLICAS_MAX.saturating_sub(before.len());
+                        it.replicas.extend(running.map(|(id, _)| id).filter(is_open).take(missing));
                     }
                     _ => {}
                 }
@@ -90,23 +89,67 @@ impl Resized {
     }
 }
 
+/// Gives own topics the `min.insync.replicas` that fits their number of replicas. `now` has the present values.
+pub(crate) fn adapt_min_in_sync(cluster: &mut LiveCluster, now: &BTreeMap<String, usize>) {
+    for (topic, min) in now.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
+        let partition = cluster.state().topics.get(topic).and_then(|it| it.partitions.first());
+        let Some(wanted) = partition.and_then(|it| better_min_in_sync(it, *min)) else { continue };
+        match cluster.set_min_in_sync(topic, wanted) {
+            Ok(()) => tracing::info!(
+                "{topic} now has min.insync.replicas={wanted}, to fit its number of replicas."
+            ),
+            Err(why) => tracing::warn!(
+                "{topic} needs min.insync.replicas={wanted}. The balancer tries again: {why}"
+            ),
+        }
+    }
+}
+
+/// `None`: the value stays. An administrator may choose a higher one for a topic with enough replicas.
+fn better_min_in_sync(partition: &PartitionInfo, now: usize) -> Option<usize> {
+    let replicas = partition.replicas.len();
+    let wanted = min_in_sync_of(replicas);
+    let is_wrong = now < wanted || (now > wanted && replicas < REPLICAS_MAX);
+    (is_wrong && !partition.is_moving() && partition.isr.len() >= wanted).then_some(wanted)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{BrokerInfo, PartitionInfo, TopicInfo};
+    use crate::cluster::{BrokerInfo, TopicInfo};
+
+    #[test]
+    fn min_in_sync_follows_the_number_of_replicas() {
+        let ids = |count| (0..count).map(NodeId).collect::<Vec<_>>();
+        for (replicas, in_sync, now, expected) in [
+            (3, 3, 1, Some(2)),
+            (3, 1, 1, None),
+            (3, 3, 2, None),
+            (5, 5, 3, None),
+            (2, 1, 2, Some(1)),
+            (1, 1, 1, None),
+        ] {
+            let mut partition =
+                PartitionInfo { replicas: ids(replicas), isr: ids(in_sync), ..Default::default() };
+            assert_eq!(better_min_in_sync(&partition, now), expected, "{partition:?}");
+            partition.adding = ids(1);
+            assert_eq!(better_min_in_sync(&partition, now), None);
+        }
+    }
 
     #[test]
     fn own_topics_follow_the_number_of_brokers() {
         let remove = |ids: &[i32]| Request::RemoveBrokers(NodeId::list(ids));
         let add = |ids: &[i32]| Request::AddBrokers(NodeId::list(ids));
-        let cases: [(i32, &[i32], Request, &[i32]); 7] = [
+        let cases: [(i32, &[i32], Request, &[i32]); 8] = [
             (3, &[1, 2, 3], remove(&[3]), &[1, 2]),
             (4, &[1, 2, 3], remove(&[3]), &[]),
             (4, &[1, 2, 3], remove(&[2, 3]), &[1, 2]),
             (3, &[1, 2, 3], remove(&[1, 2, 3]), &[]),
             (4, &[1], add(&[2, 2, 3, 4]), &[1, 2, 3]),
             (4, &[1, 2, 3], add(&[4]), &[]),
-            (3, &[1], Request::Rebalance, &[]),
+            (3, &[1], Request::Rebalance, &[1, 2, 3]),
+            (3, &[1], Request::FixOffline, &[]),
         ];
         for (brokers, replicas, request, expected) in cases {
             let broker = BrokerInfo { is_alive: true, is_registered: true, ..Default::default() };

@@ -5,6 +5,7 @@ use crate::cluster::{ClusterState, Confidence, LoadMeter, to_model};
 use crate::own_replicas::Resized;
 use crate::pattern::whole_name;
 use crate::rebuild::Rebuild;
+use crate::restarting::{assume_running, keeping_replicas, restarting_brokers};
 use quorate_balancer::{
     BrokerIndex, BrokerState, Cluster, Exclusions, Figure, Goal, Placement, Plan, Refusal, Request,
     Settings as PlanSettings, Sizing, Usage, View, plan, score,
@@ -40,23 +41,54 @@ pub struct PlanInput {
     pub settings: Arc<Settings>,
 }
 
-/// Makes a plan.
-pub fn make_plan(mut input: PlanInput, parameters: &Parameters) -> Result<NewPlan, Refused> {
+/// Makes a plan. If it fails only because a broker may be restarting, the client may repeat its request.
+pub fn make_plan(input: PlanInput, parameters: &Parameters) -> Result<NewPlan, Refused> {
+    let restarting = restarting_brokers(&input, &parameters.request);
+    let later = (!restarting.is_empty()).then(|| input.clone());
+    match (plan_without(input, parameters, &restarting), later) {
+        (Err(Refused::Impossible { why }), Some(mut later)) => {
+            assume_running(&mut later.state, &restarting);
+            if plan_without(later, parameters, &[]).is_err() {
+                return Err(Refused::Impossible { why });
+            }
+            let why = format!(
+                "Brokers {restarting:?} are not running. Repeat the request when they are. Without them: {why}"
+            );
+            Err(Refused::Unavailable { why })
+        }
+        (result, _) => result,
+    }
+}
+
+/// Makes a plan in which restarting brokers keep their replicas, and get none.
+fn plan_without(
+    mut input: PlanInput,
+    parameters: &Parameters,
+    restarting: &[NodeId],
+) -> Result<NewPlan, Refused> {
     let impossible = |why: String| Refused::Impossible { why };
-    let cordoned = input.state.cordoned();
+    let mut cordoned = input.state.cordoned();
+    cordoned.retain(|id| !input.restrictions.own_cordons.contains(id));
+    let (request, gone_disks) = without_gone_disks(&input, &parameters.request);
     let closed = [&cordoned[..], &input.restrictions.removed].concat();
-    let resized = Resized::new(&mut input.state, &parameters.request, &closed);
+    let resized = match request == Request::Rebalance && is_narrowed(parameters) {
+        true => Resized::default(),
+        false => Resized::new(&mut input.state, &request, &closed),
+    };
+    let restarting = keeping_replicas(&input.state, &request, restarting);
+    assume_running(&mut input.state, &restarting);
     let cluster = to_model(&input.state, &input.load, &input.settings.capacities);
     let cluster =
         cluster.map_err(|error| impossible(format!("the cluster cannot be planned: {error}")))?;
     let confidence = input.load.confidence(cluster.partitions());
     let mut exclusions = exclusions(&cluster, parameters, &input.settings).map_err(impossible)?;
-    let Restrictions { mut removed, mut demoted } = input.restrictions.clone();
+    let Restrictions { mut removed, mut demoted, .. } = input.restrictions.clone();
     for ids in [&mut removed, &mut demoted] {
         ids.retain(|id| cluster.broker(*id).is_some());
     }
     (exclusions.removed, exclusions.no_new_leaders) = (removed, demoted);
     exclusions.no_new_replicas.extend(&cordoned);
+    exclusions.restarting.clone_from(&restarting);
     // Other goals are ignored here, because they have already determined the kind of request.
     let goals = parameters.goals.iter().filter_map(|it| Goal::named(it)).collect();
     let settings = PlanSettings { goals, ..input.settings.plans.clone() };
@@ -65,7 +97,7 @@ pub fn make_plan(mut input: PlanInput, parameters: &Parameters) -> Result<NewPla
         let rebuild = Rebuild::new(replicas, *returns, limits);
         return rebuild_plan(input, &rebuild, &cluster, &exclusions, &settings).map_err(impossible);
     }
-    let plan = plan(&cluster, &parameters.request, &exclusions, &settings);
+    let plan = plan(&cluster, &request, &exclusions, &settings);
     let plan = plan.map_err(|refusal| match refusal {
         Refusal::UnknownBrokers(ids) => Refused::UnknownBrokers(ids),
         other => impossible(other.to_string()),
@@ -75,6 +107,15 @@ pub fn make_plan(mut input: PlanInput, parameters: &Parameters) -> Result<NewPla
     report.summary.notes = notes(&cluster, &plan, confidence, &skipped);
     report.summary.notes.extend(resized.complete(&input.state, &mut moves));
     report.summary.notes.extend(plan.contradictions(&cluster, &settings));
+    report.summary.notes.extend(gone_disks);
+    if !restarting.is_empty() {
+        let loads = report.before.iter_mut().chain(&mut report.after);
+        loads.filter(|it| restarting.contains(&it.broker)).for_each(|it| it.is_alive = false);
+        report.summary.notes.push(format!(
+            "Brokers {restarting:?} are not running, and may only be restarting. They keep their replicas and get none. If they \
+             are gone for good, remove them or fix the offline replicas."
+        ));
+    }
     let running = input.observed.brokers.iter().filter(|(_, it)| it.is_alive).map(|(id, _)| id);
     let silent: Vec<&NodeId> = running.filter(|id| !input.observed.listed.contains(id)).collect();
     if !silent.is_empty() {
@@ -100,6 +141,37 @@ pub fn make_plan(mut input: PlanInput, parameters: &Parameters) -> Result<NewPla
         ));
     }
     Ok(NewPlan { moves, report, cluster: input.observed })
+}
+
+/// Whether a request limits what may move, or why.
+fn is_narrowed(parameters: &Parameters) -> bool {
+    !parameters.goals.is_empty()
+        || !parameters.destination_brokers.is_empty()
+        || parameters.excluded_topics.is_some()
+}
+
+/// The request without log directories that an operation has emptied, and that are gone now. Also returns a note about them.
+fn without_gone_disks(input: &PlanInput, request: &Request) -> (Request, Option<String>) {
+    let Request::RemoveDisks(disks) = request else { return (request.clone(), None) };
+    let (gone, rest): (Vec<_>, Vec<_>) = disks.iter().cloned().partition(|disk| {
+        let listed = input.state.brokers.get(&disk.0).and_then(|it| it.disks.as_deref());
+        input.restrictions.emptied_disks.contains(disk)
+            && listed.unwrap_or_default().iter().all(|it| it.path != disk.1)
+    });
+    if gone.is_empty() {
+        return (request.clone(), None);
+    }
+    let names: Vec<String> =
+        gone.iter().map(|(id, path)| format!("{path} of broker {id}")).collect();
+    let note =
+        format!("An earlier task has emptied {}: nothing is left to do there.", names.join(", "));
+    // A removal of no brokers moves nothing.
+    let request = if rest.is_empty() {
+        Request::RemoveBrokers(Vec::new())
+    } else {
+        Request::RemoveDisks(rest)
+    };
+    (request, Some(note))
 }
 
 /// Replaces replicas with wrong data. Where no other broker has room, the broker itself makes its copy again.
@@ -181,7 +253,7 @@ fn moves(
         let size_mb = f64::from(cluster.loads[*step as usize].size_mb);
         let arrivals = to.iter().filter(|it| !from.contains(it)).count() + directories.len();
         moves.push(PartitionMove {
-            topic_id: None,
+            topic_id: state.topics.get(topic).map(|it| it.id.to_string()),
             partition: name,
             via: Vec::new(),
             leader: Some(id(old.leader_broker())),
@@ -304,246 +376,4 @@ fn notes(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cluster::{BrokerInfo, DiskInfo, PartitionInfo, TopicInfo, observed_cluster};
-    use quorate_balancer::WrongReplica;
-    use quorate_config::properties::Properties;
-    use quorate_operations::MoveLimits;
-
-    fn input() -> PlanInput {
-        let broker = BrokerInfo { is_alive: true, is_registered: true, ..Default::default() };
-        let partition = |replicas: &[NodeId]| PartitionInfo {
-            replicas: replicas.to_vec(),
-            leader: Some(replicas[0]),
-            ..Default::default()
-        };
-        let mut foreign = partition(&[4, 1, 2].map(NodeId));
-        (foreign.adding, foreign.removing) = (vec![NodeId(2)], vec![NodeId(1)]);
-        let topic = |partitions| TopicInfo { partitions, ..Default::default() };
-        let properties = Properties::parse(b"bootstrap.servers=localhost:1", "");
-        let state = ClusterState {
-            brokers: (1..=4).map(|id| (NodeId(id), broker.clone())).collect(),
-            topics: BTreeMap::from([
-                (TOPIC.to_owned(), topic(vec![partition(&[4, 2].map(NodeId))])),
-                (
-                    "a".to_owned(),
-                    topic(vec![
-                        partition(&[4, 1].map(NodeId)),
-                        partition(&[2, 3].map(NodeId)),
-                        foreign,
-                    ]),
-                ),
-            ]),
-            controller: None,
-        };
-        PlanInput {
-            observed: observed_cluster(&state),
-            state,
-            min_in_sync: BTreeMap::new(),
-            load: Arc::default(),
-            restrictions: Restrictions::default(),
-            settings: Arc::new(Settings::from_properties(properties.unwrap()).unwrap()),
-        }
-    }
-
-    fn parameters(request: Request) -> Parameters {
-        Parameters {
-            request,
-            excluded_topics: None,
-            destination_brokers: Vec::new(),
-            goals: Vec::new(),
-            skip_hard_goals: false,
-            data_max_mb: None,
-            limits: MoveLimits::default(),
-        }
-    }
-
-    #[test]
-    fn removal_moves_the_internal_topic_first() {
-        let plan =
-            make_plan(input(), &parameters(Request::RemoveBrokers(vec![NodeId(4)]))).unwrap();
-        let names: Vec<String> = plan.moves.iter().map(|it| it.partition.to_string()).collect();
-        assert_eq!(names, [format!("{TOPIC}-0"), "a-0".to_owned()]);
-        assert!(plan.moves.iter().all(|it| !it.to.contains(&NodeId(4)) && it.elects_leader));
-        let notes = plan.report.summary.notes.join("\n");
-        assert!(notes.contains("left out because they are being moved: a-2"), "{notes}");
-        assert_eq!(plan.report.before.len(), plan.report.after.len());
-    }
-
-    #[test]
-    fn removed_broker_stays_empty() {
-        let mut input = input();
-        input.state.topics.retain(|name, _| name == TOPIC);
-        let partitions = &mut input.state.topics.get_mut(TOPIC).unwrap().partitions;
-        *partitions = [[1, 2], [1, 3], [1, 2], [1, 3]]
-            .map(|replicas| PartitionInfo {
-                replicas: NodeId::list(&replicas),
-                leader: Some(NodeId(1)),
-                ..Default::default()
-            })
-            .to_vec();
-        let gets = |plan: &NewPlan| plan.moves.iter().any(|it| it.to.contains(&NodeId(4)));
-        let plan = make_plan(input.clone(), &parameters(Request::Rebalance)).unwrap();
-        assert!(gets(&plan), "{:?}", plan.moves);
-        input.restrictions.removed = vec![NodeId(4), NodeId(99)];
-        let plan = make_plan(input, &parameters(Request::Rebalance)).unwrap();
-        assert!(!gets(&plan) && !plan.moves.is_empty(), "{:?}", plan.moves);
-        let notes = plan.report.summary.notes.join("\n");
-        assert!(notes.contains("[4] were removed"), "{notes}");
-    }
-
-    #[test]
-    fn configured_topics_stay_unless_the_request_names_others() {
-        let mut input = input();
-        Arc::make_mut(&mut input.settings).excluded_topics = Some("a".to_owned());
-        let mut request = parameters(Request::Rebalance);
-        for expected in ["a", TOPIC] {
-            let plan = make_plan(input.clone(), &request).unwrap();
-            assert_eq!(plan.report.summary.excluded_topics, [expected]);
-            assert!(plan.moves.iter().all(|it| it.partition.topic != expected));
-            request.excluded_topics = Some(TOPIC.to_owned());
-        }
-    }
-
-    #[test]
-    fn own_topic_does_not_keep_a_cluster_from_shrinking() {
-        let mut input = input();
-        input.state.topics.retain(|name, _| name == TOPIC);
-        let request = Request::RemoveBrokers(NodeId::list(&[2, 3, 4]));
-        let plan = make_plan(input, &parameters(request)).unwrap();
-        let moves: Vec<_> = plan.moves.iter().map(|it| (it.from.clone(), it.to.clone())).collect();
-        assert_eq!(moves, [(NodeId::list(&[4, 2]), vec![NodeId(1)])]);
-    }
-
-    #[test]
-    fn cordoned_broker_gets_nothing() {
-        let removal = parameters(Request::RemoveBrokers(vec![NodeId(4)]));
-        let gets = |plan: &NewPlan| plan.moves.iter().any(|it| it.receivers().contains(&NodeId(3)));
-        for is_cordoned in [false, true] {
-            let mut input = input();
-            let disk = DiskInfo { is_alive: true, is_cordoned, ..Default::default() };
-            input.state.brokers.get_mut(&NodeId(3)).unwrap().disks = Some(vec![disk]);
-            let plan = make_plan(input, &removal).unwrap();
-            let says_so = plan.report.summary.notes.join("\n").contains("[3] are cordoned");
-            assert_eq!((gets(&plan), says_so), (!is_cordoned, is_cordoned), "{:?}", plan.moves);
-        }
-    }
-
-    #[test]
-    fn plan_names_brokers_whose_sizes_it_lacks() {
-        for (listed, is_named) in [(&[1, 2, 4][..], true), (&[1, 2, 3, 4], false)] {
-            let mut input = input();
-            input.observed.listed = NodeId::list(listed).into_iter().collect();
-            let plan = make_plan(input, &parameters(Request::Rebalance)).unwrap();
-            let notes = plan.report.summary.notes.join("\n");
-            assert_eq!(notes.contains("have not listed"), is_named, "{notes}");
-            assert_eq!(notes.contains("Brokers [3] have not"), is_named, "{notes}");
-        }
-    }
-
-    #[test]
-    fn goals_of_request_change_plan() {
-        let goals = |goals: &[&str]| Parameters {
-            goals: goals.iter().map(|it| (*it).to_owned()).collect(),
-            ..parameters(Request::Rebalance)
-        };
-        let all = make_plan(input(), &goals(&[])).unwrap();
-        assert!(!all.moves.is_empty() && all.report.goals.len() == Goal::DEFAULT.len());
-        let racks = make_plan(input(), &goals(&["RackAwareGoal"])).unwrap();
-        let names: Vec<&str> = racks.report.goals.iter().map(|it| it.goal.as_str()).collect();
-        assert_eq!((racks.moves, names), (Vec::new(), vec!["RackAwareGoal"]));
-    }
-
-    fn rebuild(input: PlanInput, partition: u32, brokers: &[i32]) -> Result<NewPlan, Refused> {
-        let replica = |broker: &i32| WrongReplica {
-            topic: "a".to_owned(),
-            topic_id: Some(quorate_base::Uuid::ZERO.to_string()),
-            partition,
-            broker: NodeId(*broker),
-        };
-        let replicas = brokers.iter().map(replica).collect();
-        make_plan(input, &parameters(Request::Rebuild { replicas, returns: true }))
-    }
-
-    fn input_in_sync() -> PlanInput {
-        let mut input = input();
-        for it in &mut input.state.topics.get_mut("a").unwrap().partitions {
-            it.isr = it.replicas.clone();
-        }
-        input
-    }
-
-    #[test]
-    fn wrong_copy_is_replaced_by_way_of_a_spare_broker() {
-        let plan = rebuild(input_in_sync(), 0, &[4]).unwrap();
-        let [only] = plan.moves.as_slice() else { panic!("{:?}", plan.moves) };
-        assert_eq!(only.via[0], [1, 4].map(NodeId), "the good copy leads first");
-        assert_eq!(only.topic_id, Some(quorate_base::Uuid::ZERO.to_string()));
-        assert_eq!(only.via[1][0], NodeId(1));
-        assert!(matches!(only.via[1][1], NodeId(2 | 3)), "{:?}", only.via);
-        assert_eq!((only.via.len(), only.to.as_slice()), (2, &[4, 1].map(NodeId)[..]));
-        let note = &plan.report.summary.notes[0];
-        assert!(note.contains("broker 4 leads and its copy is wrong"), "{note}");
-    }
-
-    #[test]
-    fn without_spare_broker_enough_copies_must_remain() {
-        let mut input = input_in_sync();
-        let partition = &mut input.state.topics.get_mut("a").unwrap().partitions[0];
-        partition.replicas = [1, 2, 3, 4].map(NodeId).to_vec();
-        partition.isr = [1, 2, 4].map(NodeId).to_vec();
-        partition.leader = Some(NodeId(2));
-        input.min_in_sync.insert("a".to_owned(), 2);
-        let plan = rebuild(input.clone(), 0, &[4]).unwrap();
-        assert_eq!(
-            plan.moves[0].via,
-            [[2, 1, 3, 4].map(NodeId).to_vec(), [2, 1, 3].map(NodeId).to_vec()]
-        );
-        let note = &plan.report.summary.notes[0];
-        assert!(note.contains("It is missing while"), "{note}");
-
-        input.min_in_sync.insert("a".to_owned(), 3);
-        let Err(Refused::Impossible { why }) = rebuild(input, 0, &[4]) else { panic!() };
-        assert!(why.contains("min.insync.replicas is 3"), "{why}");
-    }
-
-    #[test]
-    fn partition_without_good_copy_stays_as_it_is() {
-        let mut input = input_in_sync();
-        let refusal = |result| match result {
-            Err(Refused::Impossible { why }) => why,
-            other => panic!("{other:?}"),
-        };
-        let why = refusal(rebuild(input.clone(), 2, &[4]));
-        assert!(why.contains("a-2 stays as it is: it is being reassigned"), "{why}");
-        let mut other = input.clone();
-        other.state.topics.get_mut("a").unwrap().id = quorate_base::Uuid::ONE;
-        let why = refusal(rebuild(other, 0, &[4]));
-        assert!(why.contains("its topic was created again"), "{why}");
-        let why = refusal(rebuild(input.clone(), 0, &[4, 1]));
-        assert!(why.contains("no good copy is in sync"), "{why}");
-        input.state.topics.get_mut("a").unwrap().partitions[0].isr = vec![NodeId(4)];
-        let why = refusal(rebuild(input, 0, &[4]));
-        assert!(why.contains("no good copy is in sync"), "{why}");
-    }
-
-    #[test]
-    fn unknown_brokers_and_wrong_patterns_are_refused() {
-        let destination_brokers = vec![NodeId(1), NodeId(99)];
-        let wrong = Parameters { destination_brokers, ..parameters(Request::Rebalance) };
-        let refused = make_plan(input(), &wrong);
-        assert!(
-            matches!(refused, Err(Refused::Impossible { why }) if why.contains("no broker 99"))
-        );
-        let refused =
-            make_plan(input(), &parameters(Request::RemoveBrokers(vec![NodeId(9)]))).unwrap_err();
-        assert_eq!(refused, Refused::UnknownBrokers(vec![NodeId(9)]));
-        let parameters =
-            Parameters { excluded_topics: Some("(".to_owned()), ..parameters(Request::Rebalance) };
-        let refused = make_plan(input(), &parameters).unwrap_err();
-        assert!(
-            matches!(refused, Refused::Impossible { why } if why.contains("excluded_topics: ( is not"))
-        );
-    }
-}
+mod tests;

@@ -8,7 +8,7 @@ use crate::load_thread::SharedLoad;
 use crate::permissions;
 use crate::supervisor::{self, EXIT_USAGE};
 use crate::{Controls, Detections, Observations, PendingRequest, Requests, Settings};
-use quorate_operations::Event;
+use quorate_operations::{Action, Event};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::Sender;
@@ -43,7 +43,7 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> i32 {
             1
         });
     }
-    match work(&settings) {
+    match serve(&settings, &mut |_| {}) {
         Ok(()) => 0,
         Err(why) => {
             tracing::error!("The balancer ends: {why}");
@@ -52,7 +52,9 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> i32 {
     }
 }
 
-fn work(settings: &Settings) -> Result<(), String> {
+/// Runs the balancer in this process, until it receives SIGTERM or SIGINT. Calls `before` with each action that it is about to
+/// execute. Tests kill the process there.
+pub fn serve(settings: &Settings, before: &mut dyn FnMut(&Action)) -> Result<(), String> {
     if !settings.ignored.is_empty() {
         tracing::warn!("These settings have no effect: {}.", settings.ignored.join(", "));
     }
@@ -79,7 +81,7 @@ fn work(settings: &Settings) -> Result<(), String> {
         api.runtime.spawn(healer.run(observations.clone()));
         api.start(api_settings, requests, observations, detections, Arc::new(controls));
     });
-    Driver::run(settings, &load, Role::Balancer(is_owner), (inputs, received), on_ready)
+    Driver::run(settings, &load, Role::Balancer(is_owner), (inputs, received), on_ready, before)
 }
 
 /// The REST API and its threads.

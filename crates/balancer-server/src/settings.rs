@@ -258,6 +258,7 @@ fn operations(read: &mut Reader<'_>) -> OperationSettings {
         send_limit: read.millis("quorate.balancer.send.limit.ms"),
         take_over_after: read.millis("quorate.balancer.take.over.ms"),
         dead_broker_after: read.millis("quorate.balancer.dead.broker.ms"),
+        stalled_after: read.millis("quorate.balancer.stalled.ms"),
         ..OperationSettings::default()
     }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 const SETTINGS: &str = "opt/cruise-control/custom-config/cruisecontrol.properties";
 const CAPACITIES: &str = "opt/cruise-control/custom-config/capacity.json";
+const ACCOUNTS: &str = "opt/cruise-control/api-auth-config/cruise-control.authFile";
 const CERTIFICATE: &str = "etc/cruise-control/cc-certs/cruise-control.crt";
 const KEY: &str = "etc/cruise-control/cc-certs/cruise-control.key";
 const AUTHORITIES: &str = "etc/cruise-control/cluster-ca-certs";
@@ -34,6 +35,10 @@ pub fn settings(
     set("capacity.config.file", &root.join(CAPACITIES).display().to_string());
     if is_on("CRUISE_CONTROL_JMX_EXPORTER_ENABLED") {
         set("quorate.http.listener", METRICS);
+    }
+    if is_on("STRIMZI_CC_API_AUTH_ENABLED") {
+        set("webserver.security.enable", "true");
+        set("webserver.auth.credentials.file", &root.join(ACCOUNTS).display().to_string());
     }
     if is_on("STRIMZI_CC_TLS_ENABLED") {
         let (certificate, key) = (read(&root.join(CERTIFICATE))?, read(&root.join(KEY))?);

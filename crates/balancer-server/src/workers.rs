@@ -56,6 +56,8 @@ enum ObserverJob {
     Recorded(Arc<Owner>),
     /// Kafka has accepted these requests.
     Accepted(Arc<Vec<KafkaRequest>>),
+    /// Kafka has not accepted a move.
+    RefusedMove,
 }
 
 /// Starts a thread that runs its jobs in order until the sender is dropped.
@@ -102,6 +104,7 @@ impl Workers {
                     tell(&inputs, Input::Event(Event::Inspected(number, result.map(|it| it.0))));
                 }
                 ObserverJob::Recorded(owner) => observer.note_recorded(&owner),
+                ObserverJob::RefusedMove => observer.note_refused_move(),
                 ObserverJob::Accepted(requests) => {
                     requests.iter().for_each(|it| observer.note_accepted(it));
                 }
@@ -210,6 +213,12 @@ impl Workers {
         std::thread::spawn(move || {
             let on_written = || tell(&inputs, Input::RequestsWritten);
             let responses = sender.send(&requests, &reachable, limit, on_written);
+            let is_refused_move = |(request, response): (&KafkaRequest, &KafkaResponse)| {
+                matches!(request, KafkaRequest::Move(_)) && *response != KafkaResponse::Accepted
+            };
+            if requests.iter().zip(&responses).any(is_refused_move) {
+                tell(&observers[0], ObserverJob::RefusedMove);
+            }
             let accepted = requests.into_iter().zip(&responses);
             let accepted = accepted.filter(|(_, it)| **it == KafkaResponse::Accepted);
             let accepted: Arc<Vec<_>> = Arc::new(accepted.map(|(request, _)| request).collect());

@@ -63,6 +63,10 @@ fn strimzi_pod_has_all_settings() {
         write(pod.path(), &format!("etc/cruise-control/cluster-ca-certs/{name}"), &key.cert.pem());
     }
     let settings = read(pod.path(), ENVIRONMENT).expect("the pod is complete");
+    write(pod.path(), "opt/cruise-control/custom-config/cruisecontrol.properties", "");
+    let of_variables = read(pod.path(), ENVIRONMENT).expect("the file may be empty");
+    assert_eq!(of_variables["webserver.security.enable"], "true");
+    write(pod.path(), "opt/cruise-control/custom-config/cruisecontrol.properties", PROPERTIES);
     assert_eq!(settings["bootstrap.servers"], "my-cluster-kafka-bootstrap:9091");
     assert_eq!(settings["default.replication.throttle"], "1000000");
 

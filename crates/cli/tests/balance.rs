@@ -107,6 +107,34 @@ fn balancer_leaves_the_cpus_to_a_controller_on_the_same_machine() {
     assert!(ended.0.is_ok() && ended.1.is_ok(), "{ended:?}");
 }
 
+/// Strimzi's operator forgets a rebalance if a balancer does not know its task. Kubernetes sends it no requests while the port
+/// is closed.
+#[test]
+fn port_stays_closed_until_the_tasks_are_loaded() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("balancer.properties");
+    let kafka = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    kafka.set_nonblocking(true).unwrap();
+    let (brokers, api) = (kafka.local_addr().unwrap(), support::free_ports(1)[0]);
+    let text = format!(
+        "bootstrap.servers={brokers}\nwebserver.http.address=127.0.0.1\nwebserver.http.port={api}\n"
+    );
+    fs::write(&file, text).unwrap();
+    let log = folder.path().join("log");
+    let output = fs::File::create(&log).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.arg("balancer").arg(&file).stdout(output.try_clone().unwrap()).stderr(output);
+    let mut balancer = command.spawn().unwrap();
+    // The broker closes each connection, and the balancer tries again and again.
+    for _ in 0..20 {
+        wait_for("the balancer connects", || kafka.accept().ok());
+    }
+    let ended = (balancer.kill(), balancer.wait());
+    let log = fs::read_to_string(log).unwrap();
+    assert!(!log.contains("The REST API"), "{log}");
+    assert!(ended.0.is_ok() && ended.1.is_ok(), "{ended:?}");
+}
+
 #[test]
 fn explain_compares_a_broker_with_its_share() {
     let folder = tempfile::tempdir().unwrap();

@@ -56,7 +56,7 @@ fn executor_state(executor: &ExecutorState) -> Value {
     };
     // The operator uses 32-bit numbers, and treats 0 as a missing value.
     let total = executor.total_mb.clamp(1, i32::MAX as u64);
-    json!({
+    let mut json = json!({
         "state": state,
         "triggeredUserTaskId": task_text(task),
         "triggeredTaskReason": format!("{reason} (Date: {})", date(executor.started_ms)),
@@ -64,7 +64,11 @@ fn executor_state(executor: &ExecutorState) -> Value {
         "finishedDataMovement": executor.finished_mb.clamp(1, total),
         "numTotalPartitionMovements": executor.total_partitions,
         "numFinishedPartitionMovements": executor.finished_partitions,
-    })
+    });
+    if !executor.waiting.is_empty() {
+        json["waiting"] = json!(executor.waiting);
+    }
+    json
 }
 
 /// The current problems, in Cruise Control's lists.
@@ -153,7 +157,11 @@ mod tests {
             (&json!(1), &json!(1))
         );
         assert_eq!(state["triggeredTaskReason"], "No reason provided (Date: 2026-11-22T22:38:25Z)");
-        let large = ExecutorState { total_mb: u64::MAX, finished_mb: u64::MAX, ..executor };
+        assert!(state.get("waiting").is_none());
+        let waiting = "It waits for a-0.".to_owned();
+        let large =
+            ExecutorState { total_mb: u64::MAX, finished_mb: u64::MAX, waiting, ..executor };
+        assert_eq!(executor_state(&large)["waiting"], "It waits for a-0.");
         assert_eq!(executor_state(&large)["finishedDataMovement"], i32::MAX);
     }
 

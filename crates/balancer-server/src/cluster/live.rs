@@ -1,5 +1,6 @@
 //! A live cluster and its load.
 
+use super::min_in_sync::set_min_in_sync;
 use super::{
     BrokerLinks, ClusterState, Confidence, CpuReader, LoadMeter, OffsetReader, StateReader,
     min_in_sync, to_model,
@@ -51,6 +52,9 @@ impl LiveCluster {
         self.reader.add_disks(&mut self.state);
         let sample = self.offsets.read(&mut self.links, &self.state, now);
         self.meter.add(sample);
+        self.meter.set_stopped(
+            self.state.brokers.iter().filter(|(_, it)| !it.is_alive).map(|(id, _)| *id),
+        );
         self.meter.set_cpu(self.cpu.read(&self.state));
         Ok(())
     }
@@ -63,6 +67,11 @@ impl LiveCluster {
     /// `min.insync.replicas` of each topic. Topics are missing if their brokers do not respond.
     pub fn min_in_sync(&mut self) -> BTreeMap<String, usize> {
         min_in_sync(&mut self.links, self.state.topics.keys().map(String::as_str))
+    }
+
+    /// Sets `min.insync.replicas` of a topic.
+    pub fn set_min_in_sync(&mut self, topic: &str, replicas: usize) -> Result<(), ClientError> {
+        set_min_in_sync(&mut self.links, topic, replicas)
     }
 
     /// The load at the last measurement.

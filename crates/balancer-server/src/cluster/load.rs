@@ -73,6 +73,8 @@ pub struct LoadMeter {
     rates: BTreeMap<String, BTreeMap<i32, Rates>>,
     /// The measured CPU usage of brokers.
     cpu: BTreeMap<NodeId, CpuUsage>,
+    /// The brokers that were not running at the last sample, and the first sample that showed it.
+    stopped: BTreeMap<NodeId, Time>,
 }
 
 impl LoadMeter {
@@ -98,6 +100,17 @@ impl LoadMeter {
         self.last = sample;
     }
 
+    /// Call this after each sample, with the brokers that were not running.
+    pub fn set_stopped(&mut self, brokers: impl Iterator<Item = NodeId>) {
+        let since = |id| self.stopped.get(&id).copied().unwrap_or(self.last.time);
+        self.stopped = brokers.map(|id| (id, since(id))).collect();
+    }
+
+    /// For how long the samples have shown that a broker is not running.
+    pub fn stopped_for(&self, broker: NodeId) -> Duration {
+        self.stopped.get(&broker).map_or(Duration::ZERO, |since| self.last.time.since(*since))
+    }
+
     /// Replaces the measured CPU usage of brokers.
     pub fn set_cpu(&mut self, usage: BTreeMap<NodeId, CpuUsage>) {
         self.cpu = usage;
@@ -119,21 +132,30 @@ impl LoadMeter {
         self.rates.iter().map(move |(topic, partitions)| (topic.as_str(), sum(partitions)))
     }
 
-    /// The same load, with each topic at its highest expected load, in bytes per second from producers. Its partitions keep
-    /// their shares.
-    pub fn at_peak(&self, peak: impl Fn(&str) -> Option<f64>) -> LoadMeter {
+    /// The bytes per second that producers write to each partition.
+    pub fn partitions(&self) -> impl Iterator<Item = (&str, i32, f64)> {
+        self.rates.iter().flat_map(|(topic, partitions)| {
+            partitions.iter().map(|(index, it)| (topic.as_str(), *index, it.written))
+        })
+    }
+
+    /// The same load, with each partition at its highest expected load. `peak` returns that in bytes per second from producers,
+    /// for a partition or a whole topic. A partition without a forecast keeps its share of the topic's load.
+    pub fn at_peak(&self, peak: impl Fn(&str, Option<i32>) -> Option<f64>) -> LoadMeter {
         let mut expected = self.clone();
         for (topic, partitions) in &mut expected.rates {
-            let now: f64 = partitions.values().map(|it| it.written).sum();
-            let Some(peak) = peak(topic).filter(|peak| *peak > now) else { continue };
-            let share = peak / partitions.len().max(1) as f64;
-            for rates in partitions.values_mut() {
-                if now > 0.0 {
-                    rates.written *= peak / now;
-                    rates.consumed *= peak / now;
-                } else {
-                    rates.written = share;
+            let written: f64 = partitions.values().map(|it| it.written).sum();
+            let consumed: f64 = partitions.values().map(|it| it.consumed).sum();
+            let (of_topic, count) = (peak(topic, None), partitions.len() as f64);
+            for (index, rates) in partitions {
+                let share = if written > 0.0 { rates.written / written } else { 1.0 / count };
+                let own = peak(topic, Some(*index)).or(of_topic.map(|it| it * share));
+                let Some(own) = own.filter(|it| *it > rates.written) else { continue };
+                // A partition that is quiet now says little about its consumers.
+                if written > 0.0 {
+                    rates.consumed += (own - rates.written) * consumed / written;
                 }
+                rates.written = own;
             }
         }
         expected
@@ -191,9 +213,14 @@ mod tests {
         let mut meter = LoadMeter::default();
         meter.add(sample(5, 1000, 0));
         meter.add(sample(15, 2000, 500));
-        let at = |peak: f64| meter.at_peak(|_| Some(peak)).rates("t", 0).unwrap();
+        let at = |peak: f64| {
+            meter.at_peak(|_, partition| partition.is_none().then_some(peak)).rates("t", 0).unwrap()
+        };
         assert_eq!(at(3000.0), Rates { written: 3000.0, consumed: 1500.0 });
         assert_eq!(at(10.0), Rates { written: 1000.0, consumed: 500.0 }, "it is higher now");
+        let own =
+            meter.at_peak(|_, partition| Some(if partition == Some(0) { 2000.0 } else { 9000.0 }));
+        assert_eq!(own.rates("t", 0), Some(Rates { written: 2000.0, consumed: 1000.0 }));
         assert_eq!(meter.topics().collect::<Vec<_>>(), [("t", 1000.0)]);
     }
 

@@ -1,14 +1,16 @@
 //! Reads the cluster for the operations, including the configuration entries that they can set.
 
+use super::offsets::replica_sizes;
 use super::state::reassignments;
 use super::{
-    BrokerInfo, BrokerLinks, ClusterState, OBSERVE_TIMEOUT, Reachable, StateReader, min_in_sync,
+    BrokerInfo, BrokerLinks, ClusterState, DiskInfo, OBSERVE_TIMEOUT, Reachable, StateReader,
+    min_in_sync,
 };
 use quorate_base::NodeId;
 use quorate_client::{ClientError, Options};
 use quorate_operations::{
-    ConfigKey, KafkaRequest, ObservedBroker, ObservedCluster, ObservedPartition, Owner,
-    TopicPartition,
+    CORDONED_DIRECTORIES, ConfigKey, KafkaRequest, ObservedBroker, ObservedCluster,
+    ObservedPartition, Owner, TopicPartition,
 };
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -36,13 +38,15 @@ pub struct Observer {
     reader: StateReader,
     /// The entries of brokers that have responded, and those that the balancer has set.
     known: Configs,
+    /// Whether the next observation reads the log directories of all brokers.
+    lists_all: bool,
 }
 
 impl Observer {
     /// Does not read anything yet.
     pub fn new(bootstrap: &[String], client: Options) -> Observer {
         let links = BrokerLinks::new(bootstrap, client);
-        Observer { links, reader: StateReader::default(), known: Configs::new() }
+        Observer { links, reader: StateReader::default(), known: Configs::new(), lists_all: false }
     }
 
     /// Call this when the owner's record lists these entries as set by the balancer.
@@ -62,6 +66,11 @@ impl Observer {
             KafkaRequest::RemoveConfig(key) => drop(self.known.remove(key)),
             _ => {}
         }
+    }
+
+    /// Call this when Kafka has not accepted a move. Its target may have been cordoned.
+    pub fn note_refused_move(&mut self) {
+        self.lists_all = true;
     }
 
     /// The addresses of the brokers at the last observation.
@@ -93,8 +102,8 @@ impl Observer {
         &mut self,
         entries: &BTreeSet<ConfigKey>,
     ) -> Result<ObservedCluster, ClientError> {
-        let mut observed =
-            ObservedCluster { configs: self.configs(entries)?, ..Default::default() };
+        let mut observed = ObservedCluster::default();
+        self.add_configs(entries, &mut observed)?;
         for topic in reassignments(&mut self.links)?.1.topics {
             for it in topic.partitions {
                 let Ok(partition) = u32::try_from(it.partition_index) else { continue };
@@ -121,9 +130,12 @@ impl Observer {
     ) -> Result<(ObservedCluster, ClusterState), ClientError> {
         let mut state = self.reader.read(&mut self.links)?;
         // Otherwise log directories matter only for brokers that have several, or whose directories are unknown.
-        let several = |disks: &Vec<_>| disks.len() != 1;
-        let matters =
-            |id, it: &BrokerInfo| needs_disks(id) || it.disks.as_ref().is_none_or(several);
+        // A cordon may have ended.
+        let several = |disks: &Vec<DiskInfo>| !matches!(&disks[..], [only] if !only.is_cordoned);
+        let lists_all = std::mem::take(&mut self.lists_all);
+        let matters = |id, it: &BrokerInfo| {
+            lists_all || needs_disks(id) || it.disks.as_ref().is_none_or(several)
+        };
         let brokers = state.brokers.iter().filter(|(id, it)| it.is_alive && matters(*id, it));
         let brokers: Vec<NodeId> = brokers.map(|(id, _)| *id).collect();
         let mut listed = BTreeSet::new();
@@ -139,14 +151,18 @@ impl Observer {
         }
         let mut observed = observed_cluster(&state);
         observed.listed = listed;
-        observed.configs = self.configs(entries)?;
+        self.add_configs(entries, &mut observed)?;
         Ok((observed, state))
     }
 
-    fn configs(&mut self, entries: &BTreeSet<ConfigKey>) -> Result<Configs, ClientError> {
+    fn add_configs(
+        &mut self,
+        entries: &BTreeSet<ConfigKey>,
+        observed: &mut ObservedCluster,
+    ) -> Result<(), ClientError> {
         let (topics, brokers) = resources(entries);
         let request = |resources| DescribeConfigsRequest { resources, ..Default::default() };
-        let mut configs = Configs::new();
+        let configs = &mut observed.configs;
         // A topic that was deleted has an error instead of values.
         let topics: Vec<_> =
             topics.into_iter().map(|(name, names)| resource(TOPIC, name, names)).collect();
@@ -176,11 +192,16 @@ impl Observer {
                 matches!(key, ConfigKey::Broker(id, _) if *id == broker) && entries.contains(key)
             };
             self.known.retain(|key, _| !is_read(key));
+            // An older broker would store the entry too, and show it as sensitive.
+            let mut all = response.results.iter().flat_map(|it| &it.configs);
+            if all.any(|it| it.name.as_str() == CORDONED_DIRECTORIES && !it.is_sensitive) {
+                observed.can_cordon.insert(broker);
+            }
             let own = response.results.into_iter().flat_map(own_values);
             self.known.extend(own.map(|(name, value)| (ConfigKey::Broker(broker, name), value)));
         }
         configs.extend(self.known.clone());
-        Ok(configs)
+        Ok(())
     }
 }
 
@@ -224,7 +245,9 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
     let brokers = state.brokers.iter().filter(|(_, it)| it.is_registered);
     let brokers = brokers
         .map(|(id, it)| (*id, ObservedBroker { is_alive: it.is_alive, rack: it.rack.clone() }));
-    let mut observed = ObservedCluster { brokers: brokers.collect(), ..Default::default() };
+    let cordoned = state.cordoned().into_iter().collect();
+    let mut observed =
+        ObservedCluster { brokers: brokers.collect(), cordoned, ..Default::default() };
     for (topic, info) in &state.topics {
         for (partition, it) in (0..).zip(&info.partitions) {
             let key = TopicPartition { topic: topic.clone(), partition };
@@ -249,7 +272,35 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
             add_directories(&mut observed, *broker, &disk.path, &disk.arriving, true);
         }
     }
+    add_bytes_to_copy(&mut observed, state);
     observed
+}
+
+/// A copy is complete when it is as large as the largest replica.
+fn add_bytes_to_copy(observed: &mut ObservedCluster, state: &ClusterState) {
+    let mut sizes = None;
+    let copying = observed.partitions.iter_mut();
+    for (name, it) in
+        copying.filter(|(_, it)| it.target.is_some() || !it.next_directories.is_empty())
+    {
+        let Ok(index) = i32::try_from(name.partition) else { continue };
+        let sizes = sizes.get_or_insert_with(|| replica_sizes(state)).get(name.topic.as_str());
+        let full = sizes.and_then(|it| it.get(&index)).copied().unwrap_or(0);
+        let lacks = |broker: &NodeId, is_next: bool| {
+            let mut disks =
+                state.brokers.get(broker).into_iter().flat_map(|it| it.disks.iter().flatten());
+            let size = disks.find_map(|disk| {
+                let replicas = if is_next { &disk.arriving } else { &disk.replicas };
+                replicas.get(&name.topic)?.get(&index).copied()
+            });
+            full.saturating_sub(size.unwrap_or(0))
+        };
+        let new = it.target.iter().flatten().filter(|id| !it.in_sync.contains(id));
+        let copies = new
+            .map(|id| lacks(id, false))
+            .chain(it.next_directories.keys().map(|id| lacks(id, true)));
+        it.bytes_to_copy = copies.fold(0, u64::saturating_add);
+    }
 }
 
 fn add_directories(
@@ -274,6 +325,37 @@ fn add_directories(
 mod tests {
     use super::*;
     use quorate_operations::{FOLLOWER_RATE, LEADER_RATE};
+
+    #[test]
+    fn copies_lack_the_bytes_of_the_largest_replica() {
+        use crate::cluster::{PartitionInfo, TopicInfo};
+        let of = |bytes| BTreeMap::from([("t".to_owned(), BTreeMap::from([(0, bytes)]))]);
+        let has = |bytes| DiskInfo { replicas: of(bytes), ..Default::default() };
+        let gets = DiskInfo { arriving: of(99), ..Default::default() };
+        let disks = [vec![has(100), gets], vec![has(90)], vec![has(30)], vec![]];
+        let broker =
+            |(id, disks)| (NodeId(id), BrokerInfo { disks: Some(disks), ..Default::default() });
+        let partition = PartitionInfo {
+            replicas: NodeId::list(&[1, 2, 3, 4]),
+            isr: NodeId::list(&[1, 2]),
+            adding: NodeId::list(&[3, 4]),
+            ..Default::default()
+        };
+        let state = ClusterState {
+            brokers: (1..).zip(disks).map(broker).collect(),
+            topics: [(
+                "t".to_owned(),
+                TopicInfo { partitions: vec![partition], ..Default::default() },
+            )]
+            .into(),
+            controller: None,
+        };
+        let observed = observed_cluster(&state);
+        assert_eq!(
+            observed.partitions.values().map(|it| it.bytes_to_copy).sum::<u64>(),
+            1 + 70 + 100
+        );
+    }
 
     #[test]
     fn throttle_of_silent_broker_is_remembered() {

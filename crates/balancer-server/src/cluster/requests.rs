@@ -133,7 +133,7 @@ fn config_target(key: &ConfigKey, any: NodeId) -> NodeId {
 }
 
 /// The configuration changes for one broker.
-fn config_changes(
+pub(super) fn config_changes(
     requests: &[KafkaRequest],
     to: NodeId,
     any: NodeId,
@@ -277,15 +277,19 @@ fn judge(code: i16, message: Option<KStr>, request: &KafkaRequest) -> KafkaRespo
                 | ErrorCode::NetworkException
         )
     );
-    let passes = matches!(
-        error,
-        Some(
-            ErrorCode::NotController
-                | ErrorCode::LeaderNotAvailable
-                | ErrorCode::ReplicaNotAvailable
-                | ErrorCode::PreferredLeaderNotAvailable
-        )
-    );
+    // The controller learns of the end of a cordon only with the broker's next heartbeat.
+    let is_cordoned =
+        error == Some(ErrorCode::InvalidReplicaAssignment) && message.contains("cordoned");
+    let passes = is_cordoned
+        || matches!(
+            error,
+            Some(
+                ErrorCode::NotController
+                    | ErrorCode::LeaderNotAvailable
+                    | ErrorCode::ReplicaNotAvailable
+                    | ErrorCode::PreferredLeaderNotAvailable
+            )
+        );
     match (is_unclear, passes) {
         (true, _) => KafkaResponse::Missing(failure),
         (false, true) => KafkaResponse::NotSent(failure),
@@ -381,5 +385,11 @@ mod tests {
         assert!(matches!(result(KafkaRequest::Move(to(2))), KafkaResponse::Missing(_)));
         assert!(matches!(result(KafkaRequest::Move(to(3))), KafkaResponse::Missing(_)));
         assert!(matches!(result(KafkaRequest::Move(to(4))), KafkaResponse::NotSent(_)));
+        let cordoned = Some("... but all its log directories are cordoned.".into());
+        let code = ErrorCode::InvalidReplicaAssignment.code();
+        assert!(matches!(
+            judge(code, cordoned, &KafkaRequest::Move(to(1))),
+            KafkaResponse::NotSent(_)
+        ));
     }
 }

@@ -32,6 +32,11 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// Three replicas are enough to lose any one broker.
 pub(crate) const REPLICAS_MAX: usize = 3;
 
+/// `min.insync.replicas` of an own topic with this many replicas. It stays writable while one broker is away.
+pub(crate) fn min_in_sync_of(replicas: usize) -> usize {
+    if replicas >= REPLICAS_MAX { 2 } else { 1 }
+}
+
 fn partition() -> (String, i32) {
     (TOPIC.to_owned(), 0)
 }
@@ -69,14 +74,13 @@ fn create_compacted(brokers: &Brokers, name: &str) -> Result<(), ClientError> {
         return Ok(());
     }
     let replicas = brokers.ids().count().clamp(1, REPLICAS_MAX);
-    let min_in_sync = if replicas == REPLICAS_MAX { "2" } else { "1" };
     let new = NewTopic {
         name: name.to_owned(),
         partitions: Some(1),
         replication_factor: i16::try_from(replicas).ok(),
         configs: vec![
             ("cleanup.policy".to_owned(), "compact".to_owned()),
-            ("min.insync.replicas".to_owned(), min_in_sync.to_owned()),
+            ("min.insync.replicas".to_owned(), min_in_sync_of(replicas).to_string()),
             ("unclean.leader.election.enable".to_owned(), "false".to_owned()),
         ],
         ..Default::default()

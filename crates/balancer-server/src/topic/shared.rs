@@ -1,6 +1,6 @@
 //! An internal topic with one compacted partition that every balancer may write to. The newest value of a key counts.
 
-use super::{connect, create_compacted, exists, is_temporary, retry_while};
+use super::{batches, connect, create_compacted, exists, is_temporary, retry_while};
 use crate::clock::wall_ms;
 use quorate_client::records::{
     Compression, FetchOptions, Isolation, OffsetAt, Producer, Record, TopicRecord,
@@ -76,16 +76,15 @@ impl SharedTopic {
             }
         };
         let partition = (self.name.to_owned(), 0);
-        for (key, value) in values {
-            let record = TopicRecord {
-                key: Some(key.into()),
-                value: value.map(|it| it.to_string().into()),
-                timestamp_ms: wall_ms(),
-                ..Default::default()
-            };
-            retry_while(may_succeed, deadline, || {
-                producer.send(&partition, std::slice::from_ref(&record))
-            })?;
+        let record = |(key, value): (String, Option<Value>)| TopicRecord {
+            key: Some(key.into()),
+            value: value.map(|it| it.to_string().into()),
+            timestamp_ms: wall_ms(),
+            ..Default::default()
+        };
+        let records: Vec<TopicRecord> = values.into_iter().map(record).collect();
+        for batch in batches(&records) {
+            retry_while(may_succeed, deadline, || producer.send(&partition, batch))?;
         }
         self.producer = Some(producer);
         Ok(())

@@ -132,7 +132,7 @@ impl Direct {
 
     /// Prints what moves, and all tasks.
     pub fn status(&self) -> Result<(), Failure> {
-        outln!("{}", moved(&self.state()?).line(None));
+        moved(&self.state()?).print();
         let mut rows = vec![["task", "status", "request"].map(str::to_owned)];
         for task in self.tasks(Vec::new())? {
             let status = match &task.status {
@@ -196,6 +196,7 @@ fn moved(state: &ExecutorState) -> Moved {
     };
     Moved {
         activity: activity.to_owned(),
+        waiting: state.waiting.clone(),
         finished_mb: state.finished_mb as f64,
         total_mb: state.total_mb as f64,
         finished_partitions: state.finished_partitions,

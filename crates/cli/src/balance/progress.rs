@@ -13,6 +13,8 @@ const BROKERS_MAX: usize = 20;
 pub struct Moved {
     /// What it does at this moment.
     pub activity: String,
+    /// What it waits for, if it has completed no partition for a while.
+    pub waiting: String,
     pub finished_mb: f64,
     pub total_mb: f64,
     pub finished_partitions: u64,
@@ -20,6 +22,14 @@ pub struct Moved {
 }
 
 impl Moved {
+    /// Prints how far it is, and what it waits for.
+    pub fn print(&self) {
+        outln!("{}", self.line(None));
+        if !self.waiting.is_empty() {
+            outln!("{}", self.waiting);
+        }
+    }
+
     /// One line, with a bar if there is data to move.
     pub fn line(&self, left: Option<Duration>) -> String {
         if self.total_partitions == 0 {
@@ -46,15 +56,22 @@ pub struct Progress {
     first: Option<(Instant, f64)>,
     is_terminal: bool,
     last: String,
+    waiting: String,
 }
 
 impl Progress {
     pub fn new() -> Progress {
         let is_terminal = std::io::stdout().is_terminal();
-        Progress { first: None, is_terminal, last: String::new() }
+        Progress { first: None, is_terminal, last: String::new(), waiting: String::new() }
     }
 
     pub fn show(&mut self, moved: &Moved) {
+        if moved.waiting != self.waiting && !moved.waiting.is_empty() {
+            self.end();
+            outln!("{}", moved.waiting);
+            self.last.clear();
+        }
+        self.waiting.clone_from(&moved.waiting);
         let (since, at) = *self.first.get_or_insert((Instant::now(), moved.finished_mb));
         let rate = (moved.finished_mb - at) / since.elapsed().as_secs_f64().max(0.001);
         let rest = (moved.total_mb - moved.finished_mb).max(0.0);
@@ -122,6 +139,7 @@ mod tests {
     fn progress_has_a_bar_and_the_time_left() {
         let moved = Moved {
             activity: "broker moves".to_owned(),
+            waiting: String::new(),
             finished_mb: 100.0,
             total_mb: 200.0,
             finished_partitions: 3,

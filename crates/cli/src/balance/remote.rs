@@ -137,7 +137,7 @@ impl Remote {
     /// Prints what the balancer does, and its tasks.
     pub fn status(&self) -> Result<(), Failure> {
         let state = self.send(false, "state?json=true&substates=executor,anomaly_detector")?.body;
-        outln!("{}", moved(&state["ExecutorState"]).line(None));
+        moved(&state["ExecutorState"]).print();
         problems(&state["AnomalyDetectorState"]).iter().for_each(|it| outln!("{it}"));
         let tasks = self.send(false, "user_tasks?json=true")?.body;
         let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
@@ -234,6 +234,7 @@ fn moved(state: &Value) -> Moved {
     let count = |name: &str| state[name].as_u64().unwrap_or(0);
     Moved {
         activity: state["state"].as_str().unwrap_or("unknown").to_lowercase().replace('_', " "),
+        waiting: state["waiting"].as_str().unwrap_or_default().to_owned(),
         finished_mb: number("finishedDataMovement"),
         total_mb: number("totalDataToMove"),
         finished_partitions: count("numFinishedPartitionMovements"),
