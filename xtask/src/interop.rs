@@ -8,7 +8,9 @@ use crate::{maven, real_kafka, steps};
 const AT_ONCE: usize = 2;
 
 /// Tests that CI has no time for. CI runs one drill of each kind, for one to three rounds.
-const DRILLS_ONLY: [&str; 20] = [
+const DRILLS_ONLY: [&str; 22] = [
+    "balancer_every_step::",
+    "balancer_full_size::",
     "brokers_of_3_9_1_serve",
     "damage_is_found_on_brokers_of_3_9_1",
     "brokers_of_4_1_1_serve",
@@ -41,8 +43,10 @@ const QUICK: [&str; 3] = [
     "quorum::a_dynamic_quorum_survives",
 ];
 
-/// Test files whose number of rounds can be set.
-const DRILLS: [&str; 15] = [
+/// Test files whose number of rounds can be set, or that CI has no time for.
+const DRILLS: [&str; 17] = [
+    "balancer_every_step::",
+    "balancer_full_size::",
     "verify::",
     "brokers_and_tools::",
     "quorum::",

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,11 +34,29 @@ pub struct Balancer {
     process: Process,
     properties: PathBuf,
     port: u16,
+    program: Program,
 }
+
+/// Makes the command that runs a balancer with this properties file.
+pub type Program = fn(&Path) -> TestResult<Command>;
 
 impl Balancer {
     /// Starts a balancer with additional settings. Its API may not be open yet.
     pub fn start(cluster: &Cluster, name: &str, more: &str) -> TestResult<Balancer> {
+        Balancer::start_program(cluster, name, more, |properties| {
+            let mut command = Command::new(quorate_binary()?);
+            command.arg("balancer").arg(properties);
+            Ok(command)
+        })
+    }
+
+    /// The same with another program than `quorate`.
+    pub fn start_program(
+        cluster: &Cluster,
+        name: &str,
+        more: &str,
+        program: Program,
+    ) -> TestResult<Balancer> {
         let port = free_port();
         let text = format!(
             "bootstrap.servers={}\nwebserver.http.port={port}\nwebserver.http.address=127.0.0.1\n\
@@ -46,14 +64,19 @@ impl Balancer {
             cluster.bootstrap()
         );
         let properties = cluster.write_file(&format!("{name}.properties"), &text)?;
-        let process = spawn(&properties, name)?;
-        Ok(Balancer { process, properties, port })
+        let process = spawn(program, &properties, name)?;
+        Ok(Balancer { process, properties, port, program })
     }
 
     /// Restarts it after [`Balancer::kill`].
     pub fn restart(&mut self) -> TestResult<()> {
-        self.process = spawn(&self.properties, self.process.name())?;
+        self.process = spawn(self.program, &self.properties, self.process.name())?;
         Ok(())
+    }
+
+    /// Its first process.
+    pub fn process(&mut self) -> &mut Process {
+        &mut self.process
     }
 
     /// Sends SIGKILL to all processes of the balancer.
@@ -164,10 +187,8 @@ impl Balancer {
     }
 }
 
-fn spawn(properties: &PathBuf, name: &str) -> TestResult<Process> {
-    let mut command = Command::new(quorate_binary()?);
-    command.arg("balancer").arg(properties);
-    Process::spawn(name, &mut command, &properties.with_extension("log"))
+fn spawn(program: Program, properties: &Path, name: &str) -> TestResult<Process> {
+    Process::spawn(name, &mut program(properties)?, &properties.with_extension("log"))
 }
 
 /// Runs `quorate ARGS`.
@@ -248,7 +269,7 @@ pub fn await_throttles(cluster: &Cluster, brokers: &[i32], expected: &[String]) 
     })
 }
 
-/// Dynamic replication throttles of the brokers and topics, as `RESOURCE NAME=VALUE`.
+/// Dynamic replication throttles and cordons of the brokers and topics, as `RESOURCE NAME=VALUE`.
 pub fn throttles(cluster: &Cluster, brokers: &[i32]) -> TestResult<Vec<String>> {
     let mut found = Vec::new();
     for broker in brokers {
@@ -267,7 +288,11 @@ pub fn throttles(cluster: &Cluster, brokers: &[i32]) -> TestResult<Vec<String>> 
         for result in admin.connection().call(request)?.results {
             // Dynamic values of a topic, of a broker, and of all brokers.
             let dynamic = result.configs.iter().filter(|it| matches!(it.config_source, 1..=3));
-            let throttles = dynamic.filter(|it| it.name.as_str().contains("replication.throttled"));
+            let throttles = dynamic.filter(|it| {
+                ["replication.throttled", "cordoned"]
+                    .iter()
+                    .any(|part| it.name.as_str().contains(part))
+            });
             found.extend(throttles.map(|it| {
                 let value = it.value.as_ref().map(ToString::to_string).unwrap_or_default();
                 format!("{} {}={value}", result.resource_name, it.name)
@@ -277,6 +302,13 @@ pub fn throttles(cluster: &Cluster, brokers: &[i32]) -> TestResult<Vec<String>> 
     found.sort_unstable();
     found.dedup();
     Ok(found)
+}
+
+/// How many partitions the running operation has completed, and how many it has. `None`: nothing runs.
+pub fn progress(balancer: &Balancer) -> TestResult<Option<(u64, u64)>> {
+    let state = balancer.request("GET state?json=true&substates=executor")?.body;
+    let count = |name: &str| state["ExecutorState"][name].as_u64();
+    Ok(count("numFinishedPartitionMovements").zip(count("numTotalPartitionMovements")))
 }
 
 /// How many partitions are being reassigned.

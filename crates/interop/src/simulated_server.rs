@@ -50,6 +50,7 @@ impl ListeningBrokers {
         controller: &str,
         cluster_id: Uuid,
         ids: RangeInclusive<i32>,
+        rack: Option<&str>,
         replicas: impl Fn(i32) -> Replicas,
     ) -> TestResult<ListeningBrokers> {
         let mut prng = Prng::new(u64::from(std::process::id()));
@@ -68,13 +69,14 @@ impl ListeningBrokers {
             });
             let (incarnation, directory) = (Uuid::random(&mut prng), Uuid::random(&mut prng));
             let cluster_id = cluster_id.to_string();
-            let mut broker = SimulatedBroker::register_listening(
+            let mut broker = SimulatedBroker::register_in_rack(
                 controller,
                 &cluster_id,
                 id,
                 incarnation,
                 directory,
                 port,
+                rack,
             )?;
             wait_for(&format!("broker {id} is unfenced"), DEADLINE, || {
                 match broker.heartbeat()?.is_fenced {

@@ -57,6 +57,11 @@ fn stop_works_next_to_a_frozen_broker(
         let left = partitions_on(cluster, 4, 1)?;
         ensure!(left.iter().all(|it| it.starts_with("orders")), "{left:?}");
         ensure!(moving(cluster, 1)? > 0, "nothing moves");
+        let set = throttles(cluster, &[4])?;
+        ensure!(
+            set.iter().any(|it| it == "4 cordoned.log.dirs=*"),
+            "broker 4 is not cordoned: {set:?}"
+        );
         let leader = cluster.topic(1, OPERATIONS_TOPIC)?.partitions[0].leader;
         leader.ok_or_else(|| Failure::new("the balancer's topic has no leader"))
     })?;

@@ -51,7 +51,7 @@ fn first_move_begins_within_seconds() -> TestResult<()> {
     let limit = FIRST_MOVE.max(2 * starting.elapsed());
     let controller = cluster.controller.address();
     let ids = FIRST..=FIRST + BROKERS - 1;
-    let brokers = ListeningBrokers::start(&controller, cluster.cluster_id, ids, replicas_of)?;
+    let brokers = ListeningBrokers::start(&controller, cluster.cluster_id, ids, None, replicas_of)?;
     let mut admin = Admin::connect(&controller)?;
     // The simulated brokers cannot hold data.
     for (name, partitions) in [("__transaction_state", 3), ("__quorate_operations", 1)] {

@@ -45,6 +45,19 @@ impl SimulatedBroker {
         directory_id: Uuid,
         port: u16,
     ) -> Result<SimulatedBroker, ClientError> {
+        Self::register_in_rack(controller, cluster_id, id, incarnation_id, directory_id, port, None)
+    }
+
+    /// Like [`SimulatedBroker::register_listening`], with a rack.
+    pub fn register_in_rack(
+        controller: &str,
+        cluster_id: &str,
+        id: i32,
+        incarnation_id: Uuid,
+        directory_id: Uuid,
+        port: u16,
+        rack: Option<&str>,
+    ) -> Result<SimulatedBroker, ClientError> {
         let options = Options { client_id: id.to_string(), ..Options::default() };
         let mut connection = Connection::connect(controller, options)?;
         // A broker must support the level of every finalized feature.
@@ -82,6 +95,7 @@ impl SimulatedBroker {
                 ..Default::default()
             }],
             features,
+            rack: rack.map(KStr::from),
             log_dirs: vec![directory_id],
             ..Default::default()
         };
