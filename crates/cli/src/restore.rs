@@ -6,7 +6,6 @@ mod summary;
 use crate::args::{Parsed, command_config, flag, option, repeated};
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::history::time_argument::parse_utc;
 use crate::shadow::arguments::{fresh_uuid, seed, wall_ms};
 use crate::storage_tool::{initial_voters, scram};
 use crate::{lockout, peers, stale_brokers};
@@ -17,6 +16,7 @@ use quorate_config::StorageConfig;
 use quorate_inspect::recover::{Answer, probe};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
+use quorate_ops::history::parse_utc;
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_shadow::restore::{Corrections, CounterMargins, RestoreResult, Target, find};
 use quorate_shadow::{Backup, ClockFault};
@@ -367,14 +367,9 @@ fn write(
     VoteStore::new(disk.clone(), root, &metadata).save(&state, version)?;
     CommittedStore::new(disk.clone(), root).save(restored.id)?;
     let spec = FormatSpec {
-        cluster_id: cluster_id.to_owned(),
-        node_id: config.node_id,
         directories: config.log_dirs.clone(),
-        metadata_directory: root.clone(),
         initial_voters: voters,
-        bootstrap_records: Vec::new(),
-        ignore_formatted: false,
-        replaces_disk: false,
+        ..FormatSpec::new(cluster_id, config.node_id, root.clone())
     };
     format_around_log(&disk, &spec, wall_ms(), &mut prng)?;
     Ok(())

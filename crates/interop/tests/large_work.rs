@@ -41,12 +41,11 @@ fn living_broker_keeps_its_session_while_others_are_fenced() -> TestResult<()> {
             ensure!(fenced?.iter().all(|it| !it), "some are fenced");
             Ok(())
         })?;
-        admin.create_topic(NewTopic {
-            name: format!("large-{topic}"),
-            partitions: Some(PARTITIONS_PER_TOPIC),
-            replication_factor: Some(BROKERS as i16),
-            ..Default::default()
-        })?;
+        admin.create_topic(NewTopic::new(
+            format!("large-{topic}"),
+            PARTITIONS_PER_TOPIC,
+            BROKERS as i16,
+        ))?;
     }
 
     // All brokers but one stop sending heartbeats at once.

@@ -8,15 +8,16 @@ use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, Operation, RequestContext};
 use quorate_base::NodeId;
 use quorate_config::Setting;
 use quorate_config::table::{CLIENT_METRICS, GROUP, TOPIC, find_in, find_in_kafka};
+use quorate_metadata::config_record;
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Str};
 use quorate_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use quorate_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_response,
 };
-use quorate_protocol::records::{ClearElrRecord, ConfigRecord};
+use quorate_protocol::records::ClearElrRecord;
 use quorate_protocol::wire::MAX_STRING_BYTES;
-use quorate_protocol::{ErrorCode, KStr, MetadataRecord};
+use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The one topic config that ELR depends on.
@@ -146,6 +147,17 @@ impl RequestedChange<'_> {
         };
         stored + sent
     }
+
+    /// The bytes of the resource's name in the records. The request has the name once, and each record has a copy.
+    fn name_bytes(&self, image: &Image, resource: &ConfigResource) -> usize {
+        let changes = match self {
+            RequestedChange::Incremental(configs) => configs.len(),
+            RequestedChange::Whole(changes) => {
+                changes.len() + image.configs.get(resource).map_or(0, Values::len)
+            }
+        };
+        changes * resource.name.len()
+    }
 }
 
 type Answers<'a> = Vec<(ResourceKey<'a>, Result<(), ApiError>)>;
@@ -177,9 +189,11 @@ fn alter<'a>(
     for (named, resource, requested) in allowed {
         // The first one may be larger, or its values could never be removed.
         let is_first = bytes == 0;
-        bytes += requested.cost(draft.image(), &resource);
+        let names = requested.name_bytes(draft.image(), &resource);
+        bytes += names + requested.cost(draft.image(), &resource);
+        let is_too_large = if is_first { names } else { bytes } > VALUE_BYTES_MAX;
         let outcome = match requested {
-            _ if bytes > VALUE_BYTES_MAX && !is_first => Err(ApiError::new(
+            _ if is_too_large => Err(ApiError::new(
                 ErrorCode::PolicyViolation,
                 "The configurations in this request have more than 4 MiB in total. Send several requests.",
             )),
@@ -433,7 +447,7 @@ fn write(
             }
             check_length(&name, value.as_deref())?;
             touches_min_isr |= *name == *MIN_INSYNC_REPLICAS;
-            records.push(record(resource, &name, value.as_ref()));
+            records.push(config_record(resource, &name, value.as_ref()));
         }
         match value {
             Some(value) => after.insert(name, value),
@@ -449,16 +463,6 @@ fn write(
         draft.push(record);
     }
     Ok(touches_min_isr)
-}
-
-fn record(resource: &ConfigResource, name: &Str, value: Option<&Str>) -> MetadataRecord {
-    MetadataRecord::Config(ConfigRecord {
-        resource_type: resource.kind.number(),
-        resource_name: KStr::from(&resource.name),
-        name: KStr::from(name),
-        value: value.map(KStr::from),
-        ..Default::default()
-    })
 }
 
 fn check_length(name: &str, value: Option<&str>) -> Result<(), ApiError> {
