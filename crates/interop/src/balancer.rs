@@ -330,6 +330,16 @@ pub struct Traffic {
 impl Traffic {
     /// Starts writing.
     pub fn start(cluster: &Cluster, topic: &str, partitions: i32) -> TestResult<Traffic> {
+        Traffic::of_size(cluster, topic, partitions, 0)
+    }
+
+    /// Starts writing records of at least this many bytes.
+    pub fn of_size(
+        cluster: &Cluster,
+        topic: &str,
+        partitions: i32,
+        bytes: usize,
+    ) -> TestResult<Traffic> {
         let ends = Arc::new(AtomicBool::new(false));
         let (stop, name) = (ends.clone(), topic.to_owned());
         let options = Options { request_timeout: Duration::from_secs(10), ..Default::default() };
@@ -349,7 +359,7 @@ impl Traffic {
                 }
                 let partition = i32::try_from(number % u64::from(partitions.unsigned_abs()));
                 let partition = (name.clone(), partition.unwrap_or_default());
-                let record = record(number.to_string().into_bytes());
+                let record = record(format!("{number:0bytes$}").into_bytes());
                 // A repeated record has the same sequence number and is stored once.
                 wait_for(&format!("record {number} is written"), DEADLINE, || {
                     Ok(producer.send(&partition, std::slice::from_ref(&record))?)

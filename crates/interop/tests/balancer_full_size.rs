@@ -9,6 +9,7 @@ use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Cluster, DEADLINE, KafkaVersion, ListeningBrokers, Replicas, TestResult, Tool, ensure, wait_for,
 };
+use quorate_operations::OPERATIONS_TOPIC;
 
 const BROKERS: [i32; 6] = [1, 2, 3, 4, 5, 6];
 const HOT_PARTITIONS: i32 = 66;
@@ -47,19 +48,22 @@ fn capacities(cluster: &Cluster, all: &[(i32, &str)]) -> TestResult<String> {
     Ok(format!("capacity.config.file={}\n", cluster.write_file("capacity.json", &text)?.display()))
 }
 
-/// B15: brokers 4 to 6 have ten times the network of the others, which lead all partitions of the hot topic.
+/// B15: brokers 4 to 6 have 10 Gbit/s. The others have 1 Gbit/s, and lead all partitions of the hot topic.
 fn networks_are_used_evenly(cluster: &Cluster) -> TestResult<()> {
     let assignment = (0..HOT_PARTITIONS).map(|it| vec![1 + it % 3, 1 + (it + 1) % 3]).collect();
     create(cluster, "hot", assignment, &[])?;
     cluster.await_topic(1, "hot", "has leaders", DEADLINE, |it| it.isr_is(2))?;
-    let traffic = Traffic::start(cluster, "hot", HOT_PARTITIONS)?;
-    let (slow, fast) = (r#""NW_IN": 100, "NW_OUT": 100"#, r#""NW_IN": 1000, "NW_OUT": 1000"#);
+    let traffic = Traffic::of_size(cluster, "hot", HOT_PARTITIONS, 2000)?;
+    let (slow, fast) =
+        (r#""NW_IN": 125000, "NW_OUT": 125000"#, r#""NW_IN": 1250000, "NW_OUT": 1250000"#);
+    // As if the cluster had grown from one broker.
+    let own = [("cleanup.policy", "compact"), ("min.insync.replicas", "1")];
+    create(cluster, OPERATIONS_TOPIC, vec![vec![1]], &own)?;
     let settings = capacities(cluster, &[(-1, fast), (1, slow), (2, slow), (3, slow)])?;
     let balancer = Balancer::start(cluster, "networks", &settings)?;
     wait_for("the load is measured", DEADLINE, || {
-        let plan = balancer.request("POST rebalance?json=true&dryrun=true")?;
-        let notes = plan.body["summary"]["notes"].to_string();
-        ensure!(notes.contains("The load was measured"), "{notes}");
+        let state = balancer.request("GET state?json=true&substates=monitor")?.body;
+        ensure!(state["MonitorState"]["monitoringCoveragePct"] == 100.0, "{state}");
         Ok(())
     })?;
     let task = balancer.run("POST rebalance?json=true&dryrun=false")?;
@@ -78,6 +82,13 @@ fn networks_are_used_evenly(cluster: &Cluster) -> TestResult<()> {
         let shares = format!("replicas {replicas:?}, leaders {leaders:?}");
         ensure!(is_shared(replicas, 4) && is_shared(leaders, 2), "{shares}");
         println!("B15: {shares}");
+        Ok(())
+    })?;
+    wait_for("the balancer's topic has three replicas, and needs two", DEADLINE, || {
+        let arguments =
+            ["--entity-type", "topics", "--entity-name", OPERATIONS_TOPIC, "--describe"];
+        let shown = cluster.tool(Tool::Configs, &arguments)?.ok()?.out;
+        ensure!(shown.contains("  min.insync.replicas=2 "), "{shown}");
         Ok(())
     })?;
     traffic.finish(cluster)?;
@@ -153,7 +164,28 @@ fn large_drain_survives_kills(cluster: &mut Cluster) -> TestResult<()> {
     balancer.await_completed(&task, DEADLINE)?;
     await_empty(cluster, 6)?;
     await_throttles(cluster, &BROKERS, &before)?;
+    restarting_broker_keeps_its_replicas(cluster, &balancer)?;
     balancer.stop()
+}
+
+fn restarting_broker_keeps_its_replicas(
+    cluster: &mut Cluster,
+    balancer: &Balancer,
+) -> TestResult<()> {
+    cluster.broker(5).kill();
+    let plan = wait_for("a plan knows that broker 5 is not running", DEADLINE, || {
+        let plan = balancer.request("POST rebalance?json=true&dryrun=true")?.body;
+        let notes = plan["summary"]["notes"].to_string();
+        ensure!(notes.contains("[5] are not running"), "{notes}");
+        Ok(plan)
+    })?;
+    let [before, after] = ["loadBeforeOptimization", "loadAfterOptimization"]
+        .map(|it| plan[it]["brokers"][4]["Replicas"].as_u64());
+    ensure!(
+        before > Some(100) && before == after,
+        "broker 5 has {before:?} replicas, and then {after:?}"
+    );
+    Ok(())
 }
 
 /// B10: each data centre has twelve brokers. Three of the first one are Kafka's, and have only the balancer's topics.
