@@ -56,6 +56,7 @@ impl SharedLoad {
             {
                 let is_paused = controls.borrow().measuring_paused.is_some();
                 let now = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let mut is_measured = false;
                 if !is_paused {
                     match measure(&mut cluster, &plans, Time::from_millis(now), keeps_history) {
                         Ok(mut observation) => {
@@ -73,9 +74,15 @@ impl SharedLoad {
                             let measured = Arc::new(measured);
                             *shared.lock().unwrap_or_else(PoisonError::into_inner) = measured;
                             observed.send_replace(Some(Arc::new(observation)));
+                            is_measured = true;
                         }
                         Err(why) => tracing::warn!("The load was not measured: {why}"),
                     }
+                }
+                if !is_measured {
+                    cluster.forget_stopped();
+                    Arc::make_mut(&mut shared.lock().unwrap_or_else(PoisonError::into_inner))
+                        .forget_stopped();
                 }
                 if ended.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {
                     return;

@@ -43,7 +43,8 @@ pub struct PlanInput {
 
 /// Makes a plan. If it fails only because a broker may be restarting, the client may repeat its request.
 pub fn make_plan(input: PlanInput, parameters: &Parameters) -> Result<NewPlan, Refused> {
-    let restarting = restarting_brokers(&input, &parameters.request);
+    let limit = input.settings.operations.dead_broker_after;
+    let restarting = restarting_brokers(&input.state, &input.load, limit, &parameters.request);
     let later = (!restarting.is_empty()).then(|| input.clone());
     match (plan_without(input, parameters, &restarting), later) {
         (Err(Refused::Impossible { why }), Some(mut later)) => {
@@ -70,6 +71,13 @@ fn plan_without(
     let mut cordoned = input.state.cordoned();
     cordoned.retain(|id| !input.restrictions.own_cordons.contains(id));
     let (request, gone_disks) = without_gone_disks(&input, &parameters.request);
+    if let Request::AddBrokers(added) = &request
+        && let Some(broker) = added.iter().find(|id| cordoned.contains(id))
+    {
+        return Err(impossible(format!(
+            "broker {broker} is cordoned, so it cannot get replicas. Clear its cordoned.log.dirs"
+        )));
+    }
     let closed = [&cordoned[..], &input.restrictions.removed].concat();
     let resized = match request == Request::Rebalance && is_narrowed(parameters) {
         true => Resized::default(),
@@ -87,7 +95,9 @@ fn plan_without(
         ids.retain(|id| cluster.broker(*id).is_some());
     }
     (exclusions.removed, exclusions.no_new_leaders) = (removed, demoted);
-    exclusions.no_new_replicas.extend(&cordoned);
+    exclusions.cordoned.clone_from(&cordoned);
+    exclusions.cordoned_disks = input.state.cordoned_disks();
+    exclusions.cordoned_disks.retain(|(id, _)| !input.restrictions.own_cordons.contains(id));
     exclusions.restarting.clone_from(&restarting);
     // Other goals are ignored here, because they have already determined the kind of request.
     let goals = parameters.goals.iter().filter_map(|it| Goal::named(it)).collect();
@@ -132,6 +142,16 @@ fn plan_without(
     if !cordoned.is_empty() {
         report.summary.notes.push(format!(
             "Brokers {cordoned:?} are cordoned and get nothing. To use them again, clear their cordoned.log.dirs."
+        ));
+    }
+    let kept = moves
+        .iter()
+        .filter(|it| it.to != it.from && it.to.iter().any(|id| cordoned.contains(id)))
+        .count();
+    if kept > 0 {
+        report.summary.notes.push(format!(
+            "{kept} partitions keep a replica on a cordoned broker. If Kafka refuses that, a removal, a repair of offline replicas or a \
+             change of replication moves that replica too. Other operations fail for these partitions."
         ));
     }
     if !exclusions.no_new_leaders.is_empty() {

@@ -56,7 +56,9 @@ impl Rebuild {
         exclusions: &Exclusions,
     ) -> Vec<WrongReplica> {
         let is_excluded = |id: &NodeId| {
-            exclusions.removed.contains(id) || exclusions.no_new_replicas.contains(id)
+            [&exclusions.removed, &exclusions.no_new_replicas, &exclusions.cordoned]
+                .iter()
+                .any(|it| it.contains(id))
         };
         let alive = cluster.brokers.iter().filter(|it| it.state == BrokerState::Alive);
         let usable: Vec<NodeId> = alive.map(|it| it.id).filter(|id| !is_excluded(id)).collect();

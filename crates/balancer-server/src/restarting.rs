@@ -1,23 +1,27 @@
 //! Brokers that are not running, but may only be restarting. A plan that took them for dead would move all their data, and
 //! Strimzi executes plans that nobody has seen.
 
-use crate::cluster::{ClusterState, DiskInfo};
-use crate::planner::PlanInput;
+use crate::cluster::{ClusterState, DiskInfo, LoadMeter};
 use quorate_balancer::Request;
 use quorate_base::NodeId;
+use std::time::Duration;
 
-/// The registered brokers that are not running, unless this process has seen them dead for long enough, or the request is
+/// The registered brokers that are not running, unless this process has seen them dead for `limit`, or the request is
 /// about their replicas.
-pub(crate) fn restarting_brokers(input: &PlanInput, request: &Request) -> Vec<NodeId> {
+pub(crate) fn restarting_brokers(
+    state: &ClusterState,
+    load: &LoadMeter,
+    limit: Duration,
+    request: &Request,
+) -> Vec<NodeId> {
     let named = match request {
         Request::FixOffline | Request::Rebuild { .. } => return Vec::new(),
         Request::RemoveBrokers(ids) => ids.as_slice(),
         _ => &[],
     };
-    let limit = input.settings.operations.dead_broker_after;
-    let stopped = input.state.brokers.iter().filter(|(_, it)| it.is_registered && !it.is_alive);
+    let stopped = state.brokers.iter().filter(|(_, it)| it.is_registered && !it.is_alive);
     let stopped = stopped.map(|(id, _)| *id);
-    stopped.filter(|id| !named.contains(id) && input.load.stopped_for(*id) < limit).collect()
+    stopped.filter(|id| !named.contains(id) && load.stopped_for(*id) < limit).collect()
 }
 
 /// Those that a plan for this request would empty.

@@ -41,6 +41,8 @@ impl DiskState {
 pub(crate) struct DiskTask {
     /// Disks that must lose all replicas: the broker, and the disk's index.
     pub emptied: Vec<(BrokerIndex, usize)>,
+    /// Disks that get no replicas.
+    pub cordoned: Vec<(BrokerIndex, usize)>,
     /// If set, only replicas of this disk move.
     pub only_from: Option<(BrokerIndex, usize)>,
     /// For each topic, whether its replicas must stay. Empty if all can move.
@@ -126,7 +128,10 @@ fn disks_of(
     let state = |(at, disk): (usize, &crate::Disk)| {
         let emptied = task.emptied.contains(&(broker, at));
         DiskState {
-            receives: disk.is_alive && !emptied && disk.capacity_mb > 0.0,
+            receives: disk.is_alive
+                && !emptied
+                && !task.cordoned.contains(&(broker, at))
+                && disk.capacity_mb > 0.0,
             emptied,
             capacity_mb: disk.capacity_mb,
             used_mb: 0.0,

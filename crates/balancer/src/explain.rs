@@ -25,6 +25,8 @@ pub enum Reason {
     OthersFull,
     /// The request does not allow this move.
     NotAsked,
+    /// It would keep a replica on a cordoned broker.
+    Cordoned,
 }
 
 impl fmt::Display for Reason {
@@ -40,6 +42,7 @@ impl fmt::Display for Reason {
             Reason::TooLarge => "it is so large that any broker with it is above the limit",
             Reason::OthersFull => "every broker that may take it would be outside its own limits",
             Reason::NotAsked => "the request does not allow to move it",
+            Reason::Cordoned => "Kafka refuses moves that keep a replica on a cordoned broker",
         })
     }
 }

@@ -17,6 +17,13 @@ const GROWTH: f64 = 0.002;
 const PROFILE: f64 = 0.25;
 /// The weight of a new error. It follows about the last week.
 const ERROR: f64 = 0.006;
+/// A forecast is at most this many times the highest load of the last week. After a pause or a jump, level and profile both
+/// learn the change, and their product is far too high.
+const ABOVE_LAST_WEEK_MAX: f64 = 1.5;
+/// In the first week, a gap of up to this many hours counts as the load after it. A restart of the balancer causes one.
+const GAP_MAX: u64 = 12;
+/// Stands for a forecast that was not made.
+const UNKNOWN: f32 = -1.0;
 
 /// The mean errors of two forecasts, a day ahead, in the unit of the load.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -41,11 +48,17 @@ pub struct Forecast {
     profile: Vec<f32>,
     /// The last value of each hour of the week.
     last_week: Vec<f32>,
+    /// The forecasts for the next 24 hours, each made a day before its hour.
+    promised: Vec<f32>,
     errors: Option<ForecastErrors>,
 }
 
 fn slot(hour: u64) -> usize {
     (hour % HOURS_OF_WEEK as u64) as usize
+}
+
+fn slot_of_day(hour: u64) -> usize {
+    (hour % AHEAD) as usize
 }
 
 impl Forecast {
@@ -58,6 +71,7 @@ impl Forecast {
             growth: 0.0,
             profile: vec![1.0; HOURS_OF_WEEK],
             last_week: vec![0.0; HOURS_OF_WEEK],
+            promised: vec![UNKNOWN; AHEAD as usize],
             errors: None,
         };
         forecast.add(hour, load);
@@ -69,8 +83,22 @@ impl Forecast {
         if hour <= self.hour || !load.is_finite() || load < 0.0 {
             return;
         }
-        let at = slot(hour);
+        let is_filled =
+            (1..HOURS_OF_WEEK as u64).contains(&self.known) && hour - self.hour <= GAP_MAX + 1;
+        if is_filled {
+            (self.hour + 1..hour).for_each(|missed| self.learn(missed, load));
+        }
+        if hour > self.hour + 1 {
+            self.promised.fill(UNKNOWN);
+        }
         self.measure_errors(hour, load);
+        self.learn(hour, load);
+        self.promised[slot_of_day(hour)] =
+            self.own_at(hour + AHEAD).map_or(UNKNOWN, |it| it as f32);
+    }
+
+    fn learn(&mut self, hour: u64, load: f64) {
+        let at = slot(hour);
         let passed = (hour - self.hour) as f64;
         self.hour = hour;
         self.known += 1;
@@ -100,12 +128,23 @@ impl Forecast {
         }
     }
 
-    /// The load at a later hour; `None` before a week is known.
+    /// The load at a later hour; `None` before a week is known. It is that of last week while that has the smaller error.
     pub fn at(&self, hour: u64) -> Option<f64> {
+        match self.errors {
+            Some(errors) if errors.own > errors.last_week => {
+                Some(f64::from(self.last_week[slot(hour)]))
+            }
+            _ => self.own_at(hour),
+        }
+    }
+
+    fn own_at(&self, hour: u64) -> Option<f64> {
         let later = hour.saturating_sub(self.hour) as f64;
         let is_known = self.known >= HOURS_OF_WEEK as u64;
         is_known.then(|| {
-            ((self.level + self.growth * later) * f64::from(self.profile[slot(hour)])).max(0.0)
+            let highest = f64::from(self.last_week.iter().copied().fold(0.0, f32::max));
+            let own = (self.level + self.growth * later) * f64::from(self.profile[slot(hour)]);
+            own.min(highest * ABOVE_LAST_WEEK_MAX).max(0.0)
         })
     }
 
@@ -124,13 +163,12 @@ impl Forecast {
         self.hour
     }
 
-    /// The error that a forecast from a day ago would have had. The forecast's parts have hardly changed since, so the current
-    /// ones are used.
+    /// Compares a load with the forecast from a day ago.
     fn measure_errors(&mut self, hour: u64, load: f64) {
-        if self.known < HOURS_OF_WEEK as u64 + AHEAD {
+        let own = f64::from(self.promised[slot_of_day(hour)]);
+        if own < 0.0 {
             return;
         }
-        let own = (self.level + self.growth) * f64::from(self.profile[slot(hour)]);
         let new = ForecastErrors {
             own: (own - load).abs(),
             last_week: (f64::from(self.last_week[slot(hour)]) - load).abs(),
@@ -141,20 +179,27 @@ impl Forecast {
     }
 
     /// The parts that have to be stored, as numbers: hour, known hours, level, growth, both errors (-1: unknown), and then
-    /// the profile and the last week.
+    /// the profile, the last week and the forecasts for the next day.
     pub fn to_numbers(&self) -> Vec<f64> {
         let (own, last_week) = self.errors.map_or((-1.0, -1.0), |it| (it.own, it.last_week));
         let head = [self.hour as f64, self.known as f64, self.level, self.growth, own, last_week];
-        let rest = self.profile.iter().chain(&self.last_week).map(|it| f64::from(*it));
+        let rest = self
+            .profile
+            .iter()
+            .chain(&self.last_week)
+            .chain(&self.promised)
+            .map(|it| f64::from(*it));
         head.into_iter().chain(rest).collect()
     }
 
     /// The reverse of [`Forecast::to_numbers`]; `None` if the numbers are not a valid forecast.
     pub fn from_numbers(numbers: &[f64]) -> Option<Forecast> {
         let (head, rest) = numbers.split_first_chunk::<6>()?;
-        let is_whole = rest.len() == 2 * HOURS_OF_WEEK && numbers.iter().all(|it| it.is_finite());
+        let is_whole = rest.len() == 2 * HOURS_OF_WEEK + AHEAD as usize
+            && numbers.iter().all(|it| it.is_finite());
         let [hour, known, level, growth, own, last_week] = *head;
-        let (profile, week) = rest.split_at_checked(HOURS_OF_WEEK)?;
+        let (profile, rest) = rest.split_at_checked(HOURS_OF_WEEK)?;
+        let (week, promised) = rest.split_at_checked(HOURS_OF_WEEK)?;
         let narrow = |all: &[f64]| all.iter().map(|it| *it as f32).collect();
         let is_valid = is_whole && hour >= 0.0 && known >= 0.0 && level >= 0.0;
         is_valid.then(|| Forecast {
@@ -164,6 +209,7 @@ impl Forecast {
             growth,
             profile: narrow(profile),
             last_week: narrow(week),
+            promised: narrow(promised),
             errors: (own >= 0.0).then_some(ForecastErrors { own, last_week }),
         })
     }
@@ -245,6 +291,43 @@ mod tests {
         // Friday night.
         let peak = forecast.peak(24).unwrap();
         assert!((80.0..130.0).contains(&peak), "{peak}");
+    }
+
+    #[test]
+    fn pauses_and_jumps_cause_no_absurd_peak() {
+        let series: [fn(u64) -> f64; 3] = [
+            |hour| if (400..472).contains(&hour) { 0.0 } else { 1e6 },
+            |hour| {
+                if hour >= 336 {
+                    1e6
+                } else if (8..18).contains(&(hour % 24)) {
+                    100.0
+                } else {
+                    0.0
+                }
+            },
+            |hour| if hour % 24 == 2 || hour == 400 { 1e6 } else { 3000.0 },
+        ];
+        for (number, load) in series.into_iter().enumerate() {
+            let mut forecast = Forecast::new(0, load(0));
+            for hour in 1..168 * 8 {
+                forecast.add(hour, load(hour));
+                let peak = forecast.peak(24).unwrap_or(0.0);
+                assert!(
+                    peak <= 1.5e6 && (hour < 700 || peak > 0.5e6),
+                    "series {number}, hour {hour}: {peak}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn restart_in_the_first_week_leaves_no_hour_without_load() {
+        let mut forecast = Forecast::new(0, 500.0);
+        (1..50).chain(55..200).for_each(|hour| forecast.add(hour, 500.0));
+        assert!(
+            (200..368).all(|hour| forecast.at(hour).is_some_and(|it| (it - 500.0).abs() < 1.0))
+        );
     }
 
     #[test]

@@ -134,6 +134,10 @@ fn between_brokers(
         return Err(no_place(cluster, wanted, settings, exclusions, &leaving, &homeless));
     }
     disks::choose_for_arrivals(wanted, &mut placement);
+    let is_optional = spreads && !matches!(request, Request::Rebuild { .. });
+    let cordoned = if is_optional { find(cluster, &exclusions.cordoned)? } else { Vec::new() };
+    let refused = keep_cordoned(cluster, &placement, &cordoned);
+    placement.take_back(refused.iter().copied(), &cluster.placement);
     let (real_limits, usage) = match std::ptr::eq(cluster, wanted) {
         true => (limits, usage),
         false => {
@@ -143,8 +147,24 @@ fn between_brokers(
             (Limits::new(cluster, settings, &usage, &holds), usage)
         }
     };
-    let plan = finish(cluster, placement, &real_limits, usage, scope, lower_bound_mb, exclusions);
+    let mut plan =
+        finish(cluster, placement, &real_limits, usage, scope, lower_bound_mb, exclusions);
+    plan.left
+        .extend(refused.into_iter().map(|partition| Left { partition, reason: Reason::Cordoned }));
     Ok(Plan { given_way, ..plan })
+}
+
+/// The partitions that change, and keep a replica on one of these brokers.
+fn keep_cordoned(cluster: &Cluster, placement: &Placement, cordoned: &[BrokerIndex]) -> Vec<u32> {
+    if cordoned.is_empty() {
+        return Vec::new();
+    }
+    let is_refused = |partition: &u32| {
+        let (old, new) = (cluster.placement.partition(*partition), placement.partition(*partition));
+        (old.replicas, old.leader) != (new.replicas, new.leader)
+            && new.replicas.iter().any(|it| cordoned.contains(it))
+    };
+    (0..crate::number::index_u32(cluster.partitions())).filter(is_refused).collect()
 }
 
 /// Puts the steps in order, and drops those that are not possible.
@@ -283,6 +303,11 @@ fn between_disks(
         disk.map(|disk| (broker, disk)).ok_or_else(|| Refusal::UnknownDisk(id, path.to_owned()))
     };
     let mut task = DiskTask { fixed_topics: scope.fixed_topics.clone(), ..DiskTask::default() };
+    task.cordoned = exclusions
+        .cordoned_disks
+        .iter()
+        .filter_map(|(id, path)| find_disk(*id, path).ok())
+        .collect();
     match request {
         Request::RemoveDisks(disks) => {
             let found = disks.iter().map(|(id, path)| find_disk(*id, path));

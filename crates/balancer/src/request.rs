@@ -71,6 +71,11 @@ pub struct Exclusions {
     /// Brokers that count as alive, although they are not running now. They keep their replicas, and get no new replicas or
     /// leaders.
     pub restarting: Vec<NodeId>,
+    /// Brokers whose log directories are all cordoned. They get no new replicas. Kafka also refuses every move that keeps a
+    /// replica there, so a plan that only distributes load has none.
+    pub cordoned: Vec<NodeId>,
+    /// Log directories that get no replicas from other directories.
+    pub cordoned_disks: Vec<(NodeId, String)>,
     /// The maximum data that the plan moves, in MB. The most useful moves come first.
     pub data_max_mb: Option<f64>,
 }
@@ -153,7 +158,9 @@ impl Scope {
                 }
             }
         }
-        for broker in find(cluster, &exclusions.no_new_replicas)? {
+        for broker in
+            find(cluster, &[&exclusions.no_new_replicas[..], &exclusions.cordoned].concat())?
+        {
             roles[usize::from(broker)].receives = false;
         }
         for broker in find(cluster, &exclusions.removed)? {

@@ -117,16 +117,27 @@ fn dead_broker_is_replaced(cluster: &mut Cluster) -> TestResult<()> {
     await_throttles(cluster, &[1, 2, 4], &[])
 }
 
-/// Broker 3 returns and gets its share again. Then it dies for good.
+/// Broker 3 returns, and is to get the replicas of broker 4. Then it dies for good.
 fn dead_target_is_replaced(cluster: &mut Cluster) -> TestResult<()> {
     cluster.start_all()?;
-    let task = start_task(cluster, &["--add", "3", "--throttle", "2"])?;
-    wait_for("something moves", DEADLINE, || {
-        ensure!(moving(cluster, 1)? > 0, "nothing moves");
+    wait_for("all brokers know that broker 3 runs", DEADLINE, || {
+        for broker in cluster.brokers.values() {
+            let running = Admin::connect(&broker.address())?.metadata(None)?.brokers;
+            ensure!(running.len() == 4, "{running:?}");
+        }
+        Ok(())
+    })?;
+    let task = start_task(cluster, &["--remove", "4", "--throttle", "2"])?;
+    // The balancer's own topics have three replicas, so they need broker 3. They move first.
+    wait_for("the topic moves, or has moved", DEADLINE, || {
+        let left = partitions_on(cluster, 4, 1)?;
+        ensure!(left.iter().all(|it| it.starts_with("orders")), "{left:?}");
+        ensure!(left.is_empty() || moving(cluster, 1)? > 0, "nothing moves");
         Ok(())
     })?;
     cluster.broker(3).kill();
     await_completed(cluster, &task, Duration::from_secs(120))?;
     ensure!(moving(cluster, 1)? == 0, "something still moves");
+    await_empty(cluster, 4)?;
     await_throttles(cluster, &[1, 2, 4], &[])
 }

@@ -66,6 +66,8 @@ fn networks_are_used_evenly(cluster: &Cluster) -> TestResult<()> {
         ensure!(state["MonitorState"]["monitoringCoveragePct"] == 100.0, "{state}");
         Ok(())
     })?;
+    let plan = balancer.request("POST rebalance?json=true&dryrun=true")?.body;
+    println!("B15: {} {}", plan["summary"]["notes"], plan["loadAfterOptimization"]);
     let task = balancer.run("POST rebalance?json=true&dryrun=false")?;
     balancer.await_completed(&task, 5 * DEADLINE)?;
     wait_for("each broker has the share of its network", DEADLINE, || {
@@ -202,7 +204,8 @@ fn data_centre_that_does_not_fit_is_not_removed() -> TestResult<()> {
         ensure!(balancer.log().contains("now moves data"), "{}", balancer.log());
         Ok(())
     })?;
-    // Brokers 4 to 24 have 60 replicas of 1,024 MB each. Plans use 80,000 MB of a disk, so these need 17 brokers.
+    // Brokers 4 to 24 have 60 replicas of 1,024 MB each. Plans use 80,000 MB of a disk. Each partition keeps a
+    // replica in the west, and these need six brokers.
     let assignment: Vec<Vec<i32>> =
         (0..420).map(|it| [0, 7, 14].map(|at| 4 + (it + at) % 21).to_vec()).collect();
     let replicas = |broker: i32| {
@@ -224,13 +227,13 @@ fn data_centre_that_does_not_fit_is_not_removed() -> TestResult<()> {
     let refused = remove(&all.join(","), false)?;
     let why = refused.body["errorMessage"].as_str().unwrap_or_default();
     println!("B10: {why}");
-    ensure!(refused.status == 500 && why.contains("330240.0 MB too little"), "{refused:?}");
+    ensure!(refused.status == 500 && why.contains("322.5 GB too little"), "{refused:?}");
     ensure!(moving(&cluster, 1)? == 0, "something moves");
     let fits = why.split("This would work: only ").nth(1).unwrap_or_default();
     let fits: Vec<&str> =
         fits.split(|it: char| !it.is_ascii_digit()).filter(|it| !it.is_empty()).collect();
     let plan = remove(&fits.join(","), true)?;
-    ensure!(fits.len() == 7 && plan.status == 200, "{fits:?}: {plan:?}");
+    ensure!(fits.len() == 6 && plan.status == 200, "{fits:?}: {plan:?}");
     balancer.stop()?;
     drop((east, west));
     cluster.discard();

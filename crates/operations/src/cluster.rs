@@ -79,7 +79,7 @@ pub struct ObservedCluster {
     pub disks: BTreeMap<NodeId, Vec<String>>,
     /// Brokers whose log directories were all cordoned when they last listed them.
     pub cordoned: BTreeSet<NodeId>,
-    /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`].
+    /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`], and may have it.
     pub can_cordon: BTreeSet<NodeId>,
 }
 

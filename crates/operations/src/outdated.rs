@@ -210,6 +210,6 @@ fn ended_after(contents: &Contents, offset: Offset) -> Option<TaskId> {
     found.map(|(id, _)| *id)
 }
 
-fn is_same_set(one: &[NodeId], other: &[NodeId]) -> bool {
+pub(crate) fn is_same_set(one: &[NodeId], other: &[NodeId]) -> bool {
     one.len() == other.len() && one.iter().all(|id| other.contains(id))
 }

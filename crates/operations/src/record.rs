@@ -259,8 +259,8 @@ pub struct Stall {
     pub measured_ms: i64,
     /// A digest of the copies that were in progress.
     pub copies: u64,
-    /// The bytes that these copies lacked.
-    pub bytes_to_copy: u64,
+    /// The bytes that these copies lacked. `None`: some brokers did not list their replicas.
+    pub bytes_to_copy: Option<u64>,
 }
 
 /// A target that differs from the approved plan.

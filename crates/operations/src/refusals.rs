@@ -44,6 +44,11 @@ impl Refusals {
         self.0.retain(|_, (count, _)| *count >= REFUSAL);
     }
 
+    /// Why the last attempt has failed. `None`: there was none, or it has succeeded.
+    pub fn last(&self, request: &KafkaRequest) -> Option<&str> {
+        self.0.get(request).map(|(_, why)| why.as_str())
+    }
+
     /// Why this request fails again and again. `None`: it does not.
     pub fn why(&self, request: &KafkaRequest) -> Option<&str> {
         let (count, why) = self.0.get(request)?;

@@ -2,6 +2,7 @@
 
 use crate::cluster::TopicPartition;
 use crate::cordon::own_cordons;
+use crate::outdated::is_same_set;
 use crate::own_topics::is_own_topic;
 use crate::record::PartitionMove;
 use crate::restrictions::Restricted;
@@ -19,8 +20,10 @@ pub(crate) struct Replacements<'a> {
     demoted: BTreeSet<NodeId>,
     /// If there are any, only these brokers get new replicas.
     destinations: &'a [NodeId],
-    /// If there are any, these brokers get new replicas before others do.
+    /// If there are any, these brokers get new replicas before others do. Only they replace each other.
     added: &'a [NodeId],
+    /// Whether the request is met only if all its partitions move.
+    pub must_move: bool,
 }
 
 /// Why a partition has no new target.
@@ -42,6 +45,12 @@ impl<'a> Replacements<'a> {
             destinations: parameters
                 .map(|it| it.destination_brokers.as_slice())
                 .unwrap_or_default(),
+            must_move: matches!(
+                parameters.map(|it| &it.request),
+                Some(
+                    Request::RemoveBrokers(_) | Request::FixOffline | Request::ChangeReplication(_)
+                )
+            ),
             added: match parameters.map(|it| &it.request) {
                 Some(Request::AddBrokers(added)) => added,
                 _ => &[],
@@ -49,43 +58,52 @@ impl<'a> Replacements<'a> {
         }
     }
 
-    /// Whether another administrator has cordoned a broker that does not have the partition yet.
-    pub fn is_cordoned(&self, partition: &TopicPartition, broker: NodeId) -> bool {
-        let view = self.view;
-        view.cluster.cordoned.contains(&broker)
-            && view.cluster.listed.contains(&broker)
-            && own_cordons(view.owner).all(|it| it != broker)
-            && view.partition(partition).is_none_or(|it| !it.replicas.contains(&broker))
+    /// Whether another administrator has cordoned a broker.
+    pub fn is_cordoned(&self, broker: NodeId) -> bool {
+        let cluster = self.view.cluster;
+        cluster.cordoned.contains(&broker)
+            && cluster.listed.contains(&broker)
+            && own_cordons(self.view.owner).all(|it| it != broker)
     }
 
-    /// New replicas instead of these. A broker that the plan takes the partition from may always keep it.
+    /// New replicas instead of these. `leaving` are those that must be replaced, besides dead and removed ones. A broker that
+    /// the plan takes the partition from may keep it, if there is no other.
     pub fn choose(
         &self,
         partition: &TopicPartition,
         replicas: &[NodeId],
+        leaving: &[NodeId],
         planned: Option<&PartitionMove>,
     ) -> Result<Vec<NodeId>, NoTarget> {
         let cluster = self.view.cluster;
         let had = |id: &NodeId| planned.is_some_and(|it| it.from.contains(id));
         let is_repair = planned.is_some_and(|it| !it.via.is_empty());
-        let is_outside =
-            |id: &NodeId, list: &[NodeId]| !list.is_empty() && !list.contains(id) && !had(id);
+        let is_outside = |id: &NodeId, list: &[NodeId]| !list.is_empty() && !list.contains(id);
+        let loses_added = replicas
+            .iter()
+            .any(|id| self.added.contains(id) && (leaving.contains(id) || self.view.is_lost(*id)));
+        let is_closed = |id: &NodeId| match had(id) {
+            // A broker that still has its wrong copy would keep it.
+            true => is_repair,
+            false => {
+                (is_outside(id, self.destinations) && !is_own_topic(partition))
+                    || (loses_added && is_outside(id, self.added))
+            }
+        };
         let others = || cluster.brokers.keys().filter(|id| !replicas.contains(id));
         let mut excluded = self.banned.clone();
-        excluded.extend(cluster.cordoned.iter().filter(|id| self.is_cordoned(partition, **id)));
-        excluded.extend(others().filter(|id| {
-            // A broker that still has its wrong copy would keep it.
-            (is_repair && had(id))
-                || (is_outside(id, self.destinations) && !is_own_topic(partition))
-        }));
+        excluded
+            .extend(others().filter(|id| is_closed(id) || self.is_cordoned(**id)).chain(leaving));
         let Some(any) = self.view.replace(partition, replicas, &excluded) else {
             return Err(match self.view.has_brokers_soon(replicas.len(), &excluded) {
                 true => NoTarget::NotYet,
                 false => NoTarget::TooFewBrokers,
             });
         };
-        excluded
-            .extend(others().filter(|id| self.demoted.contains(id) || is_outside(id, self.added)));
+        excluded.extend(
+            others()
+                .filter(|id| had(id) || self.demoted.contains(id) || is_outside(id, self.added)),
+        );
         let racks = |ids: &[NodeId]| {
             let brokers = ids.iter().filter_map(|id| cluster.brokers.get(id));
             brokers.map(|it| &it.rack).collect::<BTreeSet<_>>().len()
@@ -93,9 +111,14 @@ impl<'a> Replacements<'a> {
         let better = self.view.replace(partition, replicas, &excluded);
         let mut to = better.filter(|it| racks(it) >= racks(&any)).unwrap_or(any);
         // In a repair, the good copy is the first.
-        if !is_repair {
-            to.sort_by_key(|id| self.demoted.contains(id));
+        if is_repair {
+            return Ok(to);
         }
+        // Where it was is no target: the operation would count it as done.
+        if planned.is_some_and(|it| is_same_set(&it.from, &to)) {
+            return Err(NoTarget::TooFewBrokers);
+        }
+        to.sort_by_key(|id| self.demoted.contains(id));
         Ok(to)
     }
 }

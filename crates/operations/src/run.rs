@@ -157,6 +157,9 @@ fn run(
         return;
     }
     if !trusts && !is_empty(view, goals, &removed, &replacements, operation, |_| true) {
+        if operation.phase == OperationPhase::Running {
+            update_cordons(view, id, &mut decision.owner);
+        }
         return;
     }
     let exists = removed.iter().any(|id| view.cluster.brokers.contains_key(id));
@@ -297,7 +300,16 @@ fn adapt(
                 to: goal.to.to_vec(),
             }),
         };
-        if let Some(why) = view.refusal(&request) {
+        // Quorate and Kafka 4.4 refuse a move that names a cordoned broker, even if that broker only keeps its replica.
+        let keeps_cordoned = matches!(request, KafkaRequest::Move(_))
+            && goal
+                .to
+                .iter()
+                .any(|id| replacements.is_cordoned(*id) && state.replicas.contains(id));
+        let for_cordon =
+            view.refused.last(&request).filter(|why| keeps_cordoned && why.contains("cordoned"));
+        let leaves_cordoned = for_cordon.is_some() && replacements.must_move && !is_optional;
+        if let Some(why) = for_cordon.or(view.refusal(&request)).filter(|_| !leaves_cordoned) {
             has_changed = true;
             if removed.is_empty() || is_optional {
                 give_up(operation, partition, format!("Kafka refuses to move it: {why}"));
@@ -307,10 +319,15 @@ fn adapt(
             return true;
         }
         let is_new = |id: &NodeId| goal.planned.is_none_or(|it| !it.from.contains(id));
+        let is_cordoned = |id: &NodeId| {
+            replacements.is_cordoned(*id)
+                && (leaves_cordoned || (is_new(id) && !state.replicas.contains(id)))
+        };
         let unfit = |id: &NodeId| {
             view.is_lost(*id)
                 || removed.contains(id)
-                || ((banned.contains(id) || replacements.is_cordoned(partition, *id)) && is_new(id))
+                || (banned.contains(id) && is_new(id))
+                || is_cordoned(id)
         };
         let lost: Vec<NodeId> = goal.to.iter().copied().filter(unfit).collect();
         let is_good = |id: &NodeId| goal.planned.is_some_and(|it| it.is_good_copy(*id));
@@ -332,7 +349,7 @@ fn adapt(
             change(operation, partition, None, reason);
             continue;
         }
-        match replacements.choose(partition, &goal.to, goal.planned) {
+        match replacements.choose(partition, &goal.to, &lost, goal.planned) {
             Ok(to) => {
                 change(
                     operation,
@@ -422,7 +439,7 @@ fn is_empty(
         if state.target.is_some() || goals.contains_key(partition) {
             continue;
         }
-        let to = match replacements.choose(partition, &state.replicas, None) {
+        let to = match replacements.choose(partition, &state.replicas, &[], None) {
             Ok(to) => to,
             Err(NoTarget::NotYet) => continue,
             Err(NoTarget::TooFewBrokers) => {

@@ -86,10 +86,12 @@ fn is_stalled(
     operation: &mut Operation,
 ) -> Option<Stall> {
     let own: Vec<_> = awaited.iter().filter(|(.., why)| why != OTHERS_MOVE).collect();
-    let is_known = |id: &NodeId| view.cluster.listed.contains(id) || !view.is_alive(*id);
-    let has_sizes = own.iter().all(|(_, state, _)| state.replicas.iter().all(is_known));
+    let brokers =
+        || own.iter().flat_map(|(_, state, _)| &state.replicas).filter(|id| !view.is_lost(**id));
+    let has_sizes = brokers().all(|id| view.cluster.listed.contains(id));
+    let restarts = brokers().any(|id| !view.is_alive(*id));
     let late_ms = view.wall_ms.saturating_sub(due_ms(operation, view.settings));
-    if late_ms < 0 || (!has_sizes && late_ms < MEASURE_AFTER_MS) {
+    if late_ms < 0 || restarts || (!has_sizes && late_ms < MEASURE_AFTER_MS) {
         return None;
     }
     let (mut copies, mut bytes_to_copy) = (Digest::new(), 0u64);
@@ -98,11 +100,17 @@ fn is_stalled(
         copies.add_brokers(state.target.iter().flatten().chain(state.next_directories.keys()));
         bytes_to_copy = bytes_to_copy.saturating_add(state.bytes_to_copy);
     }
+    let bytes_to_copy = has_sizes.then_some(bytes_to_copy);
     let now = Stall { measured_ms: view.wall_ms, copies: copies.0, bytes_to_copy };
     let last = operation.stall.replace(now)?;
     // The moves of other administrators never cause a failure.
     let waits_for_others = own.is_empty() && !awaited.is_empty();
-    let advances = now.copies != last.copies || now.bytes_to_copy < last.bytes_to_copy;
+    // One measurement without sizes proves nothing.
+    let advances = match (last.bytes_to_copy, now.bytes_to_copy) {
+        _ if now.copies != last.copies => true,
+        (Some(last), Some(now)) => now < last,
+        (last, now) => last.is_some() || now.is_some(),
+    };
     (!advances && !waits_for_others).then_some(last)
 }
 

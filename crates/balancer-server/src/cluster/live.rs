@@ -6,10 +6,12 @@ use super::{
     min_in_sync, to_model,
 };
 use crate::capacity::Capacities;
-use quorate_balancer::{Cluster, ModelError};
+use crate::restarting::{assume_running, keeping_replicas, restarting_brokers};
+use quorate_balancer::{Cluster, Exclusions, ModelError, Request};
 use quorate_base::Time;
 use quorate_client::{ClientError, Options};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Reads a cluster at intervals, and calculates its load from the changes.
 #[derive(Debug)]
@@ -59,6 +61,11 @@ impl LiveCluster {
         Ok(())
     }
 
+    /// See [`LoadMeter::forget_stopped`].
+    pub fn forget_stopped(&mut self) {
+        self.meter.forget_stopped();
+    }
+
     /// The state of the cluster at the last measurement.
     pub fn state(&self) -> &ClusterState {
         &self.state
@@ -82,6 +89,24 @@ impl LiveCluster {
     /// The model for the planner, and how reliable its load is.
     pub fn model(&self) -> Result<(Cluster, Confidence), ModelError> {
         let model = to_model(&self.state, &self.meter, &self.capacities)?;
+        let confidence = self.meter.confidence(model.partitions());
+        Ok((model, confidence))
+    }
+
+    /// The model for a plan, like that of a balancer that has just started. Adds the brokers that are cordoned or may be
+    /// restarting to `exclusions`.
+    pub fn model_for(
+        &self,
+        request: &Request,
+        exclusions: &mut Exclusions,
+    ) -> Result<(Cluster, Confidence), ModelError> {
+        let restarting = restarting_brokers(&self.state, &self.meter, Duration::MAX, request);
+        exclusions.restarting = keeping_replicas(&self.state, request, &restarting);
+        (exclusions.cordoned, exclusions.cordoned_disks) =
+            (self.state.cordoned(), self.state.cordoned_disks());
+        let mut state = self.state.clone();
+        assume_running(&mut state, &exclusions.restarting);
+        let model = to_model(&state, &self.meter, &self.capacities)?;
         let confidence = self.meter.confidence(model.partitions());
         Ok((model, confidence))
     }

@@ -81,8 +81,10 @@ impl LoadMeter {
     /// Adds a sample. It must be newer than all previous ones.
     pub fn add(&mut self, sample: Sample) {
         let passed = sample.time.since(self.last.time).as_secs_f64();
-        if self.first.is_some() && passed > 0.0 {
-            let weight = 1.0 - (-passed / MEMORY.as_secs_f64()).exp();
+        if let Some(first) = self.first.filter(|_| passed > 0.0) {
+            // At first, all seconds count equally. Otherwise the first interval would decide for minutes.
+            let of_all = passed / sample.time.since(first).as_secs_f64();
+            let weight = of_all.max(1.0 - (-passed / MEMORY.as_secs_f64()).exp());
             for (topic, partitions) in &sample.partitions {
                 let Some(before) = self.last.partitions.get(topic) else { continue };
                 let rates = self.rates.entry(topic.clone()).or_default();
@@ -104,6 +106,11 @@ impl LoadMeter {
     pub fn set_stopped(&mut self, brokers: impl Iterator<Item = NodeId>) {
         let since = |id| self.stopped.get(&id).copied().unwrap_or(self.last.time);
         self.stopped = brokers.map(|id| (id, since(id))).collect();
+    }
+
+    /// Call this when a sample is left out. A stopped broker may return and stop again meanwhile.
+    pub fn forget_stopped(&mut self) {
+        self.stopped.clear();
     }
 
     /// For how long the samples have shown that a broker is not running.
@@ -222,6 +229,15 @@ mod tests {
             meter.at_peak(|_, partition| Some(if partition == Some(0) { 2000.0 } else { 9000.0 }));
         assert_eq!(own.rates("t", 0), Some(Rates { written: 2000.0, consumed: 1000.0 }));
         assert_eq!(meter.topics().collect::<Vec<_>>(), [("t", 1000.0)]);
+    }
+
+    #[test]
+    fn first_interval_counts_only_by_its_length() {
+        let mut meter = LoadMeter::default();
+        meter.add(sample(0, 0, 0));
+        meter.add(sample(10, 0, 0));
+        meter.add(sample(40, 4000, 0));
+        assert!((meter.rates("t", 0).unwrap().written - 1000.0).abs() < 1.0);
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use super::requests::config_changes;
 use super::{BrokerLinks, READ_TIMEOUT};
-use quorate_base::NodeId;
 use quorate_client::ClientError;
 use quorate_operations::{ConfigKey, KafkaRequest};
 use quorate_protocol::messages::DescribeConfigsRequest;
@@ -44,8 +43,7 @@ pub(super) fn set_min_in_sync(
 ) -> Result<(), ClientError> {
     let key = ConfigKey::Topic(topic.to_owned(), MIN_IN_SYNC.to_owned());
     let what = format!("set {key}");
-    let any = NodeId(-1);
-    let request = config_changes(&[KafkaRequest::SetConfig(key, replicas.to_string())], any, any);
+    let request = config_changes(&[KafkaRequest::SetConfig(key, replicas.to_string())]);
     let (_, response) = links.call_any(&request, i16::MAX, READ_TIMEOUT)?;
     let mut results = response.responses.iter();
     results.try_for_each(|it| {

@@ -12,9 +12,10 @@ use quorate_operations::{
     CORDONED_DIRECTORIES, ConfigKey, KafkaRequest, ObservedBroker, ObservedCluster,
     ObservedPartition, Owner, TopicPartition,
 };
-use quorate_protocol::messages::DescribeConfigsRequest;
+use quorate_protocol::features::MetadataVersion;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use quorate_protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest};
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -152,7 +153,32 @@ impl Observer {
         let mut observed = observed_cluster(&state);
         observed.listed = listed;
         self.add_configs(entries, &mut observed)?;
+        let is_set = |id: &NodeId| {
+            observed.configs.contains_key(&ConfigKey::Broker(*id, CORDONED_DIRECTORIES.to_owned()))
+        };
+        if let Some(broker) = observed.can_cordon.iter().copied().find(|id| !is_set(id))
+            && self.is_too_old_for_cordons(broker)
+        {
+            observed.can_cordon.clear();
+        }
         Ok((observed, state))
+    }
+
+    /// Whether this broker shows a `metadata.version` with which Kafka refuses cordons.
+    fn is_too_old_for_cordons(&mut self, broker: NodeId) -> bool {
+        let request = ApiVersionsRequest {
+            client_software_name: "quorate".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..Default::default()
+        };
+        let Ok(response) = self.links.call(broker, request, 3, OBSERVE_TIMEOUT) else {
+            return false;
+        };
+        let needed = MetadataVersion::IBP_4_3_IV0.level();
+        response
+            .finalized_features
+            .iter()
+            .any(|it| it.name == "metadata.version" && it.max_version_level < needed)
     }
 
     fn add_configs(

@@ -1,7 +1,9 @@
 //! Converts requests of the operations to Kafka's protocol.
 
 use quorate_base::NodeId;
-use quorate_operations::{ConfigKey, Failure, KafkaRequest, KafkaResponse, TopicPartition};
+use quorate_operations::{
+    CORDONED_DIRECTORIES, ConfigKey, Failure, KafkaRequest, KafkaResponse, TopicPartition,
+};
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -55,19 +57,24 @@ pub fn calls(requests: &[KafkaRequest], any: Option<NodeId>) -> Vec<KafkaCall> {
     let is_election = |it: &KafkaRequest| matches!(it, KafkaRequest::ElectPreferredLeader(_));
     add(any, numbers(&is_election), &|| elections(requests).into());
     // A broker rejects requests that are for the configuration or disks of another broker.
-    let (mut configs, mut directories) = (BTreeMap::new(), BTreeMap::new());
+    let (mut configs, mut cordons, mut directories) =
+        (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for (number, request) in requests.iter().enumerate() {
         let (group, broker) = match request {
             KafkaRequest::SetConfig(key, _) | KafkaRequest::RemoveConfig(key) => {
-                (&mut configs, config_target(key, any))
+                // Kafka accepts or refuses all entries of a broker together. A refused cordon must not cost the throttle.
+                let is_cordon =
+                    matches!(key, ConfigKey::Broker(_, name) if name == CORDONED_DIRECTORIES);
+                (if is_cordon { &mut cordons } else { &mut configs }, config_target(key, any))
             }
             KafkaRequest::MoveDirectory(_, broker, _) => (&mut directories, *broker),
             _ => continue,
         };
         group.entry(broker).or_insert_with(Vec::new).push(number);
     }
-    for (broker, numbers) in configs {
-        add(broker, numbers, &|| config_changes(requests, broker, any).into());
+    for (broker, numbers) in configs.into_iter().chain(cordons) {
+        let request = config_changes(numbers.iter().map(|it| &requests[*it]));
+        add(broker, numbers, &|| request.clone().into());
     }
     for (broker, numbers) in directories {
         add(broker, numbers, &|| disk_moves(requests, broker).into());
@@ -132,11 +139,9 @@ fn config_target(key: &ConfigKey, any: NodeId) -> NodeId {
     }
 }
 
-/// The configuration changes for one broker.
-pub(super) fn config_changes(
-    requests: &[KafkaRequest],
-    to: NodeId,
-    any: NodeId,
+/// The configuration changes among these requests.
+pub(super) fn config_changes<'a>(
+    requests: impl IntoIterator<Item = &'a KafkaRequest>,
 ) -> IncrementalAlterConfigsRequest {
     let mut resources: BTreeMap<(i8, String), Vec<AlterableConfig>> = BTreeMap::new();
     for request in requests {
@@ -145,9 +150,6 @@ pub(super) fn config_changes(
             KafkaRequest::RemoveConfig(key) => (key, None),
             _ => continue,
         };
-        if config_target(key, any) != to {
-            continue;
-        }
         let (resource, name) = resource(key);
         let config_operation = if value.is_some() { SET } else { DELETE };
         let name = name.into();
@@ -348,10 +350,19 @@ mod tests {
             KafkaRequest::CancelMove(partition(1)),
             KafkaRequest::MoveDirectory(partition(2), NodeId(5), "/b".to_owned()),
             throttle("b"),
+            throttle(CORDONED_DIRECTORIES),
         ];
         let calls = calls(&requests, Some(NodeId(7)));
         let shape: Vec<_> = calls.iter().map(|it| (it.broker, it.requests.clone())).collect();
-        assert_eq!(shape, [(NodeId(7), vec![0, 2]), (NodeId(3), vec![1, 4]), (NodeId(5), vec![3])]);
+        assert_eq!(
+            shape,
+            [
+                (NodeId(7), vec![0, 2]),
+                (NodeId(3), vec![1, 4]),
+                (NodeId(3), vec![5]),
+                (NodeId(5), vec![3])
+            ]
+        );
         let AnyRequest::IncrementalAlterConfigs(configs) = &calls[1].request else {
             panic!("{:?}", calls[1]);
         };

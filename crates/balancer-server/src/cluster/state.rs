@@ -103,6 +103,18 @@ impl ClusterState {
         cordoned.map(|(id, _)| *id).collect()
     }
 
+    /// The log directories that are cordoned.
+    pub fn cordoned_disks(&self) -> Vec<(NodeId, String)> {
+        let disks = self
+            .brokers
+            .iter()
+            .flat_map(|(id, it)| it.disks.iter().flatten().map(move |disk| (*id, disk)));
+        disks
+            .filter(|(_, disk)| disk.is_cordoned)
+            .map(|(id, disk)| (id, disk.path.clone()))
+            .collect()
+    }
+
     /// Whether a broker has replicas, or will get some.
     pub fn has_replicas(&self, broker: NodeId) -> bool {
         let mut partitions = self.topics.values().flat_map(|it| &it.partitions);

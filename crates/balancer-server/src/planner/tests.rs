@@ -292,6 +292,21 @@ fn restarting_broker_keeps_its_replicas() {
 }
 
 #[test]
+fn broker_may_be_restarting_after_a_gap_in_the_samples() {
+    let mut input = input_with_stopped_broker(180);
+    Arc::make_mut(&mut input.load).forget_stopped();
+    assert_eq!(
+        restarting_brokers(
+            &input.state,
+            &input.load,
+            input.settings.operations.dead_broker_after,
+            &Request::Rebalance
+        ),
+        [NodeId(3)]
+    );
+}
+
+#[test]
 fn request_that_needs_a_restarting_broker_may_be_repeated() {
     for (request, seconds, may_repeat) in [
         (Request::AddBrokers(vec![NodeId(3)]), 0, true),
@@ -332,4 +347,33 @@ fn own_cordon_keeps_no_broker_from_being_added() {
     input.restrictions.own_cordons = vec![NodeId(4)];
     let plan = make_plan(input, &parameters(Request::AddBrokers(vec![NodeId(4)]))).unwrap();
     assert!(plan.moves.iter().any(|it| it.to.contains(&NodeId(4))));
+}
+
+#[test]
+fn plans_have_no_moves_that_a_cordon_forbids() {
+    let disk = |path: &str, is_cordoned| DiskInfo {
+        path: path.to_owned(),
+        is_alive: true,
+        is_cordoned,
+        ..Default::default()
+    };
+    let mut input = input_with_stopped_broker(0);
+    assume_running(&mut input.state, &[NodeId(3)]);
+    input.state.brokers.get_mut(&NodeId(1)).unwrap().disks =
+        Some(vec![disk("/a", false), disk("/b", true)]);
+    input.state.brokers.get_mut(&NodeId(2)).unwrap().disks = Some(vec![disk("/a", true)]);
+    let plan = |request| make_plan(input.clone(), &parameters(request));
+    let rebalance = plan(Request::Rebalance).unwrap();
+    assert!(
+        !rebalance.moves.is_empty() && rebalance.moves.iter().all(|it| !it.to.contains(&NodeId(2)))
+    );
+    assert!(rebalance.report.summary.notes.join(" ").contains("stays: Kafka refuses moves"));
+    let removal = plan(Request::RemoveBrokers(vec![NodeId(3)])).unwrap();
+    assert!(removal.report.summary.notes.join(" ").contains("12 partitions keep a replica"));
+    for request in [
+        Request::AddBrokers(vec![NodeId(2)]),
+        Request::RemoveDisks(vec![(NodeId(1), "/a".to_owned())]),
+    ] {
+        assert!(matches!(plan(request), Err(Refused::Impossible { .. })));
+    }
 }

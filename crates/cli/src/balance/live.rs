@@ -1,6 +1,6 @@
 //! A running cluster for a single plan.
 
-use super::wanted::number;
+use super::wanted::{Wanted, number};
 use crate::args::Parsed;
 use crate::command_config::client_options;
 use crate::failure::Failure;
@@ -13,8 +13,13 @@ use std::time::{Duration, Instant};
 
 const MEASURE_SECONDS: u32 = 10;
 
-/// Reads the cluster of these brokers twice, and measures its load in between.
-pub fn read_cluster(parsed: &Parsed, bootstrap: &str) -> Result<(Cluster, Confidence), Failure> {
+/// Reads the cluster of these brokers twice, and measures its load in between. The plan that is `wanted` gets the
+/// exclusions that the cluster needs.
+pub fn read_cluster(
+    parsed: &Parsed,
+    bootstrap: &str,
+    wanted: Option<&mut Wanted>,
+) -> Result<(Cluster, Confidence), Failure> {
     let client = client_for(parsed, bootstrap)?;
     let seconds = parsed.value("measure").map(|text| number("measure", text));
     let seconds: u32 = seconds.transpose()?.unwrap_or(MEASURE_SECONDS);
@@ -31,9 +36,11 @@ pub fn read_cluster(parsed: &Parsed, bootstrap: &str) -> Result<(Cluster, Confid
         std::thread::sleep(Duration::from_secs(seconds.into()));
         cluster.measure(now())?;
     }
-    cluster
-        .model()
-        .map_err(|error| Failure::failed(format!("the cluster cannot be planned: {error}")))
+    let model = match wanted {
+        Some(wanted) => cluster.model_for(&wanted.request, &mut wanted.exclusions),
+        None => cluster.model(),
+    };
+    model.map_err(|error| Failure::failed(format!("the cluster cannot be planned: {error}")))
 }
 
 /// The addresses in a list, after one of them has responded as a broker. Everything after this retries without end.

@@ -15,7 +15,7 @@ pub use direct::{Direct, call};
 use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::failure::Failure;
 use clap::{Arg, Command};
-use quorate_balancer::{Cluster, Settings, plan};
+use quorate_balancer::{Cluster, Exclusions, Settings, plan};
 use std::path::Path;
 
 /// Describes `quorate balance`.
@@ -187,7 +187,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         ("explain", args) => args.run(|args| {
             let what = args.words().pop().unwrap_or_default();
             let settings = Settings::default();
-            out!("{}", explain::explain(&read_cluster(args)?, &what, &settings)?);
+            out!("{}", explain::explain(&read_cluster(args, None)?, &what, &settings)?);
             Ok(())
         }),
         (word, args) => args.run(|args| operate(word, args)),
@@ -210,11 +210,11 @@ fn operate(word: &str, parsed: &Parsed) -> Result<(), Failure> {
 }
 
 /// From a file, or from running brokers.
-fn read_cluster(parsed: &Parsed) -> Result<Cluster, Failure> {
+fn read_cluster(parsed: &Parsed, wanted: Option<&mut wanted::Wanted>) -> Result<Cluster, Failure> {
     match (parsed.value("file"), parsed.value("bootstrap-server")) {
         (Some(file), None) => input::read_cluster(Path::new(file)),
         (None, Some(brokers)) => {
-            let (cluster, confidence) = live::read_cluster(parsed, brokers)?;
+            let (cluster, confidence) = live::read_cluster(parsed, brokers, wanted)?;
             outln!("{confidence}");
             Ok(cluster)
         }
@@ -223,8 +223,17 @@ fn read_cluster(parsed: &Parsed) -> Result<Cluster, Failure> {
 }
 
 fn make_plan(parsed: &Parsed) -> Result<(), Failure> {
-    let wanted = wanted::Wanted::read(parsed)?;
-    let cluster = read_cluster(parsed)?;
+    let mut wanted = wanted::Wanted::read(parsed)?;
+    let cluster = read_cluster(parsed, Some(&mut wanted))?;
+    let Exclusions { restarting, cordoned, .. } = &wanted.exclusions;
+    if !restarting.is_empty() {
+        outln!(
+            "Brokers {restarting:?} are not running. They keep their replicas and get none. --fix-offline empties them."
+        );
+    }
+    if !cordoned.is_empty() {
+        outln!("Brokers {cordoned:?} are cordoned and get nothing.");
+    }
     let plan = plan(&cluster, &wanted.request, &wanted.exclusions, &wanted.settings)
         .map_err(|refusal| Failure::failed(format!("no plan: {refusal}")))?;
     if let Some(out) = parsed.value("out") {

@@ -327,6 +327,10 @@ impl Driver {
         if let Some(why) = &self.refuses {
             return KafkaResponse::Refused(Failure { why: why.clone() });
         }
+        if matches!(request, KafkaRequest::Move(it) if it.to.iter().any(|id| self.cluster.cordoned.contains(id)))
+        {
+            return KafkaResponse::NotSent(Failure { why: "a broker is cordoned".to_owned() });
+        }
         let partitions = &mut self.cluster.partitions;
         match request {
             KafkaRequest::Move(it) => {

@@ -34,15 +34,38 @@ fn demote(driver: &mut Driver, brokers: &[i32]) {
 fn replacement_follows_the_request() {
     assert_eq!(replacement(removal(), |_| {}), Ok(0));
     assert_eq!(replacement(only_to(removal(), &[1, 2]), |_| {}), Ok(1));
-    assert_eq!(replacement(only_to(call(Request::Rebalance), &[2]), |_| {}), Ok(3));
     let add = |ids: &[i32]| call(Request::AddBrokers(NodeId::list(ids)));
     assert_eq!(replacement(add(&[1, 2]), |_| {}), Ok(1));
-    assert_eq!(replacement(add(&[2]), |_| {}), Ok(3));
-    let failed = replacement(only_to(removal(), &[2]), |_| {});
-    assert!(
-        matches!(&failed, Err(TaskStatus::Failed { reason }) if reason.contains("too few")),
-        "{failed:?}"
-    );
+    assert_eq!(replacement(call(Request::Rebalance), |_| {}), Ok(0));
+    for (call, why) in [
+        (only_to(removal(), &[2]), "too few"),
+        (only_to(call(Request::Rebalance), &[2]), "Brokers [2] are dead"),
+        (add(&[2]), "Brokers [2] are dead"),
+    ] {
+        let failed = replacement(call, |_| {});
+        assert!(
+            matches!(&failed, Err(TaskStatus::Failed { reason }) if reason.contains(why)),
+            "{failed:?}"
+        );
+    }
+}
+
+#[test]
+fn move_that_keeps_a_cordoned_broker_is_decided_at_once() {
+    for (call, expected) in [(removal(), [1, 2]), (call(Request::Rebalance), [0, 3])] {
+        let mut driver = Driver::new(&[&[0, 3].map(NodeId)]);
+        driver.plan = vec![(partition(0), NodeId::list(&[0, 1]))];
+        driver.cluster.cordoned.insert(NodeId(0));
+        let task = driver.task(ClientRequest::Run(call)).id;
+        driver.pass(MINUTE / 6);
+        assert_eq!(driver.cluster.partitions[&partition(0)].replicas, expected.map(NodeId));
+        match driver.status(task).status {
+            TaskStatus::Failed { reason } => {
+                assert!(expected[1] == 3 && reason.contains("cordoned"), "{reason}")
+            }
+            status => assert_eq!((status, expected[1]), (TaskStatus::Completed, 2)),
+        }
+    }
 }
 
 #[test]

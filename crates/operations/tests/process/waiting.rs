@@ -63,14 +63,27 @@ fn operation_fails_only_when_its_copies_do_not_advance() {
 }
 
 #[test]
-fn comparison_waits_a_while_for_sizes() {
+fn only_two_measurements_without_sizes_end_an_operation() {
     let (mut driver, task) = slow_removal(|_| {});
     driver.pass(20 * MINUTE);
     driver.paused.insert(NodeId(3));
-    driver.pass(15 * MINUTE);
+    driver.pass(45 * MINUTE);
     assert_eq!(driver.status(task).status, TaskStatus::Executing);
     driver.pass(10 * MINUTE);
     assert!(reason(&mut driver, task).contains("No copy has advanced"));
+}
+
+/// The sizes of a broker that is not running are those of the last measurement.
+#[test]
+fn measurement_waits_for_a_restarting_broker() {
+    let (mut driver, task) = slow_removal(|it| set_bytes(it, 9));
+    driver.pass(29 * MINUTE);
+    driver.cluster.brokers.get_mut(&NodeId(3)).unwrap().is_alive = false;
+    driver.pass(2 * MINUTE);
+    driver.cluster.brokers.get_mut(&NodeId(3)).unwrap().is_alive = true;
+    set_bytes(&mut driver, 8);
+    driver.pass(5 * MINUTE);
+    assert_eq!(driver.status(task).status, TaskStatus::Executing);
 }
 
 #[test]
