@@ -48,8 +48,8 @@ fn removal_survives_a_kill_at_every_step() -> TestResult<()> {
         }
     }
     await_empty(&cluster, 4)?;
-    await_throttles(&cluster, &[1, 2, 3, 4], &[])?;
     let balancer = frozen_before_its_request(&cluster)?;
+    await_throttles(&cluster, &[1, 2, 3, 4], &[])?;
     let records = traffic.finish(&cluster)?;
     ensure!(records > 100, "only {records} records were written meanwhile");
 
@@ -151,7 +151,7 @@ fn be_the_balancer(properties: &Path) -> TestResult<()> {
         };
         let is_new = |step: &String| earlier.lines().all(|it| it != step);
         if let Some(step) =
-            step.filter(|it| if freezes { it == "before send move" } else { is_new(it) })
+            step.filter(|it| if freezes { it.starts_with("before send move") } else { is_new(it) })
         {
             std::fs::write(&file, format!("{earlier}{step}\n")).expect("the folder is writable");
             let signal = if freezes { "-STOP" } else { "-KILL" };

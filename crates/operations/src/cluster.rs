@@ -39,6 +39,11 @@ impl fmt::Display for ConfigKey {
 }
 
 impl ConfigKey {
+    /// Whether it is [`CORDONED_DIRECTORIES`] of a broker.
+    pub fn is_cordon(&self) -> bool {
+        matches!(self, ConfigKey::Broker(_, name) if name == CORDONED_DIRECTORIES)
+    }
+
     /// Whether it is one of the entries below. The balancer changes no others, whatever the records in its topic say.
     pub fn may_be_changed(&self) -> bool {
         match self {

@@ -1,7 +1,7 @@
 //! While a removal runs, its brokers are cordoned. Kafka then puts no new partitions there. Quorate and Kafka 4.4 also refuse
 //! late requests that name them.
 //!
-//! The end of the operation removes the cordon together with the throttles. Kafka keeps the entry after a broker has left, so a
+//! The cordon is removed when the operation has ended. Kafka keeps the entry after a broker has left, so a
 //! new broker with the same id would never get a replica.
 
 use crate::cluster::{CORDONED_DIRECTORIES, ConfigKey};

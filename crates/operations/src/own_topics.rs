@@ -25,7 +25,10 @@ pub(crate) fn repair_own_topics(view: &View<'_>) -> Vec<KafkaRequest> {
         if alive >= target.len().min(2) || !has_data {
             continue;
         }
-        if let Some(to) = view.replace(partition, target, &banned).filter(|to| to != target) {
+        // Kafka may refuse a list with a cordoned broker.
+        let closed = &banned | &view.cluster.cordoned;
+        let to = [&closed, &banned].into_iter().find_map(|it| view.replace(partition, target, it));
+        if let Some(to) = to.filter(|to| to != target) {
             let requested = RequestedMove { partition: partition.clone(), to };
             requests.push(KafkaRequest::Move(requested));
         }

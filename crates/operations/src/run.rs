@@ -8,7 +8,7 @@ use crate::digest;
 use crate::disks::between_directories;
 use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
-use crate::outdated::is_moved_by_others;
+use crate::outdated::{is_moved_by_others, is_same_set};
 use crate::own_topics::is_own_topic;
 use crate::pacing::{election, moves_to_start};
 use crate::rebuild::{check_new_copy, danger, given_up, next_replicas};
@@ -319,12 +319,15 @@ fn adapt(
             return true;
         }
         let is_new = |id: &NodeId| goal.planned.is_none_or(|it| !it.from.contains(id));
+        // Kafka needs no broker for that. A demotion must not copy data because another broker is dead.
+        let only_reorders =
+            goal.planned.is_some_and(|it| it.via.is_empty() && is_same_set(&it.from, &goal.to));
         let is_cordoned = |id: &NodeId| {
             replacements.is_cordoned(*id)
                 && (leaves_cordoned || (is_new(id) && !state.replicas.contains(id)))
         };
         let unfit = |id: &NodeId| {
-            view.is_lost(*id)
+            (view.is_lost(*id) && !only_reorders)
                 || removed.contains(id)
                 || (banned.contains(id) && is_new(id))
                 || is_cordoned(id)

@@ -1,9 +1,7 @@
 //! Converts requests of the operations to Kafka's protocol.
 
 use quorate_base::NodeId;
-use quorate_operations::{
-    CORDONED_DIRECTORIES, ConfigKey, Failure, KafkaRequest, KafkaResponse, TopicPartition,
-};
+use quorate_operations::{ConfigKey, Failure, KafkaRequest, KafkaResponse, TopicPartition};
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -63,9 +61,7 @@ pub fn calls(requests: &[KafkaRequest], any: Option<NodeId>) -> Vec<KafkaCall> {
         let (group, broker) = match request {
             KafkaRequest::SetConfig(key, _) | KafkaRequest::RemoveConfig(key) => {
                 // Kafka accepts or refuses all entries of a broker together. A refused cordon must not cost the throttle.
-                let is_cordon =
-                    matches!(key, ConfigKey::Broker(_, name) if name == CORDONED_DIRECTORIES);
-                (if is_cordon { &mut cordons } else { &mut configs }, config_target(key, any))
+                (if key.is_cordon() { &mut cordons } else { &mut configs }, config_target(key, any))
             }
             KafkaRequest::MoveDirectory(_, broker, _) => (&mut directories, *broker),
             _ => continue,
@@ -326,7 +322,7 @@ fn name_of(request: &KafkaRequest) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_operations::RequestedMove;
+    use quorate_operations::{CORDONED_DIRECTORIES, RequestedMove};
     use quorate_protocol::messages::AlterPartitionReassignmentsResponse;
     use quorate_protocol::messages::alter_partition_reassignments_response::{
         ReassignablePartitionResponse, ReassignableTopicResponse,

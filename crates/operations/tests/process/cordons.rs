@@ -103,3 +103,21 @@ fn throttle_of_a_dead_broker_causes_no_writes() {
         assert!(driver.cluster.configs.is_empty(), "{:?}", driver.cluster.configs);
     }
 }
+
+/// Otherwise each new topic would begin the removal again.
+#[test]
+fn removal_is_completed_before_its_cordon_ends() {
+    let mut driver = cluster_to_drain();
+    driver.cluster.can_cordon.insert(NodeId(3));
+    let task = driver.task(throttled_removal()).id;
+    driver.pass(MINUTE);
+    let position =
+        |is_it: &dyn Fn(&Record) -> bool| driver.log.iter().position(|(_, it)| is_it(it)).unwrap();
+    let completed = position(
+        &|it| matches!(it, Record::Operation(id, it) if *id == task && it.phase.is_final()),
+    );
+    let removed = position(
+        &|it| matches!(it, Record::Owner(it) if it.next.contains(&KafkaRequest::RemoveConfig(cordon()))),
+    );
+    assert!(completed + 1 < removed && driver.cluster.configs.is_empty());
+}

@@ -110,3 +110,15 @@ fn stop_names_partitions_that_keep_an_extra_replica() {
     let reason = crate::obstacles::reason(&mut driver, task);
     assert!(reason.contains("more replicas than before of orders-0"), "{reason}");
 }
+
+#[test]
+fn demotion_copies_nothing_while_another_broker_is_dead() {
+    let mut driver = Driver::new(&[&[3, 1, 2].map(NodeId)]);
+    driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = false;
+    driver.pass(5 * MINUTE);
+    driver.plan = vec![(partition(0), NodeId::list(&[1, 2, 3]))];
+    demote(&mut driver, &[3]);
+    driver.pass(MINUTE);
+    let state = &driver.cluster.partitions[&partition(0)];
+    assert_eq!((&state.replicas, state.leader), (&driver.plan[0].1, Some(NodeId(1))));
+}

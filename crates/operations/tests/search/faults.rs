@@ -142,9 +142,11 @@ pub fn check_record(scenario: &Scenario, world: &World, record: &Record) -> Opti
         OperationPhase::Stopped | OperationPhase::Failed if own_moves => {
             Some(Fault::StoppedButMoving)
         }
-        OperationPhase::Completed | OperationPhase::Stopped | OperationPhase::Failed
-            if world.cluster.has_own_throttle() =>
-        {
+        // The cordon of a completed removal is removed after this record.
+        OperationPhase::Completed if world.cluster.has_own(|it| !it.is_cordon()) => {
+            Some(Fault::ThrottleLeft)
+        }
+        OperationPhase::Stopped | OperationPhase::Failed if world.cluster.has_own(|_| true) => {
             Some(Fault::ThrottleLeft)
         }
         _ => None,

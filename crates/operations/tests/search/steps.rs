@@ -358,7 +358,7 @@ pub fn is_good_end(scenario: &Scenario, world: &World) -> bool {
     });
     let is_quiet = || {
         partitions.values().all(|it| !matches!(it.target, Some((_, By::Balancer))))
-            && !world.cluster.has_own_throttle()
+            && !world.cluster.has_own(|_| true)
     };
     is_blocked || world.client.index == scenario.operations.len() && is_quiet() && is_settled(world)
 }

@@ -385,14 +385,14 @@ impl Cluster {
         own.is_none_or(|it| it.replicas.iter().filter(|id| self.alive.contains(id)).count() >= 2)
     }
 
-    /// Whether a throttle of the balancer is left. Only a broker itself can remove its own.
-    pub fn has_own_throttle(&self) -> bool {
+    /// Whether such an entry of the balancer is left. Only a broker itself can remove its own.
+    pub fn has_own(&self, counts: impl Fn(&ConfigKey) -> bool) -> bool {
         self.configs.iter().any(|(key, (_, by))| {
             let is_alive = match key {
                 ConfigKey::Broker(broker, _) => self.alive.contains(broker),
                 ConfigKey::Topic(..) => true,
             };
-            *by == By::Balancer && is_alive
+            *by == By::Balancer && is_alive && counts(key)
         })
     }
 
