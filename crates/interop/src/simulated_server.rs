@@ -53,8 +53,9 @@ impl ListeningBrokers {
         rack: Option<&str>,
         replicas: impl Fn(i32) -> Replicas,
     ) -> TestResult<ListeningBrokers> {
-        let mut prng =
-            Prng::new(u64::from(std::process::id()) << 32 | u64::from(ids.start().unsigned_abs()));
+        let mut prng = Prng::new(
+            (u64::from(std::process::id()) << 32) | u64::from(ids.start().unsigned_abs()),
+        );
         let mut running = ListeningBrokers { stop: Arc::default(), heartbeats: Vec::new() };
         for id in ids {
             let fault = |error: io::Error| Failure(format!("broker {id}: {error}"));

@@ -66,8 +66,6 @@ fn networks_are_used_evenly(cluster: &Cluster) -> TestResult<()> {
         ensure!(state["MonitorState"]["monitoringCoveragePct"] == 100.0, "{state}");
         Ok(())
     })?;
-    let plan = balancer.request("POST rebalance?json=true&dryrun=true")?.body;
-    println!("B15: {} {}", plan["summary"]["notes"], plan["loadAfterOptimization"]);
     let task = balancer.run("POST rebalance?json=true&dryrun=false")?;
     balancer.await_completed(&task, 5 * DEADLINE)?;
     wait_for("each broker has the share of its network", DEADLINE, || {
