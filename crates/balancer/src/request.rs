@@ -68,6 +68,14 @@ pub struct Exclusions {
     pub removed: Vec<NodeId>,
     /// Brokers that get no new leaders.
     pub no_new_leaders: Vec<NodeId>,
+    /// Brokers that count as alive, although they are not running now. They keep their replicas, and get no new replicas or
+    /// leaders.
+    pub restarting: Vec<NodeId>,
+    /// Brokers whose log directories are all cordoned. They get no new replicas. Kafka also refuses every move that keeps a
+    /// replica there, so a plan that only distributes load has none.
+    pub cordoned: Vec<NodeId>,
+    /// Log directories that get no replicas from other directories.
+    pub cordoned_disks: Vec<(NodeId, String)>,
     /// The maximum data that the plan moves, in MB. The most useful moves come first.
     pub data_max_mb: Option<f64>,
 }
@@ -150,7 +158,9 @@ impl Scope {
                 }
             }
         }
-        for broker in find(cluster, &exclusions.no_new_replicas)? {
+        for broker in
+            find(cluster, &[&exclusions.no_new_replicas[..], &exclusions.cordoned].concat())?
+        {
             roles[usize::from(broker)].receives = false;
         }
         for broker in find(cluster, &exclusions.removed)? {
@@ -160,6 +170,11 @@ impl Scope {
         }
         for broker in find(cluster, &exclusions.no_new_leaders)? {
             roles[usize::from(broker)].leads = false;
+        }
+        for broker in find(cluster, &exclusions.restarting)? {
+            let role = &mut roles[usize::from(broker)];
+            (role.receives, role.leads) = (false, false);
+            role.gives &= matches!(request, Request::RelieveBroker(_));
         }
         let fixed_topics = topics(cluster, &exclusions.topics)?;
         let mut homeless = on_dead_disks(cluster);

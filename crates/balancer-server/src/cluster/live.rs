@@ -1,14 +1,17 @@
 //! A live cluster and its load.
 
+use super::min_in_sync::set_min_in_sync;
 use super::{
     BrokerLinks, ClusterState, Confidence, CpuReader, LoadMeter, OffsetReader, StateReader,
     min_in_sync, to_model,
 };
 use crate::capacity::Capacities;
-use quorate_balancer::{Cluster, ModelError};
+use crate::restarting::{assume_running, keeping_replicas, restarting_brokers};
+use quorate_balancer::{Cluster, Exclusions, ModelError, Request};
 use quorate_base::Time;
 use quorate_client::{ClientError, Options};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Reads a cluster at intervals, and calculates its load from the changes.
 #[derive(Debug)]
@@ -51,8 +54,16 @@ impl LiveCluster {
         self.reader.add_disks(&mut self.state);
         let sample = self.offsets.read(&mut self.links, &self.state, now);
         self.meter.add(sample);
+        self.meter.set_stopped(
+            self.state.brokers.iter().filter(|(_, it)| !it.is_alive).map(|(id, _)| *id),
+        );
         self.meter.set_cpu(self.cpu.read(&self.state));
         Ok(())
+    }
+
+    /// See [`LoadMeter::forget_stopped`].
+    pub fn forget_stopped(&mut self) {
+        self.meter.forget_stopped();
     }
 
     /// The state of the cluster at the last measurement.
@@ -65,6 +76,11 @@ impl LiveCluster {
         min_in_sync(&mut self.links, self.state.topics.keys().map(String::as_str))
     }
 
+    /// Sets `min.insync.replicas` of a topic.
+    pub fn set_min_in_sync(&mut self, topic: &str, replicas: usize) -> Result<(), ClientError> {
+        set_min_in_sync(&mut self.links, topic, replicas)
+    }
+
     /// The load at the last measurement.
     pub fn load(&self) -> &LoadMeter {
         &self.meter
@@ -73,6 +89,24 @@ impl LiveCluster {
     /// The model for the planner, and how reliable its load is.
     pub fn model(&self) -> Result<(Cluster, Confidence), ModelError> {
         let model = to_model(&self.state, &self.meter, &self.capacities)?;
+        let confidence = self.meter.confidence(model.partitions());
+        Ok((model, confidence))
+    }
+
+    /// The model for a plan, like that of a balancer that has just started. Adds the brokers that are cordoned or may be
+    /// restarting to `exclusions`.
+    pub fn model_for(
+        &self,
+        request: &Request,
+        exclusions: &mut Exclusions,
+    ) -> Result<(Cluster, Confidence), ModelError> {
+        let restarting = restarting_brokers(&self.state, &self.meter, Duration::MAX, request);
+        exclusions.restarting = keeping_replicas(&self.state, request, &restarting);
+        (exclusions.cordoned, exclusions.cordoned_disks) =
+            (self.state.cordoned(), self.state.cordoned_disks());
+        let mut state = self.state.clone();
+        assume_running(&mut state, &exclusions.restarting);
+        let model = to_model(&state, &self.meter, &self.capacities)?;
         let confidence = self.meter.confidence(model.partitions());
         Ok((model, confidence))
     }

@@ -232,7 +232,7 @@ impl Driver {
             Action::TakeOver => Event::TakenOver(Ok(())),
             Action::Observe(entries, listed) => {
                 let mut cluster = self.cluster.clone();
-                cluster.listed = &listed - &self.paused;
+                cluster.listed = &(&listed | &cluster.cordoned) - &self.paused;
                 cluster.configs.retain(|key, _| entries.contains(key));
                 self.observed_entries = entries.len();
                 Event::Observed(Ok(cluster))
@@ -326,6 +326,10 @@ impl Driver {
         }
         if let Some(why) = &self.refuses {
             return KafkaResponse::Refused(Failure { why: why.clone() });
+        }
+        if matches!(request, KafkaRequest::Move(it) if it.to.iter().any(|id| self.cluster.cordoned.contains(id)))
+        {
+            return KafkaResponse::NotSent(Failure { why: "a broker is cordoned".to_owned() });
         }
         let partitions = &mut self.cluster.partitions;
         match request {

@@ -55,6 +55,8 @@ pub struct Cluster {
     pub alive: BTreeSet<NodeId>,
     pub gone: BTreeSet<NodeId>,
     pub configs: BTreeMap<ConfigKey, (String, By)>,
+    /// With throttles, there are cordons too. They must be removed in the same way.
+    pub can_cordon: bool,
 }
 
 /// What a process has begun and not finished.
@@ -271,6 +273,7 @@ impl Scenario {
                 alive: BROKERS.into(),
                 gone: BTreeSet::new(),
                 configs: BTreeMap::new(),
+                can_cordon: self.throttles,
             },
             client: Client {
                 index: 0,
@@ -347,6 +350,7 @@ impl Cluster {
             ObservedPartition {
                 topic_id: quorate_base::Uuid::ZERO,
                 leader_epoch: 0,
+                bytes_to_copy: 0,
                 directories: it.replicas.iter().filter(|_| has_disks).map(disk).collect(),
                 next_directories: it.copying.iter().map(|id| (*id, DISKS[1].to_owned())).collect(),
                 in_sync: it.replicas.iter().copied().filter(|id| self.alive.contains(id)).collect(),
@@ -357,6 +361,8 @@ impl Cluster {
         };
         ObservedCluster {
             disks: BTreeMap::new(),
+            cordoned: BROKERS.into_iter().filter(|id| self.is_cordoned(*id)).collect(),
+            can_cordon: self.alive.iter().copied().filter(|_| self.can_cordon).collect(),
             listed: self.alive.iter().copied().collect(),
             brokers: BROKERS
                 .iter()
@@ -368,20 +374,25 @@ impl Cluster {
         }
     }
 
+    pub fn is_cordoned(&self, broker: NodeId) -> bool {
+        let is_cordon = |key: &ConfigKey| matches!(key, ConfigKey::Broker(id, name) if *id == broker && name == CORDONED_DIRECTORIES);
+        self.configs.keys().any(is_cordon)
+    }
+
     /// The internal topic needs two replicas in sync.
     pub fn is_writable(&self) -> bool {
         let own = self.partitions.get(&own_topic());
         own.is_none_or(|it| it.replicas.iter().filter(|id| self.alive.contains(id)).count() >= 2)
     }
 
-    /// Whether a throttle of the balancer is left. Only a broker itself can remove its own.
-    pub fn has_own_throttle(&self) -> bool {
+    /// Whether such an entry of the balancer is left. Only a broker itself can remove its own.
+    pub fn has_own(&self, counts: impl Fn(&ConfigKey) -> bool) -> bool {
         self.configs.iter().any(|(key, (_, by))| {
             let is_alive = match key {
                 ConfigKey::Broker(broker, _) => self.alive.contains(broker),
                 ConfigKey::Topic(..) => true,
             };
-            *by == By::Balancer && is_alive
+            *by == By::Balancer && is_alive && counts(key)
         })
     }
 
