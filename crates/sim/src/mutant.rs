@@ -45,7 +45,7 @@ impl Mutant {
         #[cfg(feature = "mutants")]
         ("minority-commits", Mutant::Raft(Raft::MinorityCommits), 0..100, None),
         #[cfg(feature = "mutants")]
-        ("empty-disk-votes", Mutant::Raft(Raft::EmptyDiskVotes), 1_800..4_800, None),
+        ("empty-disk-votes", Mutant::Raft(Raft::EmptyDiskVotes), 2_200..5_200, None),
         #[cfg(feature = "mutants")]
         ("stale-image-after-resigning", Mutant::Raft(Raft::StaleImageAfterResigning), 0..100, None),
         #[cfg(feature = "mutants")]
@@ -82,7 +82,7 @@ impl Mutant {
         (
             "forgets-lost-records",
             Mutant::Raft(Raft::ForgetsLostRecords),
-            3_000..5_000,
+            5_000..8_000,
             Some(Mistake::PutsOldDiskBack),
         ),
         #[cfg(feature = "mutants")]
