@@ -1,5 +1,5 @@
-//! A large task must not delay small ones: brokers with a replica of every partition are fenced, and meanwhile another
-//! broker must get heartbeat responses and keep its session.
+//! Brokers with a replica of every partition are fenced in steps. Meanwhile another broker keeps its session, and the
+//! controller its leadership.
 //!
 //! Which heartbeat arrives between two steps depends on the machine. `controller/tests/steps.rs` checks that order.
 
