@@ -48,7 +48,7 @@ mod token_secrets;
 mod topic_names;
 mod zk_migration;
 
-pub use apis::{Effect, Handler, cluster_operation, effect, handler};
+pub use apis::{Effect, Handler, cluster_operation, effect, handler, is_forwardable};
 pub use authorize::{AuthorizerConfig, authorize};
 pub use backlog::{BacklogSize, STEPS_IN_FLIGHT_MAX, StepCount};
 pub use config::{ControllerConfig, OwnRegistration};

@@ -80,35 +80,6 @@ impl ApiKey {
     pub fn is_on_broker_listener(self) -> bool {
         self.info().broker
     }
-
-    /// Whether a broker of Kafka 4.4.0 forwards this request to the controller inside an Envelope.
-    pub fn is_forwardable(self) -> bool {
-        matches!(
-            self,
-            ApiKey::CreateTopics
-                | ApiKey::DeleteTopics
-                | ApiKey::CreateAcls
-                | ApiKey::DeleteAcls
-                | ApiKey::AlterConfigs
-                | ApiKey::CreatePartitions
-                | ApiKey::CreateDelegationToken
-                | ApiKey::RenewDelegationToken
-                | ApiKey::ExpireDelegationToken
-                | ApiKey::ElectLeaders
-                | ApiKey::IncrementalAlterConfigs
-                | ApiKey::AlterPartitionReassignments
-                | ApiKey::ListPartitionReassignments
-                | ApiKey::AlterClientQuotas
-                | ApiKey::AlterUserScramCredentials
-                | ApiKey::DescribeQuorum
-                | ApiKey::UpdateFeatures
-                | ApiKey::UnregisterBroker
-                | ApiKey::AllocateProducerIds
-                | ApiKey::AddRaftVoter
-                | ApiKey::RemoveRaftVoter
-                | ApiKey::UnregisterController
-        )
-    }
 }
 
 impl fmt::Display for ApiKey {
@@ -120,9 +91,4 @@ impl fmt::Display for ApiKey {
 /// What a controller advertises: API, oldest and newest version, by ascending key. The same as in Kafka 4.4.0.
 pub fn controller_listener_apis() -> &'static [(ApiKey, i16, i16)] {
     CONTROLLER_LISTENER_APIS
-}
-
-/// See [`ApiKey::is_forwardable`].
-pub fn is_forwardable(api: ApiKey) -> bool {
-    api.is_forwardable()
 }

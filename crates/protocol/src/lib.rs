@@ -24,7 +24,7 @@ pub mod wire;
 
 pub use api::{
     AnyRequest, AnyResponse, ApiKey, ControllerRequest, ErrorResponse, Request,
-    controller_listener_apis, is_forwardable,
+    controller_listener_apis,
 };
 pub use error_code::ErrorCode;
 pub use generated::{messages, records};

@@ -9,6 +9,7 @@ mod topics;
 
 use bytes::Bytes;
 use quorate_base::Prng;
+use quorate_controller::is_forwardable;
 use quorate_interop::KafkaVersion;
 use quorate_metadata::Image;
 use quorate_protocol::messages::EnvelopeRequest;
@@ -165,7 +166,7 @@ impl Gen<'_> {
                 | ApiKey::RenewDelegationToken
                 | ApiKey::ExpireDelegationToken
         );
-        if api.is_forwardable() && (self.one_in(4) || of_tokens && !self.one_in(6)) {
+        if is_forwardable(api) && (self.one_in(4) || of_tokens && !self.one_in(6)) {
             let user = self.pick(&["alice", "bob", "carol", "ANONYMOUS"]);
             step.user = Some(KStr::from(user));
         }

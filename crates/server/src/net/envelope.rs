@@ -2,7 +2,7 @@
 //! their responses are wrapped again.
 
 use bytes::Bytes;
-use quorate_controller::{EnvelopeSender, Principal, RequestContext};
+use quorate_controller::{EnvelopeSender, Principal, RequestContext, is_forwardable};
 use quorate_metadata::Str;
 use quorate_protocol::header::{RequestFrame, encode_response};
 use quorate_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
@@ -35,7 +35,7 @@ pub fn unwrap(
     let principal = principal(envelope.request_principal.clone())?;
     let frame = RequestFrame::decode(envelope.request_data.clone())
         .map_err(|error| (ErrorCode::UnsupportedVersion, error.to_string()))?;
-    if !frame.api.is_forwardable() {
+    if !is_forwardable(frame.api) {
         return Err((ErrorCode::InvalidRequest, format!("{} is never forwarded", frame.api)));
     }
     let (request, memory) = frame.decode_body_within(memory_max).map_err(|error| {
