@@ -9,6 +9,7 @@ pub mod hashes;
 pub mod health;
 pub mod history;
 pub mod levels;
+pub mod lockout;
 pub mod migration;
 pub mod names;
 pub mod quorum;

@@ -12,6 +12,7 @@ mod sample;
 mod starts;
 mod target;
 mod unpack;
+mod wrong_copies;
 
 pub use journal::{Journal, JournalError};
 pub use pace::Pace;
@@ -19,6 +20,7 @@ pub use partition::{Checked, Checker};
 pub use replicas::Replicas;
 pub use sample::Sample;
 pub use target::{Cluster, FindError, Target, find};
+pub use wrong_copies::wrong_copies;
 
 /// Milliseconds since 1970.
 fn now_ms() -> i64 {

@@ -1,10 +1,9 @@
 //! The directories of the controller that lost its disk: what they hold, what is set aside, who owns them.
 
 use crate::failure::Failure;
-use quorate_base::{NodeId, RESTORE_EPOCH_MARGIN, UtcDate};
+use quorate_base::UtcDate;
 use quorate_config::StorageConfig;
 use quorate_inspect::{InspectOptions, Inspection, inspect};
-use quorate_ops::ObservedQuorum;
 use quorate_server::driver::clock::wall_ms;
 use quorate_storage::{
     BOOTSTRAP_CHECKPOINT, COMMITTED, Disk, FileDisk, LOCK, META_PROPERTIES, METADATA_DIR,
@@ -166,35 +165,4 @@ impl Owners {
 /// A refusal that protects data.
 pub fn refused(why: impl std::fmt::Display) -> Failure {
     Failure { message: format!("refused, nothing was changed: {why}"), exit_code: 3 }
-}
-
-/// Why a node with this log would never follow the leader, if the leader has only a snapshot of the part to compare
-/// (docs/decisions/0007-logs-are-compared.md). `None`: it follows.
-pub fn why_never_follows(found: &Inspection, view: &ObservedQuorum) -> Option<&'static str> {
-    if found.committed_end() == 0 {
-        return None;
-    }
-    if let Some(why) = before_recovery(found, view) {
-        return Some(why);
-    }
-    // Static voters are known by their ids.
-    let known = &found.log.voters.as_ref()?.voters;
-    let leader = view.voters.get(&view.leader_id)?;
-    let is_known = known.iter().any(|it| it.key == leader.key);
-    (!is_known)
-        .then_some("holds a log from before the leader was a voter, which cannot be compared")
-}
-
-/// Why the node would refuse the leader, if the quorum has been recovered or restored since the last record of this log.
-pub fn before_recovery(found: &Inspection, view: &ObservedQuorum) -> Option<&'static str> {
-    (view.leader_epoch.saturating_sub(found.log_end().epoch) >= RESTORE_EPOCH_MARGIN)
-        .then_some("holds committed changes from before the quorum was recovered or restored")
-}
-
-/// Whether the directory's own voter set is this node alone: formatted with `--standalone`, or with a static
-/// configuration that names no other node.
-pub fn votes_alone(found: &Inspection, id: NodeId) -> bool {
-    let dynamic = found.log.voters.as_ref().map(|it| quorate_inspect::voter_ids(&it.voters));
-    let ids = dynamic.or_else(|| found.log.leader.as_ref().map(|it| it.voters.clone()));
-    ids.is_some_and(|ids| ids == [id])
 }

@@ -15,13 +15,11 @@ use crate::failure::Failure;
 use crate::peers;
 use crate::shadow::arguments::Bootstrap;
 use crate::storage_tool::format_to_join;
-use directory::{
-    Directories, Owners, before_recovery, refused, set_aside, votes_alone, why_never_follows,
-};
+use directory::{Directories, Owners, refused, set_aside};
 use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, Connection, DescribedQuorum, LiveOptions, Options, Quorum};
 use quorate_config::StorageConfig;
-use quorate_inspect::{Relation, compare_with_quorum};
+use quorate_inspect::{Rejoining, compare_with_quorum};
 use quorate_ops::replacement::{ALIVE, Step, fetched_while_watched, next_step};
 use quorate_ops::{ObservedQuorum, Replica, stop_controller};
 use quorate_protocol::ErrorCode;
@@ -242,50 +240,13 @@ fn prepare(
         it.key.id == id && it.key.directory_id.is_some() && it.key.directory_id == meta.directory_id
     };
     let is_known = !view.is_static() && view.voters.values().any(is_known);
-    let keep = || Ok((!is_known).then_some(Preparation::Keep));
-    let Some(found) = &local.log else { return keep() };
-    if let Some(owner) = found.other_owner() {
-        return format(&format!("is the directory of node {owner}, or a copy of it"));
-    }
-    if found.log_end().offset < found.committed_end() {
-        return format(&format!(
-            "is damaged: its log can be read up to offset {}, but records up to {} are committed",
-            found.log_end().offset,
-            found.committed_end()
-        ));
-    }
-    let has_batches = found.log.segments.iter().any(|it| it.batches > 0);
-    if !has_batches && !is_known && found.log.voters.is_some() {
-        return format("was formatted with first voters, as if the quorum were new");
-    }
-    if !has_batches && found.committed_end() == 0 {
-        return keep();
-    }
-    // The quorum's own voter can hold another log too, if an old copy of another voter's disk was restored.
+    let Some(found) = &local.log else { return Ok((!is_known).then_some(Preparation::Keep)) };
+    let leader = view.voters.get(&view.leader_id).map(|it| it.key);
+    let node = Rejoining { id, is_known, leader, leader_epoch: view.leader_epoch };
     let options = LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone());
-    match compare_with_quorum(&found.log, &options)? {
-        Relation::Different(at) => format(&format!(
-            "holds the log of another quorum (another record at {at} than the leader has)"
-        )),
-        Relation::Diverged(at) if found.committed_end() > at => format(&format!(
-            "holds committed changes that the quorum has not, up to offset {}: it was recovered or restored \
-             without them",
-            found.committed_end()
-        )),
-        // A new quorum may list the directories of the old one.
-        Relation::Incomparable if is_known => {
-            let why = before_recovery(found, view).map(str::to_owned);
-            Ok(why.map(|why| Preparation::Format { why }))
-        }
-        _ if is_known => Ok(None),
-        Relation::Incomparable if votes_alone(found, id) => {
-            format("holds the log of a quorum of this node alone")
-        }
-        Relation::Incomparable => match why_never_follows(found, view) {
-            Some(why) => format(why),
-            None => Ok(Some(Preparation::Keep)),
-        },
-        _ => Ok(Some(Preparation::Keep)),
+    match node.why_set_aside(found, || compare_with_quorum(&found.log, &options))? {
+        Some(why) => format(&why),
+        None => Ok((!is_known).then_some(Preparation::Keep)),
     }
 }
 

@@ -1,0 +1,92 @@
+//! Decides whether a controller keeps the log in its directory when it becomes a voter again.
+
+use crate::{Inspection, Relation, voter_ids};
+use quorate_base::{Epoch, NodeId, RESTORE_EPOCH_MARGIN, ReplicaKey};
+
+/// A controller that is to be a voter again, and the quorum that it joins.
+#[derive(Clone, Copy, Debug)]
+pub struct Rejoining {
+    /// Its node id.
+    pub id: NodeId,
+    /// Whether the quorum lists its directory as a voter.
+    pub is_known: bool,
+    /// The leader, if it is a voter.
+    pub leader: Option<ReplicaKey>,
+    /// The leader's epoch.
+    pub leader_epoch: Epoch,
+}
+
+impl Rejoining {
+    /// Why the log must be set aside; `None`: it is kept. `compare` compares it with the quorum's log, if that is needed.
+    pub fn why_set_aside<E>(
+        &self,
+        found: &Inspection,
+        compare: impl FnOnce() -> Result<Relation, E>,
+    ) -> Result<Option<String>, E> {
+        if let Some(owner) = found.other_owner() {
+            return Ok(Some(format!("is the directory of node {owner}, or a copy of it")));
+        }
+        let (end, committed) = (found.log_end().offset, found.committed_end());
+        if end < committed {
+            return Ok(Some(format!(
+                "is damaged: its log can be read up to offset {end}, but records up to {committed} are committed"
+            )));
+        }
+        let has_batches = found.log.segments.iter().any(|it| it.batches > 0);
+        if !has_batches && !self.is_known && found.log.voters.is_some() {
+            return Ok(Some("was formatted with first voters, as if the quorum were new".into()));
+        }
+        if !has_batches && committed == 0 {
+            return Ok(None);
+        }
+        // The quorum's own voter can hold another log too, if an old copy of another voter's disk was restored.
+        Ok(match compare()? {
+            Relation::Different(at) => Some(format!(
+                "holds the log of another quorum (another record at {at} than the leader has)"
+            )),
+            Relation::Diverged(at) if committed > at => Some(format!(
+                "holds committed changes that the quorum has not, up to offset {committed}: it was recovered or restored \
+                 without them"
+            )),
+            // A new quorum may list the directories of the old one.
+            Relation::Incomparable if self.is_known => {
+                self.before_recovery(found).map(str::to_owned)
+            }
+            Relation::Incomparable if votes_alone(found, self.id) => {
+                Some("holds the log of a quorum of this node alone".into())
+            }
+            Relation::Incomparable => self.why_never_follows(found).map(str::to_owned),
+            _ => None,
+        })
+    }
+
+    /// Why a node with this log would never follow the leader, if the leader has only a snapshot of the part to compare
+    /// (docs/decisions/0007-logs-are-compared.md). `None`: it follows.
+    fn why_never_follows(&self, found: &Inspection) -> Option<&'static str> {
+        if found.committed_end() == 0 {
+            return None;
+        }
+        if let Some(why) = self.before_recovery(found) {
+            return Some(why);
+        }
+        // Static voters are known by their ids.
+        let (known, leader) = (&found.log.voters.as_ref()?.voters, self.leader?);
+        let is_known = known.iter().any(|it| it.key == leader);
+        (!is_known)
+            .then_some("holds a log from before the leader was a voter, which cannot be compared")
+    }
+
+    /// Why the node would refuse the leader, if the quorum has been recovered or restored since the last record of this log.
+    fn before_recovery(&self, found: &Inspection) -> Option<&'static str> {
+        (self.leader_epoch.saturating_sub(found.log_end().epoch) >= RESTORE_EPOCH_MARGIN)
+            .then_some("holds committed changes from before the quorum was recovered or restored")
+    }
+}
+
+/// Whether the directory's own voter set is this node alone: formatted with `--standalone`, or with a static
+/// configuration that names no other node.
+fn votes_alone(found: &Inspection, id: NodeId) -> bool {
+    let dynamic = found.log.voters.as_ref().map(|it| voter_ids(&it.voters));
+    let ids = dynamic.or_else(|| found.log.leader.as_ref().map(|it| it.voters.clone()));
+    ids.is_some_and(|ids| ids == [id])
+}
