@@ -81,6 +81,8 @@ pub struct Setting {
     pub is_required: bool,
     /// Whether IncrementalAlterConfigs can change it while the node runs.
     pub is_dynamic: bool,
+    /// Whether only the code that uses it checks its value. A node that does not use it starts with any value.
+    pub is_checked_on_use: bool,
     /// Whether DescribeConfigs lists it.
     pub listing: Listing,
     /// How Quorate uses it. `None`: only Kafka's brokers read it.
@@ -98,6 +100,7 @@ const fn setting(name: &'static str, config_type: ConfigType) -> Setting {
         default: None,
         is_required: false,
         is_dynamic: false,
+        is_checked_on_use: false,
         listing: Listing::Always,
         doc: None,
         synonyms: &[],
@@ -168,6 +171,10 @@ impl Setting {
 
     pub(crate) const fn dynamic(self) -> Setting {
         Setting { is_dynamic: true, ..self }
+    }
+
+    pub(crate) const fn checked_on_use(self) -> Setting {
+        Setting { is_checked_on_use: true, ..self }
     }
 
     pub(crate) const fn internal(self) -> Setting {

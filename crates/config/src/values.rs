@@ -23,10 +23,10 @@ pub struct Values<'a> {
 }
 
 impl<'a> Values<'a> {
-    /// Checks all settings that are in the table.
+    /// Checks the settings that are in the table, except those that are checked on use.
     pub fn new(properties: &'a Properties) -> Values<'a> {
         let mut values = Values { properties, problems: Vec::new() };
-        for setting in table::read_by_controllers() {
+        for setting in table::read_by_controllers().filter(|it| !it.is_checked_on_use) {
             if let Some(property) = properties.get(setting.name)
                 && setting.check(&property.value).is_err()
             {

@@ -4,6 +4,7 @@ use crate::Secret;
 use crate::connection::OutgoingSettings;
 use crate::properties::Properties;
 use crate::security::read_outgoing_with;
+use crate::table::row;
 use crate::values::Values;
 use std::time::Duration;
 
@@ -37,13 +38,12 @@ impl std::fmt::Debug for ZkMigrationConfig {
 const DEFAULT_CIPHER: &str = "Quorate supports only Kafka's default for passwords in ZooKeeper. Migrate this cluster with \
                               Kafka's own controllers: see docs/guide/migrate-zookeeper.md";
 
-/// Kafka's settings of which Quorate supports one value, with the reason.
-const FIXED: [(&str, &str, &str); 3] = [
-    ("password.encoder.cipher.algorithm", "AES/CBC/PKCS5Padding", DEFAULT_CIPHER),
-    ("password.encoder.keyfactory.algorithm", "PBKDF2WithHmacSHA512", DEFAULT_CIPHER),
+/// Kafka's settings of which Quorate supports only the default, with the reason.
+const FIXED: [(&str, &str); 3] = [
+    ("password.encoder.cipher.algorithm", DEFAULT_CIPHER),
+    ("password.encoder.keyfactory.algorithm", DEFAULT_CIPHER),
     (
         "control.plane.listener.name",
-        "",
         "Quorate connects to the listener between brokers. Remove the setting from the controllers",
     ),
 ];
@@ -56,7 +56,8 @@ pub(crate) fn read_zk_migration(
     if !v.boolean(ZK_MIGRATION_FLAG) {
         return None;
     }
-    for (name, supported, why) in FIXED {
+    for (name, why) in FIXED {
+        let supported = row(name).default.unwrap_or_default();
         let value = properties.get(name).map_or("", |it| it.value.trim());
         if !value.is_empty() && !value.eq_ignore_ascii_case(supported) {
             v.wrong_named(name, why);

@@ -189,6 +189,15 @@ fn migration_from_zookeeper_needs_supported_settings() {
 }
 
 #[test]
+fn settings_of_the_migration_may_have_any_value_without_it() {
+    assert!(!table::is_ignored("zookeeper.set.acl"));
+    for setting in table::read_by_controllers().filter(|it| it.is_checked_on_use) {
+        let config = load_with(&format!("{}=,what?\n", setting.name)).unwrap();
+        assert!(config.unknown.is_empty() && table::is_secret(setting.name), "{}", setting.name);
+    }
+}
+
+#[test]
 fn only_unknown_settings_are_reported() {
     let config = load_with(
         "num.io.threads=8\nzookeeper.connect=x\nlistener.name.x.ssl.keystore.type=PEM\n\

@@ -2,6 +2,7 @@
 
 use crate::jaas_file;
 use quorate_config::connection::{OutgoingSettings, Protocol, Unusable};
+use quorate_config::table::row;
 use quorate_config::{Properties, Secret};
 use quorate_security::outgoing::ClientSecurity;
 use std::path::{Path, PathBuf};
@@ -40,8 +41,7 @@ fn value(properties: &Properties, name: &str) -> Option<String> {
 }
 
 fn is_true(properties: &Properties, name: &str) -> Result<bool, String> {
-    let text = value(properties, name).map(|it| it.to_ascii_lowercase());
-    let parsed = text.map_or(Ok(false), |it| it.parse());
+    let parsed = row(name).parse(value(properties, name).as_deref()).map(|it| it == Some(true));
     parsed.map_err(|_| format!("{}: {name}: expected true or false", properties.file()))
 }
 

@@ -181,10 +181,26 @@ const SECURITY: &[Setting] = &[
 /// Kafka 4 does not define these any more.
 #[rustfmt::skip]
 const ZOOKEEPER: &[Setting] = &[
-    boolean("zookeeper.metadata.migration.enable").default("false").not_in_kafka().doc("Whether this controller migrates a cluster from ZooKeeper. It must be set from the first start of the quorum. The controller then connects to brokers in ZooKeeper mode as they do to each other: with `inter.broker.listener.name` or `security.inter.broker.protocol`, and `sasl.mechanism.inter.broker.protocol`. It connects to ZooKeeper as they do too: with `zookeeper.ssl.*`, `zookeeper.set.acl`, and the section `Client` of the JAAS file in `KAFKA_OPTS`."),
+    boolean("zookeeper.metadata.migration.enable").default("false").not_in_kafka().doc("Whether this controller migrates a cluster from ZooKeeper. It must be set from the first start of the quorum. The controller then connects to brokers in ZooKeeper mode as they do to each other: with `inter.broker.listener.name` or `security.inter.broker.protocol`, and `sasl.mechanism.inter.broker.protocol`. It connects to ZooKeeper as they do too: with `zookeeper.ssl.*`, `zookeeper.set.acl`, and the section `Client` of the JAAS file in `KAFKA_OPTS`. The Java properties `zookeeper.sasl.client` and `zookeeper.sasl.clientconfig` belong in `KAFKA_OPTS` too, not in this file."),
     text("zookeeper.connect").not_in_kafka().doc("ZooKeeper's addresses and the chroot, as on the brokers. Only used during a migration."),
     int("zookeeper.session.timeout.ms").default("18000").at_least(1).not_in_kafka().doc("The timeout of the session with ZooKeeper. Only used during a migration."),
     password("password.encoder.secret").not_in_kafka().doc("The brokers' secret for the passwords in their dynamic settings in ZooKeeper. Only used during a migration."),
+    boolean("zookeeper.set.acl").default("false").checked_on_use().not_in_kafka().doc("Whether only the controller's login may change the znodes that it creates. Only used during a migration."),
+    boolean("zookeeper.ssl.client.enable").default("false").checked_on_use().not_in_kafka().doc("Whether the connection to ZooKeeper uses TLS. The other `zookeeper.ssl.*` settings need this. Only used during a migration."),
+    text("zookeeper.ssl.keystore.location").checked_on_use().not_in_kafka().doc("File with the private key and certificates that the controller shows to ZooKeeper. Only used during a migration."),
+    password("zookeeper.ssl.keystore.password").checked_on_use().not_in_kafka().doc("Password of that key store, and of its key. Only used during a migration."),
+    text("zookeeper.ssl.keystore.type").checked_on_use().not_in_kafka().doc("`JKS`, `PKCS12` or `PEM`. If unset: `PEM` for a file that ends with `.pem`, else `JKS`, which also accepts PKCS#12. Only used during a migration."),
+    text("zookeeper.ssl.truststore.location").checked_on_use().not_in_kafka().doc("File with the certificates that the controller trusts for ZooKeeper. TLS needs it. Only used during a migration."),
+    password("zookeeper.ssl.truststore.password").checked_on_use().not_in_kafka().doc("Password of that trust store. Only used during a migration."),
+    text("zookeeper.ssl.truststore.type").checked_on_use().not_in_kafka().doc("Like `zookeeper.ssl.keystore.type`. Only used during a migration."),
+    list("zookeeper.ssl.enabled.protocols").default("TLSv1.2,TLSv1.3").checked_on_use().not_in_kafka().doc("Like `ssl.enabled.protocols`, for ZooKeeper. Only used during a migration."),
+    list("zookeeper.ssl.cipher.suites").default("").checked_on_use().not_in_kafka().doc("Like `ssl.cipher.suites`, for ZooKeeper. Only used during a migration."),
+    text("zookeeper.ssl.endpoint.identification.algorithm").default("https").checked_on_use().not_in_kafka().doc("Like `ssl.endpoint.identification.algorithm`, for ZooKeeper. Only used during a migration."),
+    boolean("zookeeper.ssl.crl.enable").default("false").checked_on_use().not_in_kafka().doc("Only `false` is supported: Quorate does not check whether a certificate was revoked. Only used during a migration."),
+    boolean("zookeeper.ssl.ocsp.enable").default("false").checked_on_use().not_in_kafka().doc("Only `false` is supported, for the same reason. Only used during a migration."),
+    text("password.encoder.cipher.algorithm").default("AES/CBC/PKCS5Padding").checked_on_use().not_in_kafka().doc("The cipher of the passwords in ZooKeeper. Only the default is supported. Only used during a migration."),
+    text("password.encoder.keyfactory.algorithm").default("PBKDF2WithHmacSHA512").checked_on_use().not_in_kafka().doc("How their key is derived. Only the default is supported. Only used during a migration."),
+    text("control.plane.listener.name").checked_on_use().not_in_kafka().doc("Must not be set: Quorate connects to the listener between brokers. Only used during a migration."),
 ];
 
 #[rustfmt::skip]

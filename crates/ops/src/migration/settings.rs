@@ -195,13 +195,14 @@ mod tests {
 
     #[test]
     fn settings_without_effect_are_listed_and_accepted() {
-        let findings =
-            checked("metric.reporters=a.B\nnum.io.threads=8\nmy.own=x\nzookeeper.set.acl=false\n");
+        let findings = checked(
+            "metric.reporters=a.B\nnum.io.threads=8\nmy.own=x\nzookeeper.ssl.protocol=TLS\n",
+        );
         assert!(!findings.refuses(), "{findings:?}");
         let text = findings.text();
         assert!(text.contains("WARNING node 1: metric.reporters=a.B"), "{text}");
         assert!(text.contains("neither Kafka nor Quorate, ignored: my.own"), "{text}");
-        assert!(text.contains("zookeeper.set.acl"), "{text}");
+        assert!(text.contains("zookeeper.ssl.protocol"), "{text}");
     }
 
     #[test]
