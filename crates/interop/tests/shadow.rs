@@ -345,11 +345,11 @@ fn liar(http: &str) -> TestResult<String> {
             let told = node
                 .write_all(question.as_bytes())
                 .and_then(|()| node.read_to_string(&mut answer).map(drop));
-            let other = answer
+            let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+            let other = format!("HTTP/1.0 200 OK\r\n\r\n{body}")
                 .replace("\"hash\":\"", "\"hash\":\"0")
                 .replace("\"hash\": \"", "\"hash\": \"0");
-            // Read the request, because closing with unread data would reset the connection. The length no longer
-            // matches by one byte, but a client that reads to the end does not mind.
+            // Read the request, because closing with unread data would reset the connection.
             let heard = asked.read(&mut [0; 1024]);
             if told.is_ok() && heard.is_ok() {
                 let _ = asked.write_all(other.as_bytes());

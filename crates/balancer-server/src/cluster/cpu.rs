@@ -7,8 +7,7 @@ use quorate_base::{NodeId, Offset};
 use quorate_client::records::{FetchOptions, Isolation, OffsetAt};
 use quorate_client::{Brokers, ClientError, Options};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::Read;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
@@ -148,22 +147,14 @@ fn reported_cpu(value: &[u8]) -> Option<(NodeId, f64)> {
     is_usable.then_some((NodeId(i32::from_be_bytes(*broker)), share))
 }
 
-/// Reads the page of an exporter, with HTTP/1.0: its response ends with the connection.
+/// Reads the page of an exporter, without a proxy.
 fn exported_cpu(host: &str, port: u16) -> Option<f64> {
-    let address = (host, port).to_socket_addrs().ok()?.next()?;
-    let mut stream = TcpStream::connect_timeout(&address, READING).ok()?;
-    stream.write_all(format!("GET /metrics HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes()).ok()?;
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    let request = ureq::get(format!("http://{host}:{port}/metrics")).config();
     // One deadline for the whole page. Otherwise a slow exporter would keep a thread for each measurement.
-    let deadline = Instant::now() + READING;
-    let (mut page, mut buffer) = (Vec::new(), [0; 16 * 1024]);
-    while (page.len() as u64) < PAGE_MAX_BYTES {
-        // This fails if no time is left.
-        stream.set_read_timeout(Some(deadline.saturating_duration_since(Instant::now()))).ok()?;
-        match stream.read(&mut buffer).ok()? {
-            0 => break,
-            length => page.extend_from_slice(&buffer[..length]),
-        }
-    }
+    let request = request.timeout_global(Some(READING)).proxy(None).max_redirects(0).build();
+    let (body, mut page) = (request.call().ok()?.into_body(), Vec::new());
+    body.into_reader().take(PAGE_MAX_BYTES).read_to_end(&mut page).ok()?;
     cpu_seconds(&String::from_utf8_lossy(&page))
 }
 
@@ -181,6 +172,7 @@ fn cpu_seconds(page: &str) -> Option<f64> {
 mod tests {
     use super::*;
     use crate::cluster::BrokerInfo;
+    use std::io::{BufRead, BufReader, Write};
     use std::net::TcpListener;
 
     fn report(kind: [u8; 3], broker: i32, value: f64) -> Vec<u8> {
@@ -212,8 +204,8 @@ mod tests {
         let exporter = std::thread::spawn(move || {
             for total in [1000, 2000] {
                 let (mut stream, _) = listener.accept().unwrap();
-                let mut request = [0; 64];
-                assert!(stream.read(&mut request).unwrap() > 0);
+                // Closing with unread data would reset the connection.
+                assert!(BufReader::new(&stream).lines().any(|it| it.unwrap().is_empty()));
                 let page = format!("HTTP/1.0 200 OK\r\n\r\nprocess_cpu_seconds_total {total}\n");
                 stream.write_all(page.as_bytes()).unwrap();
             }

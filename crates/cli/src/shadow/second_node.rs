@@ -4,8 +4,6 @@ use quorate_base::Offset;
 use quorate_shadow::Replica;
 use serde_json::Value;
 use std::collections::VecDeque;
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,20 +86,13 @@ impl SecondNode {
     }
 
     fn ask(&self) -> Result<(Offset, String), String> {
-        let text = |error: std::io::Error| format!("{}: {error}", self.address);
-        let address = self.address.to_socket_addrs().map_err(text)?.next();
-        let address = address.ok_or_else(|| format!("{}: no address", self.address))?;
-        let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).map_err(text)?;
-        stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
-        let request = format!(
-            "GET /status?hash=1 HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n",
-            self.address
-        );
-        stream.write_all(request.as_bytes()).map_err(text)?;
-        let mut answer = String::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer).map_err(text)?;
-        let body = answer.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
-        let status: Value = serde_json::from_str(body)
+        let text = |error: ureq::Error| format!("{}: {error}", self.address);
+        let request = ureq::get(format!("http://{}/status?hash=1", self.address)).config();
+        let request = request.proxy(None).max_redirects(0).http_status_as_error(false);
+        let request = request.timeout_connect(Some(TIMEOUT)).timeout_recv_response(Some(TIMEOUT));
+        let mut response = request.timeout_recv_body(Some(TIMEOUT)).build().call().map_err(text)?;
+        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+        let status: Value = serde_json::from_slice(&body.map_err(text)?)
             .map_err(|_| format!("{}: no status in the answer", self.address))?;
         let hash = &status["image_hash"];
         match (hash["offset"].as_i64(), hash["hash"].as_str()) {
@@ -116,4 +107,29 @@ pub fn sentence((offset, ours, theirs): &(Offset, String, String)) -> String {
     format!(
         "the metadata at offset {offset} hashes to {ours} here and to {theirs} at the second node"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, Write};
+
+    #[test]
+    fn hash_is_read_with_and_without_a_length() {
+        let body = r#"{"image_hash":{"offset":7,"hash":"ab"}}"#;
+        let with_length = format!("HTTP/1.1 200 OK\r\ncontent-length: {}", body.len());
+        for head in [with_length, "HTTP/1.0 200 OK".to_owned()] {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            let node = SecondNode::new(&listener.local_addr().unwrap().to_string());
+            let server = std::thread::spawn(move || {
+                let (mut stream, _) = listener.accept().unwrap();
+                let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                let request: Vec<String> = lines.take_while(|it| !it.is_empty()).collect();
+                assert_eq!(request[0], "GET /status?hash=1 HTTP/1.1");
+                stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
+            });
+            assert_eq!(node.ask(), Ok((7, "ab".to_owned())));
+            server.join().unwrap();
+        }
+    }
 }
