@@ -120,7 +120,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "packages",
-        what: "a release is reproducible, and its packages install, upgrade and go",
+        what: "a release is reproducible, and its packages can be installed, upgraded and removed",
         is_quick: false,
         needs_kafka: false,
         during: None,

@@ -177,7 +177,7 @@ fn check_edges(package: &Value, breaches: &mut Vec<String>) {
             && !(for_tests && [name.as_str(), "testkit"].contains(&other))
         {
             breaches.push(format!(
-                "crate {name}: must not depend on {other}; it stands on {allowed:?} alone"
+                "crate {name}: must not depend on {other}; it may only depend on {allowed:?}"
             ));
         }
         let pure = PURE.contains(&name.as_str());
@@ -243,7 +243,7 @@ fn check_sources(
             concat!("XX", "X:"),
         ] {
             if text.contains(word) {
-                breaches.push(format!("{shown}: holds {word}"));
+                breaches.push(format!("{shown}: contains {word}"));
             }
         }
     }

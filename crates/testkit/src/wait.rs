@@ -26,7 +26,9 @@ fn retry<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
     loop {
         match ask() {
             Ok(found) => return found,
-            Err(last) => assert!(Instant::now() < deadline, "waited in vain until {what}: {last}"),
+            Err(last) => {
+                assert!(Instant::now() < deadline, "timed out while waiting until {what}: {last}")
+            }
         }
         std::thread::sleep(Duration::from_millis(20));
     }

@@ -161,7 +161,7 @@ impl TestEdge {
     pub fn wait_until(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let deadline = Instant::now() + DEADLINE;
         while !condition() {
-            assert!(Instant::now() < deadline, "waited in vain until {what}");
+            assert!(Instant::now() < deadline, "timed out while waiting until {what}");
             std::thread::yield_now();
         }
     }
