@@ -428,7 +428,10 @@ fn zookeeper_must_follow_the_leader_after_the_copy() {
         it.zookeeper.controller = controller(None);
         it.comparison.differences.push("topic new".to_owned());
     };
-    after(rolled_back, ("REFUSED the quorum", "was rolled back"));
+    after(rolled_back, ("REFUSED ZooKeeper", "Keep the directories"));
+    let mut world = World::migrating(DUAL_WRITE);
+    rolled_back(&mut world);
+    world.reports(&[("WARNING the quorum", "Keep"), ("REFUSED the quorum", "was rolled back")]);
 }
 
 #[test]

@@ -165,6 +165,17 @@ fn comparison_that_is_old_or_before_the_copy_does_not_count() {
 }
 
 #[test]
+fn deleted_controller_znode_does_not_hide_changes_of_brokers_in_kraft_mode() {
+    let mut world = world(DUAL_WRITE);
+    world.zookeeper.brokers.remove(&NodeId(2));
+    world.register_broker(2, false);
+    world.zookeeper.controller = None;
+    let (next, text) = step(&mut Rollback::new(false), 0, &world);
+    assert!(next == RollbackStep::Wait && text.contains("a rollback loses them"), "{text}");
+    assert!(step(&mut Rollback::new(true), 0, &world).1.contains("restart broker(s) 2"));
+}
+
+#[test]
 fn migration_that_has_ended_is_never_rolled_back() {
     let mut world = world(FINISHED);
     for _ in ["with the state in the log", "after a snapshot without it"] {

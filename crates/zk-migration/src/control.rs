@@ -103,6 +103,12 @@ pub(crate) fn forbidden(
             "/migration was written in a later epoch than {epoch}, in which this controller leads. If it is left from an \
              earlier attempt, delete it"
         )),
+        // A rollback returns all brokers to ZooKeeper mode first.
+        (None, _) if is_copied && has_broker_in_kraft_mode(quorum) => Some(
+            "/controller was deleted while brokers run in KRaft mode, so ZooKeeper gets no more changes. Keep the directories of \
+             the controllers: they have the current metadata. Restart all brokers in KRaft mode, and end the migration"
+                .to_owned(),
+        ),
         // The brokers may have changed anything since then. This quorum would undo that, and they would set logs aside.
         (None, _) if is_copied => Some(format!(
             "control has returned to the brokers in ZooKeeper mode, so the metadata of this quorum is outdated. Finish the \
@@ -116,6 +122,10 @@ pub(crate) fn forbidden(
         )),
         _ => None,
     }
+}
+
+fn has_broker_in_kraft_mode(quorum: &QuorumState) -> bool {
+    quorum.image.cluster.brokers().any(|it| !it.is_migrating_zk_broker && !it.fenced)
 }
 
 /// The epoch of the quorum in `/migration`.

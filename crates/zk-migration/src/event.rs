@@ -1,7 +1,7 @@
 //! All inputs of the driver, and all its outputs.
 
 use crate::{BrokerRequest, BrokerResponse, Part, Tree, WriteError};
-use quorate_base::{Epoch, LogLevel, NodeId, Offset};
+use quorate_base::{Epoch, LogLevel, NodeId, Offset, RECOVERY_EPOCH_GAP};
 use quorate_metadata::{Image, ZooKeeperCopy};
 use quorate_zookeeper::Write;
 use std::sync::Arc;
@@ -30,7 +30,14 @@ impl QuorumState {
     /// Whether the log has a record of this epoch at this offset, as far as it remembers.
     pub(crate) fn may_have_record(&self, offset: Offset, epoch: Epoch) -> bool {
         let found = self.epoch_starts.iter().rfind(|(start, _)| *start <= offset);
-        offset < self.offset && found.is_none_or(|(_, own)| *own == epoch)
+        // A log that was restored or recovered begins with a far higher epoch, and may lack any earlier record.
+        let is_rebuilt =
+            |(_, first): &(_, Epoch)| first.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP;
+        offset < self.offset
+            && match found {
+                Some((_, own)) => *own == epoch,
+                None => !self.epoch_starts.first().is_some_and(is_rebuilt),
+            }
     }
 }
 

@@ -16,6 +16,8 @@ const ZNODE_BYTES_MAX: usize = 950 * 1024;
 const TRANSACTION_BYTES: usize = 256 * 1024;
 /// How often one state is written to raise its version.
 const CATCH_UP_MAX: i32 = 1_000;
+/// `restore` and `recover` raise partition epochs by millions. No version can follow an epoch that is this far ahead.
+const OUT_OF_REACH: i32 = 100_000;
 
 /// What ZooKeeper holds once the planned writes are done. After a failed write it is useless: ZooKeeper must be read again.
 pub(crate) struct Mirror {
@@ -184,6 +186,8 @@ impl Mirror {
         version_min: i32,
         context: &Context<'_>,
     ) -> Result<(), String> {
+        let behind = version_min.saturating_sub(self.tree.get(path).map_or(0, |it| it.version));
+        let version_min = if behind < OUT_OF_REACH { version_min } else { 0 };
         let stored = self.tree.get(path).map(|it| meaning(kind, &it.data, context.cipher));
         if stored.as_ref() == Some(&normalized(data.clone()))
             && self.tree.get(path).is_some_and(|it| it.version >= version_min)

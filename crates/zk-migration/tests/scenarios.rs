@@ -3,10 +3,12 @@
 use crate::world::changes::{acl, config, fence, topic};
 use crate::world::zookeeper::{BEFORE, ZooKeeper};
 use crate::world::{BROKERS, Fate, World};
-use quorate_base::{NodeId, Uuid};
+use quorate_base::{NodeId, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Uuid};
 use quorate_metadata::{ConfigResource, Str};
+use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::{
-    PartitionChangeRecord, RegisterControllerRecord, RemoveTopicRecord, UnregisterControllerRecord,
+    PartitionChangeRecord, RegisterBrokerRecord, RegisterControllerRecord, RemoveTopicRecord,
+    UnregisterControllerRecord,
 };
 use quorate_zookeeper::path;
 
@@ -132,6 +134,47 @@ fn old_copy_of_the_log_changes_nothing_however_long_it_grows() {
     }
     assert!(world.has_logged("which the log of this quorum lacks"));
     assert!(world.zookeeper.tree == before);
+}
+
+#[test]
+fn restored_backup_changes_nothing() {
+    let mut world = copied();
+    let backup = world.image.clone();
+    world.commit(topic("new", ID, &BROKERS));
+    world.settle();
+    let before = world.zookeeper.tree.clone();
+    (world.image, world.end) = (backup, world.end + RESTORE_OFFSET_MARGIN);
+    (world.epoch, world.epoch_starts) = (world.epoch + RECOVERY_EPOCH_GAP, Vec::new());
+    world.elect(1);
+    world.settle();
+    assert!(world.has_logged("which the log of this quorum lacks"));
+    assert!(world.zookeeper.tree == before);
+}
+
+#[test]
+fn raised_partition_epochs_cause_no_flood_of_writes() {
+    let mut world = copied();
+    let mut records = topic("new", ID, &BROKERS);
+    for record in &mut records {
+        if let MetadataRecord::Partition(it) = record {
+            it.partition_epoch = 62_000_000;
+        }
+    }
+    world.commit(records);
+    world.settle();
+    assert_eq!(world.zookeeper.tree["/brokers/topics/new/partitions/0/state"].version, 0);
+}
+
+#[test]
+fn deleted_controller_znode_is_no_rollback_while_a_broker_runs_in_kraft_mode() {
+    let mut world = copied();
+    world.commit(vec![
+        RegisterBrokerRecord { broker_id: 4, fenced: false, ..Default::default() }.into(),
+    ]);
+    world.zookeeper.delete_all(path::CONTROLLER);
+    world.elect(1);
+    world.settle();
+    assert!(world.has_logged("Keep the directories") && !world.has_logged("Finish the rollback"));
 }
 
 #[test]

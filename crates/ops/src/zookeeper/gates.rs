@@ -1,5 +1,6 @@
 //! Rules that say whether the last step of the operator is complete, and whether the step without a way back is safe.
 
+use super::rollback::brokers_in_kraft_mode;
 use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM};
 use crate::findings::Findings;
 use crate::findings::Severity::{Refusal, Wait};
@@ -48,6 +49,12 @@ pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mu
     }
     let leader = observed.leader_id;
     let Some((_, epoch)) = it.kraft_controller() else {
+        // A rollback returns all brokers to ZooKeeper mode first.
+        if !brokers_in_kraft_mode(it).is_empty() {
+            let text = "/controller was deleted while brokers run in KRaft mode, so ZooKeeper gets no more changes, and a rollback \
+                        loses them. Keep the directories of the controllers. Restart all brokers in KRaft mode, and end the migration";
+            return findings.add(Refusal, "ZooKeeper", text);
+        }
         let text = "it has copied the metadata, but ZooKeeper no longer names it as the controller. It is left from an attempt \
                     that was rolled back, and its metadata is old. Stop all controllers, and delete their directories";
         return findings.add(Refusal, QUORUM, text);

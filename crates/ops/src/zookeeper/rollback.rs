@@ -148,6 +148,10 @@ impl Rollback {
             }
         }
         let in_kraft_mode = brokers_in_kraft_mode(it);
+        let is_abandoned = has_copy && it.kraft_controller().is_none() && !in_kraft_mode.is_empty();
+        if is_abandoned && !self.accepts_loss {
+            gates::zookeeper_that_does_not_follow(it, findings);
+        }
         let is_complete =
             in_kraft_mode.is_empty() && !findings.refuses() && !it.comparison.is_behind;
         self.compared = is_complete.then_some((now, has_copy));
@@ -275,7 +279,7 @@ fn is_claimed(it: &Observation<'_>) -> bool {
 }
 
 /// The running brokers that would not hear of a controller in ZooKeeper mode, and go on leading their partitions.
-fn brokers_in_kraft_mode(it: &Observation<'_>) -> BTreeSet<NodeId> {
+pub(super) fn brokers_in_kraft_mode(it: &Observation<'_>) -> BTreeSet<NodeId> {
     let registered = it.image().into_iter().flat_map(|image| image.cluster.brokers());
     let registered =
         registered.filter(|it| !it.is_migrating_zk_broker && !it.fenced).map(|it| it.id);

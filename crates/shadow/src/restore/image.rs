@@ -30,7 +30,7 @@ pub(super) fn build(
     let version = now.metadata_version();
     // Controllers register themselves when they start.
     let (features, cluster) = (now.features.clone(), Default::default());
-    let mut image = Image { features, cluster, ..then.clone() };
+    let mut image = Image { features, cluster, zk_migration: now.zk_migration, ..then.clone() };
     for broker in now.cluster.brokers() {
         let mut broker = broker.clone();
         (broker.fenced, broker.in_controlled_shutdown) = (true, false);

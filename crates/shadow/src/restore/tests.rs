@@ -264,3 +264,11 @@ fn newer_backup_has_higher_id_and_other_content_another() {
     // The first attempt restored too much.
     assert!(first < id(13, 16, ATTEMPT + 1, &[]));
 }
+
+#[test]
+fn migration_from_zookeeper_stays_finished() {
+    let state = |it: quorate_metadata::ZkMigration| with(&cluster(), [it.to_record()]);
+    let then = state(quorate_metadata::ZkMigration::DualWrite);
+    let now = state(quorate_metadata::ZkMigration::Finished);
+    assert!(!restored(&then, &now, &[]).image.is_migrating());
+}
