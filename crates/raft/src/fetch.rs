@@ -189,6 +189,14 @@ impl AsLeader<'_> {
         }
     }
 
+    /// A leader sends records before it has synced them, except for the one that adds a second voter. After a power cut it
+    /// would lead alone again, and refuse that voter as a stranger forever.
+    pub(crate) fn end_for_fetches(&self) -> Offset {
+        let synced = self.log.persisted();
+        let is_growing = self.voters().len() > 1 && self.voters_at(synced).len() == 1;
+        if is_growing { synced } else { self.log.end().offset }
+    }
+
     fn decide_fetch(&self, requested: &FetchParams) -> Decision {
         if let Some(error) = self.leader_only(requested.epoch) {
             return Decision::Refuse(error);
@@ -196,7 +204,7 @@ impl AsLeader<'_> {
         match self.log.validate_offset_and_epoch(requested.offset, requested.last_epoch) {
             FetchPosition::Snapshot(id) => Decision::Snapshot(id),
             FetchPosition::Diverging(at) => Decision::Diverging(at),
-            FetchPosition::Valid if requested.offset < self.log.end().offset => Decision::Records,
+            FetchPosition::Valid if requested.offset < self.end_for_fetches() => Decision::Records,
             FetchPosition::Valid => Decision::Nothing,
         }
     }
@@ -247,7 +255,7 @@ impl AsLeader<'_> {
                 {
                     self.allow_time_for_response(cx.now.time, voter.id, extra);
                 }
-                read = Some(LogRead { from: offset, max_bytes, end: self.log.end().offset });
+                read = Some(LogRead { from: offset, max_bytes, end: self.end_for_fetches() });
             }
             Decision::Nothing => {}
         }
@@ -290,7 +298,7 @@ impl AsLeader<'_> {
     /// Records were appended. Voters get them now, because commits depend on them. Observers wait until the records are
     /// committed, and so get records and high watermark in one response.
     pub(crate) fn wake_voters(&mut self, cx: &mut Cx) {
-        let end = self.log.end().offset;
+        let end = self.end_for_fetches();
         let voters = self.voters();
         let is_behind = |p: &ParkedFetch| {
             p.asked.offset < end && p.asked.replica.is_some_and(|key| voters.contains(key))

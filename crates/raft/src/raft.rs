@@ -234,8 +234,12 @@ impl Raft {
             Event::Response { rpc, result } => self.handle_outcome(&mut cx, rpc, result),
             Event::Append { batch } => self.as_leader().append_as_leader(&mut cx, batch),
             Event::Persisted { end } => {
+                let was_held_back = self.as_leader().end_for_fetches() < self.log.end().offset;
                 self.log.set_persisted(end);
                 self.as_leader().advance_leader_high_watermark(&mut cx);
+                if was_held_back {
+                    self.as_leader().wake_voters(&mut cx);
+                }
             }
             Event::SnapshotWritten { id } => {
                 assert!(

@@ -12,6 +12,8 @@ const EXTRA_MAX: Duration = Duration::from_secs(30);
 const SAVES_PER_RESPONSE: u32 = 3;
 /// This many elections may fail for other reasons, such as split votes.
 const USUAL_ELECTIONS: u32 = 2;
+/// Elections also fail during an outage. After it, the only possible winner must not wait for a minute.
+const DOUBLINGS_MAX: u32 = 3;
 
 /// What this replica knows about the speed of the voters' disks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,7 +49,7 @@ impl Raft {
             RoleState::Leader(_) => disks.elections.saturating_sub(USUAL_ELECTIONS),
             _ => 0,
         };
-        let for_others = election.saturating_mul((1 << failed.min(16)) - 1);
+        let for_others = election.saturating_mul((1 << failed.min(DOUBLINGS_MAX)) - 1);
         let for_own = disks.slow_save.unwrap_or_default().saturating_mul(SAVES_PER_RESPONSE);
         let extra = for_own.max(for_others).min(EXTRA_MAX);
         if extra.is_zero() {

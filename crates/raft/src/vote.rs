@@ -37,6 +37,10 @@ impl Raft {
         let result = self.decide_vote(cx, NodeId::known(request.voter_id), ask);
         let leader = match result {
             Err(ErrorCode::InvalidVoterKey) => NamedLeader::unrelated(ask.replica_epoch),
+            // An observer names the epoch of its log. But a candidate only counts a vote with its own epoch.
+            Ok(true) if ask.replica_epoch > self.epoch_for_responses() => {
+                NamedLeader::unrelated(ask.replica_epoch)
+            }
             // An observer may follow a leader of an earlier epoch than that of its vote.
             _ if self.promised_epoch() > self.epoch_for_responses() => {
                 NamedLeader::unrelated(self.promised_epoch())
@@ -402,7 +406,7 @@ impl AsCandidate<'_> {
     fn shorten_refused_election(&mut self, cx: &mut Cx, pre_vote: bool) {
         let patience = self.config.election_timeout / 8 * (1 << self.failed_elections.min(3));
         let end = cx.now.time + patience + self.jitter(patience);
-        let fast = self.config.fast_failover && (pre_vote || !self.saves_slowly());
+        let fast = self.config.fast_failover && (pre_vote || !self.needs_whole_election());
         if let Some(election) = self.election(pre_vote)
             && fast
             && !election.rejected.is_empty()
@@ -465,11 +469,16 @@ impl AsCandidate<'_> {
             && !self.voters().ids().iter().any(responses)
     }
 
+    /// Whether a candidate must not shorten its election. A voter that keeps granting votes postpones its own election each
+    /// time, and must get its turn.
+    fn needs_whole_election(&self) -> bool {
+        self.failed_elections > 4 || self.saves_slowly()
+    }
+
     /// A candidate that lost waits before it tries again. The wait grows with each loss, up to the length of an
-    /// election. That limit matters: a voter that keeps granting votes postpones its own election each time, and must
-    /// get its turn.
+    /// election.
     fn wait_after_lost_election(&mut self, cx: &mut Cx) {
-        if self.failed_elections > 4 || self.saves_slowly() {
+        if self.needs_whole_election() {
             return;
         }
         let base = self.config.retry_backoff.max(std::time::Duration::from_millis(10));

@@ -163,6 +163,14 @@ fn observer_votes_but_starts_no_election() {
     }
 }
 
+/// The candidate has added this observer as a voter, and needs its vote. It ignored a grant with an earlier epoch.
+#[test]
+fn observer_grants_a_pre_vote_in_the_epoch_of_the_candidate() {
+    let setup = Setup { voters: vec![NodeId(2)], state: Some(epoch(4)), ..Setup::default() };
+    let (response, _) = setup.start().0.vote(pre_vote(2, 6));
+    assert_eq!((response.vote_granted, response.leader_epoch), (true, 6));
+}
+
 #[test]
 fn observer_replicates_like_a_follower() {
     for is_controller in [true, false] {

@@ -390,7 +390,7 @@ fn observer_without_leader_returns_to_log_epoch() {
     let (mut one, _) = setup.start();
     one.begin(2, 1004);
     assert_eq!(one.raft.leader(), Some((NodeId(2), 1004)));
-    let (response, _) = one.vote(pre_vote(3, 1004));
+    let (response, _) = one.vote(pre_vote(3, 5));
     assert_eq!(
         (response.leader_id, response.leader_epoch),
         (-1, 4),

@@ -28,7 +28,8 @@ fn slow_candidate_waits_for_two_saves_of_a_voter() {
 #[test]
 fn fast_candidate_waits_longer_after_failed_elections() {
     let lasted = candidacies(1);
-    assert!(lasted[0] < 3_000 && lasted[1] < 3_000 && lasted[5] > 15_000, "{lasted:?}");
+    assert!(lasted[0] < 3_000 && lasted[1] < 3_000, "{lasted:?}");
+    assert!(lasted[4..].iter().all(|it| (8_000..=16_000).contains(it)), "{lasted:?}");
 }
 
 /// After one rejection, the other voter may still be saving its vote. After two, another candidate may be saving its victory.

@@ -21,6 +21,15 @@ fn the_first_seeds_are_clean() {
     }
 }
 
+/// A second voter that the first one had forgotten, a voter that never got its turn, and an observer whose vote was ignored.
+#[test]
+fn seeds_that_once_failed_are_clean() {
+    for seed in [2764, 4797, 9204, 3257, 7213] {
+        let outcome = run(&Options::draw(seed), false);
+        assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+    }
+}
+
 #[test]
 fn mistakes_of_an_operator_lose_nothing() {
     for (name, mistake) in Mistake::ALL {
