@@ -138,7 +138,9 @@ proptest! {
     ) {
         let [one, own, three] = &partition.replicas;
         let is_alone = |it: &Record| !one.iter().chain(three).any(|other| other.records.contains(it));
-        let has_only_tombstone = batch.get(own).records.iter().any(|it| it.is_tombstone && is_alone(it));
+        let damaged = batch.get(own);
+        let has_only_tombstone = damaged.records.iter().any(|it| it.is_tombstone && is_alone(it));
+        let is_only_marker = damaged.is_marker && one.iter().chain(three).all(|it| it.first != damaged.first);
         let mut logs: [Log; 3] = partition.replicas.map(|it| it.iter().map(Stored::encode).collect());
         let batch = batch.get_mut(&mut logs[1]);
         let mut bytes = batch.to_vec();
@@ -147,7 +149,7 @@ proptest! {
         *batch = bytes.into();
         let outcome = run(&logs, (0, partition.end), Cleanup::Compact, bytes_max);
         prop_assert_eq!(blamed(&outcome), [2], "{:?}", outcome);
-        // Only a tombstone that has expired on both others can hide why it lacks a record.
-        prop_assert!(outcome.removed.is_empty() || has_only_tombstone, "{:?}", outcome);
+        // The damage can hide why the others lack a record, but only if it hits a tombstone or marker that has expired on both.
+        prop_assert!(outcome.removed.is_empty() || has_only_tombstone || is_only_marker, "{:?}", outcome);
     }
 }
