@@ -18,7 +18,7 @@ pub struct AuthorizerConfig {
 impl AuthorizerConfig {
     /// Whether the principal may do everything, whatever the ACLs say.
     pub fn is_super_user(&self, principal: &Principal) -> bool {
-        self.super_users.iter().any(|it| it.kind == principal.kind && it.name == principal.name)
+        principal.is_among(&self.super_users)
     }
 }
 

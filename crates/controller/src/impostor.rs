@@ -20,11 +20,8 @@ pub(crate) fn acts_as_controller(
         return false;
     };
     // A broker decides whose name is in an Envelope.
-    let is_controller = context.envelope_sender.is_none()
-        && authorizer
-            .controllers
-            .iter()
-            .any(|it| (&it.kind, &it.name) == (&context.principal.kind, &context.principal.name));
+    let is_controller =
+        context.envelope_sender.is_none() && context.principal.is_among(&authorizer.controllers);
     !is_controller && is_of_controller(image, request)
 }
 

@@ -135,9 +135,8 @@ pub(crate) fn is_call_between_controllers(
     request: &ControllerRequest,
 ) -> bool {
     let listed = config.authorizer.iter().flat_map(|it| &it.controllers);
-    let mut known = config.own_login.iter().map(|it| &it.user).chain(listed);
-    let caller = &context.principal;
-    let is_controller = known.any(|it| (&it.kind, &it.name) == (&caller.kind, &caller.name));
+    let known = config.own_login.iter().map(|it| &it.user).chain(listed);
+    let is_controller = context.principal.is_among(known);
     let is_quorums = matches!(
         request,
         ControllerRequest::Vote(_)

@@ -23,6 +23,11 @@ pub struct Principal {
 }
 
 impl Principal {
+    /// Whether it is one of these, however it has logged in.
+    pub(crate) fn is_among<'a>(&self, others: impl IntoIterator<Item = &'a Principal>) -> bool {
+        others.into_iter().any(|it| (&it.kind, &it.name) == (&self.kind, &self.name))
+    }
+
     /// The principal of an unauthenticated connection.
     pub fn anonymous() -> Principal {
         Principal::user("ANONYMOUS")
