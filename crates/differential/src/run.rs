@@ -1,7 +1,7 @@
 //! Runs seeds one after the other, and finds the shortest series that shows a difference.
 
 use crate::{Difference, Pair, Tally};
-use quorate_interop::{KafkaVersion, TestResult as Result};
+use quorate_interop::{KafkaVersion, TestResult as Result, report_result};
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -101,15 +101,15 @@ pub fn run(options: &Options) -> Result<Outcome> {
         outcome.tally.show_coverage(&pair.versions);
     }
     outcome.tally.show_passed();
-    println!(
-        "{} seeds, {} requests to both in {} s, {} kinds of differences, {} messages in other words",
+    println!("{} s, {} messages in other words", start.elapsed().as_secs(), words.len());
+    pair.stop();
+    let result = format!(
+        "{} seeds, {} requests; kinds of differences: {}",
         options.seeds,
         outcome.tally.requests(),
-        start.elapsed().as_secs(),
-        outcome.differences,
-        words.len()
+        outcome.differences
     );
-    pair.stop();
+    report_result("differential.md", &[&options.kafka.to_string()], &[result])?;
     Ok(outcome)
 }
 

@@ -2,7 +2,7 @@
 //! topics, produce and consume. Afterwards Kafka's controllers take over all directories, and Quorate takes them back.
 use quorate_interop::{
     Controller, KafkaVersion, LeaderFailure, LeaderFailures, Node, Quorum, QuorumBuilder,
-    TestResult, TopicCreator, VerifiableClients, drill_rounds, each_exactly_once,
+    TestResult, TopicCreator, VerifiableClients, drill_rounds, each_exactly_once, finish_drill,
 };
 use std::time::Duration;
 
@@ -64,13 +64,8 @@ fn drill(
     let log = quorum.compare_logs()?;
     each_exactly_once(&acked, &log)?;
     let epochs = log.one_leader_an_epoch()?;
-    let hash = quorum.compare_images()?;
-    println!(
-        "{name}: {} creates and {records} records acknowledged over {epochs} epochs, {} batches \
-         and image {hash} equal on all",
-        acked.len(),
-        log.len()
-    );
+    quorum.compare_images()?;
+    let result = format!("{} creates, {records} records, {epochs} epochs", acked.len());
     for owner in ["Kafka's controllers", "ours again"] {
         quorum.swap_programs(version, &acked)?;
         println!("{name}: the directories are run by {owner}");
@@ -78,5 +73,5 @@ fn drill(
     let log = quorum.compare_logs()?;
     log.one_leader_an_epoch()?;
     quorum.compare_images()?;
-    quorum.finish()
+    finish_drill(quorum, name, result)
 }

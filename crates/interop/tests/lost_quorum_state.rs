@@ -3,7 +3,7 @@
 //! time.
 use quorate_interop::{
     Controller, Failure, HeartbeatingBrokers, KafkaVersion, Quorum, QuorumBuilder, TestResult,
-    TopicCreator, drill_rounds, each_exactly_once, ensure,
+    TopicCreator, drill_rounds, each_exactly_once, ensure, finish_drill,
 };
 use std::time::Duration;
 
@@ -59,11 +59,11 @@ fn drill(name: &str, builder: QuorumBuilder) -> TestResult<()> {
     each_exactly_once(&acked, &log)?;
     let epochs = log.one_leader_an_epoch()?;
     quorum.compare_images()?;
-    println!("{name}: {kills} kills, {} creates acknowledged over {epochs} epochs", acked.len());
+    let result = format!("{kills} kills, {} creates, {epochs} epochs", acked.len());
     if drill_rounds(1) > 1 {
         quorum.swap_programs(KafkaVersion::V4_3_0, &acked)?;
     }
-    quorum.finish()
+    finish_drill(quorum, name, result)
 }
 
 /// Deletes `quorum-state`, like the start script.

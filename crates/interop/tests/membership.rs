@@ -2,7 +2,7 @@
 //! change a process is killed.
 use quorate_interop::{
     Controller, DEADLINE, Failure, HeartbeatingBrokers, KafkaVersion, Quorum, TestResult,
-    TopicCreator, drill_rounds, ensure, none_twice, quorate_binary, wait_for,
+    TopicCreator, drill_rounds, ensure, finish_drill, none_twice, quorate_binary, wait_for,
 };
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -45,15 +45,14 @@ fn voters_come_and_go_while_processes_are_killed() -> TestResult<()> {
     let epochs = log.one_leader_an_epoch()?;
     let sets = log.one_voter_at_a_time()?;
     quorum.compare_images()?;
-    println!(
-        "membership: {done} changes with {kills} kills, {sets} voter sets written, {} creates \
-         acknowledged over {epochs} epochs",
+    let result = format!(
+        "{done} changes, {kills} kills, {sets} voter sets, {} creates, {epochs} epochs",
         acked.len()
     );
     if drill_rounds(1) > 1 {
         quorum.swap_programs(KafkaVersion::V4_3_0, &acked)?;
     }
-    quorum.finish()
+    finish_drill(quorum, "membership", result)
 }
 
 #[test]

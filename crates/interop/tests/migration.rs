@@ -1,7 +1,10 @@
 //! Migrates from Kafka's controllers to Quorate and back, while producers, consumers and admin clients work. No
 //! acknowledged change or record is lost, no broker restarts, and no log contains an unexpected error. The commands are
 //! those of `docs/guide/migrate.md`. `cargo xtask drills migration` runs the tests named `migration_drill`.
-use quorate_interop::{Controller, KafkaVersion, Migration, MigrationMethod, TestResult};
+use quorate_interop::{
+    Controller, Counts, KafkaVersion, Migration, MigrationMethod, Summary, TestResult,
+    report_result,
+};
 
 /// Every method, in both directions, on one cluster. CI has no time for several clusters.
 #[test]
@@ -62,5 +65,16 @@ fn there_and_back(
         migration.in_place(Controller::Quorate)?;
         migration.in_place(Controller::Java(version))?;
     }
-    migration.finish().map(drop)
+    let Summary { counts, longest, kills, .. } = migration.finish()?;
+    let Counts([plain, idempotent, transactions, _, admin]) = counts;
+    let counts = [kills as u64, plain + idempotent, transactions, admin].map(|it| it.to_string());
+    let pauses = longest.0[1..].iter().map(|it| it.as_millis().to_string());
+    let cells: Vec<String> = counts.into_iter().chain(pauses).collect();
+    let method = match road {
+        MigrationMethod::StaticInPlace => "in place, static",
+        MigrationMethod::DynamicInPlace => "in place, dynamic",
+        MigrationMethod::GrowAndShrink => "grow and shrink",
+    };
+    let key: [&str; 3] = [&version.to_string(), method, if interrupted { "yes" } else { "no" }];
+    report_result("migration.md", &key, &cells)
 }

@@ -2,7 +2,7 @@
 //! are created. There is one test per Kafka version, so that each can run alone.
 use quorate_interop::{
     Controller, DEADLINE, Failure, KafkaVersion, Node, Quorum, TestResult, TopicCreator,
-    drill_rounds, each_exactly_once, ensure, wait_for,
+    drill_rounds, each_exactly_once, ensure, finish_drill, wait_for,
 };
 use std::time::Duration;
 
@@ -141,19 +141,16 @@ fn either_side_leads(name: &str, version: KafkaVersion, voters: [Controller; 3])
     let ids: Vec<i32> = quorum.controllers.keys().copied().collect();
     let records = quorum.compare_dumps(version, &ids)?;
     let snapshots = readable_snapshots(&quorum)?;
-    println!(
-        "{name}: {} topics acknowledged over {} epochs, {} batches and {records} dumped \
-         records equal on all nodes, {snapshots} snapshots",
-        acked.len(),
-        quorum.epochs.epochs_seen(),
-        log.len()
+    let result = format!(
+        "{} creates, {records} records in both dump tools, {snapshots} snapshots",
+        acked.len()
     );
     if drill_rounds(1) > 1 {
         // Each program runs on the directories of the other.
         quorum.swap_programs(version, &acked)?;
         quorum.compare_logs()?.one_leader_an_epoch()?;
     }
-    quorum.finish()
+    finish_drill(quorum, name, result)
 }
 
 /// `quorate dump` must read all snapshots, Kafka's and Quorate's. Returns their number.

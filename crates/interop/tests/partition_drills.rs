@@ -5,7 +5,7 @@
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
     Controller, DEADLINE, Failure, KafkaVersion, Node, Quorum, STOP_DEADLINE, TestResult,
-    TopicView, VerifiableClients, drill_rounds, ensure, topic_seen_by, wait_for,
+    TopicView, VerifiableClients, drill_rounds, ensure, finish_drill, topic_seen_by, wait_for,
 };
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -83,9 +83,9 @@ fn drill(name: &str, version: KafkaVersion) -> TestResult<()> {
     log.one_leader_an_epoch()?;
     let offline = log.offline()?;
     ensure!(offline.is_empty(), "without a leader: {offline:?}");
-    let hash = quorum.compare_images()?;
-    println!("{name}: {records} records acknowledged and there, image {hash} equal on all");
-    quorum.finish()
+    quorum.compare_images()?;
+    let result = format!("{records} records acknowledged, none lost");
+    finish_drill(quorum, name, result)
 }
 
 struct Drill {

@@ -2,7 +2,7 @@
 //! are simulated, so no JVM is needed.
 use quorate_interop::{
     Controller, HeartbeatingBrokers, LeaderFailure, LeaderFailures, Quorum, QuorumBuilder,
-    TestResult, TopicCreator, drill_rounds, each_exactly_once,
+    TestResult, TopicCreator, drill_rounds, each_exactly_once, finish_drill,
 };
 use std::time::Duration;
 
@@ -36,12 +36,8 @@ fn drill(name: &str, builder: QuorumBuilder, rounds: usize) -> TestResult<()> {
     drop(brokers);
     let log = quorum.compare_logs()?;
     each_exactly_once(&acked, &log)?;
-    let hash = quorum.compare_images()?;
-    println!(
-        "{name}: {} topics acknowledged over {} epochs, {} batches and image {hash} equal on all",
-        acked.len(),
-        quorum.epochs.epochs_seen(),
-        log.len()
-    );
-    quorum.finish()
+    quorum.compare_images()?;
+    let result =
+        format!("{rounds} rounds: {} creates, {} epochs", acked.len(), quorum.epochs.epochs_seen());
+    finish_drill(quorum, name, result)
 }

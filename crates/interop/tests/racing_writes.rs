@@ -4,7 +4,7 @@ use quorate_base::Time;
 use quorate_client::{Admin, Connection, NewTopic, Options};
 use quorate_interop::{
     Controller, HeartbeatingBrokers, LeaderFailure, LeaderFailures, Quorum, TestResult,
-    TopicCreator, drill_rounds, ensure,
+    TopicCreator, drill_rounds, ensure, finish_drill,
 };
 use quorate_linearizability::{
     CheckResult, Event, Input, OpGenerator, Output, Topic, check, is_leader, looking_for_the_leader,
@@ -62,12 +62,10 @@ fn racing_clients_are_told_one_story_through_every_loss_of_the_leader() -> TestR
         let judged = check::<Topic>(history);
         ensure!(judged == CheckResult::Linearizable, "topic {name}: {}", told(&judged));
     }
-    println!(
-        "racing-writes: {events} requests for {} names explained, {unanswered} without an answer",
-        histories.len()
-    );
+    let result =
+        format!("{events} requests for {} names, {unanswered} without a response", histories.len());
     ensure!(events > 100, "only {events} requests: that is no race");
-    quorum.finish()
+    finish_drill(quorum, "racing-writes", result)
 }
 
 fn told(judged: &CheckResult) -> &str {

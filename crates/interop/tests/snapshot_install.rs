@@ -2,7 +2,7 @@
 //! all combinations that involve Quorate: from Quorate to Quorate, from Kafka to Quorate, and from Quorate to Kafka.
 use quorate_interop::{
     Controller, DEADLINE, Failure, HeartbeatingBrokers, KafkaVersion, Quorum, TestResult,
-    TopicCreator, drill_rounds, ensure, wait_for,
+    TopicCreator, drill_rounds, ensure, finish_drill, wait_for,
 };
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -82,15 +82,15 @@ fn drill(name: &str, voters: [Controller; 3], rounds: usize) -> TestResult<()> {
     quorum.compare_images()?;
     let snapshots = readable_snapshots(&quorum, &ids)?;
     let records = quorum.compare_dumps(KafkaVersion::V4_3_0, &ids)?;
-    println!(
-        "{name}: snapshots installed at {installed:?}; {} topics known to the late one, {records} \
-         records equal on all, {snapshots} snapshots readable",
+    let result = format!(
+        "{} installations, {} topics, {records} records, {snapshots} snapshots",
+        installed.len(),
         acked.len()
     );
     if drill_rounds(1) > 1 {
         quorum.swap_programs(KafkaVersion::V4_3_0, &acked)?;
     }
-    quorum.finish()
+    finish_drill(quorum, name, result)
 }
 
 /// A controller's segments or snapshots, by the offset in their names.

@@ -6,7 +6,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 /// This machine.
@@ -23,13 +22,6 @@ pub fn describe() -> TestResult<Machine> {
 /// The load average of the last minute.
 pub fn load() -> TestResult<f64> {
     first_number(&read("/proc/loadavg")?)
-}
-
-/// The date as `2026-12-31`.
-pub fn today() -> TestResult<String> {
-    let output = Command::new("date").args(["-u", "+%F"]).output();
-    let output = output.map_err(|e| Failure(format!("cannot run `date`: {e}")))?;
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Allows this process and its children as many connections as the system does.

@@ -129,7 +129,8 @@ impl Plan {
         let pairs = self.pairs.unwrap_or(if is_long { 1 } else { 3 }) as usize;
         let only = if scenario == Scenario::Scaling { Some(Side::Quorate) } else { self.only };
         let limit = Duration::from_secs(self.limit_seconds.unwrap_or(120).into());
-        let (name, date, machine) = (scenario.name(), machine::today()?, machine::describe()?);
+        let (name, date, machine) =
+            (scenario.name(), quorate_interop::today()?, machine::describe()?);
         let mut all = Measurement {
             scenario: name.to_owned(),
             size,
