@@ -80,7 +80,9 @@ impl Raft {
 
     /// Whether a leader's log begins with a backup that was restored since this log ended. The backup may be older than this log.
     fn was_restored_since(&self, theirs: OffsetAndEpoch) -> bool {
-        theirs.offset.saturating_sub(self.log.end().offset) >= RESTORE_OFFSET_MARGIN / 2
+        // A deleted log ended at least where its committed records did.
+        let end = self.log.end().offset.max(self.ever_committed());
+        theirs.offset.saturating_sub(end) >= RESTORE_OFFSET_MARGIN / 2
     }
 
     /// Whether this replica keeps its log instead of a restored one. A voter may have acknowledged its records, even if it does

@@ -19,7 +19,8 @@
 //!
 //! Recovery ends when one of these is true:
 //!
-//! - All other voters are empty too, or were replaced by an empty directory. The quorum is new.
+//! - All other voters are empty too, or were replaced by an empty directory, and none knows that it had records. The
+//!   quorum is new.
 //! - Its log matches the leader's, and its disk holds everything below the leader's high watermark.
 //! - It has no leader, rule 4 would let it vote for its own log, and that log has all that it knew to be committed. So a
 //!   quorum continues if the logs of all voters were moved to new disks.
@@ -40,6 +41,8 @@ use std::time::Duration;
 
 /// The end of a log that never held a record.
 const NOTHING: OffsetAndEpoch = OffsetAndEpoch { offset: 0, epoch: 0 };
+/// What a voter whose log was deleted reports as its end. That is less than any log with records, but not new.
+const DELETED: OffsetAndEpoch = OffsetAndEpoch { offset: 0, epoch: 1 };
 /// How often the log repeats why this voter does not vote.
 const REPORT: Duration = Duration::from_secs(30);
 
@@ -154,8 +157,24 @@ impl Raft {
         } else if !empty || !self.voters().is_empty() {
             return None;
         }
-        let hears_leader = matches!(&self.role, RoleState::Follower(state) if state.has_fetched);
-        Some(pre && remote == NOTHING && empty && !hears_leader)
+        Some(pre && remote == NOTHING && self.may_be_new() && !self.has_fetched_from_leader())
+    }
+
+    /// Whether the log is empty, and nothing shows that it ever had records.
+    fn may_be_new(&self) -> bool {
+        self.log.end() == NOTHING && !self.lost_committed_records()
+    }
+
+    /// The end of the log, for vote requests.
+    pub(crate) fn reported_log_end(&self) -> OffsetAndEpoch {
+        match self.log.end() {
+            NOTHING if self.recovery.is_some() && !self.may_be_new() => DELETED,
+            end => end,
+        }
+    }
+
+    fn has_fetched_from_leader(&self) -> bool {
+        matches!(&self.role, RoleState::Follower(state) if state.has_fetched)
     }
 
     /// The end of the longest log among the other voters, if all have reported theirs and fewer disks are empty than a
@@ -166,7 +185,7 @@ impl Raft {
         let end = |key: ReplicaKey| recovery.reported_log_ends.get(&key.id).copied().flatten();
         let ends: Option<Vec<OffsetAndEpoch>> = self.other_voters().into_iter().map(end).collect();
         let ends = ends?;
-        let empty = 1 + ends.iter().filter(|end| **end == NOTHING).count();
+        let empty = 1 + ends.iter().filter(|end| end.offset == 0).count();
         if empty >= self.voters().majority() {
             return None;
         }
@@ -237,7 +256,7 @@ impl Raft {
     fn announce_log(&mut self, cx: &mut Cx) {
         let Some(recovery) = &mut self.recovery else { return };
         let mut waiting = std::mem::take(&mut recovery.to_announce);
-        if !self.has_log_and_no_leader() {
+        if self.has_fetched_from_leader() {
             return;
         }
         waiting.retain(|voter| match self.voter_address(voter.id) {
@@ -252,14 +271,10 @@ impl Raft {
         }
     }
 
-    fn has_log_and_no_leader(&self) -> bool {
-        let hears_leader = matches!(&self.role, RoleState::Follower(state) if state.has_fetched);
-        self.log.end() != NOTHING && !hears_leader
-    }
-
     /// Whether no voter has a longer log, so that this one has every committed record that is left.
     fn has_longest_log(&self) -> bool {
-        self.has_log_and_no_leader()
+        self.log.end() != NOTHING
+            && !self.has_fetched_from_leader()
             && !self.lost_committed_records()
             && self.log.persisted() == self.log.end().offset
             && self.longest_other_log().is_some_and(|end| self.log.end() >= end)
@@ -268,7 +283,8 @@ impl Raft {
     /// An empty log grants a pre-vote only to an empty log. Voters without pre-vote get an anonymous fetch, whose
     /// response contains at least their epoch.
     fn probe(&mut self, cx: &mut Cx, to: PeerAddress, voter: ReplicaKey) {
-        if self.no_pre_vote.contains(&voter.id) {
+        // A request whose log ends in a later epoch than the sender's is invalid.
+        if self.no_pre_vote.contains(&voter.id) || self.reported_log_end().epoch > self.epoch {
             let request = self.fetch_request(Duration::ZERO, false);
             self.send(cx, to, Purpose::ProbeFetch, request);
         } else {
@@ -368,7 +384,7 @@ impl Raft {
             recovery.reported_log_ends.get(&key.id) == Some(&Some(NOTHING))
                 || recovery.replaced.get(&key.id) == Some(&true)
         };
-        let all_new = self.log.end() == NOTHING && self.other_voters().iter().all(empty);
+        let all_new = self.may_be_new() && self.other_voters().iter().all(empty);
         // A candidate saves its epoch before it requests votes. So this voter gave no vote after the highest epoch of
         // the others.
         let all_heard =
@@ -435,6 +451,7 @@ impl Raft {
             None => format!("{} not heard", key.id),
             Some(None) => format!("{} heard", key.id),
             Some(Some(NOTHING)) => format!("{} empty too", key.id),
+            Some(Some(DELETED)) => format!("{} has lost its log", key.id),
             Some(Some(end)) => format!("{} holds data up to {end}", key.id),
         };
         let others: Vec<String> = others.iter().map(state).collect();
@@ -449,8 +466,8 @@ impl Raft {
         };
         let message = format!(
             "{cause}. It will not vote until (a) all voters turn out to be new, (b) enough voters hold data, or (c) \
-             it has caught up with an elected leader. Voters: {}. Start the ones marked \"not heard\". If a \
-             majority of the disks is lost, run `quorate recover` on a remaining one",
+             it has caught up with an elected leader. Voters: {}. Start the ones marked \"not heard\", if any. If a \
+             majority of the disks is lost or was copied, run `quorate recover` on the remaining ones",
             others.join(", ")
         );
         cx.push(Action::Log { level: LogLevel::Warn, message });

@@ -219,7 +219,7 @@ impl Raft {
 
     pub(crate) fn vote_request(&self, voter: ReplicaKey, pre_vote: bool) -> PeerRequest {
         let me = self.config.local_key();
-        let end = self.log.end();
+        let end = self.reported_log_end();
         let partition = vote_request::PartitionData {
             partition_index: 0,
             replica_epoch: self.epoch,

@@ -1,7 +1,7 @@
 //! Disks are lost, one at a time, at kraft.version 0, where no directory ids show it
 //! (docs/decisions/0003-empty-log.md). The scenarios are in `transcripts/lost_disk_*.txt`.
 
-use crate::support::{Kind, World};
+use crate::support::{Kind, World, directory};
 use quorate_base::{NodeId, Prng, Uuid};
 use std::time::Duration;
 
@@ -96,6 +96,38 @@ fn quorum_continues_after_all_logs_were_copied() {
         }
         settle(&mut world);
     }
+}
+
+/// A quorum whose first `empty` voters have lost their logs. The first `remembering` of them still have their committed marks.
+fn with_empty_logs(voters: i32, empty: i32, remembering: i32) -> World {
+    let voters: Vec<NodeId> = (1..=voters).map(NodeId).collect();
+    let mut world = World::new(Kind::Static, &voters, remembering as u64);
+    world.start_all();
+    settle(&mut world);
+    world.run(Duration::from_secs(3));
+    voters.iter().for_each(|id| world.crash(*id));
+    for id in (1..=empty).map(NodeId) {
+        let mark = world.nodes[&id].disk.committed.clone().filter(|_| id.0 <= remembering);
+        world.add_node(id, directory(id));
+        let disk = &mut world.nodes.get_mut(&id).expect("a node").disk;
+        (disk.committed, disk.replaced) = (mark, true);
+    }
+    world.start_all();
+    world
+}
+
+/// Only the brokers still have the metadata. An empty leader would hide that, and they would follow it.
+#[test]
+fn quorum_is_not_new_while_a_voter_knows_that_it_had_records() {
+    for remembering in 1..=3 {
+        let mut world = with_empty_logs(3, 3, remembering);
+        assert!(!world.run_until(Duration::from_secs(90), |it| it.leader().is_some()));
+    }
+}
+
+#[test]
+fn two_of_four_voters_may_lose_their_logs() {
+    (0..=2).for_each(|remembering| settle(&mut with_empty_logs(4, 2, remembering)));
 }
 
 #[test]

@@ -131,3 +131,17 @@ fn voter_with_records_does_not_elect_a_restored_log() {
         }
     }
 }
+
+/// The quorum was restored long ago, so all its offsets are high.
+#[test]
+fn voter_with_deleted_log_recognizes_its_restored_quorum() {
+    let committed = Some(at(1_000_000_010, 4));
+    let (log, state) = (LogSummary::default(), Some(epoch(4)));
+    for (offset, is_granted) in [(1_000_000_020, true), (2_000_000_020, false)] {
+        let setup = Setup { log: log.clone(), state: state.clone(), committed, ..Setup::default() };
+        let mut one = setup.start().0;
+        one.vote(Ask { log: at(offset, 4), ..pre_vote(3, 4) });
+        let (response, _) = one.vote(Ask { log: at(offset, 4), ..pre_vote(2, 4) });
+        assert_eq!(response.vote_granted, is_granted, "{offset}");
+    }
+}
