@@ -185,11 +185,11 @@ pub fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError>
     Ok(())
 }
 
-/// Writes Kafka's `partition.metadata` if it is missing. Returns an error if it belongs to another topic.
+/// Writes Kafka's `partition.metadata` if it is missing or empty. Returns an error if it belongs to another topic.
 pub(crate) fn ensure_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
     let path = dir.join("partition.metadata");
     let topic_id = Uuid::METADATA_TOPIC;
-    let Some(text) = crate::disk::read_text(disk, &path)? else {
+    let Some(text) = crate::disk::read_text(disk, &path)?.filter(|it| !it.is_empty()) else {
         let text = format!("version: 0\ntopic_id: {topic_id}");
         return replace_file(disk, &path, text.as_bytes());
     };

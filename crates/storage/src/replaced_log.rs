@@ -27,7 +27,11 @@ pub(crate) fn keep_file(
 ) -> Result<(), StorageError> {
     let Some(root) = dir.parent() else { return Ok(()) };
     let from = dir.join(name);
-    disk.rename(&from, &root.join(replaced_prefix(by) + name)).at("rename", &from)?;
+    match disk.rename(&from, &root.join(replaced_prefix(by) + name)) {
+        // Somebody has deleted an old segment that the log no longer needed.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        renamed => renamed.at("rename", &from)?,
+    }
     disk.sync_dir(root).at("sync", root)
 }
 

@@ -229,3 +229,43 @@ fn deleted_snapshot_stays_open_while_the_disk_is_full() {
     memory.set_full(false);
     assert_eq!(log.check_in_place().expect("there is space"), [snapshots.path(SNAPSHOT)]);
 }
+
+/// That is the usual way to free the space of a file that is open.
+#[test]
+fn emptied_and_deleted_segments_count_as_damaged_if_they_are_needed() {
+    for emptied in 0..3 {
+        let temp = tempfile::tempdir().expect("a directory");
+        let mut node = with_snapshot(temp.path());
+        fs::write(segment(temp.path(), emptied), b"").expect("emptied");
+        fs::remove_dir_all(temp.path().join(METADATA_DIR)).expect("deleted");
+        let error = node.log.check_in_place().expect_err("the files are gone");
+        assert_eq!(matches!(error, StorageError::FileDamaged { .. }), emptied > 0, "{error}");
+        if emptied == 0 {
+            drop(node);
+            assert_eq!(open(temp.path()).log_end.offset, 3);
+        }
+    }
+}
+
+#[test]
+fn emptied_small_files_are_written_again() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut node = with_three_batches(temp.path());
+    let meta = temp.path().join("meta.properties");
+    fs::write(&meta, b"").expect("emptied");
+    fs::write(temp.path().join(METADATA_DIR).join("partition.metadata"), b"").expect("emptied");
+    assert_eq!(node.log.check_in_place().expect("the log still works"), [meta]);
+    drop(node);
+    assert_eq!(open(temp.path()).log_end.offset, 3);
+}
+
+#[test]
+fn snapshot_replaces_a_log_whose_old_segment_was_deleted() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut node = with_snapshot(temp.path());
+    fs::remove_file(segment(temp.path(), 0)).expect("deleted");
+    let leaders = OffsetAndEpoch { offset: 9, epoch: 9 };
+    write_snapshot(&node, leaders);
+    node.log.reset_to_snapshot(leaders).expect("installed");
+    assert_eq!(node.reader.log_start(), 9);
+}

@@ -15,9 +15,8 @@ impl World {
             return Some(Duration::from_millis(200));
         }
         let suffix = [".log", ".checkpoint"][self.operator.prng.below(2) as usize];
-        let empties = self.operator.prng.chance(1, 2);
         for id in voters {
-            self.clean_up_on(id, suffix, empties);
+            self.clean_up_on(id, suffix);
         }
         None
     }
@@ -30,9 +29,8 @@ impl World {
         has_all && !host.disk.is_failing() && !process.disk_gone
     }
 
-    fn clean_up_on(&mut self, id: NodeId, suffix: &str, empties: bool) {
-        let how = if empties { "empties" } else { "deletes" };
-        self.note("op", &format!("c{id}: {how} some of *{suffix}"));
+    fn clean_up_on(&mut self, id: NodeId, suffix: &str) {
+        self.note("op", &format!("c{id}: empties or deletes some of *{suffix}"));
         let now_ms = self.wall_ms();
         let host = self.hosts.get_mut(&id).expect("it exists");
         let process = host.process.as_mut().expect("it runs");
@@ -47,11 +45,14 @@ impl World {
                 continue;
             }
             let path = dir.join(name);
-            let done = match empties {
-                true => host.disk.create(&path).and_then(|file| file.sync()),
-                false => host.disk.remove(&path),
-            };
-            done.expect("a healthy disk");
+            let choices = [(true, false), (false, true), (false, true), (true, true)];
+            let (empties, deletes) = choices[self.operator.prng.below(4) as usize];
+            if empties {
+                host.disk.create(&path).and_then(|file| file.sync()).expect("a healthy disk");
+            }
+            if deletes {
+                host.disk.remove(&path).expect("a healthy disk");
+            }
         }
         host.disk.sync_dir(&dir).expect("a healthy disk");
         match process.log.check_in_place() {

@@ -43,6 +43,8 @@ impl LogWriter {
             (last(&shared).file.clone(), last(&shared).path.clone())
         };
         if !file.has_name(&path) {
+            // A file may have been emptied before it was deleted.
+            self.check_content()?;
             return Err(self.give_up(path));
         }
         self.keep_newest_snapshot_open()?;
@@ -164,7 +166,7 @@ impl LogWriter {
 
     fn put_back_meta_properties(&self) -> Result<Option<PathBuf>, StorageError> {
         let Some((path, text)) = &self.meta_properties else { return Ok(None) };
-        if self.disk.len(path).at("look at", path)?.is_some() {
+        if self.is_taken(path)? {
             return Ok(None);
         }
         replace_file(self.disk.as_ref(), path, text.as_bytes()).map_err(missing(path))?;
@@ -180,14 +182,24 @@ impl LogWriter {
         Ok(self.disk.len(path).at("look at", path)?.is_some_and(|len| len > 0))
     }
 
+    /// Creates the log's directory and `meta.properties` again, if they are gone.
+    pub fn put_back_directory(&self) -> Result<(), StorageError> {
+        self.disk.create_dir_all(&self.dir).at("create", &self.dir)?;
+        self.put_back_meta_properties().map(drop)
+    }
+
     /// Returns the files that could not get their own name.
     fn write_again(&self) -> Result<Vec<PathBuf>, StorageError> {
-        self.disk.create_dir_all(&self.dir).at("create", &self.dir)?;
-        self.put_back_meta_properties()?;
+        self.put_back_directory()?;
         let shared = read_lock(&self.shared);
         let snapshot = self.newest_snapshot.iter().map(|it| (&it.path, &it.file, it.size, true));
+        let is_whole = |it: &Segment| it.file.len().is_ok_and(|len| len == it.size);
+        let segments = match shared.segments.iter().all(is_whole) {
+            true => &shared.segments,
+            false => self.needed_segments(&shared.segments),
+        };
         // In order: if this is interrupted, the log ends early, but has no gap.
-        let segments = shared.segments.iter().map(|it| (&it.path, &it.file, it.size, false));
+        let segments = segments.iter().map(|it| (&it.path, &it.file, it.size, false));
         let mut saved = Vec::new();
         for (path, file, size, is_snapshot) in snapshot.chain(segments) {
             if file.has_name(path) {
@@ -226,7 +238,8 @@ fn copy(
         let count = (size - position).min(COPY_BYTES as u64) as usize;
         let bytes = read_at(from.as_ref(), position, count).at("read", to)?;
         if bytes.is_empty() {
-            break;
+            let why = format!("it has {position} bytes instead of {size}");
+            return Err(StorageError::FileDamaged { file: to.to_owned(), why });
         }
         file.write_at(&bytes, position)?;
         position += bytes.len() as u64;
