@@ -279,8 +279,9 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
             Refusal::MajorityAvailable { here, of } => {
                 out.push(format!(
                     "- these directories hold {} of {of} voters ({here:?}), which is a majority. Nothing is lost: \
-                     start them instead. If they cannot find each other, give their \
-                     addresses with --set-endpoint; to go on all the same, add --ignore-majority",
+                     start them instead. If they cannot find each other, give their addresses with --set-endpoint. Logs that were \
+                     copied to new disks without quorate.vote elect a leader only if all voters run. To continue without the \
+                     others, add --ignore-majority",
                     here.len()
                 ));
             }

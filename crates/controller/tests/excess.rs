@@ -452,7 +452,7 @@ fn users_wait_while_too_many_bytes_are_uncommitted() {
 /// A request of 430 kB had a response of 100 MB.
 #[test]
 fn long_unknown_name_is_not_repeated_for_each_partition() {
-    let (mut world, long) = (World::active(30), KStr::from("x".repeat(32_000)));
+    let (mut world, long) = (World::active(30), KStr::from("🙂".repeat(8_000)));
     let topic = TopicPartitions { topic: long.clone(), partitions: vec![0], ..Default::default() };
     let elect = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
     let AnyResponse::ElectLeaders(elected) = world.ask(elect.into()) else {

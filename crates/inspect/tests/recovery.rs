@@ -598,8 +598,11 @@ fn restored_log_is_not_kept_for_voters_with_another() {
         writer.append(record.encode_framed(version).expect("can be encoded")).expect("written");
     }
     writer.finish().expect("written");
-    for refused in [None, Some(id.epoch + 1)] {
-        all[1..].iter().for_each(|it| mark_all_committed(it, refused));
+    // Kafka's directories have no mark.
+    for mark in [None, Some(None), Some(Some(id.epoch + 1))] {
+        if let Some(refused) = mark {
+            all[1..].iter().for_each(|it| mark_all_committed(it, refused));
+        }
         let found = plan(&request(&all)).expect("a plan");
         assert_eq!(left_behind(&found), [&all[1].root, &all[2].root]);
         assert!(

@@ -2,7 +2,7 @@
 
 use crate::cluster_view::{ClusterView, TopicElectionConfig};
 use crate::decide::catch_up::is_behind;
-use crate::decide::refusal::{ApiError, code_and_text};
+use crate::decide::refusal::{ApiError, code_and_text, cut_name};
 use crate::partition_change::{Election, PartitionChange};
 use crate::{ControllerConfig, Draft, Env, MAX_RECORDS_PER_USER_OP, RequestContext};
 use quorate_base::Uuid;
@@ -152,11 +152,10 @@ fn find<'a>(
     index: i32,
 ) -> Result<(&'a Topic, &'a Partition), ApiError> {
     let unknown = |what| ApiError::new(ErrorCode::UnknownTopicOrPartition, what);
-    // Each partition gets its own message, so a name that no topic can have is cut.
     let topic = image
         .topics
         .by_name(name)
-        .ok_or_else(|| unknown(format!("No such topic as {name:.255}")))?;
+        .ok_or_else(|| unknown(format!("No such topic as {}", cut_name(name))))?;
     let partition = image.topics.partition(topic.id, index);
     let partition =
         partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;

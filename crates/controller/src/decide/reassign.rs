@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 
 use crate::cluster_view::ClusterView;
-use crate::decide::refusal::{ApiError, code_and_text};
+use crate::decide::refusal::{ApiError, code_and_text, cut_name};
 use crate::new_partitions::{self, MAX_REPLICAS_PER_REQUEST};
 use crate::partition_change::{Election, PartitionChange};
 use crate::placement;
@@ -92,9 +92,8 @@ fn alter(
     let index = requested.partition_index;
     let topics = &view.image().topics;
     let topic = topics.by_name(name);
-    // Each partition gets its own message, so a name that no topic can have is cut.
-    let topic =
-        topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name:.255}.")))?;
+    let topic = topic
+        .ok_or_else(|| unknown(format!("Unable to find a topic named {}.", cut_name(name))))?;
     let partition = topics.partition(topic.id, index);
     let partition =
         partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;

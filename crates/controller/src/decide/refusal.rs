@@ -60,6 +60,11 @@ impl ApiError {
     }
 }
 
+/// At most 255 bytes of a name, for a message that each partition of a request gets. No topic has a longer name.
+pub fn cut_name(name: &str) -> &str {
+    &name[..name.floor_char_boundary(255)]
+}
+
 /// Code and message of a result: zero and none if it succeeded.
 pub fn code_and_text<T>(outcome: &Result<T, ApiError>) -> (i16, Option<KStr>) {
     match outcome {

@@ -11,7 +11,9 @@ pub(super) fn compare(plan: &mut Plan) {
     let (kept, kept_directory) = (&source.inspection.log, source.directory.clone());
     let (mut refusals, mut losses) = (Vec::new(), Vec::new());
     for (_, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
-        let was_recovered = was_recovered_since(plan.end, it.inspection.log_end());
+        let (end, mark) = (it.inspection.log_end(), it.inspection.committed);
+        // A deleted log ended at least where its committed records did.
+        let was_recovered = was_recovered_since(plan.end, mark.map_or(end, |it| it.max(end)));
         let common = match compare_logs(kept, &it.inspection.log) {
             Relation::Different(at) => {
                 let (one, other) = (kept_directory.clone(), it.directory.clone());
@@ -23,7 +25,11 @@ pub(super) fn compare(plan: &mut Plan) {
             Relation::Incomparable if was_recovered => None,
             Relation::Copies | Relation::Incomparable => Some(plan.end.offset),
         };
-        let committed = it.inspection.committed_end();
+        // Nothing shows which records of a Kafka directory are committed, and a recovered quorum was elected without them.
+        let committed = match mark {
+            None if was_recovered => end.offset,
+            _ => it.inspection.committed_end(),
+        };
         let may_lack = committed > common.unwrap_or(0);
         // Voters that keep such a log could elect each other, and then the result is not the planned one.
         let can_vote = it.is_voter || it.inspection.refused_recovery.is_some();
@@ -36,9 +42,18 @@ pub(super) fn compare(plan: &mut Plan) {
                 Some(common) => format!("has only what is before offset {common} of it"),
                 None => "was restored or recovered since, and may lack any of it".to_owned(),
             };
+            let knows = match committed > it.inspection.committed_end() {
+                true => format!("has records before offset {committed} that may be committed"),
+                false => format!("knows that everything before offset {committed} was committed"),
+            };
+            let advice = match end.offset > common.unwrap_or(0) {
+                true => "To keep the other log, give only its directory and those of its copies",
+                false => {
+                    "Its own log has lost them too. Add the directories of brokers, which may have them"
+                }
+            };
             losses.push(format!(
-                "committed changes: {} knows that everything before offset {committed} was committed, and the kept log \
-                 of {} {has}. To keep the other log, give only its directory and those of its copies",
+                "committed changes: {} {knows}, and the kept log of {} {has}. {advice}",
                 it.directory.display(),
                 kept_directory.display()
             ));
