@@ -38,6 +38,8 @@ impl Resized {
                                 || free.checked_sub(1).map(|rest| free = rest).is_some()
                         });
                     }
+                    // Kafka may refuse a target with a closed broker.
+                    _ if before.iter().any(|id| closed.contains(id)) => {}
                     Request::AddBrokers(_) | Request::Rebalance => {
                         let is_named = |id: &NodeId| !matches!(request, Request::AddBrokers(added) if !added.contains(id));
                         let running = brokers.iter().filter(|(id, it)| it.is_alive && is_named(id));
@@ -79,6 +81,7 @@ impl Resized {
                         via: Vec::new(),
                         to: info.replicas.clone(),
                         directories: Default::default(),
+                        needs_room: Vec::new(),
                         elects_leader: false,
                         bytes: 0,
                     },

@@ -7,8 +7,8 @@ use crate::pattern::whole_name;
 use crate::rebuild::Rebuild;
 use crate::restarting::{assume_running, keeping_replicas, restarting_brokers};
 use quorate_balancer::{
-    BrokerIndex, BrokerState, Cluster, Exclusions, Figure, Goal, Placement, Plan, Refusal, Request,
-    Settings as PlanSettings, Sizing, Usage, View, plan, score,
+    BrokerIndex, BrokerState, Cluster, Exclusions, Figure, Goal, Limits, Placement, Plan, Refusal,
+    Request, Settings as PlanSettings, Sizing, Usage, View, plan, score,
 };
 use quorate_base::NodeId;
 use quorate_operations::{
@@ -105,12 +105,16 @@ fn plan_without(
     if let Request::Rebuild { replicas, returns } = &parameters.request {
         let limits = parameters.limits.or(input.settings.operations.limits);
         let rebuild = Rebuild::new(replicas, *returns, limits);
-        return rebuild_plan(input, &rebuild, &cluster, &exclusions, &settings).map_err(impossible);
+        let plan = rebuild_plan(input, &rebuild, &cluster, &exclusions, &settings);
+        return plan.and_then(|it| without_cordoned(it, &cordoned)).map_err(impossible);
     }
     let plan = plan(&cluster, &request, &exclusions, &settings);
     let plan = plan.map_err(|refusal| match refusal {
         Refusal::UnknownBrokers(ids) => Refused::UnknownBrokers(ids),
-        other => impossible(other.to_string()),
+        other if cordoned.is_empty() => impossible(other.to_string()),
+        other => impossible(format!(
+            "{other}. Brokers {cordoned:?} are cordoned: they get nothing, and a partition that moves must leave them"
+        )),
     })?;
     let (mut moves, skipped) = moves(&input.state, &cluster, &plan);
     let mut report = report(&input.state, &cluster, &plan, &settings, &exclusions);
@@ -144,23 +148,32 @@ fn plan_without(
             "Brokers {cordoned:?} are cordoned and get nothing. To use them again, clear their cordoned.log.dirs."
         ));
     }
-    let kept = moves
-        .iter()
-        .filter(|it| it.to != it.from && it.to.iter().any(|id| cordoned.contains(id)))
-        .count();
-    if kept > 0 {
-        report.summary.notes.push(format!(
-            "{kept} partitions keep a replica on a cordoned broker. If Kafka refuses that, a removal, a repair of offline replicas or a \
-             change of replication moves that replica too. Other operations fail for these partitions."
-        ));
-    }
     if !exclusions.no_new_leaders.is_empty() {
         report.summary.notes.push(format!(
             "Brokers {:?} were demoted and get no leaders. To let them lead again, add them.",
             exclusions.no_new_leaders
         ));
     }
-    Ok(NewPlan { moves, report, cluster: input.observed })
+    without_cordoned(NewPlan { moves, report, cluster: input.observed }, &cordoned)
+        .map_err(impossible)
+}
+
+/// Refuses a plan with a reassignment that names a cordoned broker. It would fail halfway.
+fn without_cordoned(plan: NewPlan, cordoned: &[NodeId]) -> Result<NewPlan, String> {
+    let is_refused = |it: &&PartitionMove| {
+        let mut targets = it.via.iter().chain([&it.to]).filter(|to| **to != it.from);
+        targets.any(|to| to.iter().any(|id| cordoned.contains(id)))
+    };
+    let refused: Vec<&PartitionMove> = plan.moves.iter().filter(is_refused).collect();
+    match refused.first() {
+        None => Ok(plan),
+        Some(first) => Err(format!(
+            "{} partitions, such as {}, have a replica on one of the cordoned brokers {cordoned:?}. Kafka refuses to reassign them, \
+             even if only the order changes. Clear cordoned.log.dirs for this operation, or remove these brokers first",
+            refused.len(),
+            first.partition
+        )),
+    }
 }
 
 /// Whether a request limits what may move, or why.
@@ -259,7 +272,9 @@ fn moves(
         let id = |it: BrokerIndex| cluster.brokers[usize::from(it)].id;
         let (old, new) = (cluster.placement.partition(*step), plan.placement.partition(*step));
         let from: Vec<NodeId> = old.replicas.iter().map(|it| id(*it)).collect();
-        let to: Vec<NodeId> = new.leader_first().map(id).collect();
+        // A move between disks needs no reassignment, whichever replica leads.
+        let to = if old == new { from.clone() } else { new.leader_first().map(id).collect() };
+        let full = plan.needs_room.range((*step, 0)..=(*step, BrokerIndex::MAX));
         let mut directories = BTreeMap::new();
         for (broker, disk) in plan.disks_of(*step) {
             let path = cluster.disks_of(broker).get(disk).map(|it| it.path.as_str());
@@ -282,6 +297,7 @@ fn moves(
             from,
             to,
             directories,
+            needs_room: full.map(|(_, broker)| id(*broker)).collect(),
         });
     }
     moves.sort_by_key(|it| !MOVED_FIRST.contains(&it.partition.topic.as_str()));
@@ -324,6 +340,7 @@ fn report(
         new.iter().any(|it| !replicas.contains(it)) || new.len() < replicas.len()
     };
     let sizing = Sizing::of(cluster, settings);
+    let limits = Limits::new(cluster, settings, &Usage::of(cluster, &plan.placement), &plan.holds);
     let replica_moves = plan.steps.iter().filter(moved).count();
     Report {
         summary: ReportSummary {
@@ -339,18 +356,24 @@ fn report(
             provision_advice: sizing.to_string(),
             notes: Vec::new(),
         },
-        before: loads(state, cluster, &cluster.placement),
-        after: loads(state, cluster, &plan.placement),
+        before: loads(state, cluster, &cluster.placement, &limits),
+        after: loads(state, cluster, &plan.placement, &limits),
         goals: goals.collect(),
     }
 }
 
-fn loads(state: &ClusterState, cluster: &Cluster, placement: &Placement) -> Vec<BrokerLoad> {
+fn loads(
+    state: &ClusterState,
+    cluster: &Cluster,
+    placement: &Placement,
+    limits: &Limits,
+) -> Vec<BrokerLoad> {
     let usage = Usage::of(cluster, placement);
     let percent = |used: f64, all: f64| if all > 0.0 { used / all * 100.0 } else { 0.0 };
     let load = |(index, broker): (BrokerIndex, &quorate_balancer::Broker)| {
         let get = |figure| usage.get(index, figure);
         let (disk, leader_in) = (get(Figure::Disk), get(Figure::LeaderIn));
+        let room_mb = limits.hard(index, Figure::Disk) - disk;
         BrokerLoad {
             broker: broker.id,
             host: state.brokers.get(&broker.id).map(|it| it.host.clone()).unwrap_or_default(),
@@ -361,6 +384,7 @@ fn loads(state: &ClusterState, cluster: &Cluster, placement: &Placement) -> Vec<
             cpu_percent: percent(get(Figure::Cpu), broker.cpu),
             disk_mb: disk,
             disk_percent: percent(disk, cluster.disk_mb(index)),
+            room_bytes: room_mb.is_finite().then_some((room_mb * MB) as u64),
             leader_in_kb: leader_in,
             follower_in_kb: get(Figure::NetworkIn) - leader_in,
             out_kb: get(Figure::NetworkOut),

@@ -151,6 +151,7 @@ impl Rebuild {
             via,
             to,
             directories: BTreeMap::new(),
+            needs_room: Vec::new(),
             bytes: 0,
         };
         planned.bytes = (copies.size_mb * MB * planned.receivers().len() as f64) as u64;

@@ -138,7 +138,7 @@ impl Workers {
                     tell(&inputs, Input::Done(number, Event::TakenOver(topic.take_over())));
                 }
                 OwnerJob::Write(number, records, timeout) => {
-                    let result = topic.write(&records, timeout);
+                    let result = topic.write(records, timeout);
                     tell(&inputs, Input::Done(number, Event::Written(Waiter::Executor, result)));
                 }
             })

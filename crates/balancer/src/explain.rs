@@ -27,6 +27,8 @@ pub enum Reason {
     NotAsked,
     /// It would keep a replica on a cordoned broker.
     Cordoned,
+    /// One of its replicas should move, and no broker can take it.
+    NoPlace,
 }
 
 impl fmt::Display for Reason {
@@ -43,6 +45,7 @@ impl fmt::Display for Reason {
             Reason::OthersFull => "every broker that may take it would be outside its own limits",
             Reason::NotAsked => "the request does not allow to move it",
             Reason::Cordoned => "Kafka refuses moves that keep a replica on a cordoned broker",
+            Reason::NoPlace => "it has an offline replica, and no other broker can take that",
         })
     }
 }

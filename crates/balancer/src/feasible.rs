@@ -32,19 +32,19 @@ struct Widest {
 }
 
 impl Widest {
-    fn new(cluster: &Cluster) -> Widest {
+    fn new(cluster: &Cluster, is_asked: &dyn Fn(u32) -> bool) -> Widest {
         let mut widest = Widest::default();
         let mut racks = Vec::new();
         for partition in 0..index_u32(cluster.partitions()) {
             let replicas = cluster.placement.partition(partition).replicas;
-            if replicas.len() > widest.replicas {
+            if replicas.len() > widest.replicas && is_asked(partition) {
                 (widest.replicas, widest.partition) = (replicas.len(), partition);
             }
             racks.clear();
             racks.extend(replicas.iter().map(|it| cluster.rack(*it)));
             racks.sort_unstable();
             racks.dedup();
-            let is_spread = racks.len() == replicas.len();
+            let is_spread = racks.len() == replicas.len() && is_asked(partition);
             if is_spread && replicas.len() > widest.racks {
                 (widest.racks, widest.in_racks) = (replicas.len(), partition);
             }
@@ -59,7 +59,8 @@ impl Widest {
 }
 
 /// Refuses a request whose replicas cannot fit on the remaining brokers. `leaving` are the brokers that the request
-/// removes. With `keep_racks`, replicas that are in different racks must stay in different racks.
+/// removes. With `keep_racks`, replicas that are in different racks must stay in different racks. Only partitions that
+/// the request is about need enough brokers and racks.
 pub(crate) fn check(
     cluster: &Cluster,
     limits: &Limits,
@@ -67,8 +68,9 @@ pub(crate) fn check(
     holds: &[bool],
     leaving: &[BrokerIndex],
     keep_racks: bool,
+    is_asked: &dyn Fn(u32) -> bool,
 ) -> Result<(), Refusal> {
-    let mut widest = Widest::new(cluster);
+    let mut widest = Widest::new(cluster, is_asked);
     if !keep_racks {
         widest.racks = 0;
         widest.rack_max = [f64::INFINITY; FIGURES];

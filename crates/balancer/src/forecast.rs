@@ -342,6 +342,19 @@ mod tests {
     }
 
     #[test]
+    fn stored_summary_of_fixed_size_remembers_four_weeks() {
+        let busy = 168 * 2 + 50;
+        let mut forecast = Forecast::new(0, 100.0);
+        let size = forecast.to_numbers().len();
+        (1..=busy + 168 * 4)
+            .for_each(|hour| forecast.add(hour, if hour == busy { 300.0 } else { 100.0 }));
+        let stored = forecast.to_numbers();
+        let restored = Forecast::from_numbers(&stored).unwrap();
+        let [then, other] = [0, 1].map(|it| restored.own_at(busy + 168 * 5 + it).unwrap());
+        assert!(stored.len() == size && then > 1.1 * other, "{then} and {other}");
+    }
+
+    #[test]
     fn gaps_and_silence_do_no_harm() {
         let mut forecast = Forecast::new(0, 0.0);
         (1..400).for_each(|hour| forecast.add(hour, 0.0));

@@ -2,8 +2,10 @@
 
 use crate::figures::{FIGURES, Figure, Usage};
 use crate::goals::Goal;
-use crate::model::{BrokerIndex, Cluster};
+use crate::model::{BrokerIndex, Cluster, Disk};
 use crate::settings::{LeaderInRule, Settings};
+use quorate_base::NodeId;
+use std::collections::BTreeSet;
 
 /// No plan fills the disks of a broker above this share, whatever the goals are, because a full disk stops the
 /// broker.
@@ -52,6 +54,29 @@ impl Limits {
         // If the total is within a few percent of the limit, no placement keeps every broker below it.
         let can_keep_potential_out = usage.total(Figure::PotentialOut) < 0.97 * room;
         Limits { mean, share, hard, can_keep_potential_out }
+    }
+
+    /// The free space of these log directories does not count. A broker without other directories gets no replicas anyway.
+    pub(crate) fn close_disks(&mut self, cluster: &Cluster, closed: &[(NodeId, String)]) {
+        let brokers: BTreeSet<BrokerIndex> =
+            closed.iter().filter_map(|(id, _)| cluster.broker(*id)).collect();
+        for broker in brokers {
+            let (id, disks) = (cluster.brokers[usize::from(broker)].id, cluster.disks_of(broker));
+            let is_closed = |disk: &Disk| closed.iter().any(|it| it.0 == id && it.1 == disk.path);
+            let open = disks.iter().filter(|it| it.is_alive && !is_closed(it));
+            let open_mb: f64 = open.map(|it| it.capacity_mb).sum();
+            if open_mb <= 0.0 {
+                continue;
+            }
+            let slots = (0..).zip(&cluster.placement.brokers).filter(|(_, it)| **it == broker);
+            let stored_mb: f64 = slots
+                .filter(|(slot, _)| disks.get(cluster.placement.disk(*slot)).is_some_and(is_closed))
+                .map(|(slot, _)| cluster.placement.partition_of(slot))
+                .map(|partition| f64::from(cluster.loads[partition as usize].size_mb))
+                .sum();
+            let hard = &mut self.hard[usize::from(broker)][Figure::Disk as usize];
+            *hard = hard.min(*hard * open_mb / cluster.disk_mb(broker) + stored_mb);
+        }
     }
 
     /// A broker's fair share.

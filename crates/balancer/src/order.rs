@@ -6,6 +6,7 @@ use crate::figures::{FIGURES, Figure, Usage, of_leadership, of_replica};
 use crate::limits::Limits;
 use crate::model::{BrokerIndex, Cluster, Partition, Placement};
 use crate::number::broker_index;
+use std::collections::BTreeSet;
 
 /// The figures that have hard limits.
 const HARD: [Figure; 5] =
@@ -21,6 +22,8 @@ pub(crate) struct Order {
     pub stuck: Vec<u32>,
     /// Partitions whose step would exceed the limit of moved data.
     pub beyond_data_max: Vec<u32>,
+    /// See [`crate::Plan::needs_room`].
+    pub needs_room: BTreeSet<(u32, BrokerIndex)>,
 }
 
 struct Scheduler<'a> {
@@ -35,6 +38,9 @@ struct Scheduler<'a> {
     /// How much more data the plan can move.
     data_left_mb: f64,
     beyond_data_max: Vec<u32>,
+    /// The figures of each broker if replicas only arrive, and none has left yet.
+    without_departures: Usage,
+    needs_room: BTreeSet<(u32, BrokerIndex)>,
 }
 
 /// Orders the steps for all partitions that differ between the cluster and `target`. `usage` has the figures before
@@ -65,6 +71,8 @@ pub(crate) fn order(
         cluster,
         target,
         most: most.collect(),
+        without_departures: usage.clone(),
+        needs_room: BTreeSet::new(),
         usage,
         waiting: vec![Vec::new(); cluster.brokers.len()],
         steps: Vec::with_capacity(changed.len()),
@@ -76,8 +84,8 @@ pub(crate) fn order(
     }
     let mut stuck: Vec<u32> = scheduler.waiting.into_iter().flatten().collect();
     stuck.sort_unstable();
-    let beyond_data_max = scheduler.beyond_data_max;
-    Order { steps: scheduler.steps, stuck, beyond_data_max }
+    let Scheduler { steps, beyond_data_max, needs_room, .. } = scheduler;
+    Order { steps, stuck, beyond_data_max, needs_room }
 }
 
 /// First come replicas that must leave their broker. Then come those that relieve overloaded brokers most for the
@@ -144,10 +152,22 @@ impl Scheduler<'_> {
             self.change(partition, old, -1.0);
             self.change(partition, new, 1.0);
             self.steps.push(partition);
+            for broker in new.replicas.iter().filter(|it| !old.replicas.contains(it)) {
+                self.note_arrival(partition, *broker);
+            }
             let left = old.replicas.iter().filter(|it| !new.replicas.contains(it));
             for broker in left.chain([&old.leader_broker()]) {
                 open.append(&mut self.waiting[usize::from(*broker)]);
             }
+        }
+    }
+
+    fn note_arrival(&mut self, partition: u32, broker: BrokerIndex) {
+        let load = of_replica(&self.cluster.loads[partition as usize]);
+        self.without_departures.change(broker, &load, 1.0);
+        let most = &self.most[usize::from(broker)];
+        if HARD.iter().any(|it| self.without_departures.get(broker, *it) > most[*it as usize]) {
+            self.needs_room.insert((partition, broker));
         }
     }
 

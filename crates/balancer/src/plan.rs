@@ -8,19 +8,23 @@ use crate::figures::{Figure, Usage};
 use crate::goals::View;
 use crate::limits::Limits;
 use crate::model::{BrokerIndex, BrokerState, Cluster, Placement};
-use crate::order::order;
+use crate::order::{Order, order};
 use crate::refusal::Refusal;
 use crate::replication::with_replication;
 use crate::request::{Exclusions, Request, Scope, find};
 use crate::search::{Problem, balance, hand_over_leaders};
 use crate::settings::Settings;
 use quorate_base::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The new location of replicas. The steps are in an order in which the cluster is valid after each of them.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The partitions that change, in the order of the steps.
     pub steps: Vec<u32>,
+    /// Steps that must not begin before all earlier steps away from this broker are done. Other steps may run at the same time,
+    /// and end in any order: their replicas fit anyway.
+    pub needs_room: BTreeSet<(u32, BrokerIndex)>,
     /// The state of all partitions after the plan.
     pub placement: Placement,
     /// A lower bound: every plan for this request moves at least this much data.
@@ -74,7 +78,8 @@ pub fn plan(
         }
         Request::ChangeReplication(changes) => {
             let holders = scope.roles.iter().filter(|role| role.holds).count();
-            let wanted = with_replication(cluster, changes, holders, &exclusions.restarting)?;
+            let unwanted = [&exclusions.restarting[..], &exclusions.cordoned].concat();
+            let wanted = with_replication(cluster, changes, holders, &unwanted)?;
             let scope = Scope::new(&wanted, request, exclusions)?;
             between_brokers(cluster, &wanted, request, exclusions, settings, scope)
         }
@@ -93,7 +98,17 @@ fn between_brokers(
 ) -> Result<Plan, Refusal> {
     let holds = scope.holds();
     let usage = Usage::of(wanted, &wanted.placement);
-    let limits = Limits::new(wanted, settings, &usage, &holds);
+    let mut limits = Limits::new(wanted, settings, &usage, &holds);
+    limits.close_disks(cluster, &exclusions.cordoned_disks);
+    let cordoned = find(cluster, &exclusions.cordoned)?;
+    scope.leave_cordoned(cluster, wanted, &cordoned);
+    // A change of the replication factor also moves offline replicas of other topics, but does not depend on that.
+    let is_asked = |partition: u32| match request {
+        Request::ChangeReplication(topics) => {
+            topics.iter().any(|(name, _)| name == wanted.name_of(partition).0)
+        }
+        _ => true,
+    };
     let leaving = match request {
         Request::RemoveBrokers(ids) => find(cluster, ids)?,
         _ => Vec::new(),
@@ -107,10 +122,12 @@ fn between_brokers(
             | Request::RelieveBroker(_)
             | Request::Rebuild { .. }
     );
-    if !spreads {
+    let only_shrinks = matches!(request, Request::ChangeReplication(_))
+        && wanted.placement.brokers.iter().all(|it| usize::from(*it) < cluster.brokers.len());
+    if !spreads && !only_shrinks {
         // After the loss of a rack, its replicas have to share the remaining racks.
         let keep_racks = !matches!(request, Request::FixOffline);
-        feasible::check(wanted, &limits, &usage, &holds, &leaving, keep_racks)
+        feasible::check(wanted, &limits, &usage, &holds, &leaving, keep_racks, &is_asked)
             .map_err(|refusal| with_tried_part(refusal, cluster, exclusions, settings))?;
     }
     let Attainable { limits: aims, given_way } = limits.attainable(wanted, settings, &holds);
@@ -128,29 +145,32 @@ fn between_brokers(
         _ => problem.homeless_mb(),
     };
     let mut placement = wanted.placement.clone();
-    let homeless = balance(&problem, &usage, &mut placement);
+    let (homeless, stay): (Vec<u32>, Vec<u32>) = balance(&problem, &usage, &mut placement)
+        .into_iter()
+        .partition(|slot| is_asked(wanted.placement.partition_of(*slot)));
     drop(problem);
     if !homeless.is_empty() {
         return Err(no_place(cluster, wanted, settings, exclusions, &leaving, &homeless));
     }
     disks::choose_for_arrivals(wanted, &mut placement);
-    let is_optional = spreads && !matches!(request, Request::Rebuild { .. });
-    let cordoned = if is_optional { find(cluster, &exclusions.cordoned)? } else { Vec::new() };
-    let refused = keep_cordoned(cluster, &placement, &cordoned);
-    placement.take_back(refused.iter().copied(), &cluster.placement);
+    let refused = keep_cordoned(cluster, &placement, &cordoned).into_iter();
+    let mut left: BTreeMap<u32, Reason> = refused.map(|it| (it, Reason::Cordoned)).collect();
+    left.extend(stay.iter().map(|it| (wanted.placement.partition_of(*it), Reason::NoPlace)));
+    placement.take_back(left.keys().copied(), &cluster.placement);
     let (real_limits, usage) = match std::ptr::eq(cluster, wanted) {
         true => (limits, usage),
         false => {
             scope.roles.truncate(cluster.brokers.len());
             let holds = scope.holds();
             let usage = Usage::of(cluster, &cluster.placement);
-            (Limits::new(cluster, settings, &usage, &holds), usage)
+            let mut limits = Limits::new(cluster, settings, &usage, &holds);
+            limits.close_disks(cluster, &exclusions.cordoned_disks);
+            (limits, usage)
         }
     };
     let mut plan =
         finish(cluster, placement, &real_limits, usage, scope, lower_bound_mb, exclusions);
-    plan.left
-        .extend(refused.into_iter().map(|partition| Left { partition, reason: Reason::Cordoned }));
+    plan.left.extend(left.into_iter().map(|(partition, reason)| Left { partition, reason }));
     Ok(Plan { given_way, ..plan })
 }
 
@@ -185,7 +205,8 @@ fn finish(
         stuck.chain(beyond).map(|(partition, reason)| Left { partition, reason }).collect();
     placement.take_back(left.iter().map(|it| it.partition), &cluster.placement);
     let given_way = Vec::new();
-    Plan { steps: order.steps, placement, lower_bound_mb, holds, left, given_way, scope }
+    let Order { steps, needs_room, .. } = order;
+    Plan { steps, needs_room, placement, lower_bound_mb, holds, left, given_way, scope }
 }
 
 /// The check counts totals only, so the part of the request that it names may be too large. This makes a plan for it.

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 
 /// The same cluster with another number of replicas. New replicas are on an additional broker at the end, which is
 /// offline. So the search treats them like all replicas that must move. Surplus replicas are removed: first those
-/// that are offline, then those that share a rack, then those on the fullest disks.
+/// that are offline or on `unwanted` brokers, then those that share a rack, then those on the fullest disks.
 pub(crate) fn with_replication(
     cluster: &Cluster,
     changes: &[(String, u8)],
     holders: usize,
-    restarting: &[NodeId],
+    unwanted: &[NodeId],
 ) -> Result<Cluster, Refusal> {
     let mut wanted: BTreeMap<&str, u8> =
         changes.iter().map(|(topic, replicas)| (topic.as_str(), *replicas)).collect();
@@ -40,7 +40,7 @@ pub(crate) fn with_replication(
             let leader = slots.start + cluster.placement.partition(partition).leader;
             if let Some(replicas) = replicas.map(usize::from) {
                 while kept.len() > replicas {
-                    kept.remove(least_useful(cluster, &usage, &kept, leader, restarting));
+                    kept.remove(least_useful(cluster, &usage, &kept, leader, unwanted));
                 }
             }
             let leader = kept.iter().position(|slot| *slot == leader).unwrap_or(0);
@@ -79,7 +79,7 @@ fn least_useful(
     usage: &Usage,
     slots: &[usize],
     leader: usize,
-    restarting: &[NodeId],
+    unwanted: &[NodeId],
 ) -> usize {
     let broker = |slot: usize| cluster.placement.brokers[slot];
     let rack = |slot: usize| cluster.rack(broker(slot));
@@ -95,7 +95,7 @@ fn least_useful(
             cluster.disks_of(broker(slots[at])).get(cluster.placement.disk(index_u32(slots[at])));
         let broker = &cluster.brokers[usize::from(broker(slots[at]))];
         broker.state != BrokerState::Alive
-            || restarting.contains(&broker.id)
+            || unwanted.contains(&broker.id)
             || disk.is_some_and(|it| !it.is_alive)
     };
     let candidates = (0..slots.len()).filter(|at| slots[*at] != leader || is_offline(*at));

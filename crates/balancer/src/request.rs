@@ -72,9 +72,9 @@ pub struct Exclusions {
     /// leaders.
     pub restarting: Vec<NodeId>,
     /// Brokers whose log directories are all cordoned. They get no new replicas. Kafka also refuses every move that keeps a
-    /// replica there, so a plan that only distributes load has none.
+    /// replica there. So a partition either stays as it is, or leaves them.
     pub cordoned: Vec<NodeId>,
-    /// Log directories that get no replicas from other directories.
+    /// Log directories that get no replicas.
     pub cordoned_disks: Vec<(NodeId, String)>,
     /// The maximum data that the plan moves, in MB. The most useful moves come first.
     pub data_max_mb: Option<f64>,
@@ -190,6 +190,36 @@ impl Scope {
             homeless.dedup();
         }
         Ok(Scope { roles, homeless, fixed_topics })
+    }
+
+    /// Partitions that must change also leave these cordoned brokers. `wanted` is the cluster with the required number of
+    /// replicas.
+    pub(crate) fn leave_cordoned(
+        &mut self,
+        cluster: &Cluster,
+        wanted: &Cluster,
+        cordoned: &[BrokerIndex],
+    ) {
+        if cordoned.is_empty() {
+            return;
+        }
+        let broker = |slot: usize| wanted.placement.brokers[slot];
+        let must_move = |slot: usize| {
+            !self.roles[usize::from(broker(slot))].holds
+                || self.homeless.binary_search(&index_u32(slot)).is_ok()
+        };
+        let mut leaving = Vec::new();
+        for partition in 0..index_u32(wanted.partitions()) {
+            let slots = wanted.placement.slots(partition);
+            if slots.len() != cluster.placement.slots(partition).len()
+                || slots.clone().any(must_move)
+            {
+                leaving.extend(slots.filter(|it| cordoned.contains(&broker(*it))).map(index_u32));
+            }
+        }
+        self.homeless.extend(leaving);
+        self.homeless.sort_unstable();
+        self.homeless.dedup();
     }
 
     /// For each broker, whether it may hold replicas after the plan.

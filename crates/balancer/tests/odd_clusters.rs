@@ -2,8 +2,8 @@
 
 use crate::common::load;
 use quorate_balancer::{
-    Broker, BrokerState, Cluster, ClusterBuilder, Exclusions, NewPartition, Placement, Request,
-    Settings, plan,
+    Broker, BrokerState, Cluster, ClusterBuilder, Exclusions, NewPartition, Placement, Reason,
+    Request, Settings, plan,
 };
 use quorate_base::{NodeId, Prng};
 
@@ -91,7 +91,12 @@ fn any_request_is_planned_correctly_or_refused() {
         let factor = u8::try_from(1 + pick(&mut random, 3)).unwrap();
         let closed =
             (0..brokers).filter(|_| seed.is_multiple_of(4) && random.chance(3, 4)).map(NodeId);
-        let exclusions = Exclusions { no_new_replicas: closed.collect(), ..Exclusions::default() };
+        let cordoned = u16::try_from(seed % 20).ok().filter(|it| i32::from(*it) < brokers);
+        let exclusions = Exclusions {
+            no_new_replicas: closed.collect(),
+            cordoned: cordoned.iter().map(|it| NodeId((*it).into())).collect(),
+            ..Exclusions::default()
+        };
         for (kind, request) in requests(NodeId(named.into()), factor).iter().enumerate() {
             let Ok(plan) = plan(&cluster, request, &exclusions, &Settings::default()) else {
                 continue;
@@ -107,8 +112,14 @@ fn any_request_is_planned_correctly_or_refused() {
                     let is_closed = exclusions.no_new_replicas.contains(&NodeId((*broker).into()));
                     assert!(after.contains(broker) && !is_closed, "{case}");
                 }
+                let keeps_cordoned = cordoned.is_some_and(|it| new.replicas.contains(&it));
+                let is_demotion = matches!(request, Request::DemoteBrokers(_));
+                assert!(!keeps_cordoned || is_demotion || old.replicas == new.replicas, "{case}");
                 assert!(after.len() >= before.len().min(new.replicas.len()), "{case}");
-                if plan.left.iter().any(|it| it.partition == partition) {
+                if let Some(left) = plan.left.iter().find(|it| it.partition == partition) {
+                    let must_leave = matches!(request, Request::RemoveBrokers(_))
+                        && old.replicas.contains(&named);
+                    assert!(!must_leave || left.reason != Reason::Cordoned, "{case}");
                     continue;
                 }
                 let holds = match request {
@@ -121,7 +132,7 @@ fn any_request_is_planned_correctly_or_refused() {
                         // It gives up no working copy while it keeps one that is offline.
                         let kept = before.iter().filter(|it| new.replicas.contains(it)).count();
                         new.replicas.len() == usize::from(factor)
-                            && kept >= before.len().min(new.replicas.len())
+                            && (cordoned.is_some() || kept >= before.len().min(new.replicas.len()))
                     }
                     _ => new.replicas.len() == old.replicas.len(),
                 };

@@ -3,7 +3,7 @@
 
 use crate::common::{Small, load};
 use quorate_balancer::{
-    Cluster, Exclusions, Figure, Plan, Reason, Refusal, Request, Settings, plan,
+    Cluster, Exclusions, Figure, Load, Plan, Reason, Refusal, Request, Settings, plan,
 };
 use quorate_base::NodeId;
 
@@ -108,4 +108,38 @@ fn the_only_replica_keeps_leading() {
     assert!(made.steps.is_empty());
     assert_eq!(made.left.len(), 8);
     assert!(made.left.iter().all(|it| it.reason == Reason::NoOtherLeader));
+}
+
+#[test]
+fn replication_changes_although_another_topic_lacks_a_broker() {
+    let mut small = Small::equal(3, 1000.0);
+    small.dead = vec![2];
+    small.add("a", load(10.0), &[0]);
+    small.add("b", load(10.0), &[0, 1, 2]);
+    small.add("c", load(10.0), &[0, 1]);
+    let cluster = small.build();
+    for (topic, partition, replicas) in [("a", 0, 2), ("c", 2, 1)] {
+        let request = Request::ChangeReplication(vec![(topic.to_owned(), replicas)]);
+        let plan = try_plan(&cluster, &request).unwrap();
+        assert_eq!(plan.steps, [partition]);
+        assert_eq!(plan.placement.partition(partition).replicas.len(), usize::from(replicas));
+        let left: Vec<_> = plan.left.iter().map(|it| (it.partition, &it.reason)).collect();
+        assert_eq!(left, [(1, &Reason::NoPlace)]);
+    }
+}
+
+/// Broker 1 has room for the new replica only after it has lost the other one.
+#[test]
+fn arrival_on_a_full_broker_needs_room() {
+    for (size_mb, needs_room) in [(300.0, false), (500.0, true)] {
+        let mut small = Small::equal(2, 1000.0);
+        let load = |size_mb| Load { size_mb, ..load(1.0) };
+        small.add("grows", load(size_mb), &[0]);
+        small.add("shrinks", load(size_mb - 200.0), &[0, 1]);
+        small.add("stays", load(100.0), &[1]);
+        let cluster = small.build();
+        let topics = vec![("grows".to_owned(), 2), ("shrinks".to_owned(), 1)];
+        let plan = try_plan(&cluster, &Request::ChangeReplication(topics)).unwrap();
+        assert_eq!((plan.steps.len(), plan.needs_room.contains(&(0, 1))), (2, needs_room));
+    }
 }

@@ -16,6 +16,18 @@ use quorate_protocol::messages::{
 };
 use std::collections::BTreeMap;
 
+/// The request that describes the quorum of the metadata log.
+pub fn quorum_request() -> DescribeQuorumRequest {
+    DescribeQuorumRequest {
+        topics: vec![TopicData {
+            topic_name: KStr::from("__cluster_metadata"),
+            partitions: vec![PartitionData { partition_index: 0, ..Default::default() }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
 /// A topic to create.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic {
@@ -144,14 +156,7 @@ impl Admin {
         (describe_quorum_response::PartitionData, Vec<describe_quorum_response::Node>),
         ClientError,
     > {
-        let response = self.connection.call(DescribeQuorumRequest {
-            topics: vec![TopicData {
-                topic_name: KStr::from("__cluster_metadata"),
-                partitions: vec![PartitionData { partition_index: 0, ..Default::default() }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        })?;
+        let response = self.connection.call(quorum_request())?;
         let what = || "describe quorum".to_owned();
         ClientError::check(what, response.error_code, response.error_message.as_ref())?;
         let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();

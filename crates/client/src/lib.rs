@@ -27,7 +27,7 @@ mod session;
 mod stream;
 mod tls;
 
-pub use admin::{Admin, NewTopic};
+pub use admin::{Admin, NewTopic, quorum_request};
 #[cfg(feature = "tokio")]
 pub use async_connection::{AsyncConnection, AsyncStream};
 pub use attempts::Attempts;

@@ -269,6 +269,13 @@ pub fn await_throttles(cluster: &Cluster, brokers: &[i32], expected: &[String]) 
     })
 }
 
+/// These [`throttles`], and the cordon of a removed broker.
+pub fn with_cordon(throttles: &[String], broker: i32) -> Vec<String> {
+    let mut all = [throttles, &[format!("{broker} cordoned.log.dirs=*")]].concat();
+    all.sort_unstable();
+    all
+}
+
 /// Dynamic replication throttles and cordons of the brokers and topics, as `RESOURCE NAME=VALUE`.
 pub fn throttles(cluster: &Cluster, brokers: &[i32]) -> TestResult<Vec<String>> {
     let mut found = Vec::new();

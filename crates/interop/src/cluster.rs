@@ -4,7 +4,7 @@ use crate::setup::{
     lines, quorum_properties, seed,
 };
 use crate::view::is_active_controller;
-use crate::{DEADLINE, KafkaVersion, Node, TestResult, WorkDir, free_port, wait_for};
+use crate::{DEADLINE, Failure, KafkaVersion, Node, TestResult, WorkDir, free_port, wait_for};
 use quorate_base::{Prng, Uuid};
 use quorate_security::outgoing::ClientSecurity;
 use std::collections::BTreeMap;
@@ -255,6 +255,14 @@ impl Cluster {
     /// Waits until every running broker sees every running broker unfenced.
     pub fn await_brokers(&mut self) -> TestResult<()> {
         await_brokers(&mut self.brokers)
+    }
+
+    /// Gives a stopped broker an empty disk.
+    pub fn replace_disk(&mut self, id: i32) -> TestResult<()> {
+        let dir = self.work.path().join(format!("broker-{id}"));
+        std::fs::remove_dir_all(&dir)
+            .map_err(|error| Failure(format!("{}: {error}", dir.display())))?;
+        format_broker(id, &dir, self.cluster_id, Uuid::random(&mut Prng::new(!seed())))
     }
 
     /// A broker by id.

@@ -4,7 +4,7 @@
 //! The balancer that dies is this test program, started again. It runs the product's `serve`, and signals itself at a step.
 
 use crate::balancer::{
-    Balancer, Traffic, await_empty, await_throttles, create_filled, moving, progress,
+    Balancer, Traffic, await_empty, await_throttles, create_filled, moving, progress, with_cordon,
 };
 use quorate_balancer_server::{Settings, serve};
 use quorate_interop::{Cluster, DEADLINE, Failure, KafkaVersion, TestResult, ensure, wait_for};
@@ -49,7 +49,7 @@ fn removal_survives_a_kill_at_every_step() -> TestResult<()> {
     }
     await_empty(&cluster, 4)?;
     let balancer = frozen_before_its_request(&cluster)?;
-    await_throttles(&cluster, &[1, 2, 3, 4], &[])?;
+    await_throttles(&cluster, &[1, 2, 3, 4], &with_cordon(&[], 4))?;
     let records = traffic.finish(&cluster)?;
     ensure!(records > 100, "only {records} records were written meanwhile");
 

@@ -3,7 +3,7 @@
 use crate::balancer;
 use crate::balancer::{
     Balancer, await_completed, await_empty, await_throttles, create_filled, moving, partitions_on,
-    start_task, task_status, throttles,
+    start_task, task_status, throttles, with_cordon,
 };
 use quorate_client::Admin;
 use quorate_interop::{
@@ -139,5 +139,5 @@ fn dead_target_is_replaced(cluster: &mut Cluster) -> TestResult<()> {
     await_completed(cluster, &task, Duration::from_secs(120))?;
     ensure!(moving(cluster, 1)? == 0, "something still moves");
     await_empty(cluster, 4)?;
-    await_throttles(cluster, &[1, 2, 4], &[])
+    await_throttles(cluster, &[1, 2, 4], &with_cordon(&[], 4))
 }

@@ -2,7 +2,7 @@
 
 use crate::balancer::{
     Balancer, Traffic, await_empty, await_throttles, brokers, moving, partitions_on, progress,
-    record, throttles,
+    record, throttles, with_cordon,
 };
 use quorate_client::records::{Compression, Producer};
 use quorate_client::{Admin, NewTopic};
@@ -163,7 +163,7 @@ fn large_drain_survives_kills(cluster: &mut Cluster) -> TestResult<()> {
     }
     balancer.await_completed(&task, DEADLINE)?;
     await_empty(cluster, 6)?;
-    await_throttles(cluster, &BROKERS, &before)?;
+    await_throttles(cluster, &BROKERS, &with_cordon(&before, 6))?;
     restarting_broker_keeps_its_replicas(cluster, &balancer)?;
     balancer.stop()
 }

@@ -2,11 +2,14 @@
 //! and the operator requests the status of its task. Runs with Kafka's brokers.
 
 use crate::balancer::{
-    Balancer, Traffic, await_empty, await_throttles, create_filled, moving, partitions_on,
+    Balancer, Traffic, await_empty, await_throttles, brokers, create_filled, moving, partitions_on,
+    throttles, with_cordon,
 };
 use crate::browser;
 use crate::browser::Page;
+use quorate_client::records::FetchOptions;
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, WorkDir, ensure, wait_for};
+use quorate_operations::{OPERATIONS_TOPIC, Record};
 use std::time::{Duration, Instant};
 
 /// The balancer knows nothing about the load when it starts.
@@ -43,7 +46,7 @@ fn removal_stays_completed_when_its_broker_is_gone() -> TestResult<()> {
     // The controller responds to this. The brokers' own metadata may be older than what the balancer has seen.
     ensure!(moving(&cluster, 1)? == 0, "something still moves");
     await_empty(&cluster, 4)?;
-    await_throttles(&cluster, &[1, 2, 3, 4], &[])?;
+    await_throttles(&cluster, &[1, 2, 3, 4], &with_cordon(&[], 4))?;
     // A plan directly after much data has moved.
     // A fast machine gets here before the second sample of the load.
     wait_for("a plan states for how long the load was measured", DEADLINE, || {
@@ -56,8 +59,11 @@ fn removal_stays_completed_when_its_broker_is_gone() -> TestResult<()> {
     let records = traffic.finish(&cluster)?;
     ensure!(records > 100, "only {records} records were written meanwhile");
 
+    create_filled(&cluster, "later", 8, 3, 0)?;
+    ensure!(partitions_on(&cluster, 4, 1)?.is_empty(), "the drained broker has got a new topic");
+
     cluster.broker(4).kill();
-    cluster.brokers.remove(&4);
+    let deleted = cluster.brokers.remove_entry(&4);
     balancer.kill();
     balancer.restart()?;
     balancer.await_api()?;
@@ -70,9 +76,40 @@ fn removal_stays_completed_when_its_broker_is_gone() -> TestResult<()> {
     let shown = balancer.balance(&["status"])?;
     ensure!(shown.contains(&task) && shown.contains("Completed"), "{shown}");
     console_shows_cluster_and_plan(&balancer)?;
+
+    // A new broker gets the id while no balancer runs. The old one was never unregistered.
+    balancer.kill();
+    cluster.brokers.extend(deleted);
+    cluster.replace_disk(4)?;
+    cluster.start_all()?;
+    balancer.restart()?;
+    // The next look at the cluster is a minute after the first one.
+    wait_for("the new broker has no cordon", 2 * DEADLINE, || {
+        let set = throttles(&cluster, &[4])?;
+        ensure!(set.is_empty(), "{set:?}\n{}", balancer.log());
+        Ok(())
+    })?;
+    wait_for("the records have the epochs of two owners", DEADLINE, || {
+        let epochs = epochs(&cluster)?;
+        ensure!(epochs.is_sorted() && epochs.first() < epochs.last(), "{epochs:?}");
+        Ok(())
+    })?;
     balancer.stop()?;
     cluster.discard();
     Ok(())
+}
+
+/// The epochs in the records of operations, in the order of the topic.
+fn epochs(cluster: &Cluster) -> TestResult<Vec<i16>> {
+    let partition = (OPERATIONS_TOPIC.to_owned(), 0);
+    let fetched = brokers(cluster)?.fetch(&partition, 0, &FetchOptions::default())?;
+    let epochs = fetched.records.iter().filter_map(|it| {
+        match Record::decode(it.key.as_deref()?, it.value.as_deref()) {
+            Record::Operation(_, operation) => Some(operation.epoch),
+            _ => None,
+        }
+    });
+    Ok(epochs.collect())
 }
 
 /// The address of the page contains a request, so the page also shows its plan.

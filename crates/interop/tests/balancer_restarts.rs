@@ -3,7 +3,7 @@
 
 use crate::balancer::{
     Balancer, Traffic, await_completed, await_empty, await_throttles, balance, create_filled,
-    moving, partitions_on, start_task, task_status, throttles,
+    moving, partitions_on, start_task, task_status, throttles, with_cordon,
 };
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, Tool, ensure, wait_for};
 use std::time::Duration;
@@ -48,7 +48,7 @@ fn operations_survive_killed_and_frozen_balancers() -> TestResult<()> {
     let traffic = Traffic::start(&cluster, "ledger", 6)?;
 
     killed_again_and_again(&mut cluster)?;
-    await_throttles(&cluster, &[1, 2, 3, 4], &before)?;
+    await_throttles(&cluster, &[1, 2, 3, 4], &with_cordon(&before, 4))?;
     frozen_while_another_takes_over(&cluster)?;
     await_throttles(&cluster, &[1, 2, 3, 4], &before)?;
 

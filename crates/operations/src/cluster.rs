@@ -86,6 +86,8 @@ pub struct ObservedCluster {
     pub cordoned: BTreeSet<NodeId>,
     /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`], and may have it.
     pub can_cordon: BTreeSet<NodeId>,
+    /// The ids of their metadata directories, as far as they are known. A new broker with an old id has another one.
+    pub metadata_directories: BTreeMap<NodeId, Uuid>,
 }
 
 /// A registered broker.

@@ -2,6 +2,7 @@
 //! comes to the same conclusions.
 
 use crate::mutant::mutated;
+use crate::news::adaptations;
 use crate::record::{
     Approval, Key, MovesPart, Operation, OperationPhase, Owner, PartitionMove, Proposal, Record,
 };
@@ -308,7 +309,10 @@ impl Contents {
                 _ => TaskStatus::Failed { reason: operation.reason.clone() },
             },
         };
-        let report = self.proposals.get(&approval.proposal).map(|(_, it)| it.report.clone());
+        let mut report = self.proposals.get(&approval.proposal).map(|(_, it)| it.report.clone());
+        if let (Some(report), Some((_, operation))) = (&mut report, self.operations.get(&id)) {
+            report.summary.notes.extend(adaptations(operation));
+        }
         let moves = self.parts_of(approval.proposal);
         Some(Task { id, call: approval.call.clone(), status, report, moves })
     }

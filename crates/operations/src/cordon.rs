@@ -1,11 +1,12 @@
-//! While a removal runs, its brokers are cordoned. Kafka then puts no new partitions there. Quorate and Kafka 4.4 also refuse
-//! late requests that name them.
+//! A removal cordons its brokers. Kafka then puts no new partitions there. Quorate and Kafka 4.4 also refuse late requests that
+//! name them.
 //!
-//! The cordon is removed when the operation has ended. Kafka keeps the entry after a broker has left, so a
-//! new broker with the same id would never get a replica.
+//! The cordon stays after a success. But Kafka keeps the entry after a broker has left, and a new broker with the same id would
+//! never get a replica. So the owner remembers which broker it has cordoned, and removes the entry from any later one.
 
 use crate::cluster::{CORDONED_DIRECTORIES, ConfigKey};
 use crate::contents::Contents;
+use crate::mutant::mutated;
 use crate::record::{KafkaRequest, Owner};
 use crate::task::TaskId;
 use crate::view::View;
@@ -32,9 +33,25 @@ pub(crate) fn own_cordons(owner: &Owner) -> impl Iterator<Item = NodeId> {
     })
 }
 
-/// Adds requests that cordon the removed brokers, unless another administrator has set that entry. Other brokers lose the cordon
-/// of an earlier removal, which they keep if they are dead at its end. No move waits for these requests, and their failure fails
-/// nothing.
+/// Forgets the brokers that need their cordon no longer: the removal has not succeeded, a client has added them again, they
+/// were unregistered, or they have another disk. Their entries are then removed like throttles.
+pub(crate) fn review_cordons(view: &View<'_>, owner: &mut Owner) {
+    if owner.cordoned.is_empty() {
+        return;
+    }
+    let banned = view.banned();
+    owner.cordoned.retain(|broker, directory| {
+        let now = view.cluster.metadata_directories.get(broker).map(ToString::to_string);
+        let is_replaced = now.is_some_and(|now| *directory.get_or_insert(now.clone()) != now);
+        let is_same = view.cluster.brokers.contains_key(broker) && !is_replaced;
+        (is_same || mutated!(view.settings, CordonsLaterBrokers))
+            && banned.contains(broker)
+            && own_cordons(view.owner).any(|it| it == *broker)
+    });
+}
+
+/// Adds requests that cordon the removed brokers, unless another administrator has set that entry. Other brokers lose a cordon
+/// that they need no longer. No move waits for these requests, and their failure fails nothing.
 pub(crate) fn update_cordons(view: &View<'_>, id: TaskId, owner: &mut Owner) {
     let removed = view.removed_brokers(id);
     for broker in removed.iter().filter(|it| view.cluster.can_cordon.contains(it)) {
@@ -45,12 +62,18 @@ pub(crate) fn update_cordons(view: &View<'_>, id: TaskId, owner: &mut Owner) {
             owner.configs.insert((key(*broker), ALL.to_owned()));
             owner.next.push(request);
         }
+        if own_cordons(owner).any(|it| it == *broker) && !mutated!(view.settings, LiftsCordon) {
+            let directory = view.cluster.metadata_directories.get(broker);
+            owner.cordoned.entry(*broker).or_insert(directory.map(ToString::to_string));
+        }
     }
     let is_left = |broker: &NodeId| {
         !removed.contains(broker)
+            && !owner.cordoned.contains_key(broker)
             && view.cluster.can_cordon.contains(broker)
             && view.cluster.configs.get(&key(*broker)).is_some_and(|it| it == ALL)
     };
     let left = own_cordons(view.owner).filter(is_left).map(key).map(KafkaRequest::RemoveConfig);
-    owner.next.extend(left.filter(|it| view.refusal(it).is_none()));
+    let left: Vec<KafkaRequest> = left.filter(|it| view.refusal(it).is_none()).collect();
+    owner.next.extend(left);
 }

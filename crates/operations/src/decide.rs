@@ -3,6 +3,7 @@
 use crate::clean_up;
 use crate::cluster::TopicPartition;
 use crate::contents::Standing;
+use crate::cordon::review_cordons;
 use crate::mutant::mutated;
 use crate::record::{
     Broker, ChangedTarget, KafkaRequest, Key, Operation, OperationPhase, OtherFields, Owner,
@@ -15,6 +16,9 @@ use crate::view::{Goal, View};
 use quorate_base::{Epoch, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The reason of a new target that is the plan's next step.
+pub(crate) const AS_PLANNED: &str = "It continues as planned.";
 
 /// What the owner writes, and then sends: `owner.next`.
 #[derive(Clone, PartialEq, Debug)]
@@ -43,6 +47,7 @@ pub(crate) fn decide(view: &View<'_>) -> Decision {
         brokers: Vec::new(),
     };
     follow_edited_lists(view, &mut decision.owner);
+    review_cordons(view, &mut decision.owner);
     resolve_approvals(view, &mut decision);
     let new = decision.operations.iter().position(|(_, it)| !it.phase.is_final());
     match (new, active(view)) {
@@ -97,6 +102,7 @@ fn resolve_approvals(view: &View<'_>, decision: &mut Decision) {
         }
         let operation = Operation {
             version: VERSION,
+            epoch: 0,
             proposal,
             digest: contents.proposals.get(&proposal).and_then(|(_, it)| it.digest),
             phase: if began { OperationPhase::Running } else { OperationPhase::Refused },
@@ -171,7 +177,7 @@ pub(crate) fn go_on(
     next: &[NodeId],
     leader_epoch: Epoch,
 ) {
-    change(operation, partition, Some(next.to_vec()), "It continues as planned.".to_owned());
+    change(operation, partition, Some(next.to_vec()), AS_PLANNED.to_owned());
     if let Some(changed) = operation.changed.last_mut() {
         changed.reached = goal.reached + 1;
         let is_spare =
@@ -189,6 +195,7 @@ impl Decision {
             && self.owner.next.is_empty()
             && self.owner.configs == before.configs
             && self.owner.absent == before.absent
+            && self.owner.cordoned == before.cordoned
     }
 
     /// The owner's record is always among them: it shows that the owner is alive.

@@ -1,6 +1,6 @@
 //! How an operation ends: it cancels its moves if it was stopped or has failed, and removes its throttles.
 
-use crate::cluster::{ConfigKey, TopicPartition};
+use crate::cluster::TopicPartition;
 use crate::decide::Decision;
 use crate::disks::cancel_disk_moves;
 use crate::mutant::mutated;
@@ -71,11 +71,7 @@ pub(crate) fn finish(
     decision: &mut Decision,
 ) {
     remove_throttles(view, decision);
-    // Without the cordon, a new topic could reach the broker before the last record. So it is removed right after that record.
-    let stays = |it: &KafkaRequest| {
-        phase == OperationPhase::Completed && it.config_entry().is_some_and(ConfigKey::is_cordon)
-    };
-    decision.owner.next.retain(|it| view.refusal(it).is_none() && !stays(it));
+    decision.owner.next.retain(|it| view.refusal(it).is_none());
     if decision.owner.next.is_empty() {
         operation.phase = phase;
         operation.activity = Phase::Idle;

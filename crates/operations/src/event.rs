@@ -129,7 +129,7 @@ pub enum Action {
     Write(RequestNumber, Vec<Record>),
     /// Append records in one transaction of the producer that [`Action::TakeOver`] initialised. Returns [`Event::Written`] with
     /// [`Waiter::Executor`] within half the send limit. If the commit is not confirmed by then, the result is unknown. If another
-    /// process has initialised the transactional id since, the write failed.
+    /// process has initialised the transactional id since, the write failed. Each [`crate::Operation`] gets the producer's epoch.
     WriteAsOwner(Vec<Record>),
     /// Initialise the transactional id, so that no other process can write as the owner. Creates the topic if necessary. Returns
     /// [`Event::TakenOver`]. If Kafka cannot create `__transaction_state`, the failure names the setting

@@ -314,9 +314,9 @@ impl Executor {
             self.seen = offset;
         }
         // While there is no work, a take-over disturbs nobody: the newest process becomes the owner.
-        // An owner that waits for absent brokers writes nothing. It may be dead, so this process looks for them too.
-        let has_absent = owner.is_some_and(|(_, it)| !it.absent.is_empty());
-        let is_free = !has_owner || (self.is_new || has_absent) && !has_work;
+        // An owner that watches absent or cordoned brokers writes nothing. It may be dead, so this process watches them too.
+        let watches = owner.is_some_and(|(_, it)| !it.configs.is_empty());
+        let is_free = !has_owner || (self.is_new || watches) && !has_work;
         self.is_new = false;
         if is_free || has_work && now >= self.silent_at {
             self.stage = Stage::TakeOver;

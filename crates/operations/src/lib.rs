@@ -75,6 +75,7 @@ pub use event::{
 };
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
+pub use news::ADAPTED;
 pub use own_topics::OPERATIONS_TOPIC;
 pub use process::Process;
 pub use record::{

@@ -41,6 +41,10 @@ pub enum Mutant {
     IgnoresDisconnects,
     /// After the end of an operation nothing is checked any more.
     SkipsCleanUp,
+    /// The cordon of a removed broker ends with the operation.
+    LiftsCordon,
+    /// The cordon of a removed broker stays for a new broker with the same id.
+    CordonsLaterBrokers,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -1,9 +1,31 @@
 //! What the log says about an operation: its beginning, its end, and what it waits for if nothing completes.
 
 use crate::contents::Contents;
+use crate::decide::AS_PLANNED;
+use crate::ending::names;
 use crate::event::{Action, Level};
 use crate::record::{Operation, OperationPhase};
 use crate::task::TaskId;
+
+/// How the note of a task begins that does not follow its plan exactly.
+pub const ADAPTED: &str = "The plan was adapted";
+
+/// Names the partitions that have another target than in the plan. `None`: there are none.
+pub(crate) fn adaptations(operation: &Operation) -> Option<String> {
+    let changed: Vec<_> = operation.changed.iter().filter(|it| it.reason != AS_PLANNED).collect();
+    let first = changed.first()?;
+    let result = match &first.to {
+        Some(to) => format!("moves to brokers {to:?}"),
+        None => "is left out".to_owned(),
+    };
+    let partitions: Vec<_> = changed.iter().map(|it| &it.partition).collect();
+    Some(format!(
+        "{ADAPTED} for {}. {} {result}. {}",
+        names(&partitions),
+        first.partition,
+        first.reason
+    ))
+}
 
 /// The line for a record of an operation that `contents` does not have yet. `None`: nothing has changed that a person must know.
 pub(crate) fn log_line(contents: &Contents, id: TaskId, new: &Operation) -> Option<Action> {
@@ -23,7 +45,8 @@ pub(crate) fn log_line(contents: &Contents, id: TaskId, new: &Operation) -> Opti
             (Level::Warning, format!("is slow. {reason} {advice}"))
         }
         OperationPhase::Completed => {
-            (Level::Info, format!("is completed. {done} partitions are done."))
+            let adapted = adaptations(new).map(|it| format!(" {it}")).unwrap_or_default();
+            (Level::Info, format!("is completed. {done} partitions are done.{adapted}"))
         }
         OperationPhase::Stopped => (Level::Info, format!("has ended. {reason}")),
         OperationPhase::Failed => (Level::Warning, format!("has failed. {reason}")),

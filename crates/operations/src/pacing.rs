@@ -3,7 +3,7 @@
 use crate::cluster::TopicPartition;
 use crate::mutant::mutated;
 use crate::record::{KafkaRequest, RequestedMove};
-use crate::run::{REQUESTS_MAX, has_replicas};
+use crate::run::{Goals, REQUESTS_MAX, has_replicas};
 use crate::task::TaskId;
 use crate::view::{Goal, View};
 use quorate_base::NodeId;
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The moves that may begin now, in the order of the plan and within the limit of each broker.
 ///
-/// The plan may fill a broker only because earlier steps make room there. So no move to a broker overtakes a move away from it.
+/// The plan may fill a broker only because earlier steps make room there. Such a move begins when these steps are done.
 pub(crate) fn moves_to_start(
     view: &View<'_>,
     id: TaskId,
@@ -20,6 +20,10 @@ pub(crate) fn moves_to_start(
     let limit = view.limits(id).moves_per_broker.unwrap_or(u32::MAX).max(1);
     let mut busy: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut waiting = Vec::new();
+    let leaving = first_steps(open.iter().map(|(partition, goal)| {
+        let [_, loses] = sides(view, partition, goal);
+        (goal.step, loses)
+    }));
     for (partition, goal) in open {
         let target = view.partition(partition).and_then(|it| it.target.as_ref());
         if target.is_some_and(|target| *target == *goal.to) {
@@ -32,7 +36,6 @@ pub(crate) fn moves_to_start(
     }
     waiting.sort_by_key(|(_, goal)| goal.step);
     let mut starting = Vec::new();
-    let mut without_room = BTreeSet::new();
     for (partition, goal) in waiting {
         if view.is_offline(partition) {
             continue;
@@ -52,9 +55,8 @@ pub(crate) fn moves_to_start(
         let [gains, loses] = sides(view, partition, goal);
         let is_free = |id: &NodeId| busy.get(id).is_none_or(|count| *count < limit);
         let is_running = |id| view.is_alive(id) || mutated!(view.settings, MovesToAnyBroker);
-        let can_receive = |id: &NodeId| is_running(*id) && !without_room.contains(id);
+        let can_receive = |id: &NodeId| is_running(*id) && !lacks_room(goal, *id, &leaving);
         if !gains.iter().chain(&loses).all(is_free) || !gains.iter().all(can_receive) {
-            without_room.extend(loses);
             continue;
         }
         for broker in gains.into_iter().chain(loses) {
@@ -73,6 +75,51 @@ pub(crate) fn moves_to_start(
         }
     }
     starting
+}
+
+/// For each broker, the first of these steps that names it.
+fn first_steps(steps: impl Iterator<Item = (usize, Vec<NodeId>)>) -> BTreeMap<NodeId, usize> {
+    let mut first = BTreeMap::new();
+    for (step, brokers) in steps {
+        for broker in brokers {
+            first.entry(broker).and_modify(|it| *it = step.min(*it)).or_insert(step);
+        }
+    }
+    first
+}
+
+/// Whether a move needs room on a broker, and one of these steps comes before it.
+fn lacks_room(goal: &Goal<'_>, broker: NodeId, leaving: &BTreeMap<NodeId, usize>) -> bool {
+    goal.planned.is_some_and(|it| it.needs_room.contains(&broker))
+        && leaving.get(&broker).is_some_and(|step| *step < goal.step)
+}
+
+/// The moves that must never begin, each with its full broker: a replica that was to make room stays there.
+pub(crate) fn without_room<'a>(
+    view: &View<'_>,
+    proposal: TaskId,
+    goals: &Goals<'a>,
+) -> Vec<(&'a TopicPartition, NodeId)> {
+    let moves = view.contents.moves_of(proposal).unwrap_or_default();
+    if moves.iter().all(|it| it.needs_room.is_empty()) {
+        return Vec::new();
+    }
+    let staying = first_steps(moves.iter().enumerate().map(|(step, planned)| {
+        let name = &planned.partition;
+        let goal = goals.get(name).filter(|_| !view.lost.partitions.contains(name));
+        let stays = |id: &NodeId| {
+            !planned.to.contains(id)
+                && goal.is_none_or(|it| it.to.contains(id))
+                && view.partition(name).is_some_and(|it| it.replicas.contains(id))
+        };
+        (step, planned.from.iter().copied().filter(stays).collect())
+    }));
+    let blocked = goals.iter().filter_map(|(partition, goal)| {
+        let state = view.partition(partition).filter(|it| it.target.is_none())?;
+        let mut gains = goal.to.iter().filter(|id| !state.replicas.contains(id));
+        gains.find(|id| lacks_room(goal, **id, &staying)).map(|id| (*partition, *id))
+    });
+    blocked.collect()
 }
 
 /// Cancels the balancer's move to a broker that was replaced. If the new move came on top of it, Kafka would count that broker

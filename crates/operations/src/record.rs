@@ -134,6 +134,9 @@ pub struct PartitionMove {
     /// The log directories for replicas that change their directory. Replicas that are not named may be anywhere.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directories: BTreeMap<NodeId, String>,
+    /// New brokers that have room for it only when all earlier moves away from them are done.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs_room: Vec<NodeId>,
     /// Whether the first replica must lead afterwards.
     pub elects_leader: bool,
     /// Bytes that are copied between brokers or directories.
@@ -149,6 +152,11 @@ impl PartitionMove {
     /// Whether this move replaces wrong copies, and keeps the one of this broker in all steps.
     pub(crate) fn is_good_copy(&self, broker: NodeId) -> bool {
         !self.via.is_empty() && self.via.iter().chain([&self.to]).all(|it| it.contains(&broker))
+    }
+
+    /// The size of one replica.
+    pub(crate) fn replica_bytes(&self) -> u64 {
+        self.bytes / (self.receivers().len() + self.directories.len()).max(1) as u64
     }
 
     /// Brokers that get a copy, at some time.
@@ -215,6 +223,9 @@ pub struct Broker {
 pub struct Operation {
     /// See [`VERSION`].
     pub version: u32,
+    /// The producer epoch of the owner that wrote this record. The driver sets it. A later owner has a higher one.
+    #[serde(default)]
+    pub epoch: i16,
     /// The plan that it executes.
     pub proposal: TaskId,
     /// The [`Proposal::digest`] of that plan when the operation began. It executes no moves with another digest.
@@ -328,6 +339,9 @@ pub struct Owner {
     /// Dead brokers with entries in `configs`. Nothing is to do for them until they return.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub absent: BTreeSet<NodeId>,
+    /// Brokers whose cordon in `configs` stays. Each has the id of its metadata directory, once that is known.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cordoned: BTreeMap<NodeId, Option<String>>,
     /// It ended in an orderly way: another process may take over at once.
     pub has_resigned: bool,
     /// Fields of later versions.
@@ -336,11 +350,16 @@ pub struct Owner {
 }
 
 impl Owner {
+    /// Whether this entry is a cordon that stays.
+    pub(crate) fn keeps(&self, key: &ConfigKey) -> bool {
+        key.is_cordon() && matches!(key, ConfigKey::Broker(id, _) if self.cordoned.contains_key(id))
+    }
+
     /// Whether it has entries to remove, other than those of absent brokers.
     pub(crate) fn has_removable_configs(&self) -> bool {
         let waits =
             |key: &ConfigKey| matches!(key, ConfigKey::Broker(id, _) if self.absent.contains(id));
-        !self.configs.iter().all(|(key, _)| waits(key))
+        !self.configs.iter().all(|(key, _)| waits(key) || self.keeps(key))
     }
 
     /// The value that this entry gets back. `None`: it is removed.

@@ -6,11 +6,12 @@ use crate::outdated::is_same_set;
 use crate::own_topics::is_own_topic;
 use crate::record::PartitionMove;
 use crate::restrictions::Restricted;
+use crate::run::Goals;
 use crate::task::TaskId;
 use crate::view::View;
 use quorate_balancer::Request;
 use quorate_base::NodeId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What an operation and earlier ones say about the brokers.
 pub(crate) struct Replacements<'a> {
@@ -22,6 +23,8 @@ pub(crate) struct Replacements<'a> {
     destinations: &'a [NodeId],
     /// If there are any, these brokers get new replicas before others do. Only they replace each other.
     added: &'a [NodeId],
+    /// The bytes that each broker may get beyond the plan and earlier replacements. Brokers without an entry have no limit.
+    room: BTreeMap<NodeId, u64>,
     /// Whether the request is met only if all its partitions move.
     pub must_move: bool,
 }
@@ -34,12 +37,20 @@ pub(crate) enum NoTarget {
 }
 
 impl<'a> Replacements<'a> {
-    pub fn new(view: &'a View<'a>, id: TaskId) -> Replacements<'a> {
+    pub fn new(
+        view: &'a View<'a>,
+        id: TaskId,
+        proposal: TaskId,
+        goals: &Goals<'_>,
+    ) -> Replacements<'a> {
         let restricted = Restricted::new(view.contents);
         let parameters = view.contents.approvals.get(&id).map(|(_, it)| &it.call.parameters);
         let removed = view.removed_brokers(id).iter().copied();
-        Replacements {
+        let after =
+            view.contents.proposals.get(&proposal).into_iter().flat_map(|(_, it)| &it.report.after);
+        let mut replacements = Replacements {
             view,
+            room: after.filter_map(|it| Some((it.broker, it.room_bytes?))).collect(),
             banned: restricted.removed.into_keys().chain(removed).collect(),
             demoted: restricted.demoted.into_keys().collect(),
             destinations: parameters
@@ -55,6 +66,19 @@ impl<'a> Replacements<'a> {
                 Some(Request::AddBrokers(added)) => added,
                 _ => &[],
             },
+        };
+        for (planned, to) in goals.values().filter_map(|it| Some((it.planned?, &it.to))) {
+            replacements.take_room(planned, &planned.to, to);
+        }
+        replacements
+    }
+
+    /// Counts the replicas in `to` that were not in the earlier target.
+    fn take_room(&mut self, planned: &PartitionMove, earlier: &[NodeId], to: &[NodeId]) {
+        for broker in to.iter().filter(|id| !earlier.contains(id)) {
+            if let Some(room) = self.room.get_mut(broker) {
+                *room = room.saturating_sub(planned.replica_bytes());
+            }
         }
     }
 
@@ -69,7 +93,7 @@ impl<'a> Replacements<'a> {
     /// New replicas instead of these. `leaving` are those that must be replaced, besides dead and removed ones. A broker that
     /// the plan takes the partition from may keep it, if there is no other.
     pub fn choose(
-        &self,
+        &mut self,
         partition: &TopicPartition,
         replicas: &[NodeId],
         leaving: &[NodeId],
@@ -82,12 +106,14 @@ impl<'a> Replacements<'a> {
         let loses_added = replicas
             .iter()
             .any(|id| self.added.contains(id) && (leaving.contains(id) || self.view.is_lost(*id)));
+        let bytes = planned.map_or(0, PartitionMove::replica_bytes);
         let is_closed = |id: &NodeId| match had(id) {
             // A broker that still has its wrong copy would keep it.
             true => is_repair,
             false => {
                 (is_outside(id, self.destinations) && !is_own_topic(partition))
                     || (loses_added && is_outside(id, self.added))
+                    || self.room.get(id).is_some_and(|room| *room < bytes)
             }
         };
         let others = || cluster.brokers.keys().filter(|id| !replicas.contains(id));
@@ -110,6 +136,9 @@ impl<'a> Replacements<'a> {
         };
         let better = self.view.replace(partition, replicas, &excluded);
         let mut to = better.filter(|it| racks(it) >= racks(&any)).unwrap_or(any);
+        if let Some(planned) = planned {
+            self.take_room(planned, replicas, &to);
+        }
         // In a repair, the good copy is the first.
         if is_repair {
             return Ok(to);

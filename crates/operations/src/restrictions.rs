@@ -32,7 +32,7 @@ pub(crate) struct Restricted {
 }
 
 impl Restricted {
-    /// The newest operation that names a broker counts. Those that were refused, stopped or failed do not.
+    /// The newest operation that names a broker counts. Those that cannot succeed any more do not.
     pub fn new(contents: &Contents) -> Restricted {
         let own_cordons = contents.owner.iter().flat_map(|(_, it)| own_cordons(it)).collect();
         let mut restricted = Restricted { own_cordons, ..Restricted::default() };
@@ -40,10 +40,7 @@ impl Restricted {
         for (_, id) in contents.approvals_in_order() {
             let Some((_, approval)) = contents.approvals.get(&id) else { continue };
             let has_no_effect = contents.operations.get(&id).is_some_and(|(_, it)| {
-                matches!(
-                    it.phase,
-                    OperationPhase::Refused | OperationPhase::Stopped | OperationPhase::Failed
-                )
+                !matches!(it.phase, OperationPhase::Running | OperationPhase::Completed)
             });
             // The owner may not have refused it yet.
             if has_no_effect || standings.get(&id) != Some(&Standing::Accepted) {

@@ -10,7 +10,7 @@ use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
 use crate::outdated::{is_moved_by_others, is_same_set};
 use crate::own_topics::is_own_topic;
-use crate::pacing::{election, moves_to_start};
+use crate::pacing::{election, moves_to_start, without_room};
 use crate::rebuild::{check_new_copy, danger, given_up, next_replicas};
 use crate::record::{KafkaRequest, Operation, OperationPhase, RequestedMove};
 use crate::replacement::{NoTarget, Replacements};
@@ -113,13 +113,25 @@ fn run(
         let reason = "The records of its plan were changed or deleted. Request a new plan.";
         return fail(operation, reason.to_owned());
     }
-    let replacements = Replacements::new(view, id);
-    if adapt(view, goals, &removed, &replacements, operation) {
+    let mut replacements = Replacements::new(view, id, operation.proposal, goals);
+    if adapt(view, goals, &removed, &mut replacements, operation) {
+        return;
+    }
+    let full = without_room(view, operation.proposal, goals);
+    for (partition, broker) in &full {
+        let reason =
+            format!("Broker {broker} may have no room: a replica that was to leave it stays.");
+        match replacements.must_move {
+            true => give_up(operation, partition, reason),
+            false => change(operation, partition, None, reason),
+        }
+    }
+    if !full.is_empty() {
         return;
     }
     // A removal first frees the topics that the balancer itself needs, also if they came to the broker after the plan.
     let changed = operation.changed.len();
-    is_empty(view, goals, &removed, &replacements, operation, is_own_topic);
+    is_empty(view, goals, &removed, &mut replacements, operation, is_own_topic);
     if operation.changed.len() != changed || operation.phase != OperationPhase::Running {
         return;
     }
@@ -156,10 +168,12 @@ fn run(
     {
         return;
     }
-    if !trusts && !is_empty(view, goals, &removed, &replacements, operation, |_| true) {
-        if operation.phase == OperationPhase::Running {
-            update_cordons(view, id, &mut decision.owner);
-        }
+    let is_empty =
+        trusts || is_empty(view, goals, &removed, &mut replacements, operation, |_| true);
+    if operation.phase == OperationPhase::Running {
+        update_cordons(view, id, &mut decision.owner);
+    }
+    if !is_empty || !decision.owner.next.is_empty() {
         return;
     }
     let exists = removed.iter().any(|id| view.cluster.brokers.contains_key(id));
@@ -231,10 +245,9 @@ fn adapt(
     view: &View<'_>,
     goals: &Goals<'_>,
     removed: &BTreeSet<NodeId>,
-    replacements: &Replacements<'_>,
+    replacements: &mut Replacements<'_>,
     operation: &mut Operation,
 ) -> bool {
-    let banned = &replacements.banned;
     let before = operation.changed.len();
     let has_new_target: BTreeSet<TopicPartition> =
         operation.changed.iter().map(|it| it.partition.clone()).collect();
@@ -319,17 +332,23 @@ fn adapt(
             return true;
         }
         let is_new = |id: &NodeId| goal.planned.is_none_or(|it| !it.from.contains(id));
-        // Kafka needs no broker for that. A demotion must not copy data because another broker is dead.
-        let only_reorders =
-            goal.planned.is_some_and(|it| it.via.is_empty() && is_same_set(&it.from, &goal.to));
+        // A dead broker that only keeps its replica is no reason to copy more than the plan shows. But Kafka accepts no target
+        // with an unregistered broker, and takes no replica away while one that stays is not in sync.
+        let may_be_dead = |id: &NodeId| {
+            let is_registered = view.cluster.brokers.contains_key(id);
+            goal.planned.filter(|it| it.via.is_empty()).is_some_and(|it| {
+                is_same_set(&it.from, &goal.to)
+                    || (it.from.contains(id) && is_registered && goal.to.len() >= it.from.len())
+            })
+        };
         let is_cordoned = |id: &NodeId| {
             replacements.is_cordoned(*id)
                 && (leaves_cordoned || (is_new(id) && !state.replicas.contains(id)))
         };
         let unfit = |id: &NodeId| {
-            (view.is_lost(*id) && !only_reorders)
+            (view.is_lost(*id) && !may_be_dead(id))
                 || removed.contains(id)
-                || (banned.contains(id) && is_new(id))
+                || (replacements.banned.contains(id) && is_new(id))
                 || is_cordoned(id)
         };
         let lost: Vec<NodeId> = goal.to.iter().copied().filter(unfit).collect();
@@ -380,7 +399,7 @@ fn adapt(
 
 fn too_few_brokers(partition: &TopicPartition) -> String {
     format!(
-        "{partition} cannot leave the removed brokers: too few others are alive and may get it. Start brokers, then repeat the request."
+        "{partition} cannot leave the removed brokers: too few others are alive, have room and may get it. Start brokers, then repeat the request."
     )
 }
 
@@ -422,7 +441,7 @@ fn is_empty(
     view: &View<'_>,
     goals: &Goals<'_>,
     removed: &BTreeSet<NodeId>,
-    replacements: &Replacements<'_>,
+    replacements: &mut Replacements<'_>,
     operation: &mut Operation,
     counts: impl Fn(&TopicPartition) -> bool,
 ) -> bool {

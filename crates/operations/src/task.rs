@@ -182,6 +182,9 @@ pub struct BrokerLoad {
     pub disk_mb: f64,
     /// The same in percent of its disks.
     pub disk_percent: f64,
+    /// How much more its disks may get before they reach their limit. `None`: that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub room_bytes: Option<u64>,
     /// KB per second that producers send to it.
     pub leader_in_kb: f64,
     /// KB per second that it receives as a follower.

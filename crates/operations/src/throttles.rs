@@ -131,8 +131,8 @@ fn extended(list: &str, wanted: &str) -> String {
     if all.len() > LIST_BYTES_MAX && all != list { "*".to_owned() } else { all }
 }
 
-/// Removes or restores the entries that the balancer set and nobody changed since. Those of dead brokers remain in the
-/// owner's record until the broker returns, and nothing waits for that.
+/// Removes or restores the entries that the balancer set and nobody changed since, except for cordons that stay. Those of dead
+/// brokers remain in the owner's record until the broker returns, and nothing waits for that.
 pub(crate) fn remove_throttles(view: &View<'_>, decision: &mut Decision) {
     let owner = &mut decision.owner;
     owner.configs.retain(|(key, value)| view.cluster.configs.get(key) == Some(value));
@@ -142,7 +142,7 @@ pub(crate) fn remove_throttles(view: &View<'_>, decision: &mut Decision) {
         Some(list) => KafkaRequest::SetConfig(key, list.clone()),
         None => KafkaRequest::RemoveConfig(key),
     };
-    let keys = keys.into_iter().filter(|key| view.can_change(key));
+    let keys = keys.into_iter().filter(|key| view.can_change(key) && !owner.keeps(key));
     owner.next = keys.map(request).take(REQUESTS_MAX).collect();
 }
 

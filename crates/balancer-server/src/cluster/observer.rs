@@ -6,8 +6,8 @@ use super::{
     BrokerInfo, BrokerLinks, ClusterState, DiskInfo, OBSERVE_TIMEOUT, Reachable, StateReader,
     min_in_sync,
 };
-use quorate_base::NodeId;
-use quorate_client::{ClientError, Options};
+use quorate_base::{NodeId, Uuid};
+use quorate_client::{ClientError, Options, quorum_request};
 use quorate_operations::{
     CORDONED_DIRECTORIES, ConfigKey, KafkaRequest, ObservedBroker, ObservedCluster,
     ObservedPartition, Owner, TopicPartition,
@@ -161,7 +161,23 @@ impl Observer {
         {
             observed.can_cordon.clear();
         }
+        if let Some(broker) = observed.can_cordon.first() {
+            observed.metadata_directories = self.metadata_directories(*broker);
+        }
         Ok((observed, state))
+    }
+
+    /// Only the quorum shows the id of a directory: each broker names it when it fetches metadata. Empty if this broker does
+    /// not respond.
+    fn metadata_directories(&mut self, broker: NodeId) -> BTreeMap<NodeId, Uuid> {
+        let response = self.links.call(broker, quorum_request(), i16::MAX, OBSERVE_TIMEOUT);
+        let partitions = response.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions);
+        let mut replicas: Vec<_> =
+            partitions.flat_map(|it| it.current_voters.into_iter().chain(it.observers)).collect();
+        // A broker that was replaced is listed for some more minutes. The last entry of an id counts.
+        replicas.sort_by_key(|it| it.last_fetch_timestamp);
+        let known = replicas.iter().filter(|it| it.replica_directory_id != Uuid::ZERO);
+        known.map(|it| (NodeId(it.replica_id), it.replica_directory_id)).collect()
     }
 
     /// Whether this broker shows a `metadata.version` with which Kafka refuses cordons.

@@ -368,12 +368,47 @@ fn plans_have_no_moves_that_a_cordon_forbids() {
         !rebalance.moves.is_empty() && rebalance.moves.iter().all(|it| !it.to.contains(&NodeId(2)))
     );
     assert!(rebalance.report.summary.notes.join(" ").contains("stays: Kafka refuses moves"));
-    let removal = plan(Request::RemoveBrokers(vec![NodeId(3)])).unwrap();
-    assert!(removal.report.summary.notes.join(" ").contains("12 partitions keep a replica"));
     for request in [
         Request::AddBrokers(vec![NodeId(2)]),
+        Request::RemoveBrokers(vec![NodeId(3)]),
+        Request::DemoteBrokers(vec![NodeId(1)]),
+        Request::DemoteBrokers(vec![NodeId(2), NodeId(1)]),
         Request::RemoveDisks(vec![(NodeId(1), "/a".to_owned())]),
     ] {
-        assert!(matches!(plan(request), Err(Refused::Impossible { .. })));
+        assert!(
+            matches!(plan(request), Err(Refused::Impossible { why }) if why.contains("cordoned"))
+        );
+    }
+    let spare = input.state.brokers[&NodeId(4)].clone();
+    input.state.brokers.insert(NodeId(5), spare);
+    for (request, expected) in [
+        (Request::RemoveBrokers(vec![NodeId(3)]), &[1, 4, 5][..]),
+        (Request::ChangeReplication(vec![("a".to_owned(), 2)]), &[1, 3]),
+        (Request::ChangeReplication(vec![("a".to_owned(), 4)]), &[1, 3, 4, 5]),
+    ] {
+        let mut plan = make_plan(input.clone(), &parameters(request)).unwrap();
+        plan.moves.iter_mut().for_each(|it| it.to.sort_unstable());
+        let targets: Vec<_> = plan.moves.into_iter().map(|it| it.to).collect();
+        assert_eq!(targets, vec![NodeId::list(expected); 12]);
+    }
+}
+
+#[test]
+fn free_space_of_a_cordoned_disk_does_not_count() {
+    let disk = |path: &str, capacity: u64| DiskInfo {
+        path: path.to_owned(),
+        is_alive: true,
+        capacity: Some(capacity << 20),
+        ..Default::default()
+    };
+    let mut input = input_with_stopped_broker(180);
+    let replicas = [("a".to_owned(), (0..12).map(|it| (it, 10 << 20)).collect())].into();
+    input.state.brokers.get_mut(&NodeId(1)).unwrap().disks =
+        Some(vec![DiskInfo { replicas, ..disk("/a", 1000) }]);
+    for is_cordoned in [false, true] {
+        let disks = vec![disk("/a", 100), DiskInfo { is_cordoned, ..disk("/b", 100) }];
+        input.state.brokers.get_mut(&NodeId(4)).unwrap().disks = Some(disks);
+        let plan = make_plan(input.clone(), &parameters(Request::FixOffline));
+        assert_eq!(plan.is_err(), is_cordoned, "{plan:?}");
     }
 }

@@ -73,7 +73,10 @@ fn create_compacted(brokers: &Brokers, name: &str) -> Result<(), ClientError> {
     if exists(brokers, name)? {
         return Ok(());
     }
-    let replicas = brokers.ids().count().clamp(1, REPLICAS_MAX);
+    create_with(brokers, name, brokers.ids().count().clamp(1, REPLICAS_MAX))
+}
+
+fn create_with(brokers: &Brokers, name: &str, replicas: usize) -> Result<(), ClientError> {
     let new = NewTopic {
         name: name.to_owned(),
         partitions: Some(1),
@@ -87,6 +90,12 @@ fn create_compacted(brokers: &Brokers, name: &str) -> Result<(), ClientError> {
     };
     match brokers.create_topic(new) {
         Err(error) if error.error_code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
+        // Some of the running brokers are cordoned.
+        Err(error)
+            if error.error_code() == Some(ErrorCode::InvalidReplicationFactor) && replicas > 1 =>
+        {
+            create_with(brokers, name, replicas - 1)
+        }
         created => created,
     }
 }

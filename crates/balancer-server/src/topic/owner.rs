@@ -10,6 +10,7 @@ use quorate_client::records::{Compression, Producer};
 use quorate_client::{ClientError, Coordinator, Options};
 use quorate_operations::{Failure, Record, WriteResult};
 use quorate_protocol::ErrorCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// All processes use the same `transactional.id`. The last one that initialized it is the owner.
@@ -79,14 +80,19 @@ impl OwnerWriter {
     }
 
     /// Writes records in one transaction. After any failure, call [`OwnerWriter::take_over`] again.
-    pub fn write(&mut self, records: &[Record], timeout: Duration) -> WriteResult {
+    pub fn write(&mut self, mut records: Vec<Record>, timeout: Duration) -> WriteResult {
         let deadline = Instant::now() + timeout;
         let Some(mut producer) = self.producer.take() else {
             let why = "this process is not the owner".to_owned();
             return WriteResult::Failed(Failure { why });
         };
+        for record in &mut records {
+            if let Record::Operation(_, operation) = record {
+                Arc::make_mut(operation).epoch = producer.epoch().unwrap_or_default();
+            }
+        }
         // Without a commit, none of the records will ever be visible.
-        let sent = batches(&encode(records))
+        let sent = batches(&encode(&records))
             .into_iter()
             .try_for_each(|batch| retry(deadline, || producer.send(&partition(), batch)).map(drop));
         match sent.and_then(|()| producer.commit()) {

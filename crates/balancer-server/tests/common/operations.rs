@@ -173,6 +173,7 @@ impl World {
 
     fn moves(&self) -> Vec<PartitionMove> {
         vec![PartitionMove {
+            needs_room: Vec::new(),
             topic_id: None,
             via: Vec::new(),
             partition: TopicPartition { topic: "orders".to_owned(), partition: 3 },

@@ -116,6 +116,7 @@ impl Kafka {
             let to = *self.cluster.brokers.keys().find(free).expect("a broker has room");
             let replace = |it: &NodeId| if *it == from { to } else { *it };
             moves.push(PartitionMove {
+                needs_room: Vec::new(),
                 topic_id: None,
                 via: Vec::new(),
                 leader: None,

@@ -26,7 +26,7 @@ const SEARCHES_MAX: usize = 8;
 
 /// Moves all replicas that cannot stay where they are. Then improves `placement` until every broker is inside its
 /// limits, or no change helps. `usage` has the current figures of the cluster. Returns the slots that do not fit on
-/// any broker; if there are any, the placement is not usable.
+/// any broker; if there are any, they stay where they are, and nothing is improved.
 pub(crate) fn balance(problem: &Problem<'_>, usage: &Usage, placement: &mut Placement) -> Vec<u32> {
     let mut homeless = problem.homeless();
     let needs_leaders = !homeless.is_empty();

@@ -106,6 +106,8 @@ pub fn check_steps(cluster: &Cluster, plan: &Plan, settings: &Settings) {
             figures[Figure::NetworkOut as usize] += times * leads * f64::from(load.out_kb);
         }
     };
+    // The disks if no move away from a broker ends before it has to.
+    let mut fullest: Vec<f64> = usage.iter().map(|it| it[Figure::Disk as usize]).collect();
     let mut seen = std::collections::BTreeSet::new();
     for partition in &plan.steps {
         assert!(seen.insert(*partition), "partition {partition} has two steps");
@@ -124,6 +126,15 @@ pub fn check_steps(cluster: &Cluster, plan: &Plan, settings: &Settings) {
         );
         add(&mut usage, *partition, old, -1.0);
         add(&mut usage, *partition, new, 1.0);
+        for broker in new.replicas.iter().filter(|it| !old.replicas.contains(it)) {
+            let at = usize::from(*broker);
+            fullest[at] = match plan.needs_room.contains(&(*partition, *broker)) {
+                true => usage[at][Figure::Disk as usize],
+                false => fullest[at] + f64::from(cluster.loads[*partition as usize].size_mb),
+            };
+            let most = limits.hard(*broker, Figure::Disk).max(before.get(*broker, Figure::Disk));
+            assert!(fullest[at] <= most * 1.000_001 + 1e-6, "{partition} may overfill {broker}");
+        }
         for broker in new.replicas {
             for figure in HARD {
                 let most = limits.hard(*broker, figure).max(before.get(*broker, figure));

@@ -8,8 +8,8 @@ use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_balancer_server::{DirectClient, Settings};
 use quorate_operations::{
-    BrokerLoad, Call, ClientRequest, ClientResponse, ExecutorState, MoveLimits, Parameters, Phase,
-    Refused, Task, TaskId, TaskStatus,
+    ADAPTED, BrokerLoad, Call, ClientRequest, ClientResponse, ExecutorState, MoveLimits,
+    Parameters, Phase, Refused, Task, TaskId, TaskStatus,
 };
 use quorate_server::driver::clock::wall_ms;
 use std::time::{Duration, Instant};
@@ -90,9 +90,12 @@ impl Direct {
         let mut progress = Progress::new();
         let mut begins_by = Some(Instant::now() + BEGIN_TIME);
         loop {
-            let status = self.tasks(vec![id])?.pop().map(|task| task.status);
+            let (status, report) =
+                self.tasks(vec![id])?.pop().map(|it| (it.status, it.report)).unzip();
             if !matches!(status, Some(TaskStatus::Planning | TaskStatus::Executing)) {
                 progress.end();
+                let notes = report.flatten().unwrap_or_default().summary.notes;
+                notes.iter().filter(|it| it.starts_with(ADAPTED)).for_each(|it| outln!("{it}"));
             }
             match status {
                 Some(TaskStatus::Planning | TaskStatus::Executing) => {}

@@ -92,6 +92,11 @@ impl Producer {
         &mut self.brokers
     }
 
+    /// The epoch with which it writes. `None`: it is neither idempotent nor transactional.
+    pub fn epoch(&self) -> Option<i16> {
+        self.identity.as_ref().map(|it| it.epoch)
+    }
+
     /// Writes at least one record to a partition. Returns the offset of the first one. In a transaction,
     /// CONCURRENT_TRANSACTIONS means that the previous one is not completed yet.
     pub fn send(

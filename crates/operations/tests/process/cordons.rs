@@ -4,7 +4,7 @@ use crate::driver::{Driver, call, partition};
 use crate::obstacles::throttled_removal;
 use crate::{MINUTE, cluster_to_drain, removal};
 use quorate_balancer::Request;
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use quorate_operations::*;
 
 fn cordon() -> ConfigKey {
@@ -16,7 +16,7 @@ fn set_alive(driver: &mut Driver, broker: i32, is_alive: bool) {
 }
 
 #[test]
-fn broker_is_cordoned_while_its_removal_runs() {
+fn broker_is_cordoned_unless_its_removal_stops() {
     let cases = [
         (true, None, Some("*")),
         (true, Some("*"), Some("*")),
@@ -30,7 +30,6 @@ fn broker_is_cordoned_while_its_removal_runs() {
         driver.cluster.can_cordon.extend((0..4).map(NodeId).filter(|_| can_cordon));
         driver.cluster.configs.extend(before.map(|it| (cordon(), it.to_owned())));
         driver.holds_moves = true;
-        let before = driver.cluster.configs.clone();
         let task = driver.task(ClientRequest::Run(removal())).id;
         driver.pass(MINUTE);
         assert_eq!(driver.cluster.configs.get(&cordon()).map(String::as_str), during);
@@ -41,7 +40,8 @@ fn broker_is_cordoned_while_its_removal_runs() {
         }
         driver.pass(MINUTE);
         assert_eq!(driver.status(task).status == TaskStatus::Completed, !stops);
-        assert_eq!(driver.cluster.configs, before);
+        let after = if stops { before } else { during };
+        assert_eq!(driver.cluster.configs.get(&cordon()).map(String::as_str), after);
     }
 }
 
@@ -104,20 +104,46 @@ fn throttle_of_a_dead_broker_causes_no_writes() {
     }
 }
 
-/// Otherwise each new topic would begin the removal again.
+/// Broker 3 is empty already.
 #[test]
-fn removal_is_completed_before_its_cordon_ends() {
+fn cordon_stays_until_another_broker_has_the_id() {
+    let restarts: fn(&mut Driver) = |driver| set_alive(driver, 3, false);
+    let is_unregistered: fn(&mut Driver) = |driver| _ = driver.cluster.brokers.remove(&NodeId(3));
+    let gets_new_disk: fn(&mut Driver) =
+        |driver| _ = driver.cluster.metadata_directories.insert(NodeId(3), Uuid([2; 16]));
+    for (change, stays) in [(restarts, true), (is_unregistered, false), (gets_new_disk, false)] {
+        let mut driver = Driver::new(&[&[NodeId(0)]]);
+        driver.cluster.can_cordon.insert(NodeId(3));
+        driver.cluster.metadata_directories.insert(NodeId(3), Uuid([1; 16]));
+        let task = driver.task(ClientRequest::Run(removal())).id;
+        driver.pass(MINUTE);
+        assert_eq!(driver.status(task).status, TaskStatus::Completed);
+        let records = driver.log.len();
+        driver.pass(20 * MINUTE);
+        assert_eq!((driver.log.len(), driver.cluster.configs.len()), (records, 1));
+        change(&mut driver);
+        driver.restart(Settings::default());
+        driver.pass(20 * MINUTE);
+        driver.cluster.brokers.entry(NodeId(3)).or_default().is_alive = true;
+        driver.pass(2 * MINUTE);
+        assert_eq!(driver.cluster.configs.contains_key(&cordon()), stays);
+    }
+}
+
+#[test]
+fn cordon_that_an_administrator_lifts_stays_lifted() {
     let mut driver = cluster_to_drain();
     driver.cluster.can_cordon.insert(NodeId(3));
-    let task = driver.task(throttled_removal()).id;
+    driver.task(ClientRequest::Run(removal()));
     driver.pass(MINUTE);
-    let position =
-        |is_it: &dyn Fn(&Record) -> bool| driver.log.iter().position(|(_, it)| is_it(it)).unwrap();
-    let completed = position(
-        &|it| matches!(it, Record::Operation(id, it) if *id == task && it.phase.is_final()),
-    );
-    let removed = position(
-        &|it| matches!(it, Record::Owner(it) if it.next.contains(&KafkaRequest::RemoveConfig(cordon()))),
-    );
-    assert!(completed + 1 < removed && driver.cluster.configs.is_empty());
+    assert!(driver.cluster.configs.remove(&cordon()).is_some());
+    driver.pass(5 * MINUTE);
+    assert!(driver.cluster.configs.is_empty());
+    // This one is not the balancer's.
+    driver.cluster.configs.insert(cordon(), "*".to_owned());
+    driver.cluster.metadata_directories.insert(NodeId(3), Uuid::ONE);
+    driver.plan.clear();
+    driver.task(ClientRequest::Run(call(Request::AddBrokers(vec![NodeId(3)]))));
+    driver.pass(5 * MINUTE);
+    assert!(driver.cluster.configs.contains_key(&cordon()));
 }

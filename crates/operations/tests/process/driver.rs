@@ -17,6 +17,10 @@ pub struct Driver {
     pub via: Vec<Vec<NodeId>>,
     /// The log directories in all of these moves.
     pub directories: BTreeMap<NodeId, String>,
+    /// The brokers on which all of these moves need room.
+    pub needs_room: Vec<NodeId>,
+    /// The bytes that each broker may get beyond the plan.
+    pub room_bytes: Option<u64>,
     pub responses: BTreeMap<RequestNumber, Result<ClientResponse, Refused>>,
     pub lines: Vec<String>,
     /// All requests that Kafka got.
@@ -102,6 +106,8 @@ impl Driver {
             plan: Vec::new(),
             via: Vec::new(),
             directories: BTreeMap::new(),
+            needs_room: Vec::new(),
+            room_bytes: None,
             responses: BTreeMap::new(),
             lines: Vec::new(),
             sent: Vec::new(),
@@ -305,6 +311,7 @@ impl Driver {
             to: to.clone(),
             leader: None,
             directories: self.directories.clone(),
+            needs_room: self.needs_room.clone(),
             elects_leader: matches!(
                 parameters.request,
                 Request::PreferredLeaders | Request::DemoteBrokers(_)
@@ -316,6 +323,11 @@ impl Driver {
         for (id, it) in &self.cluster.brokers {
             let (broker, is_alive) = (*id, it.is_alive);
             report.before.push(BrokerLoad { broker, is_alive, ..BrokerLoad::default() });
+            report.after.push(BrokerLoad {
+                broker,
+                room_bytes: self.room_bytes,
+                ..BrokerLoad::default()
+            });
         }
         Ok(NewPlan { moves: moves.collect(), report, cluster: self.cluster.clone() })
     }

@@ -8,6 +8,16 @@ use quorate_operations::*;
 
 /// Runs a plan for partitions with one replica: each step has the partition, its broker and its new broker.
 fn start(steps: &[(u32, i32, i32)], moves_per_broker: u32, dead: Option<i32>) -> Driver {
+    start_with_full(steps, moves_per_broker, dead, &[])
+}
+
+/// The same with brokers that have no room until replicas have left.
+fn start_with_full(
+    steps: &[(u32, i32, i32)],
+    moves_per_broker: u32,
+    dead: Option<i32>,
+    full: &[i32],
+) -> Driver {
     let mut sorted = steps.to_vec();
     sorted.sort_unstable();
     let replicas: Vec<[NodeId; 1]> = sorted.iter().map(|it| [NodeId(it.1)]).collect();
@@ -18,6 +28,7 @@ fn start(steps: &[(u32, i32, i32)], moves_per_broker: u32, dead: Option<i32>) ->
         .insert(NodeId(4), ObservedBroker { is_alive: true, rack: String::new() });
     driver.plan = steps.iter().map(|it| (partition(it.0), vec![NodeId(it.2)])).collect();
     driver.holds_moves = true;
+    driver.needs_room = NodeId::list(full);
     driver.pass(MINUTE);
     let mut run = call(Request::Rebalance);
     run.parameters.limits.moves_per_broker = Some(moves_per_broker);
@@ -44,11 +55,33 @@ fn moves_begin_in_the_order_of_the_plan() {
     }
 }
 
-/// Broker 2 has room for partition 2 only after partition 1 has left it.
+/// Partition 0 leaves broker 2, and partition 1 moves there.
+const EXCHANGE: [(u32, i32, i32); 3] = [(0, 2, 1), (1, 3, 2), (2, 3, 4)];
+
 #[test]
-fn arrival_waits_for_earlier_departure() {
-    let driver = start(&[(0, 0, 1), (1, 2, 1), (2, 3, 2), (3, 3, 4)], 1, None);
-    assert_eq!(moving(&driver), [0, 3]);
+fn arrival_waits_until_its_broker_has_room() {
+    assert_eq!(moving(&start(&EXCHANGE, 10, None)), [0, 1, 2]);
+    let mut driver = start_with_full(&EXCHANGE, 10, None, &[2]);
+    assert_eq!(moving(&driver), [0, 2]);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    assert_eq!(moving(&driver), [1]);
+}
+
+#[test]
+fn arrival_is_left_out_if_nothing_makes_room() {
+    let mut driver = start_with_full(&EXCHANGE, 10, None, &[2]);
+    // Another administrator keeps partition 0 on broker 2.
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().target = Some(NodeId::list(&[2, 0]));
+    driver.pass(MINUTE);
+    driver.end_moves();
+    driver.pass(MINUTE);
+    assert_eq!(driver.cluster.partitions[&partition(1)].replicas, [NodeId(3)]);
+    let line = driver.lines.last().unwrap();
+    assert!(
+        line.contains("is completed") && line.contains("adapted for orders-0, orders-1."),
+        "{line}"
+    );
 }
 
 #[test]

@@ -122,3 +122,43 @@ fn demotion_copies_nothing_while_another_broker_is_dead() {
     let state = &driver.cluster.partitions[&partition(0)];
     assert_eq!((&state.replicas, state.leader), (&driver.plan[0].1, Some(NodeId(1))));
 }
+
+#[test]
+fn dead_broker_causes_only_moves_that_the_task_names() {
+    for (dead, expected, note) in [
+        (2, [1, 2], None),
+        (
+            1,
+            [2, 0],
+            Some(
+                "The plan was adapted for orders-0. orders-0 moves to brokers [2, 0]. Brokers [1] are dead",
+            ),
+        ),
+    ] {
+        let mut driver = Driver::new(&[&[3, 2].map(NodeId)]);
+        driver.cluster.brokers.get_mut(&NodeId(dead)).unwrap().is_alive = false;
+        driver.pass(5 * MINUTE);
+        driver.plan = vec![(partition(0), NodeId::list(&[1, 2]))];
+        let task = driver.task(ClientRequest::Run(removal())).id;
+        driver.pass(MINUTE);
+        assert_eq!(driver.cluster.partitions[&partition(0)].replicas, expected.map(NodeId));
+        let notes = driver.status(task).report.unwrap().summary.notes.join(" ");
+        assert!(note.map_or(notes.is_empty(), |it| notes.starts_with(it)), "{notes}");
+    }
+}
+
+/// Each replica has 5 MB. Partitions with even numbers prefer broker 0.
+#[test]
+fn replacements_fill_no_disk_above_its_limit() {
+    for (room_mb, expected) in [(10, [0, 0]), (9, [0, 1]), (4, [3, 3])] {
+        let mut driver = Driver::new(&[&[NodeId(3)], &[NodeId(1)], &[NodeId(3)]]);
+        driver.room_bytes = Some(room_mb << 20);
+        driver.plan = [0, 2].map(|it| (partition(it), vec![NodeId(2)])).to_vec();
+        driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = false;
+        let task = driver.task(ClientRequest::Run(removal())).id;
+        driver.pass(5 * MINUTE);
+        let brokers = [0, 2].map(|it| driver.cluster.partitions[&partition(it)].replicas[0].0);
+        assert_eq!(brokers, expected);
+        assert_eq!(matches!(driver.status(task).status, TaskStatus::Failed { .. }), room_mb < 5);
+    }
+}

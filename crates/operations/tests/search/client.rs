@@ -327,6 +327,7 @@ fn plan(world: &World, parameters: &Parameters, prefers_high: bool) -> Result<Ne
             to,
             leader: None,
             directories,
+            needs_room: Vec::new(),
             elects_leader: it.leader.is_some(),
             bytes: 1,
         });

@@ -27,6 +27,8 @@ pub enum Fault {
     /// The other administrator's move has a target that the balancer requested too. Kafka cannot tell them apart.
     SameTarget,
     DrainedBrokerFilled,
+    /// Kafka may put a new partition on the drained broker.
+    DrainedBrokerOpen,
     StoppedAnother,
     StoppedButMoving,
     ThrottleLeft,
@@ -142,7 +144,7 @@ pub fn check_record(scenario: &Scenario, world: &World, record: &Record) -> Opti
         OperationPhase::Stopped | OperationPhase::Failed if own_moves => {
             Some(Fault::StoppedButMoving)
         }
-        // The cordon of a completed removal is removed after this record.
+        // The cordon of a completed removal stays.
         OperationPhase::Completed if world.cluster.has_own(|it| !it.is_cordon()) => {
             Some(Fault::ThrottleLeft)
         }
@@ -158,18 +160,20 @@ pub fn check_state(scenario: &Scenario, world: &World) -> Option<Fault> {
     if world.has_dead_target {
         return Some(Fault::TargetNotRunning);
     }
-    for (task, index) in &world.client.completed {
+    for task in world.client.completed.keys() {
         match world.operation(*task) {
             Some(operation) if operation.phase == OperationPhase::Completed => {}
             _ => return Some(Fault::FinishedChanged),
         }
-        let is_added_again =
-            scenario.operations.iter().take(world.client.index + 1).skip(*index).any(|it| !it);
-        if !is_added_again && world.cluster.holds(DRAINED) {
-            return Some(Fault::DrainedBrokerFilled);
-        }
     }
-    None
+    let cluster = &world.cluster;
+    if !world.is_drained(scenario) || cluster.has_new_broker {
+        return None;
+    }
+    if cluster.holds(DRAINED) {
+        return Some(Fault::DrainedBrokerFilled);
+    }
+    (cluster.can_cordon && !cluster.is_cordoned(DRAINED)).then_some(Fault::DrainedBrokerOpen)
 }
 
 /// Kafka executes requests. Returns its responses, and what was wrong with the requests.

@@ -73,6 +73,7 @@ fn scenario_from_environment_has_no_fault() {
             "refreshes" => faults.refreshes = number,
             "other_moves" => faults.other_moves = number,
             "other_throttles" => faults.other_throttles = number,
+            "new_brokers" => faults.new_brokers = number,
             _ => panic!("unknown word {key}"),
         }
     }
@@ -141,13 +142,23 @@ fn equal_request_runs_again_after_another_operation() {
     );
 }
 
+/// It ends with a stop, with an addition, and for a new broker, whether a process has seen the old one leave or not.
 #[test]
-fn cordon_ends_with_its_removal() {
+fn cordon_stays_until_its_broker_is_wanted_or_replaced() {
     let faults = Faults { crashes: 1, stops: 1, ..Faults::default() };
     is_correct(
         &Scenario { faults, throttles: true, operations: vec![REMOVE, ADD], ..there_and_back() },
         &[],
     );
+    removal_is_correct(1, true, Faults { new_brokers: 1, ..faults }, &[]);
+}
+
+#[test]
+fn cordon_of_another_administrator_stays() {
+    let faults = Faults { crashes: 1, stops: 1, new_brokers: 1, ..Faults::default() };
+    let scenario =
+        Scenario { faults, throttles: true, has_others_cordon: true, ..Scenario::default() };
+    is_correct(&Scenario { partitions: 1, processes: 1, ..scenario }, &[]);
 }
 
 /// It may return just before the operation's last record. Then only the good end shows that the throttle is removed.
@@ -255,6 +266,12 @@ fn every_missing_rule_is_found() {
             is_late: true,
             partitions: 1,
             ..one(Mutant::SkipsCleanUp, Faults { lost_responses: 1, ..none })
+        },
+        Scenario { throttles: true, partitions: 1, ..one(Mutant::LiftsCordon, none) },
+        Scenario {
+            throttles: true,
+            partitions: 1,
+            ..one(Mutant::CordonsLaterBrokers, Faults { new_brokers: 1, ..none })
         },
     ];
     let mut missed = Vec::new();

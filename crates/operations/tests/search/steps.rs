@@ -270,8 +270,9 @@ fn cluster_steps(world: &World, out: &mut Steps<'_>) {
     let alive = |ids: &[i32]| ids.iter().all(|id| world.cluster.alive.contains(&NodeId(*id)));
     for (partition, it) in &world.cluster.partitions {
         let has_data = it.replicas.iter().any(|id| world.cluster.alive.contains(id));
+        // Only new replicas must catch up.
         if let Some((to, _)) = &it.target
-            && alive(&NodeId::numbers(to))
+            && to.iter().all(|id| world.cluster.alive.contains(id) || it.replicas.contains(id))
             && has_data
         {
             let mut next = world.clone();
@@ -321,6 +322,15 @@ fn cluster_steps(world: &World, out: &mut Steps<'_>) {
         });
         out.add(next, "another administrator sets a throttle", 0, false);
     }
+    let is_done = world.client.index == out.scenario.operations.len();
+    if world.faults.new_brokers > 0 && is_done && world.cluster.gone.contains(&DRAINED) {
+        let mut next = world.clone();
+        next.faults.new_brokers -= 1;
+        next.cluster.gone.remove(&DRAINED);
+        next.cluster.alive.insert(DRAINED);
+        next.cluster.has_new_broker = true;
+        out.add(next, "a new broker gets the id of the deleted one", 0, false);
+    }
     if world.faults.brokers > 0 && !world.cluster.gone.contains(&MORTAL) {
         let mut next = world.clone();
         next.faults.brokers -= 1;
@@ -356,9 +366,10 @@ pub fn is_good_end(scenario: &Scenario, world: &World) -> bool {
             *by == By::Other && to.iter().any(|id| !world.cluster.alive.contains(id))
         })
     });
+    let needs_cordon = world.is_drained(scenario) && !world.cluster.has_new_broker;
     let is_quiet = || {
         partitions.values().all(|it| !matches!(it.target, Some((_, By::Balancer))))
-            && !world.cluster.has_own(|_| true)
+            && !world.cluster.has_own(|it| !(it.is_cordon() && needs_cordon))
     };
     is_blocked || world.client.index == scenario.operations.len() && is_quiet() && is_settled(world)
 }

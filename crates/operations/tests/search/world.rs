@@ -55,8 +55,10 @@ pub struct Cluster {
     pub alive: BTreeSet<NodeId>,
     pub gone: BTreeSet<NodeId>,
     pub configs: BTreeMap<ConfigKey, (String, By)>,
-    /// With throttles, there are cordons too. They must be removed in the same way.
+    /// With throttles, there are cordons too.
     pub can_cordon: bool,
+    /// A new broker with a new disk has the id of the drained one.
+    pub has_new_broker: bool,
 }
 
 /// What a process has begun and not finished.
@@ -147,6 +149,8 @@ pub struct Faults {
     pub refreshes: u8,
     pub other_moves: u8,
     pub other_throttles: u8,
+    /// A new broker gets the id of the deleted one when all is done.
+    pub new_brokers: u8,
 }
 
 #[derive(Clone, PartialEq, Hash, Debug)]
@@ -177,6 +181,8 @@ pub struct Scenario {
     /// The internal topic is on this cluster too, and can become unwritable.
     pub has_own_topic: bool,
     pub throttles: bool,
+    /// Another administrator has cordoned the drained broker.
+    pub has_others_cordon: bool,
     /// Plans choose leaders and disks, too.
     pub has_details: bool,
     pub faults: Faults,
@@ -196,6 +202,7 @@ impl Default for Scenario {
             partitions: 2,
             has_own_topic: false,
             throttles: false,
+            has_others_cordon: false,
             has_details: false,
             faults: Faults::default(),
             mutant: None,
@@ -260,6 +267,7 @@ impl Scenario {
             let own = Partition { leader: None, ..placed([2, 3].map(NodeId)) };
             partitions.insert(own_topic(), own);
         }
+        let others_cordon = || (cordon(DRAINED), ("*".to_owned(), By::Other));
         let other = OtherFields::new;
         let broker = |id| Record::Broker(id, Broker { version: VERSION, other: other() });
         World {
@@ -272,8 +280,9 @@ impl Scenario {
                 partitions,
                 alive: BROKERS.into(),
                 gone: BTreeSet::new(),
-                configs: BTreeMap::new(),
+                configs: self.has_others_cordon.then(others_cordon).into_iter().collect(),
                 can_cordon: self.throttles,
+                has_new_broker: false,
             },
             client: Client {
                 index: 0,
@@ -321,6 +330,10 @@ pub fn partition(number: usize) -> TopicPartition {
     TopicPartition { topic: "t".to_owned(), partition: u32::try_from(number).unwrap() }
 }
 
+pub fn cordon(broker: NodeId) -> ConfigKey {
+    ConfigKey::Broker(broker, CORDONED_DIRECTORIES.to_owned())
+}
+
 /// The disks of each broker.
 pub const DISKS: [&str; 2] = ["/a", "/b"];
 
@@ -359,7 +372,9 @@ impl Cluster {
                 replicas,
             }
         };
+        let directory = (DRAINED, quorate_base::Uuid([1 + u8::from(self.has_new_broker); 16]));
         ObservedCluster {
+            metadata_directories: self.alive.get(&DRAINED).map(|_| directory).into_iter().collect(),
             disks: BTreeMap::new(),
             cordoned: BROKERS.into_iter().filter(|id| self.is_cordoned(*id)).collect(),
             can_cordon: self.alive.iter().copied().filter(|_| self.can_cordon).collect(),
@@ -375,8 +390,7 @@ impl Cluster {
     }
 
     pub fn is_cordoned(&self, broker: NodeId) -> bool {
-        let is_cordon = |key: &ConfigKey| matches!(key, ConfigKey::Broker(id, name) if *id == broker && name == CORDONED_DIRECTORIES);
-        self.configs.keys().any(is_cordon)
+        self.configs.contains_key(&cordon(broker))
     }
 
     /// The internal topic needs two replicas in sync.
@@ -444,6 +458,12 @@ impl World {
         })
     }
 
+    /// Whether the client has learned that a removal is completed, and has not wanted the broker back since.
+    pub fn is_drained(&self, scenario: &Scenario) -> bool {
+        let wanted = || scenario.operations.iter().take(self.client.index + 1);
+        self.client.completed.values().any(|index| wanted().skip(*index).all(|removes| *removes))
+    }
+
     pub fn owner(&self) -> Option<&Arc<Owner>> {
         match self.log.get(&Key::Owner) {
             Some((_, Record::Owner(owner))) => Some(owner),
@@ -499,6 +519,8 @@ pub fn mutant(name: &str) -> Mutant {
         Mutant::StopsAny,
         Mutant::IgnoresDisconnects,
         Mutant::SkipsCleanUp,
+        Mutant::LiftsCordon,
+        Mutant::CordonsLaterBrokers,
     ];
     all.into_iter().find(|it| format!("{it:?}") == name).expect("a rule")
 }
