@@ -8,7 +8,8 @@ use crate::{maven, real_kafka, steps};
 const AT_ONCE: usize = 2;
 
 /// Tests that CI has no time for. CI runs one drill of each kind, for one to three rounds.
-const DRILLS_ONLY: [&str; 23] = [
+const DRILLS_ONLY: [&str; 24] = [
+    "balancer_cordoned::",
     "balancer_every_step::",
     "balancer_full_size::",
     "migrate_zk_drill::",
@@ -45,7 +46,8 @@ const QUICK: [&str; 3] = [
 ];
 
 /// Test files whose number of rounds can be set, or that CI has no time for.
-const DRILLS: [&str; 19] = [
+const DRILLS: [&str; 20] = [
+    "balancer_cordoned::",
     "balancer_every_step::",
     "balancer_full_size::",
     "migrate_zk_drill::",

@@ -94,7 +94,7 @@ fn stop_works_next_to_a_frozen_broker(
     Ok(())
 }
 
-fn wait_until_fenced(cluster: &Cluster, broker: i32) -> TestResult<()> {
+pub fn wait_until_fenced(cluster: &Cluster, broker: i32) -> TestResult<()> {
     wait_for(&format!("broker {broker} is fenced"), DEADLINE, || {
         // The plan may be made from the metadata of any of them.
         for other in cluster.brokers.iter().filter(|(id, _)| **id != broker) {

@@ -9,6 +9,7 @@ mod identities;
 mod authorizer;
 mod backup;
 mod bad_input;
+mod balancer_cordoned;
 mod balancer_demote;
 mod balancer_disagreement;
 mod balancer_disks;
