@@ -99,7 +99,7 @@ impl Workers {
                     plan(&mut observer, number, wanted, &settings, &load, &inputs);
                 }
                 ObserverJob::Inspect(number) => {
-                    let result = observer.observe(&BTreeSet::new(), &BTreeSet::new());
+                    let result = observer.observe_sizes();
                     let result = result.map_err(|error| Failure { why: error.to_string() });
                     tell(&inputs, Input::Event(Event::Inspected(number, result.map(|it| it.0))));
                 }

@@ -118,6 +118,8 @@ pub struct ObservedPartition {
     pub directories: BTreeMap<NodeId, String>,
     /// The directories to which replicas are being copied within their broker (`isFutureKey` in DescribeLogDirs).
     pub next_directories: BTreeMap<NodeId, String>,
+    /// The size of its largest replica, when the brokers last listed them.
+    pub bytes: u64,
     /// The bytes that its new replicas and its next directories lack, when their brokers last listed them.
     pub bytes_to_copy: u64,
 }

@@ -13,7 +13,7 @@ use quorate_base::{NodeId, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const MB: u64 = 1024 * 1024;
+pub(crate) const MB: u64 = 1024 * 1024;
 
 /// All records that count, with their offsets where these matter.
 #[derive(Clone, PartialEq, Hash, Debug, Default)]

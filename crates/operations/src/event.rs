@@ -144,7 +144,7 @@ pub enum Action {
     /// Make a plan for these parameters. Returns [`Event::Planned`]. If the client disconnects, the driver may give up without an
     /// event.
     Plan(RequestNumber, Parameters, Restrictions),
-    /// Request the state of the cluster for a client, without configuration entries. It shows whether a stored plan or result
+    /// Request the state of the cluster for a client, with sizes, and without configuration entries. It shows whether a stored plan or result
     /// is still valid. Returns [`Event::Inspected`].
     Inspect(RequestNumber),
     /// Start the kernel timer that kills this process after the send limit. It must run before the next action begins. At

@@ -1,7 +1,7 @@
 //! Whether a plan, or the result of an operation, still fits the cluster. Hours may pass before a client approves a plan.
 
 use crate::cluster::{ObservedCluster, ObservedPartition};
-use crate::contents::Contents;
+use crate::contents::{Contents, MB};
 use crate::record::{Operation, OperationPhase, PartitionMove, Proposal};
 use crate::request::Call;
 use crate::restrictions::Restricted;
@@ -9,7 +9,7 @@ use crate::task::TaskId;
 use crate::view::{Goal, goals};
 use quorate_balancer::Request;
 use quorate_base::{NodeId, Offset};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Why a proposal must not be executed any more. `None`: it is still valid.
 pub(crate) fn outdated_plan(
@@ -32,6 +32,16 @@ pub(crate) fn outdated_plan(
     if count_left_out(&it.call.parameters.request, moves.iter().copied(), cluster) > it.left_out {
         return Some("more partitions need a change now".to_owned());
     }
+    if let Some(broker) = full_broker(it, &moves, cluster) {
+        return Some(format!("broker {broker} has no room for its new replicas any more"));
+    }
+    let own_cordons = Restricted::new(contents).for_plan(&it.call.parameters.request).own_cordons;
+    let mut named = moves.iter().filter(|it| it.to != it.from).flat_map(|it| &it.to);
+    if let Some(broker) =
+        named.find(|id| cluster.cordoned.contains(id) && !own_cordons.contains(id))
+    {
+        return Some(format!("broker {broker} is cordoned now"));
+    }
     moves.into_iter().find_map(|planned| {
         // The owner leaves out partitions that were deleted, and those that somebody else is moving.
         let state = cluster.partitions.get(&planned.partition).filter(|it| it.target.is_none())?;
@@ -44,6 +54,28 @@ pub(crate) fn outdated_plan(
         // A broker that is not running may restart. The owner waits for it.
         let gone = planned.receivers().into_iter().find(|id| !cluster.brokers.contains_key(id))?;
         Some(format!("broker {gone} would get replicas, and has left the cluster"))
+    })
+}
+
+/// A broker that the plan would fill above its limit, with the present sizes.
+fn full_broker(
+    proposal: &Proposal,
+    moves: &[&PartitionMove],
+    cluster: &ObservedCluster,
+) -> Option<NodeId> {
+    let targets: BTreeMap<_, _> = moves.iter().map(|it| (&it.partition, &it.to)).collect();
+    let mut bytes: BTreeMap<NodeId, [f64; 2]> = BTreeMap::new();
+    for (name, it) in &cluster.partitions {
+        let before = it.target.as_ref().unwrap_or(&it.replicas);
+        for (at, replicas) in [before, targets.get(name).unwrap_or(&before)].into_iter().enumerate()
+        {
+            replicas.iter().for_each(|id| bytes.entry(*id).or_default()[at] += it.bytes as f64);
+        }
+    }
+    proposal.report.after.iter().find_map(|planned| {
+        let limit = planned.disk_mb * MB as f64 + planned.room_bytes? as f64;
+        let [before, after] = *bytes.get(&planned.broker)?;
+        (after > limit.max(before)).then_some(planned.broker)
     })
 }
 

@@ -353,9 +353,11 @@ fn add_directories(
     is_next: bool,
 ) {
     for (topic, partitions) in replicas {
-        for partition in partitions.keys().filter_map(|it| u32::try_from(*it).ok()) {
+        for (partition, bytes) in partitions {
+            let Ok(partition) = u32::try_from(*partition) else { continue };
             let key = TopicPartition { topic: topic.clone(), partition };
             let Some(known) = observed.partitions.get_mut(&key) else { continue };
+            known.bytes = known.bytes.max(*bytes);
             let directories =
                 if is_next { &mut known.next_directories } else { &mut known.directories };
             directories.insert(broker, path.to_owned());

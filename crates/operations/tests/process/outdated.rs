@@ -14,6 +14,10 @@ fn set_replicas(driver: &mut Driver, number: u32, replicas: &[i32]) {
     (it.replicas, it.in_sync) = (NodeId::list(replicas), NodeId::list(replicas));
 }
 
+fn set_bytes(driver: &mut Driver, number: u32, bytes: u64) {
+    driver.cluster.partitions.get_mut(&partition(number)).unwrap().bytes = bytes;
+}
+
 fn replicas(driver: &Driver, number: u32) -> Vec<i32> {
     NodeId::numbers(&driver.cluster.partitions[&partition(number)].replicas)
 }
@@ -33,10 +37,13 @@ fn approval_of_outdated_plan_runs_a_new_one() {
     let create_again: Change = |it| {
         it.cluster.partitions.values_mut().for_each(|it| it.topic_id = quorate_base::Uuid::ONE)
     };
-    let changes: [(Change, Option<&str>); 7] = [
+    let changes: [(Change, Option<&str>); 10] = [
         (create_again, Some("topic orders was created again")),
         (|it| set_replicas(it, 0, &[0, 3, 2]), Some("orders-0 has other replicas now")),
         (|it| kill(it, 2), None),
+        (|it| set_bytes(it, 1, 100), None),
+        (|it| set_bytes(it, 1, 101), Some("broker 2 has no room")),
+        (|it| _ = it.cluster.cordoned.insert(NodeId(0)), Some("broker 0 is cordoned now")),
         (|it| drop(it.cluster.brokers.remove(&NodeId(2))), Some("broker 2 would get replicas")),
         (|it| run_another(it, Request::DemoteBrokers(vec![NodeId(2)])), Some("has changed")),
         (|it| set_replicas(it, 2, &[0, 1, 2]), None),
@@ -44,6 +51,7 @@ fn approval_of_outdated_plan_runs_a_new_one() {
     ];
     for (change, why) in changes {
         let mut driver = cluster_to_drain();
+        driver.room_bytes = Some(100);
         let proposal = driver.task(ClientRequest::Propose(removal()));
         change(&mut driver);
         driver.plan = vec![(partition(1), vec![NodeId(1), NodeId(0)])];

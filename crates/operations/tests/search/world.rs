@@ -363,6 +363,7 @@ impl Cluster {
             ObservedPartition {
                 topic_id: quorate_base::Uuid::ZERO,
                 leader_epoch: 0,
+                bytes: 0,
                 bytes_to_copy: 0,
                 directories: it.replicas.iter().filter(|_| has_disks).map(disk).collect(),
                 next_directories: it.copying.iter().map(|id| (*id, DISKS[1].to_owned())).collect(),
