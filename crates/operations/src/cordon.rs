@@ -39,6 +39,9 @@ pub(crate) fn review_cordons(view: &View<'_>, owner: &mut Owner) {
     if owner.cordoned.is_empty() {
         return;
     }
+    if mutated!(view.settings, LiftsCordon) && view.contents.active().is_none() {
+        owner.cordoned.clear();
+    }
     let banned = view.banned();
     owner.cordoned.retain(|broker, directory| {
         let now = view.cluster.metadata_directories.get(broker).map(ToString::to_string);
@@ -62,7 +65,7 @@ pub(crate) fn update_cordons(view: &View<'_>, id: TaskId, owner: &mut Owner) {
             owner.configs.insert((key(*broker), ALL.to_owned()));
             owner.next.push(request);
         }
-        if own_cordons(owner).any(|it| it == *broker) && !mutated!(view.settings, LiftsCordon) {
+        if own_cordons(owner).any(|it| it == *broker) {
             let directory = view.cluster.metadata_directories.get(broker);
             owner.cordoned.entry(*broker).or_insert(directory.map(ToString::to_string));
         }
