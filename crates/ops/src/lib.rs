@@ -16,6 +16,7 @@ pub mod quorum;
 pub mod replacement;
 pub mod report;
 pub mod stop;
+pub mod stop_brokers;
 pub mod stop_node;
 pub mod undo;
 pub mod what_if;

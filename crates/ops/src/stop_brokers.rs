@@ -1,0 +1,113 @@
+//! Whether brokers may stop together for a restart, also while partitions are being reassigned.
+
+use crate::what_if::{TopicPartition, fence};
+use quorate_base::NodeId;
+use quorate_controller::ControllerConfig;
+use quorate_controller::cluster_view::ClusterView;
+use quorate_metadata::{Image, Partition};
+
+/// Fails if a partition would stop working, or would be left with too few replicas in sync when its reassignment completes or is
+/// cancelled. A partition that has all its replicas and cannot spare even one does not count, because waiting does not help it.
+/// `min_insync_replicas` is the value in the brokers' files.
+pub fn may_stop_brokers(
+    image: &Image,
+    min_insync_replicas: i32,
+    brokers: &[NodeId],
+) -> Result<(), String> {
+    let mut config = ControllerConfig::default();
+    config.settings.min_insync_replicas = min_insync_replicas;
+    let view = ClusterView::new(image, &config);
+    let brokers: Vec<NodeId> = brokers.iter().copied().filter(|it| view.is_active(*it)).collect();
+    let effect = fence(image, &config, &brokers).map_err(|why| why.to_string())?;
+    let mut harmed = [effect.offline, effect.unclean, effect.under_min_isr].concat();
+    harmed.retain(|it| {
+        let topic = image.topics.by_name(&it.topic);
+        let partition = topic.and_then(|topic| image.topics.partition(topic.id, it.partition));
+        !partition.is_some_and(|it| is_unavoidable(it, &brokers))
+    });
+    for (topic, index) in image.topics.reassigning() {
+        let (Some(partition), Some(topic)) =
+            (image.topics.partition(topic, index), image.topics.by_id(topic))
+        else {
+            continue;
+        };
+        let min_isr = view.topic_rules(topic).min_isr;
+        // A reassignment completes only when its new replicas are in sync.
+        let in_sync = |id: &NodeId| partition.isr().contains(id) || partition.adding().contains(id);
+        let is_too_small = |dropped: &[NodeId]| {
+            let replicas = || partition.replicas().iter().filter(|it| !dropped.contains(it));
+            let working = || replicas().filter(|it| in_sync(it) && view.is_active(**it));
+            let left = working().filter(|it| !brokers.contains(it)).count();
+            left < working().count() && left < min_isr.min(replicas().count())
+        };
+        if is_too_small(partition.removing()) || is_too_small(partition.adding()) {
+            harmed.push(TopicPartition { topic: topic.name.to_string(), partition: index });
+        }
+    }
+    harmed.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+    harmed.first().map_or(Ok(()), |it| {
+        Err(format!("partitions such as {it} would have too few replicas in sync"))
+    })
+}
+
+fn is_unavoidable(partition: &Partition, brokers: &[NodeId]) -> bool {
+    !partition.is_reassigning()
+        && partition.isr().len() == partition.replicas().len()
+        && brokers.iter().filter(|it| partition.is_on(**it)).count() == 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::Uuid;
+    use quorate_protocol::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+
+    /// Whether these brokers may stop, with `min.insync.replicas=2`. `lists`: replicas, ISR, adding and removing.
+    fn may_stop(lists: [&[i32]; 4], brokers: &[i32]) -> bool {
+        let mut image = Image::empty();
+        for broker_id in 1..=5 {
+            let broker = RegisterBrokerRecord { broker_id, fenced: false, ..Default::default() };
+            image.apply(&broker.into()).unwrap();
+        }
+        let topic_id = Uuid::from_u128(1000);
+        image
+            .apply(&TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into())
+            .unwrap();
+        let [replicas, isr, adding_replicas, removing_replicas] = lists.map(<[i32]>::to_vec);
+        let partition = PartitionRecord {
+            topic_id,
+            leader: isr[0],
+            replicas,
+            isr,
+            adding_replicas,
+            removing_replicas,
+            ..Default::default()
+        };
+        image.apply(&partition.into()).unwrap();
+        let brokers: Vec<NodeId> = brokers.iter().copied().map(NodeId).collect();
+        may_stop_brokers(&image, 2, &brokers).is_ok()
+    }
+
+    #[test]
+    fn brokers_stop_while_enough_stay_in_sync() {
+        let whole: [&[i32]; 4] = [&[1, 2, 3], &[1, 2, 3], &[], &[]];
+        assert!(may_stop(whole, &[1]) && may_stop(whole, &[1, 4, 9]));
+        assert!(!may_stop(whole, &[1, 2]));
+        let behind: [&[i32]; 4] = [&[1, 2, 3], &[1, 2], &[], &[]];
+        assert!(may_stop(behind, &[3]) && !may_stop(behind, &[2]));
+    }
+
+    #[test]
+    fn partition_without_spare_replica_blocks_only_groups() {
+        let two: [&[i32]; 4] = [&[1, 2], &[1, 2], &[], &[]];
+        assert!(may_stop(two, &[1]) && !may_stop(two, &[1, 2]));
+    }
+
+    /// Three replicas are in sync, but one of them is about to be dropped.
+    #[test]
+    fn both_ends_of_a_reassignment_count() {
+        assert!(!may_stop([&[1, 3, 4, 2], &[1, 2, 4], &[4], &[2]], &[1]));
+        assert!(!may_stop([&[1, 2, 3], &[1, 2, 3], &[], &[3]], &[1]));
+        assert!(may_stop([&[1, 3, 4, 2], &[1, 2, 3], &[4], &[2]], &[1]));
+    }
+}
