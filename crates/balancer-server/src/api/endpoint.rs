@@ -31,7 +31,7 @@ pub(crate) enum Endpoint {
 }
 
 /// The parameters that all endpoints accept.
-const COMMON: &[&str] = &["json", "get_response_schema", "doas", "reason"];
+const COMMON: &[&str] = &["json", "get_response_schema", "doas", "reason", super::fence::PARAMETER];
 
 /// The parameters of requests that make a plan.
 const PLAN: &[&str] = &[

@@ -4,6 +4,7 @@ use super::accounts::{Accounts, Role};
 use super::channel::{Channel, unexpected};
 use super::endpoint::Endpoint;
 use super::error::{ApiError, not_enough_data, parse_task, poll_again};
+use super::fence::Fence;
 use super::kafka_state::kafka_cluster_state;
 use super::load::{broker_stats, partition_load};
 use super::metrics::{RequestCounts, ScoreCache, metrics};
@@ -74,6 +75,7 @@ pub(crate) struct Api {
     /// The last known state of the executor. It is used while the operations do not respond.
     executor: Mutex<ExecutorState>,
     counts: RequestCounts,
+    fence: Fence,
     scores: ScoreCache,
     long_requests: Arc<Semaphore>,
     /// Requests for plans have their own permits, so that Strimzi's operator does not wait for clients that only read.
@@ -101,6 +103,7 @@ impl Api {
             reviews,
             executor: Mutex::default(),
             counts: RequestCounts::default(),
+            fence: Fence::default(),
             scores: ScoreCache::default(),
             long_requests: Arc::new(Semaphore::new(LONG_REQUESTS_MAX)),
             pattern_requests: Arc::new(Semaphore::new(1)),
@@ -112,6 +115,10 @@ impl Api {
         let (endpoint, now_ms) = (request.endpoint, wall_ms());
         self.counts.count(endpoint);
         request.request.query.check(endpoint)?;
+        // Somebody who may only read must not be able to lock the operator out.
+        if request.role.is_none_or(|it| it == Role::Admin) {
+            self.fence.check(&request.request.query)?;
+        }
         let review: Option<u64> = request.request.query.parsed("review_id")?;
         match (&self.reviews, review) {
             (Some(reviews), Some(id)) => {

@@ -9,6 +9,7 @@ mod channel;
 mod crowd;
 mod endpoint;
 mod error;
+mod fence;
 mod handler;
 mod http;
 mod kafka_state;
