@@ -25,7 +25,7 @@ pub fn kube() -> Result<(), String> {
 pub fn test(filters: &[&str]) -> Result<(), String> {
     let programs = prepare()?;
     crate::tools::check(crate::tools::Purpose::Kafka, false)?;
-    crate::real_kafka::fetch_kafka(&["4.4.0"])?;
+    crate::real_kafka::fetch_kafka(&["4.3.0", "4.4.0"])?;
     run(cargo(&["build", "--package", "quorate-cli", "--package", "quorate-operator"]))?;
     let built = target_directory()?.join("debug");
     let mut tests = cargo(&["test", "--package", "quorate-kube-tests", "--no-fail-fast", "--"]);

@@ -35,7 +35,11 @@ impl KubeApi {
         let public_key = folder.join("accounts.pub");
         fs::write(&key_file, key.serialize_pem()).map_err(fault)?;
         fs::write(&public_key, key.public_key_pem()).map_err(fault)?;
-        fs::write(&tokens, format!("{TOKEN},admin,1,system:masters\n")).map_err(fault)?;
+        fs::write(
+            &tokens,
+            format!("{TOKEN},admin,1,system:masters\n{OPERATOR_TOKEN},{OPERATOR},2\n"),
+        )
+        .map_err(fault)?;
         let certificates = folder.join("certificates");
         let mut server = Command::new(programs.join("kube-apiserver"));
         server.args(["--etcd-servers", &etcd_url, "--bind-address", "127.0.0.1"]);
@@ -53,7 +57,7 @@ impl KubeApi {
 
         let certificate = certificates.join("apiserver.crt");
         let kubeconfig = folder.join("kubeconfig");
-        let text = serde_json::json!({
+        let mut text = serde_json::json!({
             "apiVersion": "v1",
             "kind": "Config",
             "current-context": "test",
@@ -65,6 +69,8 @@ impl KubeApi {
             "users": [{"name": "admin", "user": {"token": TOKEN}}],
         });
         fs::write(&kubeconfig, text.to_string()).map_err(fault)?;
+        text["users"][0]["user"]["token"] = OPERATOR_TOKEN.into();
+        fs::write(kubeconfig.with_file_name(OPERATOR_TOKEN), text.to_string()).map_err(fault)?;
         wait_for("the Kubernetes API listens", DEADLINE, || {
             ensure!(server.is_running(), "it has ended:\n{}", server.log_tail());
             let is_open = std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
@@ -79,6 +85,11 @@ impl KubeApi {
         &self.kubeconfig
     }
 
+    /// The same for the operator's service account, which has only the rights in `deploy/kubernetes/operator.yaml`.
+    pub fn operator_kubeconfig(&self) -> PathBuf {
+        self.kubeconfig.with_file_name(OPERATOR_TOKEN)
+    }
+
     /// The last lines of the server's log.
     pub fn log(&self) -> String {
         self.server.log_tail()
@@ -87,6 +98,8 @@ impl KubeApi {
 
 /// The administrator's token. The server listens on loopback, and ends with the test.
 const TOKEN: &str = "administrator";
+const OPERATOR_TOKEN: &str = "operator";
+const OPERATOR: &str = "system:serviceaccount:default:quorate-operator";
 
 /// The folder that `cargo xtask kube` fills.
 pub(crate) fn programs() -> TestResult<PathBuf> {

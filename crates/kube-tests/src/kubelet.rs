@@ -40,7 +40,8 @@ impl<R: PodRunner> Kubelet<R> {
                 if pod["spec"]["nodeName"].is_null() {
                     objects.bind(name)?;
                 }
-                let ip = self.runner.start(&pod)?;
+                // The binding has added the labels of the node.
+                let ip = self.runner.start(&objects.get(Kind::Pod, name)?)?;
                 self.running.insert(name.to_owned());
                 let status = json!({
                     "phase": "Running",

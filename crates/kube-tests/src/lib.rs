@@ -2,11 +2,13 @@
 #![forbid(unsafe_code)]
 
 mod api;
+mod cluster;
 mod kubelet;
 mod objects;
 mod processes;
 
 pub use api::KubeApi;
+pub use cluster::{OperatedCluster, start_operator};
 pub use kubelet::{Kubelet, PodRunner};
 pub use objects::{Kind, Objects};
 pub use processes::PodProcesses;

@@ -10,10 +10,16 @@ use serde_json::{Value, json};
 use std::future::Future;
 use tokio::runtime::Runtime;
 
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+
 /// The kinds of objects that tests use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     ConfigMap,
+    Event,
+    Lease,
+    PersistentVolumeClaim,
+    PodDisruptionBudget,
     Kafka,
     KafkaNodePool,
     KafkaRebalance,
@@ -25,6 +31,14 @@ impl Kind {
         let strimzi = ("kafka.strimzi.io", "v1");
         let ((group, version), kind, plural) = match self {
             Kind::ConfigMap => (("", "v1"), "ConfigMap", "configmaps"),
+            Kind::Event => (("", "v1"), "Event", "events"),
+            Kind::Lease => (("coordination.k8s.io", "v1"), "Lease", "leases"),
+            Kind::PersistentVolumeClaim => {
+                (("", "v1"), "PersistentVolumeClaim", "persistentvolumeclaims")
+            }
+            Kind::PodDisruptionBudget => {
+                (("policy", "v1"), "PodDisruptionBudget", "poddisruptionbudgets")
+            }
             Kind::Kafka => (strimzi, "Kafka", "kafkas"),
             Kind::KafkaNodePool => (strimzi, "KafkaNodePool", "kafkanodepools"),
             Kind::KafkaRebalance => (strimzi, "KafkaRebalance", "kafkarebalances"),
@@ -65,7 +79,48 @@ impl Objects {
             let api: Api<DynamicObject> = Api::all_with(objects.client.clone(), &namespaces);
             objects.run(async { api.get("default").await }).map(drop)
         })?;
+        for zone in ["a", "b"] {
+            let metadata =
+                json!({ "name": zone, "labels": { "topology.kubernetes.io/zone": zone } });
+            let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": metadata });
+            objects.apply_text(&format!("/api/v1/nodes/{zone}"), node.to_string().into_bytes())?;
+        }
+        objects.install_operator()?;
         Ok(objects)
+    }
+
+    /// Applies the operator's manifests, so that tests run it with its real rights. No controller starts its deployment here.
+    fn install_operator(&self) -> TestResult<()> {
+        for document in include_str!("../../../deploy/kubernetes/operator.yaml").split("---\n") {
+            let field = |name: &str| document.lines().find_map(|it| it.strip_prefix(name));
+            let (Some(version), Some(kind)) = (field("apiVersion: "), field("kind: ")) else {
+                continue;
+            };
+            let (root, kind) = (if version == "v1" { "api" } else { "apis" }, kind.to_lowercase());
+            let path = format!("/{root}/{version}/namespaces/default/{kind}s/quorate-operator");
+            wait_for(&format!("the operator's {kind} is installed"), DEADLINE, || {
+                self.apply_text(&path, document.into())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn apply_text(&self, path: &str, yaml: Vec<u8>) -> TestResult<()> {
+        let request = http::Request::patch(format!("{path}?fieldManager=test&force=true"))
+            .header("Content-Type", "application/apply-patch+yaml")
+            .body(yaml)
+            .map_err(|error| Failure(error.to_string()))?;
+        self.run(self.client.request_text(request)).map(drop)
+    }
+
+    /// The schema in Strimzi's definition of a kind.
+    pub fn schema(&self, kind: &str) -> TestResult<Value> {
+        let path = format!("{DEFINITIONS}/{}s.kafka.strimzi.io", kind.to_lowercase());
+        let request = http::Request::get(path)
+            .body(Vec::new())
+            .map_err(|error| Failure(error.to_string()))?;
+        let definition: Value = self.run(self.client.request(request))?;
+        Ok(definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone())
     }
 
     /// Sends a definition as it is: YAML.
@@ -74,16 +129,9 @@ impl Objects {
         let path = programs()?.join("crds").join(file);
         let fault = |error| Failure(format!("cannot read {}: {error}", path.display()));
         let definition = std::fs::read(&path).map_err(fault)?;
-        let uri = format!(
-            "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{plural}.kafka.strimzi.io\
-             ?fieldManager=test&force=true"
-        );
+        let uri = format!("{DEFINITIONS}/{plural}.kafka.strimzi.io");
         wait_for(&format!("the definition of {plural} is installed"), DEADLINE, || {
-            let request = http::Request::patch(&uri)
-                .header("Content-Type", "application/apply-patch+yaml")
-                .body(definition.clone())
-                .map_err(|error| Failure(error.to_string()))?;
-            self.run(self.client.request_text(request)).map(drop)
+            self.apply_text(&uri, definition.clone())
         })
     }
 
@@ -136,19 +184,25 @@ impl Objects {
         self.run(self.api(kind).patch_status(name, &parameters, &Patch::Merge(change))).map(drop)
     }
 
+    /// Deletes an object, as a user does.
+    pub fn delete(&self, kind: Kind, name: &str) -> TestResult<()> {
+        self.run(self.api(kind).delete(name, &DeleteParams::default())).map(drop)
+    }
+
     /// Removes a pod whose process has ended.
     pub fn remove_pod(&self, name: &str) -> TestResult<()> {
         let parameters = DeleteParams { grace_period_seconds: Some(0), ..Default::default() };
         self.run(self.api(Kind::Pod).delete(name, &parameters)).map(drop)
     }
 
-    /// Assigns a pod to the only node.
+    /// Assigns a pod to a node. Pods whose names end with 0 or 1 are in zone `a`, and all others in zone `b`.
     pub fn bind(&self, name: &str) -> TestResult<()> {
+        let zone = if name.ends_with(['0', '1']) { "a" } else { "b" };
         let binding = json!({
             "apiVersion": "v1",
             "kind": "Binding",
             "metadata": { "name": name },
-            "target": { "apiVersion": "v1", "kind": "Node", "name": "local" },
+            "target": { "apiVersion": "v1", "kind": "Node", "name": zone },
         });
         let request =
             http::Request::post(format!("/api/v1/namespaces/default/pods/{name}/binding"))

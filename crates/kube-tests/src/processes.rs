@@ -22,13 +22,27 @@ pub struct PodProcesses {
     /// The address of each pod. It stays the same if the pod is created again.
     addresses: BTreeMap<String, String>,
     running: BTreeMap<String, Process>,
+    /// How often each claim has lost its volume.
+    losses: BTreeMap<String, u32>,
+    /// The pods that were stopped, in their order, each with the result of `before_stop`.
+    pub stops: Vec<(String, TestResult<()>)>,
+    /// Checks the cluster just before a process is stopped. It gets the pod's name and address.
+    pub before_stop: fn(&str, &str) -> TestResult<()>,
 }
 
 impl PodProcesses {
     /// Keeps volumes and logs in the folder.
     pub fn new(objects: Rc<Objects>, folder: &Path) -> PodProcesses {
         let folder = folder.join("pods");
-        PodProcesses { objects, folder, addresses: BTreeMap::new(), running: BTreeMap::new() }
+        PodProcesses {
+            objects,
+            folder,
+            addresses: BTreeMap::new(),
+            running: BTreeMap::new(),
+            losses: BTreeMap::new(),
+            stops: Vec::new(),
+            before_stop: |_, _| Ok(()),
+        }
     }
 
     /// The last lines that a pod wrote.
@@ -39,6 +53,11 @@ impl PodProcesses {
     /// A pod's process.
     pub fn process(&mut self, pod: &str) -> Option<&mut Process> {
         self.running.get_mut(pod)
+    }
+
+    /// The next pod with this claim gets an empty volume.
+    pub fn lose_volume(&mut self, claim: &str) {
+        *self.losses.entry(claim.to_owned()).or_default() += 1;
     }
 
     /// The address of a pod.
@@ -70,7 +89,11 @@ impl PodProcesses {
         for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
             let title = volume["name"].as_str().unwrap_or_default();
             let claim = volume["persistentVolumeClaim"]["claimName"].as_str();
-            let folder = self.folder.join(claim.unwrap_or(name)).join(title);
+            // Only a claim outlives its pod.
+            let folder =
+                self.folder.join(claim.or(pod["metadata"]["uid"].as_str()).unwrap_or(name));
+            let losses = claim.and_then(|it| self.losses.get(it)).unwrap_or(&0);
+            let folder = folder.join(format!("{title}-{losses}"));
             let fault = |error| Failure(format!("cannot write to {}: {error}", folder.display()));
             fs::create_dir_all(&folder).map_err(fault)?;
             folders.insert(title.to_owned(), folder.display().to_string());
@@ -103,14 +126,45 @@ impl PodProcesses {
         Ok(mounts)
     }
 
+    /// The environment of a container: from the pod's labels, and from ConfigMaps.
+    fn environment(&self, pod: &Value, container: &Value) -> TestResult<Vec<(String, String)>> {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let mut variables = Vec::new();
+        for variable in container["env"].as_array().into_iter().flatten() {
+            let (map, field) =
+                (&variable["valueFrom"]["configMapKeyRef"], &variable["valueFrom"]["fieldRef"]);
+            let value = match text(&field["fieldPath"]).split('\'').nth(1) {
+                Some(label) => text(&pod["metadata"]["labels"][label]),
+                None => text(
+                    &self.objects.get(Kind::ConfigMap, &text(&map["name"]))?["data"]
+                        [text(&map["key"])],
+                ),
+            };
+            variables.push((text(&variable["name"]), value));
+        }
+        Ok(variables)
+    }
+
     /// The command of a container, with a local program.
-    fn command(&mut self, container: &Value, mounts: &[(String, String)]) -> TestResult<Command> {
+    fn command(
+        &mut self,
+        pod: &Value,
+        container: &Value,
+        mounts: &[(String, String)],
+    ) -> TestResult<Command> {
+        let variables = self.environment(pod, container)?;
+        let expand = |word: &Value| {
+            let word = word.as_str().unwrap_or_default().to_owned();
+            variables
+                .iter()
+                .fold(word, |word, (name, value)| word.replace(&format!("$({name})"), value))
+        };
         let words = container["command"].as_array().into_iter().flatten();
-        let words: Vec<String> = words
-            .map(|it| to_local(&self.resolve(it.as_str().unwrap_or_default()), mounts))
-            .collect();
+        let words: Vec<String> =
+            words.map(|it| to_local(&self.resolve(&expand(it)), mounts)).collect();
         let (program, arguments) = words.split_first().ok_or(Failure::new("no command"))?;
-        let kafka = KafkaVersion::V4_4_0;
+        let is_old = container["image"].as_str().is_some_and(|it| it.ends_with(":4.3.0"));
+        let kafka = if is_old { KafkaVersion::V4_3_0 } else { KafkaVersion::V4_4_0 };
         let mut command = match program.rsplit('/').next().unwrap_or_default() {
             "quorate" => Command::new(quorate_binary()?),
             "kafka-storage.sh" => {
@@ -125,7 +179,7 @@ impl PodProcesses {
             }
             _ => return Err(Failure(format!("this kubelet has no program {program}"))),
         };
-        command.args(arguments);
+        command.args(arguments).envs(variables);
         Ok(command)
     }
 }
@@ -140,12 +194,12 @@ impl PodRunner for PodProcesses {
         let mounts = self.mount(&name, pod)?;
         let log = self.folder.join(format!("{name}.log"));
         for container in pod["spec"]["initContainers"].as_array().into_iter().flatten() {
-            let mut command = self.command(container, &mounts)?;
+            let mut command = self.command(pod, container, &mounts)?;
             let mut process = Process::spawn(&name, &mut command, &log)?;
             let status = process.wait_exit(DEADLINE)?;
             ensure!(status.success(), "{name}: {status}:\n{}", process.log_tail());
         }
-        let mut command = self.command(&pod["spec"]["containers"][0], &mounts)?;
+        let mut command = self.command(pod, &pod["spec"]["containers"][0], &mounts)?;
         self.running.insert(name.clone(), Process::spawn(&name, &mut command, &log)?);
         Ok(self.address(&name))
     }
@@ -153,6 +207,8 @@ impl PodRunner for PodProcesses {
     fn stop(&mut self, pod: &Value) -> TestResult<()> {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         if let Some(mut process) = self.running.remove(name) {
+            let checked = (self.before_stop)(name, &self.address(name));
+            self.stops.push((name.to_owned(), checked));
             process.terminate()?;
             process.wait_exit(DEADLINE)?;
         }

@@ -4,10 +4,10 @@ use quorate_interop::balancer::{Balancer, create_filled, moving, partitions_on};
 use quorate_interop::{
     Cluster, DEADLINE, Failure, KafkaVersion, Process, TestResult, ensure, wait_for,
 };
-use quorate_kube_tests::{Kind, KubeApi, Kubelet, Objects, PodRunner};
+use quorate_kube_tests::{Kind, KubeApi, Kubelet, Objects, PodRunner, start_operator};
 use serde_json::{Value, json};
-use std::path::Path;
-use std::process::Command;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 /// The broker that the scale-down removes.
@@ -30,14 +30,6 @@ impl PodRunner for Running {
         self.cluster.broker(id).kill();
         Ok(())
     }
-}
-
-fn start_operator(server: &KubeApi, folder: &Path) -> TestResult<Process> {
-    let program = std::env::var_os("QUORATE_OPERATOR_BIN");
-    let program = program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))?;
-    let mut command = Command::new(program);
-    command.env("KUBECONFIG", server.kubeconfig());
-    Process::spawn("operator", &mut command, &folder.join("operator.log"))
 }
 
 fn create_resources(objects: &Objects, cluster: &Cluster, balancer: &Balancer) -> TestResult<()> {
@@ -119,7 +111,7 @@ fn strimzi_10631_ends_ready() -> TestResult<()> {
     let mut kubelet = Kubelet::new(Running { cluster });
     kubelet.sync(&objects)?;
 
-    let mut operator = start_operator(&server, &folder)?;
+    let mut operator = start_operator(&server, "operator")?;
     objects.apply(Kind::KafkaRebalance, json!({
         "metadata": { "name": "drain", "labels": { "strimzi.io/cluster": "my" } },
         "spec": { "mode": "remove-brokers", "brokers": [LAST], "replicationThrottle": 4_000_000 },
@@ -148,7 +140,7 @@ fn strimzi_10631_ends_ready() -> TestResult<()> {
     ensure!(state(&objects)?.0 == "Rebalancing", "somebody looked: {:?}", state(&objects)?);
 
     // The balancer is still down.
-    let operator = start_operator(&server, &folder)?;
+    let operator = start_operator(&server, "operator")?;
     let deleted = wait_for("the pod is deleted", DEADLINE, || {
         let pod = objects.get(Kind::Pod, &format!("my-pool-{LAST}"))?;
         let is_deleted = !pod["metadata"]["deletionTimestamp"].is_null();
@@ -191,6 +183,20 @@ fn strimzi_10631_ends_ready() -> TestResult<()> {
     ensure!(state(&objects)? == ready, "the state has changed to {:?}", state(&objects)?);
     let deleted = objects.get(Kind::Pod, &format!("my-pool-{LAST}"))?;
     ensure!(deleted.is_null(), "the pod is still there");
+
+    // The first operator had epoch 1.
+    let mut stream =
+        TcpStream::connect(balancer.address()).map_err(|it| Failure(it.to_string()))?;
+    let mut response = String::new();
+    let path =
+        format!("/kafkacruisecontrol/stop_proposal_execution?operator_epoch={}", 1_u64 << 32);
+    write!(
+        stream,
+        "POST {path} HTTP/1.1\r\nHost: test\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+    )
+    .and_then(|()| stream.read_to_string(&mut response))
+    .map_err(|it| Failure(it.to_string()))?;
+    ensure!(response.contains(" 403 ") && response.contains("is older than"), "{response}");
     kubelet.runner.cluster.discard();
     Ok(())
 }

@@ -1,23 +1,25 @@
 //! Executes the changes of a plan.
 
 use crate::cluster::Memory;
-use crate::conditions::{kafka_conditions, pool_json, rebalance_json};
-use crate::manifests::{ClusterSpec, PoolSpec};
-use crate::objects::{AUTO_APPROVAL, CLUSTER, COMMAND, Kind, MANAGER, QUEUE, queue_name, uid};
+use crate::conditions::{kafka_json, pool_json, rebalance_json};
+use crate::objects::{
+    AUTO_APPROVAL, CLUSTER, COMMAND, FINALIZER, Kind, MANAGER, QUEUE, queue_name,
+};
 use crate::observe::{Place, Snapshot};
-use crate::{balancer, brokers};
+use crate::{balancer, kafka_requests};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{
     Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams,
     PostParams, Preconditions,
 };
 use kube::{Resource, ResourceExt};
 use quorate_base::NodeId;
-use quorate_client::ClientError;
-use quorate_reconciler::{BalancerRequest, Change, Queue};
+use quorate_reconciler::{BalancerRequest, Change, Event, Queue};
 use serde_json::{Value, json};
+use tracing::warn;
 
-/// Executes one change that was planned from the snapshot. After an error, the rest of the plan must be dropped.
+/// Executes one change that was planned from the snapshot.
 pub async fn apply(
     place: &Place,
     snapshot: &mut Snapshot,
@@ -34,11 +36,9 @@ pub async fn apply(
             write_status(place, Kind::KafkaRebalance, object, json).await.map_err(text)
         }
         Change::WriteKafka(status) => {
-            let mut json = with_spec(place, snapshot, |spec| spec.status());
+            let mut json = snapshot.spec(place).status();
             let object = &mut snapshot.kafka;
-            let before = &object.data["status"];
-            json["conditions"] = kafka_conditions(status, before, memory.now().wall_ms);
-            json["observedGeneration"] = json!(object.metadata.generation);
+            kafka_json(status, &object.data["status"], memory.now().wall_ms, &mut json);
             write_status(place, Kind::Kafka, object, json).await.map_err(text)
         }
         Change::WritePool(name, status) => {
@@ -48,7 +48,21 @@ pub async fn apply(
             let json = pool_json(status, before, generation, memory.now().wall_ms);
             write_status(place, Kind::KafkaNodePool, object, json).await.map_err(text)
         }
-        Change::ApplyDrain(name, brokers) => {
+        Change::HoldPool(name, is_held) => {
+            let object = snapshot.pools.get_mut(name).ok_or("the pool is gone")?;
+            let others =
+                object.finalizers().iter().map(String::as_str).filter(|it| *it != FINALIZER);
+            let finalizers: Vec<&str> = others.chain(is_held.then_some(FINALIZER)).collect();
+            let metadata = json!({ "finalizers": finalizers });
+            write_metadata(place, Kind::KafkaNodePool, object, metadata).await.map_err(text)
+        }
+        Change::ApplyDrain(name, spec) => {
+            let mut spec = json!(spec);
+            // The definition of the resource allows neither nulls nor an empty list of volumes.
+            if let Some(fields) = spec.as_object_mut() {
+                fields
+                    .retain(|_, it| !it.is_null() && it.as_array().is_none_or(|it| !it.is_empty()));
+            }
             let object = json!({
                 "apiVersion": "kafka.strimzi.io/v1",
                 "kind": "KafkaRebalance",
@@ -58,7 +72,7 @@ pub async fn apply(
                     "annotations": { AUTO_APPROVAL: "true" },
                     "ownerReferences": [snapshot.kafka.controller_owner_ref(&Kind::Kafka.resource())],
                 },
-                "spec": { "mode": "remove-brokers", "brokers": brokers },
+                "spec": spec,
             });
             let api = Kind::KafkaRebalance.api(&place.client, &place.namespace);
             let parameters = PatchParams::apply(MANAGER).force();
@@ -71,42 +85,92 @@ pub async fn apply(
         }
         Change::RemoveCommand(uid, _) => {
             let object = snapshot.rebalances.get_mut(uid).ok_or("the resource is gone")?;
-            let patch = json!({ "metadata": {
-                "resourceVersion": object.resource_version(),
-                "annotations": { COMMAND: Value::Null },
-            }});
-            let api = Kind::KafkaRebalance.api(&place.client, &place.namespace);
-            let (name, parameters) = (object.name_any(), PatchParams::default());
-            *object = api.patch(&name, &parameters, &Patch::Merge(patch)).await.map_err(text)?;
-            Ok(())
+            let metadata = json!({ "annotations": { COMMAND: Value::Null } });
+            write_metadata(place, Kind::KafkaRebalance, object, metadata).await.map_err(text)
         }
         Change::Request(request) => {
-            let address = snapshot.pods.balancer.clone().ok_or("the balancer has no address")?;
+            let balancer = snapshot.balancer.clone().ok_or("the balancer has no address")?;
             match request {
                 BalancerRequest::Plan(key, request) => {
-                    memory.request_plan(address, key.clone(), request.clone());
+                    memory.request_plan(balancer, key.clone(), request.clone());
                     Ok(())
                 }
-                BalancerRequest::Stop(_) => balancer::stop(&address).await,
+                BalancerRequest::Stop(_) => balancer::stop(&balancer).await,
             }
         }
-        Change::Cordon { broker, is_cordoned } => {
-            let (broker, is_cordoned) = (*broker, *is_cordoned);
-            to_kafka(snapshot, move |it| brokers::cordon(it, broker, is_cordoned)).await
-        }
-        Change::Unregister(broker) => {
-            let broker = *broker;
-            to_kafka(snapshot, move |it| brokers::unregister(it, broker)).await
+        Change::Cordon { .. }
+        | Change::Unregister(_)
+        | Change::UnregisterController(_)
+        | Change::AddVoter(..)
+        | Change::RemoveVoter(..)
+        | Change::Configure(..)
+        | Change::SetMetadataVersion(_) => {
+            let kafka = snapshot.running.clone().ok_or("no active controller responds")?;
+            let (brokers, change) = (snapshot.pods.brokers(), change.clone());
+            let sent = tokio::task::spawn_blocking(move || {
+                kafka_requests::send(&kafka, &brokers, &change)
+            })
+            .await;
+            sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
         }
         Change::CreateServices => {
-            let objects = with_spec(place, snapshot, |spec| spec.shared());
+            let objects = snapshot.spec(place).shared();
             create(place, snapshot, objects).await
         }
         Change::CreatePod(node) => {
-            let objects = with_spec(place, snapshot, |spec| spec.node(*node));
+            let objects = snapshot.spec(place).node(*node);
             create(place, snapshot, objects.ok_or("no pool has this node")?).await
         }
-        Change::DeletePod(broker) => delete_pod(place, snapshot, *broker).await.map_err(text),
+        Change::GrowClaims(node) => {
+            let claims = snapshot.spec(place).small_claims(*node, &snapshot.claims);
+            for claim in claims {
+                let patch = json!({ "spec": { "resources": claim["spec"]["resources"] } });
+                let name = claim["metadata"]["name"].as_str().unwrap_or_default();
+                let (api, parameters) = (api_of(place, &claim), PatchParams::default());
+                api.patch(name, &parameters, &Patch::Merge(patch)).await.map_err(text)?;
+            }
+            Ok(())
+        }
+        Change::DeletePod(node) | Change::RestartPod(node) => {
+            delete_pod(place, snapshot, *node).await.map_err(text)
+        }
+    }
+}
+
+/// Publishes the events of a change. Those of a rebalance also appear at the `Kafka` resource, which has the warnings of its pools
+/// anyway. An event is lost if that fails, because the status has the same text.
+pub async fn publish(place: &Place, snapshot: &Snapshot, change: &Change, events: &[Event]) {
+    let kafka = (Kind::Kafka, Some(&snapshot.kafka));
+    let subjects = match change {
+        Change::WriteRebalance(uid, _) => {
+            vec![(Kind::KafkaRebalance, snapshot.rebalances.get(uid)), kafka]
+        }
+        Change::WritePool(name, _) => vec![(Kind::KafkaNodePool, snapshot.pools.get(name))],
+        _ => vec![kafka],
+    };
+    let origin =
+        subjects.first().and_then(|(_, it)| it.map(ResourceExt::name_any)).unwrap_or_default();
+    for (index, (kind, subject)) in subjects.into_iter().enumerate() {
+        let Some(subject) = subject else { continue };
+        for Event { is_warning, reason, message } in events {
+            let now = Timestamp::now().to_string();
+            let event = json!({
+                "apiVersion": "v1",
+                "kind": "Event",
+                "metadata": { "generateName": format!("{}-", subject.name_any()) },
+                "involvedObject": subject.object_ref(&kind.resource()),
+                "type": if *is_warning { "Warning" } else { "Normal" },
+                "reason": reason,
+                "message": if index == 0 { message.clone() } else { format!("KafkaRebalance {origin}: {message}") },
+                "source": { "component": MANAGER },
+                "firstTimestamp": now,
+                "lastTimestamp": now,
+                "count": 1,
+            });
+            if let Err(why) = create_once(place, event).await {
+                warn!(cluster = place.cluster, "cannot publish the event {reason:?}: {why}");
+            }
+        }
     }
 }
 
@@ -123,34 +187,23 @@ fn already_exists(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.reason == "AlreadyExists")
 }
 
-/// Sends a request to Kafka, on a thread that may block.
-async fn to_kafka(
-    snapshot: &Snapshot,
-    request: impl FnOnce(&brokers::Addresses) -> Result<(), ClientError> + Send + 'static,
-) -> Result<(), String> {
-    let addresses = snapshot.pods.addresses();
-    let sent = tokio::task::spawn_blocking(move || request(&addresses)).await;
-    sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+/// The API for the kind of a manifest.
+fn api_of(place: &Place, object: &Value) -> Api<DynamicObject> {
+    let field = |name: &str| object[name].as_str().unwrap_or_default();
+    let (group, version) = field("apiVersion").split_once('/').unwrap_or(("", field("apiVersion")));
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, field("kind")));
+    Api::namespaced_with(place.client.clone(), &place.namespace, &resource)
 }
 
-/// Calls the function with the cluster as its resources describe it.
-fn with_spec<T>(place: &Place, snapshot: &Snapshot, write: impl Fn(&ClusterSpec<'_>) -> T) -> T {
-    let pools = snapshot.pools.iter().map(|(name, object)| {
-        let ids = snapshot.seen.pools.get(name).map(|it| it.status.node_ids.iter().copied());
-        let ids = ids.into_iter().flatten().collect();
-        (name.as_str(), PoolSpec { spec: &object.data["spec"], ids })
-    });
-    write(&ClusterSpec {
-        name: &place.cluster,
-        namespace: &place.namespace,
-        uid: &uid(&snapshot.kafka),
-        kafka: &snapshot.kafka.data["spec"],
-        pools: pools.collect(),
-        images: &place.images,
-    })
+/// Creates an object, unless it exists.
+async fn create_once(place: &Place, object: Value) -> Result<(), String> {
+    let api = api_of(place, &object);
+    let object = serde_json::from_value(object).map_err(|error| error.to_string())?;
+    let created = api.create(&PostParams::default(), &object).await.map(drop);
+    created.or_else(|it| if already_exists(&it) { Ok(()) } else { Err(text(it)) })
 }
 
-/// Creates objects in their order. They are deleted with the `Kafka` resource, but volumes stay.
+/// Creates or updates objects in their order. They are deleted with the `Kafka` resource, but volumes stay.
 async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Result<(), String> {
     let owner = snapshot.kafka.controller_owner_ref(&Kind::Kafka.resource());
     for mut object in objects {
@@ -159,20 +212,28 @@ async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Resu
         if kind != "PersistentVolumeClaim" {
             object["metadata"]["ownerReferences"] = json!([owner]);
         }
-        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", &kind));
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(place.client.clone(), &place.namespace, &resource);
-        let created = if kind == "Pod" {
-            // A pod cannot be changed, so an existing one stays.
-            let object = serde_json::from_value(object).map_err(|error| error.to_string())?;
-            let created = api.create(&PostParams::default(), &object).await.map(drop);
-            created.or_else(|it| if already_exists(&it) { Ok(()) } else { Err(it) })
+        // A pod cannot be changed. A claim that cannot grow must not prevent its pod.
+        let created = if kind == "Pod" || kind == "PersistentVolumeClaim" {
+            create_once(place, object).await
         } else {
-            let parameters = PatchParams::apply(MANAGER).force();
-            api.patch(&name, &parameters, &Patch::Apply(&object)).await.map(drop)
+            let (api, parameters) = (api_of(place, &object), PatchParams::apply(MANAGER).force());
+            api.patch(&name, &parameters, &Patch::Apply(&object)).await.map(drop).map_err(text)
         };
-        created.map_err(|error| format!("{kind} {name}: {}", text(error)))?;
+        created.map_err(|why| format!("{kind} {name}: {why}"))?;
     }
+    Ok(())
+}
+
+/// Changes metadata if the object is still as it was read. Later changes of the same plan use the new version.
+async fn write_metadata(
+    place: &Place,
+    kind: Kind,
+    object: &mut DynamicObject,
+    mut metadata: Value,
+) -> Result<(), kube::Error> {
+    metadata["resourceVersion"] = json!(object.resource_version());
+    let (api, patch) = (kind.api(&place.client, &place.namespace), json!({ "metadata": metadata }));
+    *object = api.patch(&object.name_any(), &PatchParams::default(), &Patch::Merge(patch)).await?;
     Ok(())
 }
 
@@ -215,10 +276,10 @@ async fn write_status(
 }
 
 /// Deletes the pod that was read, and never a newer one with the same name.
-async fn delete_pod(place: &Place, snapshot: &Snapshot, broker: NodeId) -> Result<(), kube::Error> {
-    let Some(pod) = snapshot.pods.nodes.get(&broker) else { return Ok(()) };
+async fn delete_pod(place: &Place, snapshot: &Snapshot, node: NodeId) -> Result<(), kube::Error> {
+    let Some(pod) = snapshot.pods.nodes.get(&node) else { return Ok(()) };
     let api: Api<Pod> = Api::namespaced(place.client.clone(), &place.namespace);
-    api.delete(&pod.name, &only(&pod.uid)).await.map(drop)
+    api.delete(&pod.name_any(), &only(&pod.uid().unwrap_or_default())).await.map(drop)
 }
 
 /// Deletes only the object with this uid.

@@ -24,10 +24,26 @@ struct Reply {
     body: Value,
 }
 
-/// The state of these tasks. `address` is `host:port`.
-pub async fn tasks(address: Option<&str>, ids: &[TaskId]) -> BalancerState {
+/// Where the balancer is, and the number that it compares with those of earlier requests.
+#[derive(Clone, Debug)]
+pub struct Balancer {
+    /// `host:port`.
+    pub address: String,
+    /// See `Queue::fence`.
+    pub fence: u64,
+}
+
+/// The epoch of the lease because of which the balancer refused a request with this message.
+pub fn refusing_epoch(why: &str) -> Option<u32> {
+    let (_, rest) = why.split_once("operator_epoch")?.1.split_once(" is older than ")?;
+    let fence: u64 = rest.split(':').next()?.parse().ok()?;
+    u32::try_from(fence >> 32).ok()
+}
+
+/// The state of these tasks.
+pub async fn tasks(balancer: Option<&Balancer>, ids: &[TaskId]) -> BalancerState {
     let unavailable = BalancerState::Unavailable;
-    let Some(address) = address else {
+    let Some(balancer) = balancer else {
         return unavailable("no pod of the balancer has an address".to_owned());
     };
     let list = ids.iter().map(|it| it.0.as_str()).collect::<Vec<_>>().join(",");
@@ -37,7 +53,7 @@ pub async fn tasks(address: Option<&str>, ids: &[TaskId]) -> BalancerState {
         // Without a result, the response to a single failed task would be an error.
         _ => format!("user_tasks?json=true&user_task_ids={list}"),
     };
-    let reply = match send(address, "GET", &path, TIMEOUT).await {
+    let reply = match send(balancer, "GET", &path, TIMEOUT).await {
         Ok(reply) if reply.status == 200 => reply,
         Ok(reply) => return unavailable(message(&reply)),
         Err(why) => return unavailable(why),
@@ -60,19 +76,19 @@ pub async fn tasks(address: Option<&str>, ids: &[TaskId]) -> BalancerState {
 
 /// Requests a plan, or the execution of the newest one. Returns the summary too, if there is one.
 pub async fn plan(
-    address: &str,
+    balancer: &Balancer,
     request: &RebalanceRequest,
     executes: bool,
 ) -> (Response, Option<Value>) {
     let path = format!("{}&json=true&verbose=false&dryrun={}", request.path, !executes);
-    match send(address, "POST", &path, PLAN_TIMEOUT).await {
+    match send(balancer, "POST", &path, PLAN_TIMEOUT).await {
         Ok(Reply { status: 200 | 202, task: Some(task), body }) => {
             (Response::Task(task), body.get("summary").cloned())
         }
         Ok(reply) => {
             let why = message(&reply);
             // All other errors may pass: the loads are not known yet, another execution runs, or Kafka is unreachable.
-            let is_final = reply.status < 500
+            let is_final = (reply.status < 500 && refusing_epoch(&why).is_none())
                 || why.contains("IllegalArgumentException")
                 || why.contains("OptimizationFailureException");
             (if is_final { Response::Refused(why) } else { Response::NotYet(why) }, None)
@@ -82,8 +98,8 @@ pub async fn plan(
 }
 
 /// Stops the current execution.
-pub async fn stop(address: &str) -> Result<(), String> {
-    let reply = send(address, "POST", "stop_proposal_execution?json=true", PLAN_TIMEOUT).await?;
+pub async fn stop(balancer: &Balancer) -> Result<(), String> {
+    let reply = send(balancer, "POST", "stop_proposal_execution?json=true", PLAN_TIMEOUT).await?;
     if reply.status == 200 { Ok(()) } else { Err(message(&reply)) }
 }
 
@@ -94,14 +110,20 @@ fn message(reply: &Reply) -> String {
     }
 }
 
-async fn send(address: &str, method: &str, path: &str, limit: Duration) -> Result<Reply, String> {
+async fn send(
+    balancer: &Balancer,
+    method: &str,
+    path: &str,
+    limit: Duration,
+) -> Result<Reply, String> {
+    let Balancer { address, fence } = balancer;
     let sending = async {
         let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
         let (mut sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
         let request = Request::builder()
             .method(method)
-            .uri(format!("/kafkacruisecontrol/{path}"))
+            .uri(format!("/kafkacruisecontrol/{path}&operator_epoch={fence}"))
             .header("Host", address)
             .body(Empty::<Bytes>::new())
             .map_err(|error| error.to_string())?;

@@ -1,11 +1,13 @@
 //! The task of one Kafka cluster: it reads, plans and executes, again and again.
 
-use crate::apply::apply;
-use crate::balancer;
+use crate::apply::{apply, publish};
+use crate::balancer::{self, Balancer};
+use crate::kafka_reader::KafkaReader;
 use crate::observe::{Place, observe};
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
-    Change, Phase, Queue, RebalanceRequest, RebalanceStatus, RequestKey, Response, TaskId, plan,
+    BalancerState, Change, NodePool, Observed, Phase, Queue, RebalanceRequest, RebalanceStatus,
+    RequestKey, Response, TaskId, events, plan,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +35,12 @@ pub struct Memory {
     pending: BTreeSet<RequestKey>,
     /// The last plan. If the next one is the same, the operator is waiting for something.
     last_plan: Vec<Change>,
+    /// Why an independent change of the last plan failed.
+    failure: Option<String>,
+    /// The `spec.replicas` of each pool, and since when this process sees that value.
+    replicas: BTreeMap<String, (usize, Instant)>,
+    /// Follows Kafka's metadata.
+    pub reader: KafkaReader,
     sender: mpsc::UnboundedSender<Reply>,
     replies: mpsc::UnboundedReceiver<Reply>,
     changed: Arc<Notify>,
@@ -47,6 +55,9 @@ impl Memory {
             summaries: BTreeMap::new(),
             pending: BTreeSet::new(),
             last_plan: Vec::new(),
+            failure: None,
+            replicas: BTreeMap::new(),
+            reader: KafkaReader::default(),
             sender,
             replies,
             changed,
@@ -62,13 +73,13 @@ impl Memory {
     }
 
     /// Sends a request, unless it is under way. A plan takes up to a minute, so nothing waits for the response.
-    pub fn request_plan(&mut self, address: String, key: RequestKey, request: RebalanceRequest) {
+    pub fn request_plan(&mut self, balancer: Balancer, key: RequestKey, request: RebalanceRequest) {
         if !self.pending.insert(key.clone()) {
             return;
         }
         let (sender, changed) = (self.sender.clone(), self.changed.clone());
         tokio::spawn(async move {
-            let (response, summary) = balancer::plan(&address, &request, key.executes).await;
+            let (response, summary) = balancer::plan(&balancer, &request, key.executes).await;
             let is_new = !matches!(response, Response::NotYet(_));
             // It fails if the cluster is gone.
             let _ = sender.send((key, response, summary));
@@ -89,6 +100,20 @@ impl Memory {
         }
     }
 
+    /// Adds what only this process knows.
+    fn complete(&mut self, seen: &mut Observed) {
+        self.forget_old(&seen.queue);
+        seen.responses = self.responses.clone();
+        seen.failure = self.failure.take();
+        let since = |(name, pool): (&String, &mut NodePool)| {
+            let known = self.replicas.get(name).filter(|(replicas, _)| *replicas == pool.replicas);
+            let since = known.map_or_else(Instant::now, |(_, since)| *since);
+            pool.unchanged_for = since.elapsed();
+            (name.clone(), (pool.replicas, since))
+        };
+        self.replicas = seen.pools.iter_mut().map(since).collect();
+    }
+
     /// Forgets what belongs to earlier attempts and resources that are gone.
     fn forget_old(&mut self, queue: &Queue) {
         let is_current = |key: &RequestKey| {
@@ -101,17 +126,22 @@ impl Memory {
     }
 }
 
-/// Works on a cluster until its `Kafka` resource is gone. `changed` signals that an object has changed.
+/// Works on a cluster while this process holds the lease. `changed` signals that an object has changed.
 pub async fn run(place: Place, changed: Arc<Notify>) {
     let mut memory = Memory::new(changed.clone());
     let mut last_error = String::new();
     loop {
-        let pause = match pass(&place, &mut memory).await {
+        let epoch = place.tenure.held().await;
+        let pause = match pass(&place, epoch, &mut memory).await {
             Ok(Some(pause)) => {
                 last_error.clear();
                 pause
             }
-            Ok(None) => return,
+            Ok(None) => {
+                memory = Memory::new(changed.clone());
+                changed.notified().await;
+                continue;
+            }
             Err(why) => {
                 // A repeated error is logged only once.
                 if why != last_error {
@@ -126,53 +156,85 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
     }
 }
 
-/// Makes and executes one plan. Returns how long to wait before the next one; `None` if there is no such cluster.
-async fn pass(place: &Place, memory: &mut Memory) -> Result<Option<Duration>, String> {
+/// Makes and executes one plan. Returns how long to wait before the next one; `None` if nothing is left of the cluster.
+async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<Duration>, String> {
     memory.take_replies();
-    let Some(mut snapshot) = observe(place).await? else { return Ok(None) };
-    memory.forget_old(&snapshot.seen.queue);
-    snapshot.seen.responses = memory.responses.clone();
+    let mut snapshot = observe(place, epoch, memory).await?;
+    if let Some(newer) = newer_epoch(&snapshot.seen) {
+        place.tenure.refused_by(newer);
+        return Err(format!(
+            "StaleOperatorFenced: this process has epoch {epoch}, and the cluster has seen epoch {newer}"
+        ));
+    }
+    memory.complete(&mut snapshot.seen);
     let changes = plan(&snapshot.seen, memory.now());
-    let mut first_error = None;
     for change in &changes {
-        let result = apply(place, &mut snapshot, memory, change).await;
-        let Err(why) = result else {
-            if !matches!(change, Change::Request(_)) {
-                info!(cluster = place.cluster, "{}", describe(change));
+        if place.tenure.epoch() != Some(epoch) {
+            return Err(format!(
+                "StaleOperatorFenced: epoch {epoch} has ended, so the rest of its plan is dropped"
+            ));
+        }
+        if let Err(why) = apply(place, &mut snapshot, memory, change).await {
+            let why = format!("cannot {}: {why}", describe(change));
+            if !change.is_independent() {
+                memory.failure = snapshot.seen.failure;
+                return Err(why);
             }
-            continue;
-        };
-        first_error.get_or_insert(format!("cannot {}: {why}", describe(change)));
-        // A node that cannot be created, for example because of a quota, does not stop the other changes.
-        if !matches!(change, Change::CreatePod(_) | Change::CreateServices) {
-            break;
+            memory.failure.get_or_insert(why);
+        } else if !matches!(change, Change::Request(_)) {
+            info!(cluster = place.cluster, "{}", describe(change));
+            publish(place, &snapshot, change, &events(&snapshot.seen, change)).await;
         }
     }
-    if let Some(why) = first_error {
-        return Err(why);
+    if let Some(why) = &memory.failure {
+        return Err(why.clone());
     }
-    let is_new = changes != memory.last_plan;
+    let seen = &snapshot.seen;
+    if seen.spec.is_deleted {
+        return Ok(None);
+    }
+    let is_new = changes != memory.last_plan || seen.failure.is_some();
     memory.last_plan = changes;
-    let (queue, is_waiting) = (&snapshot.seen.queue, memory.last_plan.is_empty());
-    let is_busy = queue.removal.is_some()
-        || snapshot.seen.kafka.as_ref().is_none_or(|it| !it.is_ready)
-        || snapshot.kafka_error.is_some()
-        || queue
+    let is_busy = seen.queue.removal.is_some()
+        || seen.pools.values().any(|it| it.status.node_ids.len() != it.replicas)
+        || seen.kafka.as_ref().is_none_or(|it| !it.is_ready)
+        || seen
+            .queue
             .rebalances
             .iter()
             .any(|it| !matches!(it.phase, Phase::Ended(_) | Phase::Proposed(_)));
-    Ok(Some(match (is_waiting, is_new) {
+    Ok(Some(match (memory.last_plan.is_empty(), is_new) {
         (false, true) => Duration::ZERO,
-        (true, _) if !is_busy => IDLE,
+        (true, _) if !is_busy || seen.spec.is_paused => IDLE,
         _ => BUSY,
     }))
 }
 
+/// The epoch because of which the queue or the balancer refuses this process.
+fn newer_epoch(seen: &Observed) -> Option<u32> {
+    match &seen.balancer {
+        _ if seen.queue.epoch > seen.epoch => Some(seen.queue.epoch),
+        BalancerState::Unavailable(why) if seen.unreadable_queue.is_none() => {
+            balancer::refusing_epoch(why)
+        }
+        _ => None,
+    }
+}
+
 /// The queue in one line.
 fn summary(queue: &Queue) -> String {
-    let removal = queue.removal.iter().map(|it| format!("{:?} of {:?}", it.phase, it.brokers));
+    let removal = queue
+        .removal
+        .iter()
+        .map(|it| format!("{:?} of {:?}", it.phase, &it.brokers | &it.controllers));
     let rebalances = queue.rebalances.iter().map(|it| format!("{} {:?}", it.name, it.phase));
-    removal.chain(rebalances).collect::<Vec<_>>().join(", ")
+    let restarts = queue.restarts.keys().map(|id| format!("restart of {id}"));
+    let parts = [format!("epoch {}", queue.epoch)]
+        .into_iter()
+        .chain(removal)
+        .chain(rebalances)
+        .chain(restarts);
+    parts.collect::<Vec<_>>().join(", ")
 }
 
 /// A change in one line of the log.
@@ -190,7 +252,7 @@ fn describe(change: &Change) -> String {
         Change::WritePool(name, status) => {
             format!("write the status of pool {name}: nodes {:?}", status.node_ids)
         }
-        Change::ApplyDrain(name, brokers) => format!("create {name} to empty {brokers:?}"),
+        Change::ApplyDrain(name, spec) => format!("create {name} to empty {:?}", spec.brokers),
         Change::DeleteRebalance(uid) => format!("delete the rebalance {uid}"),
         Change::RemoveCommand(_, command) => format!("remove the command {command:?}"),
         Change::Request(request) => format!("request {request:?}"),
@@ -198,7 +260,18 @@ fn describe(change: &Change) -> String {
         Change::Cordon { broker, .. } => format!("uncordon broker {broker}"),
         Change::CreateServices => "create the services".to_owned(),
         Change::CreatePod(node) => format!("create the pod of node {node}"),
-        Change::DeletePod(broker) => format!("delete the pod of broker {broker}"),
+        Change::GrowClaims(node) => format!("grow the volumes of node {node}"),
+        Change::DeletePod(node) => format!("delete the pod of node {node}"),
+        Change::RestartPod(node) => format!("restart node {node}"),
+        Change::UnregisterController(node) => format!("unregister controller {node}"),
+        Change::AddVoter(node, directory) => format!("add voter {node} with directory {directory}"),
+        Change::RemoveVoter(node, directory) => {
+            format!("remove voter {node} with directory {directory}")
+        }
+        Change::Configure(name, _) => format!("change the setting {name}"),
+        Change::SetMetadataVersion(level) => format!("change metadata.version to level {level}"),
+        Change::HoldPool(name, true) => format!("add the finalizer to pool {name}"),
+        Change::HoldPool(name, false) => format!("remove the finalizer from pool {name}"),
         Change::Unregister(broker) => format!("unregister broker {broker}"),
     }
 }

@@ -8,6 +8,8 @@ use quorate_reconciler::{
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+const PAUSED: &str = "ReconciliationPaused";
+
 /// A `KafkaRebalance`'s status. `None`: it has no state yet.
 pub fn rebalance_status(status: &Value) -> Option<RebalanceStatus> {
     let conditions = conditions(status);
@@ -65,19 +67,27 @@ pub fn pool_json(status: &PoolStatus, before: &Value, generation: i64, now_ms: i
 /// A `Kafka` resource's status. `None`: it has none yet.
 pub fn kafka_status(status: &Value) -> Option<KafkaStatus> {
     let conditions = conditions(status);
-    let condition =
-        conditions.iter().find(|it| it["type"] == "Ready" || it["type"] == "NotReady")?;
+    let condition = conditions
+        .iter()
+        .find(|it| ["Ready", "NotReady", PAUSED].iter().any(|kind| it["type"] == *kind))?;
     Some(KafkaStatus {
         is_ready: condition["type"] == "Ready",
         reason: word(&condition["reason"]).unwrap_or(Reason::Other),
         message: text(&condition["message"]),
         warnings: warnings(conditions),
+        generation: status["observedGeneration"].as_i64().unwrap_or_default(),
+        kafka_version: word(&status["kafkaVersion"]),
+        metadata_version: word(&status["kafkaMetadataVersion"]),
     })
 }
 
-/// The conditions of a `Kafka` resource. They keep the time at which they appeared.
-pub fn kafka_conditions(status: &KafkaStatus, before: &Value, now_ms: i64) -> Value {
-    let kind = if status.is_ready { "Ready" } else { "NotReady" };
+/// Adds a `Kafka` resource's status to `json`. The conditions keep the time at which they appeared.
+pub fn kafka_json(status: &KafkaStatus, before: &Value, now_ms: i64, json: &mut Value) {
+    let kind = match status.reason {
+        Reason::PausedByUser => PAUSED,
+        _ if status.is_ready => "Ready",
+        _ => "NotReady",
+    };
     let mut all = vec![json!({
         "type": kind,
         "status": "True",
@@ -86,7 +96,15 @@ pub fn kafka_conditions(status: &KafkaStatus, before: &Value, now_ms: i64) -> Va
         "lastTransitionTime": since(before, kind, &json!(status.reason), now_ms),
     })];
     all.extend(warnings_json(&status.warnings, before, now_ms));
-    Value::Array(all)
+    json["conditions"] = Value::Array(all);
+    json["observedGeneration"] = json!(status.generation);
+    let versions = [
+        ("kafkaVersion", &status.kafka_version),
+        ("kafkaMetadataVersion", &status.metadata_version),
+    ];
+    for (field, version) in versions.into_iter().filter(|(_, it)| it.is_some()) {
+        json[field] = json!(version);
+    }
 }
 
 fn warnings_json(warnings: &[Warning], before: &Value, now_ms: i64) -> Vec<Value> {
@@ -157,6 +175,20 @@ mod tests {
             since_ms: 1_700_000_000_000,
         };
         assert_eq!(rebalance_status(&rebalance_json(&status, None)), Some(status));
+        for reason in [Reason::Completed, Reason::PausedByUser, Reason::RollingRestart] {
+            let kafka = KafkaStatus {
+                is_ready: reason == Reason::Completed,
+                reason,
+                message: "m".into(),
+                warnings: warnings.clone(),
+                generation: 2,
+                kafka_version: Some("4.4.0".into()),
+                metadata_version: None,
+            };
+            let mut json = json!({});
+            kafka_json(&kafka, &Value::Null, 0, &mut json);
+            assert_eq!(kafka_status(&json), Some(kafka));
+        }
         let pool = PoolStatus { node_ids: [NodeId(1), NodeId(2)].into(), warnings };
         assert_eq!(pool_status(&pool_json(&pool, &Value::Null, 1, 0)), pool);
     }

@@ -6,15 +6,21 @@
 
 mod apply;
 mod balancer;
-mod brokers;
 mod cluster;
 mod conditions;
+mod kafka_reader;
+mod kafka_requests;
+mod lease;
 mod manifests;
 mod objects;
 mod observe;
 mod pods;
+mod properties;
+mod services;
+mod specs;
 mod support;
 mod watch;
 
 pub use manifests::Images;
+pub use support::KNOWN_FIELDS;
 pub use watch::run;

@@ -10,7 +10,8 @@ Runs the Kafka clusters of a namespace from Strimzi's resources. Without NAME it
 the current context in KUBECONFIG.
 
 environment: QUORATE_IMAGE        the image of controllers and the balancer (default: quorate)
-             QUORATE_KAFKA_IMAGE  the image of brokers, without a tag (default: docker.io/apache/kafka)";
+             QUORATE_KAFKA_IMAGE  the image of brokers, without a tag (default: docker.io/apache/kafka)
+             POD_NAME             this process's name in the lease quorate-operator (default: HOSTNAME)";
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -43,8 +44,10 @@ async fn main() -> ExitCode {
         quorate: image("QUORATE_IMAGE", "quorate"),
         kafka: image("QUORATE_KAFKA_IMAGE", "docker.io/apache/kafka"),
     };
+    let identity = std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME"));
+    let identity = identity.unwrap_or_else(|_| format!("process-{}", std::process::id()));
     tokio::select! {
-        () = quorate_operator::run(client, &namespace, &images) => ExitCode::FAILURE,
+        () = quorate_operator::run(client, &namespace, &images, identity) => ExitCode::FAILURE,
         () = stopped() => ExitCode::SUCCESS,
     }
 }

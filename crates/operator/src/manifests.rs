@@ -1,21 +1,26 @@
-//! The manifests of a cluster's nodes, of its services and of the balancer. Pure: the same resources always give the same text.
+//! The manifests of a cluster's nodes. Pure: the same resources and the same queue always give the same text.
 
-use crate::objects::{CLUSTER, COMPONENT, REPLICATION, REST_API, has_role};
+use crate::objects::{
+    BROKER_ROLE, CLUSTER, COMPONENT, CONTROL_PLANE, FILE_SETTINGS, REPLICATION, REVISION,
+    annotation, hash, is_set,
+};
+use crate::pods::has_ended;
+use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
+use crate::services::FORMAT_ARGUMENT;
+use crate::specs::{is_dynamic, quantity, settings};
+use crate::support::rack_label;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_base::{NodeId, Prng, Uuid};
-use quorate_config::table::row;
-use serde_json::{Map, Value, json};
+use quorate_protocol::features::MetadataVersion;
+use quorate_reconciler::{Observed, Roles, Volume};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const CONTROLLER_PORT: u16 = 9090;
+pub const CONTROLLER_PORT: u16 = 9090;
 /// The listener on which brokers talk to each other.
-const REPLICATION_PORT: u16 = 9091;
-/// How many services a cluster has.
-pub const SERVICES: usize = 2;
-const BALANCER_PORT: u16 = 9090;
+pub const REPLICATION_PORT: u16 = 9091;
 /// Where a pod finds its configuration.
-const CONFIGURATION: &str = "/etc/quorate";
-/// Kafka's version if the resource names none.
-const DEFAULT_VERSION: &str = "4.4.0";
+pub const CONFIGURATION: &str = "/etc/quorate";
 /// The user and group of Strimzi's pods, so that volumes can be adopted.
 const USER: u32 = 1001;
 
@@ -28,7 +33,7 @@ pub struct Images {
     pub kafka: String,
 }
 
-/// A Kafka cluster as its resources describe it.
+/// A Kafka cluster as its resources and its queue describe it.
 #[derive(Clone, Debug)]
 pub struct ClusterSpec<'a> {
     pub name: &'a str,
@@ -37,90 +42,53 @@ pub struct ClusterSpec<'a> {
     pub uid: &'a str,
     /// `spec` of the `Kafka` resource.
     pub kafka: &'a Value,
-    /// The pools by name.
-    pub pools: BTreeMap<&'a str, PoolSpec<'a>>,
+    /// `spec` of each `KafkaNodePool`, by name.
+    pub pools: BTreeMap<&'a str, &'a Value>,
+    /// Node ids, roles, volumes and the release come from here, because the specs may ask for impossible ones.
+    pub seen: &'a Observed,
     pub images: &'a Images,
 }
 
-/// A node pool.
-#[derive(Clone, Debug)]
-pub struct PoolSpec<'a> {
-    /// `spec` of the `KafkaNodePool`.
-    pub spec: &'a Value,
-    /// The ids of its nodes.
-    pub ids: Vec<NodeId>,
-}
-
 impl ClusterSpec<'_> {
-    /// The objects of one node, the pod last. `None`: no pool has it.
+    /// The objects of one node, the pod last. `None`: no pool has it, or the queue lacks something.
     pub fn node(&self, id: NodeId) -> Option<Vec<Value>> {
-        let (pool_name, pool) = self.pools.iter().find(|(_, it)| it.ids.contains(&id))?;
-        let name = self.node_name(pool_name, id);
-        let [is_broker, is_controller] = ["broker", "controller"].map(|it| has_role(pool.spec, it));
-        let disks = disks(&pool.spec["storage"]);
-        let properties = self.properties(id, &name, is_broker, is_controller, &disks);
-        let mut objects = vec![self.configuration(&name, "server.properties", &properties)];
+        let (pool, name, roles) = (self.pool_of(id)?, self.node_name(id)?, self.seen.roles(id)?);
+        let disks = &self.seen.queue.shapes.get(pool)?.volumes;
+        let mut properties = self.properties(id, &name, roles, disks);
+        let text: String =
+            properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        let mut objects = vec![self.configuration(&name, "server.properties", &text)];
+        objects.extend(roles.is_controller.then(|| self.voters()));
+        objects.extend(self.claims(id).into_iter().map(|(claim, _)| claim));
         let mut volumes = vec![json!({ "name": "configuration", "configMap": { "name": name } })];
         let mut mounts = vec![json!({ "name": "configuration", "mountPath": CONFIGURATION })];
-        for disk in &disks {
-            let volume = match &disk.claim {
+        for disk in disks {
+            volumes.push(match &disk.claim {
                 None => json!({ "name": disk.name, "emptyDir": {} }),
-                Some(spec) => {
-                    let claim = format!("{}-{name}", disk.name);
-                    objects.push(json!({
-                        "apiVersion": "v1",
-                        "kind": "PersistentVolumeClaim",
-                        "metadata": { "name": claim, "labels": self.labels("kafka") },
-                        "spec": spec,
-                    }));
-                    json!({ "name": disk.name, "persistentVolumeClaim": { "claimName": claim } })
-                }
-            };
-            volumes.push(volume);
-            mounts.push(json!({ "name": disk.name, "mountPath": disk.path() }));
+                Some(_) => json!({ "name": disk.name, "persistentVolumeClaim": { "claimName": claim_name(disk, &name) } }),
+            });
+            mounts.push(json!({ "name": disk.name, "mountPath": mount_path(disk) }));
         }
-        let file = format!("{CONFIGURATION}/server.properties");
-        let version = self.kafka["kafka"]["version"].as_str().unwrap_or(DEFAULT_VERSION);
-        // Apache Kafka's image has no Quorate controller, and Quorate's image has no broker.
-        let (image, mut format, run) = if is_broker {
-            let run = json!(["/opt/kafka/bin/kafka-server-start.sh", file]);
-            let format = vec!["/opt/kafka/bin/kafka-storage.sh"];
-            (format!("{}:{version}", self.images.kafka), format, run)
-        } else {
-            let run = json!(["/usr/local/bin/quorate", "server", file]);
-            (self.images.quorate.clone(), vec!["/usr/local/bin/quorate", "storage"], run)
-        };
-        let (cluster_id, voters) = (self.cluster_id().to_string(), self.initial_controllers());
-        format.extend(["format", "--ignore-formatted", "--cluster-id", &cluster_id]);
-        format.extend(["--config", &file]);
-        if is_controller {
-            let release = self.kafka["kafka"]["metadataVersion"].as_str().unwrap_or(version);
-            format.extend(["--release-version", release, "--initial-controllers", &voters]);
-        }
-        let container = |name: &str, command: Value| {
-            json!({
-                "name": name,
-                "image": image,
-                "command": command,
-                "volumeMounts": mounts,
-                "resources": pool.spec.get("resources").cloned().unwrap_or_else(|| json!({})),
-                "securityContext": container_security(),
-            })
-        };
-        let mut main = container("kafka", run);
-        main["ports"] = self.ports(is_broker, is_controller);
+        let [format, main] = self.containers(pool, roles, &json!(mounts))?;
+        // The operator's own settings are never dynamic, whatever Kafka allows.
+        let mut dynamic: Vec<String> = settings(self.kafka).into_keys().collect();
+        dynamic.retain(|it| is_dynamic(it) && properties.contains_key(it));
+        properties.retain(|name, _| name != BOOTSTRAP && !dynamic.contains(name));
+        let revision = hash(&json!([main, volumes, properties]).to_string());
         let mut labels = self.labels("kafka");
-        labels["strimzi.io/pool-name"] = json!(pool_name);
-        labels["strimzi.io/broker-role"] = json!(is_broker.to_string());
-        labels["strimzi.io/controller-role"] = json!(is_controller.to_string());
+        labels["strimzi.io/pool-name"] = json!(pool);
+        labels[BROKER_ROLE] = json!(roles.is_broker.to_string());
+        labels["strimzi.io/controller-role"] = json!(roles.is_controller.to_string());
+        let annotations =
+            json!({ REVISION: format!("{revision:x}"), FILE_SETTINGS: dynamic.join(",") });
         objects.push(json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "name": name, "labels": labels },
+            "metadata": { "name": name, "labels": labels, "annotations": annotations },
             "spec": {
                 "hostname": name,
                 "subdomain": self.nodes_service(),
-                "initContainers": [container("format", json!(format))],
+                "initContainers": [format],
                 "containers": [main],
                 "volumes": volumes,
                 "securityContext": pod_security(),
@@ -130,98 +98,113 @@ impl ClusterSpec<'_> {
         Some(objects)
     }
 
-    /// The services, and the balancer if the resource wants one.
-    pub fn shared(&self) -> Vec<Value> {
-        let service = |name: String, spec: Value| {
+    /// Whether a node's pod needs no restart. The operator does not restart a pod that somebody else created, unless a user asks.
+    pub fn is_current(&self, id: NodeId, pod: &Pod) -> bool {
+        if has_ended(pod) || is_set(pod, "strimzi.io/manual-rolling-update") {
+            return false;
+        }
+        let wanted = self.node(id).and_then(|mut objects| objects.pop());
+        let (Some(wanted), Some(revision)) = (wanted, annotation(pod, REVISION)) else {
+            return true;
+        };
+        // Without its dynamic value, a setting would fall back to the old one in the file.
+        let settings = settings(self.kafka);
+        let mut in_file = annotation(pod, FILE_SETTINGS).unwrap_or_default().split(',');
+        wanted["metadata"]["annotations"][REVISION] == revision
+            && in_file.all(|it| it.is_empty() || settings.contains_key(it))
+    }
+
+    /// The container that formats empty volumes, and the one that runs the node.
+    fn containers(&self, pool: &str, roles: Roles, mounts: &Value) -> Option<[Value; 2]> {
+        let file = format!("{CONFIGURATION}/server.properties");
+        let version = self.seen.queue.kafka_version.as_deref()?;
+        // Apache Kafka's image has no Quorate controller, and Quorate's image has no broker.
+        let (image, mut format, run) = if roles.is_broker {
+            let run = json!(["/opt/kafka/bin/kafka-server-start.sh", file]);
+            let format = vec!["/opt/kafka/bin/kafka-storage.sh"];
+            (format!("{}:{version}", self.images.kafka), format, run)
+        } else {
+            let run = json!(["/usr/local/bin/quorate", "server", file]);
+            (self.images.quorate.clone(), vec!["/usr/local/bin/quorate", "storage"], run)
+        };
+        let cluster_id = self.cluster_id().to_string();
+        format.extend(["format", "--ignore-formatted", "--cluster-id", &cluster_id]);
+        format.extend(["--config", &file]);
+        let rack = rack_label(self.kafka).filter(|_| roles.is_broker).map(|label| {
+            let field = json!({ "fieldPath": format!("metadata.labels['{label}']") });
+            json!({ "name": RACK_VARIABLE, "valueFrom": { "fieldRef": field } })
+        });
+        let mut variables = Vec::from_iter(rack);
+        let resources =
+            self.pools.get(pool)?.get("resources").cloned().unwrap_or_else(|| json!({}));
+        let container = |name: &str, command: Value, variables: &[Value]| {
             json!({
-                "apiVersion": "v1",
-                "kind": "Service",
-                "metadata": { "name": name, "labels": self.labels("kafka") },
-                "spec": spec,
+                "name": name,
+                "image": image,
+                "command": command,
+                "env": variables,
+                "volumeMounts": mounts,
+                "resources": resources,
+                "securityContext": container_security(),
             })
         };
-        let port =
-            |name: &str, port: u16| json!({ "name": name, "port": port, "targetPort": port });
-        let selector = json!({ CLUSTER: self.name, COMPONENT: "kafka" });
-        let mut brokers = selector.clone();
-        brokers["strimzi.io/broker-role"] = json!("true");
-        let mut ports = vec![port(REPLICATION, REPLICATION_PORT)];
-        ports.extend(self.listeners().map(|it| port(&format!("tcp-{}", it.name), it.port)));
-        let mut objects = vec![
-            // Nodes find each other before they are ready.
-            service(
-                self.nodes_service(),
-                json!({
-                    "clusterIP": "None",
-                    "publishNotReadyAddresses": true,
-                    "selector": selector,
-                    "ports": [port("tcp-ctrlplane", CONTROLLER_PORT), port(REPLICATION, REPLICATION_PORT)],
-                }),
-            ),
-            service(
-                format!("{}-kafka-bootstrap", self.name),
-                json!({
-                    "selector": brokers,
-                    "ports": ports,
-                }),
-            ),
-        ];
-        if self.kafka.get("cruiseControl").is_some() {
-            objects.extend(self.balancer());
+        let mut main = container("kafka", run, &variables);
+        main["ports"] = self.ports(roles);
+        let port = if roles.is_broker { REPLICATION } else { CONTROL_PLANE };
+        main["readinessProbe"] = json!({ "tcpSocket": { "port": port }, "periodSeconds": 5 });
+        if roles.is_controller {
+            // An impossible metadata version must not keep a formatted controller from starting.
+            let newest = MetadataVersion::from_name(version).ok()?;
+            let wanted = self
+                .seen
+                .spec
+                .metadata_version
+                .as_deref()
+                .and_then(|it| MetadataVersion::from_name(it).ok());
+            format.extend([
+                "--release-version",
+                wanted.unwrap_or(newest).min(newest).name(),
+                "$(QUORATE_VOTERS)",
+            ]);
+            let source = json!({ "configMapKeyRef": { "name": self.voters_name(), "key": FORMAT_ARGUMENT } });
+            variables.push(json!({ "name": "QUORATE_VOTERS", "valueFrom": source }));
         }
-        objects
+        Some([container("format", json!(format), &variables), main])
     }
 
-    /// The part of the `Kafka` resource's status that follows from the specs.
-    pub fn status(&self) -> Value {
-        let bootstrap = format!("{}-kafka-bootstrap.{}.svc", self.name, self.namespace);
-        let listeners = self.listeners().map(|it| {
-            json!({
-                "name": it.name,
-                "bootstrapServers": format!("{bootstrap}:{}", it.port),
-                "addresses": [{ "host": bootstrap, "port": it.port }],
-            })
-        });
-        let pools = self.pools.keys().map(|name| json!({ "name": name }));
-        json!({
-            "clusterId": self.cluster_id().to_string(),
-            "listeners": listeners.collect::<Vec<_>>(),
-            "kafkaNodePools": pools.collect::<Vec<_>>(),
-        })
+    /// The claims of a node, each with its size in bytes.
+    fn claims(&self, id: NodeId) -> Vec<(Value, u64)> {
+        let shape = self.pool_of(id).and_then(|it| self.seen.queue.shapes.get(it));
+        let claim = |volume: &Volume| {
+            let claim = volume.claim.as_ref()?;
+            let mut spec = json!({
+                "accessModes": ["ReadWriteOnce"],
+                "resources": { "requests": { "storage": quantity(claim.bytes) } },
+            });
+            if let Some(class) = &claim.class {
+                spec["storageClassName"] = json!(class);
+            }
+            let metadata = json!({ "name": claim_name(volume, &self.node_name(id)?), "labels": self.labels("kafka") });
+            Some((
+                json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec }),
+                claim.bytes,
+            ))
+        };
+        shape.into_iter().flat_map(|it| &it.volumes).filter_map(claim).collect()
     }
 
-    fn balancer(&self) -> [Value; 2] {
-        let name = format!("{}-cruise-control", self.name);
-        let brokers = self.addresses("broker", REPLICATION_PORT);
-        let settings = [
-            ("bootstrap.servers", brokers.join(",")),
-            ("webserver.http.address", "0.0.0.0".to_owned()),
-            ("webserver.http.port", BALANCER_PORT.to_string()),
-        ];
-        let text = settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
-        let file = format!("{CONFIGURATION}/balancer.properties");
-        let container = json!({
-            "name": "cruise-control",
-            "image": self.images.quorate,
-            "command": ["/usr/local/bin/quorate", "balancer", file],
-            "ports": [{ "name": REST_API, "containerPort": BALANCER_PORT }],
-            "volumeMounts": [{ "name": "configuration", "mountPath": CONFIGURATION }],
-            "securityContext": container_security(),
-        });
-        let pod = json!({
-            "apiVersion": "v1",
-            "kind": "Pod",
-            "metadata": { "name": name, "labels": self.labels("cruise-control") },
-            "spec": {
-                "containers": [container],
-                "volumes": [{ "name": "configuration", "configMap": { "name": name } }],
-                "securityContext": pod_security(),
-            },
-        });
-        [self.configuration(&name, "balancer.properties", &text), pod]
+    /// The claims of a node that have to grow. `existing` has the requested bytes by name.
+    pub fn small_claims(&self, id: NodeId, existing: &BTreeMap<String, u64>) -> Vec<Value> {
+        let is_small = |(claim, bytes): &(Value, u64)| {
+            claim["metadata"]["name"]
+                .as_str()
+                .and_then(|it| existing.get(it))
+                .is_some_and(|it| it < bytes)
+        };
+        self.claims(id).into_iter().filter(is_small).map(|(claim, _)| claim).collect()
     }
 
-    fn configuration(&self, name: &str, file: &str, text: &str) -> Value {
+    pub fn configuration(&self, name: &str, file: &str, text: &str) -> Value {
         json!({
             "apiVersion": "v1",
             "kind": "ConfigMap",
@@ -230,7 +213,7 @@ impl ClusterSpec<'_> {
         })
     }
 
-    fn labels(&self, component: &str) -> Value {
+    pub fn labels(&self, component: &str) -> Value {
         json!({
             CLUSTER: self.name,
             "strimzi.io/kind": "Kafka",
@@ -239,32 +222,32 @@ impl ClusterSpec<'_> {
         })
     }
 
-    fn nodes_service(&self) -> String {
+    pub fn nodes_service(&self) -> String {
         format!("{}-kafka-brokers", self.name)
     }
 
     /// A node's name in the cluster's DNS.
-    fn host(&self, name: &str) -> String {
+    pub fn host(&self, name: &str) -> String {
         format!("{name}.{}.{}.svc", self.nodes_service(), self.namespace)
     }
 
     /// `host:port` of all nodes with a role.
-    fn addresses(&self, role: &str, port: u16) -> Vec<String> {
-        let nodes = self.nodes(role).into_iter();
-        nodes.map(|(_, name)| format!("{}:{port}", self.host(&name))).collect()
+    pub fn addresses(&self, has_role: fn(Roles) -> bool, port: u16) -> Vec<String> {
+        let nodes = self.seen.nodes().filter(|id| self.seen.roles(*id).is_some_and(has_role));
+        nodes.filter_map(|id| Some(format!("{}:{port}", self.host(&self.node_name(id)?)))).collect()
     }
 
-    /// The ids and names of all nodes with a role.
-    fn nodes(&self, role: &str) -> Vec<(NodeId, String)> {
-        let pools = self.pools.iter().filter(|(_, it)| has_role(it.spec, role));
-        let nodes = pools
-            .flat_map(|(pool, it)| it.ids.iter().map(move |id| (*id, self.node_name(pool, *id))));
-        nodes.collect()
+    fn pool_of(&self, id: NodeId) -> Option<&str> {
+        self.seen
+            .pools
+            .iter()
+            .find(|(_, it)| it.status.node_ids.contains(&id))
+            .map(|(name, _)| name.as_str())
     }
 
     /// The name of a node's pod and ConfigMap.
-    fn node_name(&self, pool: &str, id: NodeId) -> String {
-        format!("{}-{pool}-{id}", self.name)
+    pub fn node_name(&self, id: NodeId) -> Option<String> {
+        Some(format!("{}-{}-{id}", self.name, self.pool_of(id)?))
     }
 
     /// Kafka's id of the cluster.
@@ -272,25 +255,12 @@ impl ClusterSpec<'_> {
         self.uuid(u64::MAX)
     }
 
-    /// The initial voters with the ids of their directories. They follow from the uid, so that every node gets the same
-    /// list.
-    fn initial_controllers(&self) -> String {
-        let voters = self.nodes("controller").into_iter().map(|(id, name)| {
-            let directory = self.uuid(u64::from(id.0.unsigned_abs()));
-            format!("{id}@{}:{CONTROLLER_PORT}:{directory}", self.host(&name))
-        });
-        voters.collect::<Vec<_>>().join(",")
+    /// An id that follows from the uid and the number.
+    pub fn uuid(&self, number: u64) -> Uuid {
+        Uuid::random(&mut Prng::new(hash(self.uid) ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
     }
 
-    fn uuid(&self, number: u64) -> Uuid {
-        // FNV-1a over the uid: the same in every version.
-        let hash = self.uid.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-        });
-        Uuid::random(&mut Prng::new(hash ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
-    }
-
-    fn listeners(&self) -> impl Iterator<Item = Listener<'_>> {
+    pub fn listeners(&self) -> impl Iterator<Item = Listener<'_>> {
         let listeners = self.kafka["kafka"]["listeners"].as_array().into_iter().flatten();
         listeners.filter_map(|it| {
             let port = it["port"].as_u64().and_then(|it| u16::try_from(it).ok())?;
@@ -298,121 +268,40 @@ impl ClusterSpec<'_> {
         })
     }
 
-    fn ports(&self, is_broker: bool, is_controller: bool) -> Value {
+    fn ports(&self, roles: Roles) -> Value {
         let port = |name: &str, port: u16| json!({ "name": name, "containerPort": port });
         let mut ports = Vec::new();
-        if is_controller {
-            ports.push(port("tcp-ctrlplane", CONTROLLER_PORT));
+        if roles.is_controller {
+            ports.push(port(CONTROL_PLANE, CONTROLLER_PORT));
         }
-        if is_broker {
+        if roles.is_broker {
             ports.push(port(REPLICATION, REPLICATION_PORT));
             ports.extend(self.listeners().map(|it| port(&format!("tcp-{}", it.name), it.port)));
         }
         json!(ports)
     }
-
-    /// The text of `server.properties`.
-    fn properties(
-        &self,
-        id: NodeId,
-        name: &str,
-        is_broker: bool,
-        is_controller: bool,
-        disks: &[Disk],
-    ) -> String {
-        let mut all = BTreeMap::new();
-        let config = self.kafka["kafka"]["config"].as_object();
-        for (key, value) in config.into_iter().flat_map(Map::iter) {
-            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            // A line break would begin another setting.
-            all.insert(key.replace(['\n', '\r', '='], ""), text.replace(['\n', '\r'], " "));
-        }
-        let host = self.host(name);
-        let mut listeners = Vec::new();
-        if is_controller {
-            listeners.push(("CONTROLPLANE".to_owned(), CONTROLLER_PORT));
-        }
-        if is_broker {
-            listeners.push(("REPLICATION".to_owned(), REPLICATION_PORT));
-            let clients = self.listeners();
-            listeners.extend(clients.map(|it| (it.name.to_uppercase(), it.port)));
-            all.insert(row("inter.broker.listener.name").name.to_owned(), "REPLICATION".to_owned());
-        }
-        let at = |host: &str| {
-            let texts = listeners.iter().map(|(name, port)| format!("{name}://{host}:{port}"));
-            texts.collect::<Vec<_>>().join(",")
-        };
-        let mut protocols = vec!["CONTROLPLANE:PLAINTEXT".to_owned()];
-        let others = listeners.iter().filter(|(name, _)| name != "CONTROLPLANE");
-        protocols.extend(others.map(|(name, _)| format!("{name}:PLAINTEXT")));
-        let roles = [("broker", is_broker), ("controller", is_controller)];
-        let roles = roles.iter().filter(|(_, has)| *has).map(|(role, _)| *role);
-        let directories =
-            disks.iter().map(|disk| format!("{}/kafka-log{id}", disk.path())).collect::<Vec<_>>();
-        let own = [
-            ("process.roles", roles.collect::<Vec<_>>().join(",")),
-            ("node.id", id.to_string()),
-            (
-                "controller.quorum.bootstrap.servers",
-                self.addresses("controller", CONTROLLER_PORT).join(","),
-            ),
-            ("controller.listener.names", "CONTROLPLANE".to_owned()),
-            ("listeners", at("0.0.0.0")),
-            ("advertised.listeners", at(&host)),
-            ("listener.security.protocol.map", protocols.join(",")),
-            ("log.dirs", directories.join(",")),
-        ];
-        all.extend(own.map(|(key, value)| (row(key).name.to_owned(), value)));
-        all.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
-    }
 }
 
 /// A listener for clients.
-struct Listener<'a> {
-    name: &'a str,
-    port: u16,
+pub struct Listener<'a> {
+    pub name: &'a str,
+    pub port: u16,
 }
 
-/// A volume of a node.
-struct Disk {
-    /// Strimzi's name of the volume: `data`, or `data-0` for the first of several.
-    name: String,
-    /// The spec of its claim. `None`: it lives as long as the pod.
-    claim: Option<Value>,
+/// Where a pod finds a volume.
+pub fn mount_path(volume: &Volume) -> String {
+    format!("/var/lib/kafka/{}", volume.name)
 }
 
-impl Disk {
-    fn path(&self) -> String {
-        format!("/var/lib/kafka/{}", self.name)
-    }
+fn claim_name(volume: &Volume, node: &str) -> String {
+    format!("{}-{node}", volume.name)
 }
 
-fn disks(storage: &Value) -> Vec<Disk> {
-    let disk = |name: String, volume: &Value| {
-        let claim = (volume["type"] == "persistent-claim").then(|| {
-            let mut spec = json!({
-                "accessModes": ["ReadWriteOnce"],
-                "resources": { "requests": { "storage": volume["size"] } },
-            });
-            if let Some(class) = volume.get("class") {
-                spec["storageClassName"] = class.clone();
-            }
-            spec
-        });
-        Disk { name, claim }
-    };
-    if storage["type"] != "jbod" {
-        return vec![disk("data".to_owned(), storage)];
-    }
-    let volumes = storage["volumes"].as_array().into_iter().flatten();
-    volumes.map(|it| disk(format!("data-{}", it["id"].as_u64().unwrap_or_default()), it)).collect()
-}
-
-fn container_security() -> Value {
+pub fn container_security() -> Value {
     json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } })
 }
 
-fn pod_security() -> Value {
+pub fn pod_security() -> Value {
     json!({
         "runAsNonRoot": true,
         "runAsUser": USER,
@@ -424,11 +313,18 @@ fn pod_security() -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::specs::shape;
+    use quorate_reconciler::{Founding, NodePool};
 
-    fn with_cluster(check: impl Fn(&ClusterSpec<'_>)) {
-        let kafka = json!({
+    /// Calls the function with a cluster of broker 0 and controllers 1 and 2, after `change` has changed it.
+    fn with_cluster<T>(
+        change: impl Fn(&mut Value, &mut Observed),
+        read: impl Fn(&ClusterSpec<'_>) -> T,
+    ) -> T {
+        let mut kafka = json!({
             "kafka": {
                 "listeners": [{ "name": "plain", "port": 9092, "type": "internal", "tls": false }],
+                "rack": { "topologyKey": "topology.kubernetes.io/zone" },
                 "config": { "min.insync.replicas": 2, "node.id": 99, "a\nlog.dirs": "x\ny=1" },
             },
             "cruiseControl": {},
@@ -438,51 +334,105 @@ mod tests {
         let brokers =
             json!({ "roles": ["broker"], "storage": { "type": "jbod", "volumes": disks } });
         let controllers = json!({ "roles": ["controller"], "storage": { "type": "ephemeral" } });
-        let pool =
-            |spec, ids: &[i32]| PoolSpec { spec, ids: ids.iter().copied().map(NodeId).collect() };
-        let pools = [("b", pool(&brokers, &[0])), ("c", pool(&controllers, &[1, 2]))].into();
+        let mut seen = Observed::default();
+        for (name, spec, ids) in [("b", &brokers, &[0][..]), ("c", &controllers, &[1, 2])] {
+            let mut pool = NodePool::default();
+            pool.status.node_ids = ids.iter().copied().map(NodeId).collect();
+            seen.pools.insert(name.to_owned(), pool);
+            seen.queue.shapes.insert(name.to_owned(), shape(spec));
+        }
+        seen.queue.kafka_version = Some("4.4.0".to_owned());
+        seen.queue.founding = Founding::Voters([NodeId(1), NodeId(2)].into());
+        change(&mut kafka, &mut seen);
+        let pools = [("b", &brokers), ("c", &controllers)].into();
         let images = Images { quorate: "quorate".into(), kafka: "kafka".into() };
         let (name, namespace, uid) = ("my", "ns", "5f0c");
-        check(&ClusterSpec { name, namespace, uid, kafka: &kafka, pools, images: &images });
+        read(&ClusterSpec {
+            name,
+            namespace,
+            uid,
+            kafka: &kafka,
+            pools,
+            seen: &seen,
+            images: &images,
+        })
     }
 
     #[test]
     fn broker_has_strimzis_names_and_own_settings() {
-        with_cluster(|cluster| {
-            let objects = cluster.node(NodeId(0)).expect("it is in a pool");
-            let names: Vec<_> = objects.iter().map(|it| it["metadata"]["name"].clone()).collect();
-            assert_eq!(names, ["my-b-0", "data-0-my-b-0", "my-b-0"]);
-            assert_eq!(objects[1]["spec"]["storageClassName"], "fast");
-            assert_eq!(objects[2]["spec"]["containers"][0]["image"], "kafka:4.4.0");
-            let text = objects[0]["data"]["server.properties"].as_str().expect("it is text");
-            for line in [
-                "node.id=0",
-                "min.insync.replicas=2",
-                "alog.dirs=x y=1",
-                "log.dirs=/var/lib/kafka/data-0/kafka-log0",
-                "advertised.listeners=REPLICATION://my-b-0.my-kafka-brokers.ns.svc:9091,\
+        with_cluster(
+            |_, _| {},
+            |cluster| {
+                let objects = cluster.node(NodeId(0)).expect("it is in a pool");
+                let names: Vec<_> =
+                    objects.iter().map(|it| it["metadata"]["name"].clone()).collect();
+                assert_eq!(names, ["my-b-0", "data-0-my-b-0", "my-b-0"]);
+                assert_eq!(objects[1]["spec"]["storageClassName"], "fast");
+                assert_eq!(objects[2]["spec"]["containers"][0]["image"], "kafka:4.4.0");
+                let text = objects[0]["data"]["server.properties"].as_str().expect("it is text");
+                for line in [
+                    "node.id=0",
+                    "min.insync.replicas=2",
+                    "alog.dirs=x y=1",
+                    "log.dirs=/var/lib/kafka/data-0/kafka-log0",
+                    "advertised.listeners=REPLICATION://my-b-0.my-kafka-brokers.ns.svc:9091,\
                  PLAIN://my-b-0.my-kafka-brokers.ns.svc:9092",
-                "controller.quorum.bootstrap.servers=my-c-1.my-kafka-brokers.ns.svc:9090,\
+                    "controller.quorum.bootstrap.servers=my-c-1.my-kafka-brokers.ns.svc:9090,\
                  my-c-2.my-kafka-brokers.ns.svc:9090",
-            ] {
-                assert!(text.lines().any(|it| it == line), "{line} is missing in\n{text}");
-            }
-            assert!(cluster.node(NodeId(7)).is_none());
-        });
+                ] {
+                    assert!(text.lines().any(|it| it == line), "{line} is missing in\n{text}");
+                }
+                assert!(cluster.node(NodeId(7)).is_none());
+            },
+        );
     }
 
     #[test]
-    fn all_controllers_are_formatted_with_the_same_voters() {
-        with_cluster(|cluster| {
-            let format = |id| {
-                let objects = cluster.node(NodeId(id)).expect("it is in a pool");
-                objects.last().expect("a pod")["spec"]["initContainers"][0]["command"].clone()
-            };
-            assert_eq!(format(1), format(2));
-            let voters = format(1).as_array().and_then(|it| it.last().cloned());
-            let voters = voters.as_ref().and_then(Value::as_str).expect("a list").to_owned();
-            let ids: Vec<&str> = voters.split(',').filter_map(|it| it.rsplit(':').next()).collect();
-            assert!(ids.len() == 2 && ids[0] != ids[1], "{voters}");
+    fn only_a_new_cluster_has_first_voters() {
+        let argument = |it: &ClusterSpec<'_>| {
+            it.voters()["data"][FORMAT_ARGUMENT].as_str().unwrap().to_owned()
+        };
+        let first = with_cluster(|_, _| {}, argument);
+        let ids: Vec<&str> = first.split(',').filter_map(|it| it.rsplit(':').next()).collect();
+        assert!(
+            first.starts_with("--initial-controllers=1@") && ids.len() == 2 && ids[0] != ids[1],
+            "{first}"
+        );
+        assert_eq!(
+            with_cluster(|_, seen| seen.queue.founding = Founding::Done, argument),
+            "--no-initial-controllers"
+        );
+    }
+
+    /// The nodes among 0 and 1 that need a restart after this change.
+    fn restarted(change: impl Fn(&mut Value, &mut Observed)) -> Vec<i32> {
+        let needs_restart = |id: &i32| {
+            let pod = with_cluster(|_, _| {}, |it| it.node(NodeId(*id)).unwrap().pop().unwrap());
+            let pod: Pod = serde_json::from_value(pod).unwrap();
+            with_cluster(&change, |it| !it.is_current(NodeId(*id), &pod))
+        };
+        [0, 1].into_iter().filter(needs_restart).collect()
+    }
+
+    #[test]
+    fn nodes_restart_only_for_what_they_must() {
+        assert!(restarted(|_, _| {}).is_empty(), "a new pod would be restarted again and again");
+        let set = |name: &'static str| {
+            restarted(move |kafka, _| kafka["kafka"]["config"][name] = json!(3))
+        };
+        assert!(set("min.insync.replicas").is_empty() && set("log.retention.ms").is_empty());
+        assert_eq!(set("group.initial.rebalance.delay.ms"), [0]);
+        assert_eq!(set("controller.quorum.fetch.timeout.ms"), [0, 1]);
+        let without = |kafka: &mut Value, _: &mut Observed| {
+            kafka["kafka"]["config"].as_object_mut().unwrap().remove("min.insync.replicas");
+        };
+        assert_eq!(restarted(without), [0, 1]);
+        assert_eq!(restarted(|_, seen| seen.queue.kafka_version = Some("4.3.1".to_owned())), [0]);
+        let grown = restarted(|_, seen| {
+            seen.queue.founding = Founding::Done;
+            seen.pools.get_mut("c").unwrap().status.node_ids.insert(NodeId(3));
+            seen.queue.shapes.get_mut("b").unwrap().volumes[0].claim.as_mut().unwrap().bytes *= 2;
         });
+        assert!(grown.is_empty(), "{grown:?}");
     }
 }

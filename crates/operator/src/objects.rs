@@ -3,7 +3,6 @@
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Client, ResourceExt};
 use quorate_base::NodeId;
-use serde_json::Value;
 
 /// The label that names a resource's Kafka cluster.
 pub const CLUSTER: &str = "strimzi.io/cluster";
@@ -11,6 +10,16 @@ pub const CLUSTER: &str = "strimzi.io/cluster";
 pub const COMPONENT: &str = "strimzi.io/component-type";
 /// The name of the port on which brokers talk to each other.
 pub const REPLICATION: &str = "tcp-replication";
+/// The name of the port of controllers.
+pub const CONTROL_PLANE: &str = "tcp-ctrlplane";
+/// The label that tells whether a pod runs a broker.
+pub const BROKER_ROLE: &str = "strimzi.io/broker-role";
+/// The annotation with a hash of what the operator wanted when it wrote an object.
+pub const REVISION: &str = "quorate.io/revision";
+/// The annotation of a pod with the dynamic settings that its file has too.
+pub const FILE_SETTINGS: &str = "quorate.io/file-settings";
+/// The finalizer that keeps a deleted pool until its nodes are removed.
+pub const FINALIZER: &str = "quorate.io/remove-nodes";
 /// The name of the port of the balancer's REST API.
 pub const REST_API: &str = "rest-api";
 /// The annotation with a user's command to a `KafkaRebalance`.
@@ -72,9 +81,26 @@ pub fn uid(object: &DynamicObject) -> String {
     object.uid().unwrap_or_default()
 }
 
-/// Whether the nodes of a pool have this role. `pool` is the `spec` of a `KafkaNodePool`.
-pub fn has_role(pool: &Value, role: &str) -> bool {
-    pool["roles"].as_array().into_iter().flatten().any(|it| it == role)
+/// An annotation of an object.
+pub fn annotation<'a>(object: &'a impl ResourceExt, key: &str) -> Option<&'a str> {
+    object.annotations().get(key).map(String::as_str)
+}
+
+/// Whether an annotation is `true`.
+pub fn is_set(object: &impl ResourceExt, key: &str) -> bool {
+    annotation(object, key) == Some("true")
+}
+
+/// The node that a pod or claim belongs to: the number at the end of its name.
+pub fn node_of(name: &str) -> Option<NodeId> {
+    name.rsplit_once('-').and_then(|(_, id)| id.parse().ok()).and_then(NodeId::known)
+}
+
+/// FNV-1a: the same in every version.
+pub fn hash(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 /// Node ids in an annotation of Strimzi, such as `[3, 7-9]`. Ids that are not numbers are ignored.

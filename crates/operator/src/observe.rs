@@ -1,21 +1,30 @@
 //! Reads everything that a plan depends on.
 
 use crate::apply::text;
-use crate::conditions::{kafka_status, pool_status, rebalance_status};
-use crate::manifests::{Images, SERVICES};
+use crate::balancer::{self, Balancer};
+use crate::cluster::Memory;
+use crate::conditions::kafka_status;
+use crate::kafka_reader::RunningKafka;
+use crate::lease::Tenure;
+use crate::manifests::{ClusterSpec, Images};
 use crate::objects::{
-    AUTO_APPROVAL, COMMAND, Kind, QUEUE, auto_drain_name, has_role, node_ids, queue_name, uid,
+    BROKER_ROLE, Kind, QUEUE, REVISION, annotation, auto_drain_name, node_of, queue_name, uid,
 };
-use crate::pods::{Pods, selector};
-use crate::support::{drains_by_itself, unsupported};
-use crate::{balancer, brokers};
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Service};
+use crate::pods::{Pods, is_ready, selector};
+use crate::{specs, support};
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, DynamicObject, ListParams};
-use kube::{Client, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use quorate_reconciler::{
-    Command, KafkaRebalance, NodePool, Observed, Phase, Queue, RebalanceSpec, TaskId,
+    AutoDrain, Observed, Phase, Queue, RebalanceSpec, TaskId, stop_questions,
 };
-use std::collections::BTreeMap;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use tracing::debug;
 
 /// One Kafka cluster in Kubernetes.
 #[derive(Clone)]
@@ -24,11 +33,35 @@ pub struct Place {
     pub namespace: String,
     pub cluster: String,
     pub images: Images,
+    pub tenure: Tenure,
+}
+
+impl Place {
+    async fn resources(&self, kind: Kind) -> Result<Vec<DynamicObject>, String> {
+        let of_cluster = ListParams::default().labels(&selector(&self.cluster));
+        Ok(kind.api(&self.client, &self.namespace).list(&of_cluster).await.map_err(text)?.items)
+    }
+
+    async fn list<K>(&self) -> Result<Vec<K>, String>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+            + Clone
+            + Debug
+            + DeserializeOwned,
+    {
+        let api: Api<K> = Api::namespaced(self.client.clone(), &self.namespace);
+        Ok(api
+            .list(&ListParams::default().labels(&selector(&self.cluster)))
+            .await
+            .map_err(text)?
+            .items)
+    }
 }
 
 /// What was read, and the objects that it came from.
 pub struct Snapshot {
     pub seen: Observed,
+    /// Empty if the resource is gone.
     pub kafka: DynamicObject,
     /// The ConfigMap with the queue.
     pub queue: Option<ConfigMap>,
@@ -36,96 +69,181 @@ pub struct Snapshot {
     /// By uid.
     pub rebalances: BTreeMap<String, DynamicObject>,
     pub pods: Pods,
-    /// Why Kafka does not respond.
-    pub kafka_error: Option<String>,
+    /// The bytes that each volume claim requests, by name.
+    pub claims: BTreeMap<String, u64>,
+    /// `None`: the balancer has no address.
+    pub balancer: Option<Balancer>,
+    /// `None`: no active controller responds.
+    pub running: Option<RunningKafka>,
 }
 
-/// Reads a cluster. `None`: there is no such `Kafka` resource. Nothing comes from a cache.
-pub async fn observe(place: &Place) -> Result<Option<Snapshot>, String> {
-    let Place { client, namespace, cluster, .. } = place;
-    // The queue is read first: so everything else is at least as new.
-    let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
-    let map = maps.get_opt(&queue_name(cluster)).await.map_err(text)?;
-    let stored = map.as_ref().and_then(|it| it.data.as_ref()?.get(QUEUE));
-    let queue = stored.map_or_else(|| Ok(Queue::default()), |it| Queue::from_json(it))?;
-    let kafka = Kind::Kafka.api(client, namespace).get_opt(cluster).await.map_err(text)?;
-    let Some(kafka) = kafka else { return Ok(None) };
-    let of_cluster = ListParams::default().labels(&selector(cluster));
-    let pools = Kind::KafkaNodePool.api(client, namespace);
-    let pools = pools.list(&of_cluster).await.map_err(text)?;
-    let rebalances = Kind::KafkaRebalance.api(client, namespace);
-    let rebalances = rebalances.list(&of_cluster).await.map_err(text)?;
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let pods = Pods::new(&pods.list(&of_cluster).await.map_err(text)?.items);
-
-    let services: Api<Service> = Api::namespaced(client.clone(), namespace);
-    let services = services.list(&of_cluster).await.map_err(text)?.items.len();
-    let wants_balancer = kafka.data["spec"].get("cruiseControl").is_some();
-
-    let mut seen = Observed {
-        pods: pods.nodes.keys().copied().collect(),
-        ending_pods: pods.nodes.iter().filter(|(_, it)| it.is_ending).map(|(id, _)| *id).collect(),
-        auto_drain: drains_by_itself(&kafka.data["spec"]).then(|| auto_drain_name(cluster)),
-        lacks_services: services < SERVICES || (wants_balancer && !pods.has_balancer),
-        ..Observed::default()
-    };
-    let specs = pools.items.iter().map(|it| (it.metadata.name.as_deref().unwrap_or_default(), it));
-    let specs = specs.map(|(name, it)| (name, &it.data["spec"]));
-    seen.unsupported = unsupported(&kafka.data["spec"], specs);
-    seen.kafka = kafka_status(&kafka.data["status"]);
-    for object in &pools.items {
-        seen.pools.insert(object.name_any(), pool(object));
-    }
-    for object in &rebalances.items {
-        if object.annotations().get(TEMPLATE).is_none_or(|it| it != "true") {
-            seen.rebalances.insert(uid(object), rebalance(object));
+impl Snapshot {
+    /// The cluster as its resources and its queue describe it.
+    pub fn spec<'a>(&'a self, place: &'a Place) -> ClusterSpec<'a> {
+        ClusterSpec {
+            name: &place.cluster,
+            namespace: &place.namespace,
+            uid: self.kafka.metadata.uid.as_deref().unwrap_or_default(),
+            kafka: &self.kafka.data["spec"],
+            pools: self.pools.iter().map(|(name, it)| (name.as_str(), &it.data["spec"])).collect(),
+            seen: &self.seen,
+            images: &place.images,
         }
     }
-    let (addresses, ids) = (pods.addresses(), tasks(&queue));
-    let mut cordoned = queue.cordoned.clone();
-    cordoned.extend(queue.removal.iter().flat_map(|it| &it.brokers));
-    let reading = tokio::task::spawn_blocking(move || brokers::observe(&addresses, &cordoned));
-    let (read, tasks) = tokio::join!(reading, balancer::tasks(pods.balancer.as_deref(), &ids));
-    let read = read.map_err(|error| error.to_string())?;
-    let kafka_error = read.as_ref().err().map(ToString::to_string);
-    seen.brokers = read.ok();
-    seen.balancer = tasks;
-    seen.queue = queue;
-    let pools = pools.items.into_iter().map(|it| (it.name_any(), it)).collect();
-    let rebalances = rebalances.items.into_iter().map(|it| (uid(&it), it)).collect();
-    Ok(Some(Snapshot { seen, kafka, queue: map, pools, rebalances, pods, kafka_error }))
 }
 
-/// The annotation of a `KafkaRebalance` that only has settings for others.
-const TEMPLATE: &str = "strimzi.io/rebalance-template";
+/// Reads a cluster. Nothing comes from a cache.
+pub async fn observe(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Snapshot, String> {
+    let mut snapshot = resources(place, epoch).await?;
+    if !snapshot.seen.spec.is_deleted {
+        own_objects(place, &mut snapshot).await?;
+        processes(&mut snapshot, memory).await?;
+    }
+    Ok(snapshot)
+}
 
-fn pool(object: &DynamicObject) -> NodePool {
-    let ids = |key: &str| {
-        let text = object.annotations().get(key).map_or("", String::as_str);
-        node_ids(text)
+/// Reads the queue, and what users write.
+async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
+    let Place { client, namespace, cluster, .. } = place;
+    let mut seen = Observed { epoch, ..Observed::default() };
+    // The queue is read first: so everything else is at least as new.
+    let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
+    let queue = maps.get_opt(&queue_name(cluster)).await.map_err(text)?;
+    match queue.as_ref().and_then(|it| it.data.as_ref()?.get(QUEUE)).map(|it| Queue::from_json(it))
+    {
+        Some(Ok(queue)) => seen.queue = queue,
+        Some(Err(why)) => seen.unreadable_queue = Some(why),
+        None => {}
+    }
+    let kafka = Kind::Kafka.api(client, namespace).get_opt(cluster).await.map_err(text)?;
+    let is_gone = kafka.is_none();
+    let kafka = kafka.unwrap_or_else(|| DynamicObject::new(cluster, &Kind::Kafka.resource()));
+    seen.spec = specs::kafka_spec(&kafka, &seen.queue);
+    seen.spec.is_deleted |= is_gone;
+    seen.spec.auto_drain = auto_drain(place, &kafka.data["spec"]).await?;
+    seen.kafka = kafka_status(&kafka.data["status"]);
+    let pools = place.resources(Kind::KafkaNodePool).await?.into_iter();
+    let pools: BTreeMap<_, _> = pools.map(|it| (it.name_any(), it)).collect();
+    seen.pools = pools.iter().map(|(name, it)| (name.clone(), specs::pool(it))).collect();
+    let pool_specs = pools.iter().map(|(name, it)| (name.as_str(), &it.data["spec"]));
+    seen.unsupported = support::unsupported(&kafka.data["spec"], pool_specs);
+    let rebalances = place.resources(Kind::KafkaRebalance).await?.into_iter();
+    let rebalances: BTreeMap<_, _> =
+        rebalances.filter(|it| !specs::is_template(it)).map(|it| (uid(&it), it)).collect();
+    seen.rebalances =
+        rebalances.iter().map(|(uid, it)| (uid.clone(), specs::rebalance(it))).collect();
+    let (pods, claims) = (Pods::default(), BTreeMap::new());
+    Ok(Snapshot {
+        seen,
+        kafka,
+        queue,
+        pools,
+        rebalances,
+        pods,
+        claims,
+        balancer: None,
+        running: None,
+    })
+}
+
+async fn auto_drain(place: &Place, kafka: &Value) -> Result<Option<AutoDrain>, String> {
+    let Some(entry) = support::auto_drain(kafka) else { return Ok(None) };
+    let template = match entry["template"]["name"].as_str() {
+        None => Ok(RebalanceSpec::default()),
+        Some(name) => {
+            let object = Kind::KafkaRebalance
+                .api(&place.client, &place.namespace)
+                .get_opt(name)
+                .await
+                .map_err(text)?;
+            object
+                .filter(specs::is_template)
+                .map(|it| specs::rebalance_spec(&it))
+                .ok_or_else(|| name.to_owned())
+        }
     };
-    let replicas = object.data["spec"]["replicas"].as_u64().unwrap_or_default();
-    NodePool {
-        has_controllers: has_role(&object.data["spec"], "controller"),
-        replicas: usize::try_from(replicas).unwrap_or_default(),
-        remove_first: ids("strimzi.io/remove-node-ids"),
-        add_first: ids("strimzi.io/next-node-ids"),
-        status: pool_status(&object.data["status"]),
-    }
+    Ok(Some(AutoDrain { name: auto_drain_name(&place.cluster), template }))
 }
 
-fn rebalance(object: &DynamicObject) -> KafkaRebalance {
-    let annotation = |key: &str| object.annotations().get(key).map(String::as_str);
-    let spec: Result<RebalanceSpec, _> = serde_json::from_value(object.data["spec"].clone());
-    KafkaRebalance {
-        name: object.name_any(),
-        generation: object.metadata.generation.unwrap_or_default(),
-        // The API server has checked it against the definition of the resource.
-        spec: spec.unwrap_or_default(),
-        approves_itself: annotation(AUTO_APPROVAL) == Some("true"),
-        command: annotation(COMMAND).map(Command::parse),
-        status: rebalance_status(&object.data["status"]),
-    }
+/// Reads what the operator has created, and compares it with what it would create now.
+async fn own_objects(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
+    let (claims, services, budgets, maps) = tokio::try_join!(
+        place.list::<PersistentVolumeClaim>(),
+        place.list::<Service>(),
+        place.list::<PodDisruptionBudget>(),
+        place.list::<ConfigMap>(),
+    )?;
+    snapshot.pods = Pods::new(&place.list::<Pod>().await?);
+    let requested = |it: &PersistentVolumeClaim| {
+        specs::bytes(&it.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
+    };
+    snapshot.claims =
+        claims.iter().map(|it| (it.name_any(), requested(it).unwrap_or(u64::MAX))).collect();
+    let mut revisions: BTreeSet<&str> =
+        services.iter().filter_map(|it| annotation(it, REVISION)).collect();
+    revisions.extend(budgets.iter().filter_map(|it| annotation(it, REVISION)));
+    revisions.extend(maps.iter().filter_map(|it| annotation(it, REVISION)));
+    let spec = snapshot.spec(place);
+    let lacks_services = spec.shared().iter().any(|it| match it["kind"] == "Pod" {
+        // The balancer is never restarted because the cluster has changed.
+        true => !snapshot.pods.has_balancer,
+        false => it["metadata"]["annotations"][REVISION]
+            .as_str()
+            .is_some_and(|it| !revisions.contains(it)),
+    });
+    let small_claims = snapshot
+        .seen
+        .nodes()
+        .filter(|id| !spec.small_claims(*id, &snapshot.claims).is_empty())
+        .collect();
+    let pods = snapshot.pods.nodes.iter().map(|(id, pod)| {
+        let seen = quorate_reconciler::Pod {
+            uid: pod.uid().unwrap_or_default(),
+            is_ending: pod.metadata.deletion_timestamp.is_some(),
+            is_ready: is_ready(pod),
+            is_current: spec.is_current(*id, pod),
+            is_broker: pod.labels().get(BROKER_ROLE).is_some_and(|it| it == "true"),
+        };
+        (*id, seen)
+    });
+    let pods = pods.collect();
+    let seen = &mut snapshot.seen;
+    seen.claims = snapshot.claims.keys().filter_map(|it| node_of(it)).collect();
+    // The balancer's first pod needs the addresses of brokers.
+    seen.lacks_services =
+        lacks_services && seen.nodes().any(|id| seen.roles(id).is_some_and(|it| it.is_broker));
+    (seen.pods, seen.small_claims) = (pods, small_claims);
+    Ok(())
+}
+
+/// Asks the balancer, and then Kafka: the metadata must show all that a completed task has done.
+async fn processes(snapshot: &mut Snapshot, memory: &mut Memory) -> Result<(), String> {
+    let seen = &mut snapshot.seen;
+    let fence = seen.queue.fence(seen.epoch);
+    snapshot.balancer = snapshot.pods.balancer.clone().map(|address| Balancer { address, fence });
+    seen.balancer = balancer::tasks(snapshot.balancer.as_ref(), &tasks(&seen.queue)).await;
+    let (mut reader, now_ms) = (std::mem::take(&mut memory.reader), memory.now().wall_ms);
+    let (controllers, brokers) =
+        (snapshot.pods.controllers(), Vec::from_iter(snapshot.pods.brokers().into_values()));
+    let (mut seen, min_isr) =
+        (std::mem::take(seen), specs::min_insync_replicas(&snapshot.kafka.data["spec"]));
+    let reading = tokio::task::spawn_blocking(move || {
+        let running = reader
+            .read(controllers, &brokers, now_ms)
+            .inspect_err(|why| debug!("no metadata: {why}"))
+            .ok();
+        if let Some(running) = &running {
+            seen.metadata = Some(running.metadata());
+            for nodes in stop_questions(&seen) {
+                let verdict = running.may_stop(&nodes, min_isr);
+                seen.may_stop.insert(nodes, verdict);
+            }
+        }
+        (reader, running, seen)
+    });
+    (memory.reader, snapshot.running, snapshot.seen) =
+        reading.await.map_err(|error| error.to_string())?;
+    Ok(())
 }
 
 /// The balancer's tasks that matter.

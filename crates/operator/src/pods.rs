@@ -1,6 +1,6 @@
 //! The pods of a Kafka cluster, and the addresses of their processes.
 
-use crate::objects::{CLUSTER, COMPONENT, REPLICATION, REST_API};
+use crate::objects::{CLUSTER, COMPONENT, CONTROL_PLANE, REPLICATION, REST_API, node_of};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_base::NodeId;
@@ -10,22 +10,11 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default)]
 pub struct Pods {
     /// The pods of brokers and controllers.
-    pub nodes: BTreeMap<NodeId, NodePod>,
+    pub nodes: BTreeMap<NodeId, Pod>,
     /// Whether the balancer has a pod.
     pub has_balancer: bool,
     /// `host:port` of the balancer.
     pub balancer: Option<String>,
-}
-
-/// The pod of a broker or controller.
-#[derive(Clone, Debug)]
-pub struct NodePod {
-    pub name: String,
-    pub uid: String,
-    /// Whether it is being deleted.
-    pub is_ending: bool,
-    /// `host:port`, if it is a broker and has an address.
-    pub address: Option<String>,
 }
 
 impl Pods {
@@ -40,16 +29,7 @@ impl Pods {
                     sorted.balancer = sorted.balancer.or_else(|| address(pod, REST_API));
                 }
                 Some("kafka") => {
-                    let name = pod.name_any();
-                    let id = name.rsplit_once('-').and_then(|(_, id)| id.parse().ok());
-                    let Some(id) = id.and_then(NodeId::known) else { continue };
-                    let node = NodePod {
-                        name,
-                        uid: pod.uid().unwrap_or_default(),
-                        is_ending: pod.metadata.deletion_timestamp.is_some(),
-                        address: address(pod, REPLICATION),
-                    };
-                    sorted.nodes.insert(id, node);
+                    sorted.nodes.extend(node_of(&pod.name_any()).map(|id| (id, pod.clone())))
                 }
                 _ => {}
             }
@@ -58,10 +38,25 @@ impl Pods {
     }
 
     /// `host:port` of the brokers that can respond.
-    pub fn addresses(&self) -> BTreeMap<NodeId, String> {
-        let pods = self.nodes.iter();
-        pods.filter_map(|(id, pod)| Some((*id, pod.address.clone()?))).collect()
+    pub fn brokers(&self) -> BTreeMap<NodeId, String> {
+        self.nodes.iter().filter_map(|(id, pod)| Some((*id, address(pod, REPLICATION)?))).collect()
     }
+
+    /// `host:port` of the controllers that can respond.
+    pub fn controllers(&self) -> Vec<String> {
+        self.nodes.values().filter_map(|pod| address(pod, CONTROL_PLANE)).collect()
+    }
+}
+
+/// Whether Kubernetes finds a pod ready.
+pub fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|it| it.conditions.iter().flatten());
+    conditions.any(|it| it.type_ == "Ready" && it.status == "True")
+}
+
+/// Whether the kubelet has given up on a pod, for example after an eviction. Its containers never start again.
+pub fn has_ended(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Failed" | "Succeeded"))
 }
 
 /// `host:port` of a named port.

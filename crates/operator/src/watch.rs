@@ -1,6 +1,7 @@
 //! Watches Kubernetes and wakes the tasks of the clusters.
 
 use crate::cluster;
+use crate::lease;
 use crate::manifests::Images;
 use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
@@ -23,8 +24,10 @@ struct Running {
     task: JoinHandle<()>,
 }
 
-/// Runs the Kafka clusters of a namespace. It ends only if Kubernetes can no longer be watched.
-pub async fn run(client: Client, namespace: &str, images: &Images) {
+/// Runs the Kafka clusters of a namespace while this process holds the lease, under the name `identity`. It ends only if Kubernetes
+/// can no longer be watched.
+pub async fn run(client: Client, namespace: &str, images: &Images, identity: String) {
+    let tenure = lease::compete(Api::namespaced(client.clone(), namespace), identity);
     info!("the operator works on the Kafka clusters in namespace {namespace}");
     let api = |kind: Kind| watch(kind.api(&client, namespace), kind == Kind::Kafka);
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
@@ -35,23 +38,30 @@ pub async fn run(client: Client, namespace: &str, images: &Images) {
         watch(pods, false),
     ]);
     let mut clusters: BTreeMap<String, Running> = BTreeMap::new();
-    while let Some((cluster, is_kafka)) = events.next().await {
+    while let Some(cluster) = events.next().await {
         let known = clusters.get(&cluster).filter(|it| !it.task.is_finished());
         if let Some(running) = known {
             running.changed.notify_one();
-        } else if is_kafka {
+        } else {
+            // Also without a `Kafka` resource: its pools may still have the finalizer.
             let changed = Arc::new(Notify::new());
             let (client, namespace) = (client.clone(), namespace.to_owned());
             let images = images.clone();
-            let place = Place { client, namespace, cluster: cluster.clone(), images };
+            let place = Place {
+                client,
+                namespace,
+                cluster: cluster.clone(),
+                images,
+                tenure: tenure.clone(),
+            };
             let task = tokio::spawn(cluster::run(place, changed.clone()));
             clusters.insert(cluster, Running { changed, task });
         }
     }
 }
 
-/// The clusters whose objects change. The flag is true if the object is the `Kafka` resource itself.
-fn watch<K>(api: Api<K>, is_kafka: bool) -> BoxStream<'static, (String, bool)>
+/// The clusters whose objects change. `is_kafka`: the objects are the `Kafka` resources themselves.
+fn watch<K>(api: Api<K>, is_kafka: bool) -> BoxStream<'static, String>
 where
     K: Resource + Clone + std::fmt::Debug + Send + serde::de::DeserializeOwned + 'static,
 {
@@ -66,8 +76,7 @@ where
             }
         };
         let label = || object.labels().get(CLUSTER).cloned();
-        let name = if is_kafka { Some(object.name_any()) } else { label() };
-        name.map(|it| (it, is_kafka))
+        if is_kafka { Some(object.name_any()) } else { label() }
     };
     events.filter_map(move |event| std::future::ready(cluster(event))).boxed()
 }

@@ -3,10 +3,9 @@
 use crate::kafka::KafkaStatus;
 use crate::observed::{Command, RequestKey};
 use crate::queue::{Queue, TaskId};
-use crate::request::RebalanceRequest;
+use crate::request::{RebalanceRequest, RebalanceSpec};
 use crate::status::{PoolStatus, RebalanceStatus};
-use quorate_base::NodeId;
-use std::collections::BTreeSet;
+use quorate_base::{NodeId, Uuid};
 
 /// A change that the driver executes. Writes to Kubernetes fail if the object changed since it was observed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -15,8 +14,8 @@ pub enum Change {
     StoreQueue(Queue),
     /// Write the status of the `KafkaRebalance` with this uid.
     WriteRebalance(String, RebalanceStatus),
-    /// Create or change the `KafkaRebalance` with this name: it empties these brokers, and needs no approval.
-    ApplyDrain(String, BTreeSet<NodeId>),
+    /// Create or change the `KafkaRebalance` with this name: it has this spec, and needs no approval.
+    ApplyDrain(String, RebalanceSpec),
     /// Delete the `KafkaRebalance` with this uid.
     DeleteRebalance(String),
     /// Remove the command from the annotations of the `KafkaRebalance` with this uid.
@@ -30,21 +29,57 @@ pub enum Change {
         /// Whether it gets no new replicas.
         is_cordoned: bool,
     },
-    /// Create the services and the balancer. What exists already stays.
+    /// Create or update the services, the disruption budget and the balancer. The balancer's pod stays if it exists.
     CreateServices,
     /// Create a node's pod, with everything that it needs. What exists already stays.
     CreatePod(NodeId),
-    /// Delete a broker's pod.
+    /// Request more space for a node's volumes.
+    GrowClaims(NodeId),
+    /// Delete the pod of a node that is removed.
     DeletePod(NodeId),
+    /// Delete the pod of a node that stays.
+    RestartPod(NodeId),
     /// Remove a broker from Kafka's metadata.
     Unregister(NodeId),
+    /// Remove a controller that does not vote from Kafka's metadata.
+    UnregisterController(NodeId),
+    /// Make the controller with this directory a voter.
+    AddVoter(NodeId, Uuid),
+    /// Remove the voter with this directory.
+    RemoveVoter(NodeId, Uuid),
+    /// Set a dynamic setting of all brokers, or delete it.
+    Configure(String, Option<String>),
+    /// Change `metadata.version` to this level.
+    SetMetadataVersion(i16),
+    /// Add the finalizer to the `KafkaNodePool` with this name, or remove it.
+    HoldPool(String, bool),
     /// Write the status of the `Kafka` resource.
     WriteKafka(KafkaStatus),
     /// Write the status of the `KafkaNodePool` with this name.
     WritePool(String, PoolStatus),
 }
 
-/// A request to the balancer.
+impl Change {
+    /// Whether the rest of the plan is executed although this change fails. So a node that exceeds a quota, or a setting that Kafka
+    /// refuses, blocks nothing else.
+    pub fn is_independent(&self) -> bool {
+        matches!(
+            self,
+            Change::Cordon { .. }
+                | Change::CreateServices
+                | Change::CreatePod(_)
+                | Change::GrowClaims(_)
+                | Change::Unregister(_)
+                | Change::UnregisterController(_)
+                | Change::AddVoter(..)
+                | Change::RemoveVoter(..)
+                | Change::Configure(..)
+                | Change::SetMetadataVersion(_)
+        )
+    }
+}
+
+/// A request to the balancer. It carries [`Queue::fence`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum BalancerRequest {
     /// Make a plan, or execute the newest one. The response belongs to the key.

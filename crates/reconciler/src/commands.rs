@@ -17,6 +17,10 @@ pub(crate) fn take(
         entry.command = None;
     }
     let Some(command) = &resource.command else { return };
+    // The user approved a proposal that was dropped. The annotation must not approve the next one.
+    if *command == Command::Approve && entry.stale.is_some() {
+        entry.command = Some(Command::Approve);
+    }
     // A command is about the state that the user sees.
     let is_seen = resource.status.as_ref().is_some_and(|it| it.state == entry.phase.state());
     if entry.command.is_some() || !is_seen || !is_valid(&entry.phase, command) {
@@ -31,6 +35,11 @@ pub(crate) fn take(
         }
         (Command::Stop, Phase::Running(task) | Phase::Stopping(task, _)) => {
             entry.enter(Phase::Stopping(task, AfterStop::Nothing), now_ms);
+        }
+        // It does not begin again after the scale-down.
+        (Command::Stop, Phase::Ended(Outcome::Superseded)) => {
+            entry.attempt = entry.attempt.wrapping_add(1);
+            entry.enter(Phase::Ended(Outcome::Stopped), now_ms);
         }
         (Command::Refresh, _) => entry.refresh(resource, now_ms),
         _ => {}

@@ -1,15 +1,16 @@
 //! The status of the `Kafka` resource.
 
-use crate::observed::Observed;
-use crate::pools;
+use crate::observed::{BalancerState, Observed};
+use crate::reason::{Reason, Warning};
 use crate::request::join;
-use crate::status::{Reason, Warning};
+use crate::status::{PoolStatus, unavailable};
+use crate::{pools, restarts, settings, versions, voters};
 use quorate_base::NodeId;
 
 /// The status of a `Kafka` resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct KafkaStatus {
-    /// Whether all its nodes exist and all brokers are registered.
+    /// Whether all nodes work, and run what the specs say.
     pub is_ready: bool,
     /// Why.
     pub reason: Reason,
@@ -17,6 +18,12 @@ pub struct KafkaStatus {
     pub message: String,
     /// Further conditions, also those of the node pools.
     pub warnings: Vec<Warning>,
+    /// The generation of the spec that it describes.
+    pub generation: i64,
+    /// The release that all nodes ran last.
+    pub kafka_version: Option<String>,
+    /// The name of the metadata version.
+    pub metadata_version: Option<String>,
 }
 
 /// Fields of the resources that this operator does not support.
@@ -29,39 +36,150 @@ pub struct UnsupportedFields {
     pub ignored: Vec<String>,
 }
 
-/// The status that the resource must have.
-pub(crate) fn status(seen: &Observed) -> KafkaStatus {
-    let UnsupportedFields { required, ignored } = &seen.unsupported;
-    let is_removed =
-        |id: &NodeId| seen.queue.removal.as_ref().is_some_and(|it| it.brokers.contains(id));
-    let pools = || seen.pools.values().filter(|it| !it.has_controllers);
-    let ids = || pools().flat_map(|it| &it.status.node_ids).filter(|it| !is_removed(it));
-    let is_registered = |id| seen.brokers.as_ref().is_some_and(|it| it.contains_key(id));
-    let missing: Vec<NodeId> = pools::missing_pods(seen).collect();
-    let (missing, unregistered) = (join(&missing), join(ids().filter(|id| !is_registered(id))));
-    let (reason, message) = if !required.is_empty() {
-        let message = format!(
-            "This operator does not support {} yet. It changes nothing, because the cluster would be less secure than its \
-             resources say. Remove these fields to continue without them.",
-            required.join(", ")
-        );
-        (Reason::Unsupported, message)
-    } else if ids().next().is_none() {
-        (Reason::WaitingForBroker, "No KafkaNodePool of this cluster has brokers.".to_owned())
-    } else if !missing.is_empty() {
-        (Reason::WaitingForBroker, format!("The pods of nodes [{missing}] are being created."))
-    } else if seen.brokers.is_none() {
-        (Reason::WaitingForBroker, "No broker responds yet. The operator keeps trying.".to_owned())
-    } else if !unregistered.is_empty() {
-        (Reason::WaitingForBroker, format!("Brokers [{unregistered}] are not registered yet."))
-    } else {
-        (Reason::Completed, "All nodes exist, and all brokers are registered.".to_owned())
-    };
-    let mut warnings: Vec<Warning> =
-        pools::statuses(seen).into_values().flat_map(|it| it.warnings).collect();
-    if !ignored.is_empty() {
-        let message = format!("These fields have no effect: {}.", ignored.join(", "));
-        warnings.push(Warning { reason: Reason::Unsupported, message });
+/// The status that the resource must have. `pools` are the statuses that the pools must have.
+pub(crate) fn status<'a>(
+    seen: &Observed,
+    pools: impl Iterator<Item = &'a PoolStatus>,
+) -> KafkaStatus {
+    let (reason, message) = state(seen);
+    let mut warnings: Vec<Warning> = pools.flat_map(|it| it.warnings.clone()).collect();
+    warnings.extend(own_warnings(seen));
+    let before = seen.kafka.as_ref();
+    let is_rolled = reason == Reason::Completed || reason == Reason::Reconfiguring;
+    KafkaStatus {
+        is_ready: reason == Reason::Completed,
+        reason,
+        message,
+        warnings,
+        generation: seen.spec.generation,
+        kafka_version: seen
+            .queue
+            .kafka_version
+            .clone()
+            .filter(|_| is_rolled)
+            .or_else(|| before?.kafka_version.clone()),
+        metadata_version: versions::current(seen)
+            .map(|it| it.name().to_owned())
+            .or_else(|| before?.metadata_version.clone()),
     }
-    KafkaStatus { is_ready: reason == Reason::Completed, reason, message, warnings }
+}
+
+fn state(seen: &Observed) -> (Reason, String) {
+    if let Some(why) = &seen.unreadable_queue {
+        return (Reason::UnreadableQueue, format!("The operator changes nothing, because {why}."));
+    }
+    if seen.spec.is_paused {
+        let message = "The operator changes nothing. Remove the annotation strimzi.io/pause-reconciliation to resume.";
+        return (Reason::PausedByUser, message.to_owned());
+    }
+    if !seen.unsupported.required.is_empty() {
+        let message = format!(
+            "This operator does not support {} yet. It creates and restarts no node, because the cluster would be less secure than \
+             its resources say. Remove these fields to continue without them.",
+            seen.unsupported.required.join(", ")
+        );
+        return (Reason::Unsupported, message);
+    }
+    if let Some(Warning { reason, message }) =
+        versions::warning(seen).filter(|_| seen.queue.kafka_version.is_none())
+    {
+        return (reason, message);
+    }
+    let is_broker =
+        |id: &NodeId| seen.roles(*id).is_some_and(|it| it.is_broker) && !seen.is_leaving(*id);
+    let brokers: Vec<NodeId> = seen.nodes().filter(is_broker).collect();
+    if brokers.is_empty() {
+        return (
+            Reason::WaitingForBroker,
+            "No KafkaNodePool of this cluster has brokers.".to_owned(),
+        );
+    }
+    if !pools::can_create_pods(seen) {
+        return (
+            Reason::WaitingForQuorum,
+            "No KafkaNodePool of this cluster has controllers.".to_owned(),
+        );
+    }
+    if let Some(restart) = restarts::status(seen).filter(|_| seen.metadata.is_some()) {
+        return restart;
+    }
+    let missing: Vec<NodeId> = pools::missing_pods(seen).collect();
+    let alive = join(missing.iter().filter(|id| !restarts::may_start(seen, **id)));
+    if !alive.is_empty() {
+        let message = format!(
+            "Nodes [{alive}] have no pod, but Kafka lists them as alive. They get one when it does not any more."
+        );
+        return (Reason::WaitingForBroker, message);
+    }
+    if !missing.is_empty() {
+        return (
+            Reason::WaitingForBroker,
+            format!("The pods of nodes [{}] are being created.", join(&missing)),
+        );
+    }
+    let Some(metadata) = &seen.metadata else {
+        let message = "No active controller responds. The operator keeps trying. If most controllers lost their volumes, use \
+                       quorate recover.";
+        return (Reason::WaitingForQuorum, message.to_owned());
+    };
+    let joining = join(&voters::joining(seen));
+    let down = join(brokers.iter().filter(|id| seen.broker(**id).is_none_or(|it| it.is_fenced)));
+    if !joining.is_empty() {
+        let message = match metadata.quorum.is_static {
+            true => format!(
+                "Controllers [{joining}] cannot vote, because the quorum is static. Raise kraft.version to 1."
+            ),
+            false => format!("Controllers [{joining}] become voters when they have caught up."),
+        };
+        (Reason::WaitingForQuorum, message)
+    } else if !down.is_empty() {
+        (Reason::WaitingForBroker, format!("Brokers [{down}] do not work yet."))
+    } else if settings::changes(seen).next().is_some() || versions::change(seen).is_some() {
+        (
+            Reason::Reconfiguring,
+            "Kafka gets new settings or a new metadata version. No node is restarted.".to_owned(),
+        )
+    } else {
+        (Reason::Completed, "All nodes exist, and all brokers work.".to_owned())
+    }
+}
+
+fn own_warnings(seen: &Observed) -> Vec<Warning> {
+    let mut warnings: Vec<Warning> = versions::warning(seen).into_iter().collect();
+    let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
+    if let Some(why) = &seen.failure {
+        warn(Reason::ChangeFailed, format!("The operator {why}. It keeps trying."));
+    }
+    if let (BalancerState::Unavailable(why), Some(_)) = (&seen.balancer, seen.queue.running()) {
+        let (reason, message) = unavailable(why);
+        warn(reason, message);
+    }
+    let brokers = seen.metadata.iter().flat_map(|it| &it.brokers);
+    let foreign = brokers
+        .filter(|(id, it)| it.is_cordoned == Some(true) && !seen.queue.cordoned.contains(id));
+    let foreign = join(foreign.map(|(id, _)| id));
+    if !foreign.is_empty() && seen.unreadable_queue.is_none() {
+        let message = format!(
+            "Brokers [{foreign}] get no new replicas, and no scale-down needs that. If it is not intended, delete their setting \
+             cordoned.log.dirs."
+        );
+        warn(Reason::ForeignCordon, message);
+    }
+    let orphans = join(
+        seen.pods.keys().filter(|id| !seen.is_leaving(**id) && seen.nodes().all(|it| it != **id)),
+    );
+    if !orphans.is_empty() {
+        let message = format!(
+            "Nodes [{orphans}] belong to no pool. The operator leaves them as they are. Empty them with a KafkaRebalance before \
+             you delete their pods."
+        );
+        warn(Reason::NodesWithoutPool, message);
+    }
+    if !seen.unsupported.ignored.is_empty() {
+        warn(
+            Reason::Unsupported,
+            format!("These fields have no effect: {}.", seen.unsupported.ignored.join(", ")),
+        );
+    }
+    warnings
 }

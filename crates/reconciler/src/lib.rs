@@ -7,8 +7,8 @@
 //! # How to drive it
 //!
 //! A driver reads everything that [`Observed`] contains, calls [`plan`], and executes the [`Change`]s in their order.
-//! After a failure it skips the remaining changes, unless the failed change only created a new object. Then it begins
-//! again. It begins again even if an object changes, and after a pause.
+//! After a failure it skips the remaining changes, unless the failed change [is independent](Change::is_independent). Then it begins
+//! again. It begins again even if an object changes, and after a pause. It plans only while its [`Elector`] holds the lease.
 //!
 //! Two rules make this safe, whenever the driver crashes:
 //!
@@ -21,28 +21,46 @@
 mod auto_drain;
 mod change;
 mod commands;
+mod events;
 mod kafka;
+mod lease;
+mod metadata;
 mod mutant;
+mod named_brokers;
 mod observed;
 mod plan;
 mod pools;
 mod queue;
+mod reason;
 mod rebalances;
 mod removal;
 mod request;
+mod restarts;
+mod settings;
+mod shape;
 mod status;
+mod turns;
+mod versions;
+mod voters;
 
 pub use change::{BalancerRequest, Change};
+pub use events::{Event, events};
 pub use kafka::{KafkaStatus, UnsupportedFields};
+pub use lease::{Elector, LEASE_DURATION, Lease};
+pub use metadata::{Broker, Metadata, Quorum, Voter};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use observed::{
-    BalancerState, Broker, Command, KafkaRebalance, NodePool, Observed, RequestKey, Response,
-    TaskStatus,
+    AutoDrain, BalancerState, Command, KafkaRebalance, KafkaSpec, NodePool, Observed, Pod,
+    RequestKey, Response, TaskStatus,
 };
 pub use plan::plan;
 pub use queue::{
-    AfterStop, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, TaskId, VERSION,
+    AfterStop, Founding, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, Restart,
+    TaskId, VERSION,
 };
+pub use reason::{Reason, Warning};
 pub use request::{Mode, RebalanceRequest, RebalanceSpec, VolumesOfBroker};
-pub use status::{PoolStatus, Reason, RebalanceState, RebalanceStatus, Warning};
+pub use restarts::stop_questions;
+pub use shape::{Claim, Roles, Shape, Volume};
+pub use status::{PoolStatus, RebalanceState, RebalanceStatus};

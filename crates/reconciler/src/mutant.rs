@@ -25,6 +25,32 @@ pub enum Mutant {
     IgnoresCancel,
     /// The queue is stored after the changes that follow from it.
     StoresLast,
+    /// A drain is complete if the balancer says so, whatever the cluster looks like.
+    TrustsCompletion,
+    /// A rebalance that has ended is judged again when its brokers are gone.
+    JudgesAgain,
+    /// A rebalance that fills brokers begins during a scale-down.
+    FillsLeavingBrokers,
+    /// A rebalance begins while another one runs.
+    StartsAll,
+    /// A proposal stays valid although the cluster has changed.
+    KeepsProposals,
+    /// Requests for different rebalances carry the same number.
+    KeepsTurn,
+    /// A cordon stays after the scale-down was cancelled.
+    KeepsCordon,
+    /// A restart deletes whatever pod the node has.
+    ForgetsPod,
+    /// A node gets a new pod while Kafka lists its old process as alive.
+    CreatesPodEarly,
+    /// A stored restart is executed without another look at the partitions.
+    RestartsUnasked,
+    /// The pod of a controller is deleted while it is a voter.
+    DeletesVoters,
+    /// Voters are removed whatever the others do.
+    IgnoresMajority,
+    /// An empty controller is always formatted as a first voter.
+    FoundsAgain,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -1,43 +1,105 @@
 //! What the operator sees of one Kafka cluster.
 
 use crate::kafka::{KafkaStatus, UnsupportedFields};
+use crate::metadata::{Broker, Metadata};
 use crate::queue::{Queue, TaskId};
 use crate::request::RebalanceSpec;
+use crate::shape::Shape;
 use crate::status::{PoolStatus, RebalanceStatus};
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-/// Everything that a plan depends on. All of it must be read after the previous plan was executed. The queue is read first.
+/// Everything that a plan depends on. All of it must be read after the previous plan was executed. The queue is read first, and
+/// Kafka's metadata after the balancer's tasks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Observed {
+    /// The epoch of the lease that this process holds.
+    pub epoch: u32,
     /// The stored queue.
     pub queue: Queue,
+    /// Why the stored queue cannot be read. Then the operator only says so.
+    pub unreadable_queue: Option<String>,
+    /// What the `Kafka` resource wants.
+    pub spec: KafkaSpec,
     /// The status of the `Kafka` resource as it is stored. `None`: it has none.
     pub kafka: Option<KafkaStatus>,
     /// What the resources contain and the operator does not support.
     pub unsupported: UnsupportedFields,
     /// The node pools, by name.
     pub pools: BTreeMap<String, NodePool>,
-    /// The name of the `KafkaRebalance` that empties brokers before a scale-down. `None`: users do that themselves.
-    pub auto_drain: Option<String>,
     /// The `KafkaRebalance` resources of this cluster, by uid.
     pub rebalances: BTreeMap<String, KafkaRebalance>,
-    /// The nodes that have a pod. A pod that is being deleted counts.
-    pub pods: BTreeSet<NodeId>,
-    /// Those whose pod is being deleted.
-    pub ending_pods: BTreeSet<NodeId>,
-    /// Whether the cluster lacks a service, or the balancer's pod.
+    /// The pods of the nodes. A pod that is being deleted counts.
+    pub pods: BTreeMap<NodeId, Pod>,
+    /// The nodes that have a volume claim. Claims outlive their node.
+    pub claims: BTreeSet<NodeId>,
+    /// The nodes with a claim that is smaller than the queue says.
+    pub small_claims: BTreeSet<NodeId>,
+    /// Whether an object that all nodes share is missing or out of date: a service, the disruption budget, or the balancer's pod.
     pub lacks_services: bool,
-    /// The registered brokers. `None`: Kafka does not respond.
-    pub brokers: Option<BTreeMap<NodeId, Broker>>,
+    /// What the active controller says. `None`: none responds.
+    pub metadata: Option<Metadata>,
+    /// Whether these brokers may stop together and each voter among them alone, or why not: the answers to
+    /// [`stop_questions`](crate::stop_questions).
+    pub may_stop: BTreeMap<BTreeSet<NodeId>, Result<(), String>>,
     /// What the balancer says.
     pub balancer: BalancerState,
     /// Responses of the balancer that this process received. They are lost if it ends, and the requests are repeated.
     pub responses: BTreeMap<RequestKey, Response>,
+    /// Why an [independent](crate::Change::is_independent) change of the last plan failed.
+    pub failure: Option<String>,
     /// The rule that a test switched off.
     #[cfg(feature = "mutants")]
     pub mutant: Option<crate::Mutant>,
+}
+
+impl Observed {
+    /// A broker. `None`: Kafka does not know it, or does not respond.
+    pub fn broker(&self, id: NodeId) -> Option<&Broker> {
+        self.metadata.as_ref()?.brokers.get(&id)
+    }
+
+    /// The nodes of all pools.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.pools.values().flat_map(|it| &it.status.node_ids).copied()
+    }
+
+    /// Whether a node has a ready pod that is not being deleted.
+    pub(crate) fn has_ready_pod(&self, id: NodeId) -> bool {
+        self.pods.get(&id).is_some_and(|it| it.is_ready && !it.is_ending)
+    }
+}
+
+/// The spec and the annotations of the `Kafka` resource.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct KafkaSpec {
+    /// The generation of the spec.
+    pub generation: i64,
+    /// Whether the resource is gone, or is being deleted.
+    pub is_deleted: bool,
+    /// `strimzi.io/pause-reconciliation`.
+    pub is_paused: bool,
+    /// `strimzi.io/skip-broker-scaledown-check`: brokers are deleted with their replicas.
+    pub skips_check: bool,
+    /// The release of Kafka, such as `4.4.0`.
+    pub version: String,
+    /// `metadataVersion`. `None`: the newest one of the release.
+    pub metadata_version: Option<String>,
+    /// The settings that Kafka can change for all brokers while they run.
+    pub dynamic_settings: BTreeMap<String, String>,
+    /// How the operator empties brokers before a scale-down. `None`: users do that themselves.
+    pub auto_drain: Option<AutoDrain>,
+}
+
+/// The `KafkaRebalance` that the operator creates for a scale-down.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct AutoDrain {
+    /// Its name.
+    pub name: String,
+    /// Its settings, or the name of the template that is missing.
+    pub template: Result<RebalanceSpec, String>,
 }
 
 /// A `KafkaNodePool`.
@@ -45,23 +107,44 @@ pub struct Observed {
 pub struct NodePool {
     /// `spec.replicas`.
     pub replicas: usize,
-    /// Whether its nodes are controllers, and perhaps brokers too.
-    pub has_controllers: bool,
+    /// The roles and volumes in its spec. Nodes get those in the queue.
+    pub shape: Shape,
+    /// Whether a user has deleted it.
+    pub is_deleted: bool,
+    /// Whether it has the operator's finalizer.
+    pub is_held: bool,
     /// The ids in `strimzi.io/remove-node-ids`, the first to go first.
     pub remove_first: Vec<NodeId>,
     /// The ids in `strimzi.io/next-node-ids`, the first to be used first.
     pub add_first: Vec<NodeId>,
+    /// How long `replicas` must stay the same before a scale-down begins.
+    pub scale_down_delay: Duration,
+    /// How long this process has seen the same `replicas`, by its monotonic clock.
+    pub unchanged_for: Duration,
     /// Its status as it is stored.
     pub status: PoolStatus,
 }
 
-/// A registered broker.
+impl NodePool {
+    /// How many nodes the user wants.
+    pub(crate) fn wanted(&self) -> usize {
+        if self.is_deleted { 0 } else { self.replicas }
+    }
+}
+
+/// The pod of a node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Broker {
-    /// Replicas that it has, or gets in a reassignment.
-    pub replicas: u64,
-    /// Whether it gets no new replicas. `None`: this version of Kafka cannot cordon brokers.
-    pub is_cordoned: Option<bool>,
+pub struct Pod {
+    /// Its uid. A pod that is created again has another one.
+    pub uid: String,
+    /// Whether it is being deleted.
+    pub is_ending: bool,
+    /// Whether Kubernetes finds it ready.
+    pub is_ready: bool,
+    /// Whether it is what the operator would create now. Otherwise it needs a restart.
+    pub is_current: bool,
+    /// Whether it runs a broker.
+    pub is_broker: bool,
 }
 
 /// A `KafkaRebalance` resource.
@@ -75,6 +158,8 @@ pub struct KafkaRebalance {
     pub spec: RebalanceSpec,
     /// Whether proposals need no approval.
     pub approves_itself: bool,
+    /// `strimzi.io/pause-reconciliation`.
+    pub is_paused: bool,
     /// The annotation `strimzi.io/rebalance`.
     pub command: Option<Command>,
     /// Its status as it is stored. `None`: it has none.

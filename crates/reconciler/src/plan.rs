@@ -3,23 +3,29 @@
 use crate::change::{BalancerRequest, Change};
 use crate::mutant::mutated;
 use crate::observed::{BalancerState, Observed, Response, TaskStatus};
-use crate::queue::{Phase, QueuedRebalance};
-use crate::{auto_drain, kafka, pools, rebalances, removal, status};
+use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
+use crate::{
+    auto_drain, kafka, named_brokers, pools, rebalances, removal, restarts, settings, shape,
+    status, turns, versions, voters,
+};
 use quorate_base::Now;
 
 /// The next changes. An empty plan means that the operator waits for a user or another component.
 pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
-    if !seen.unsupported.required.is_empty() {
-        let status = kafka::status(seen);
-        let is_known = seen.kafka.as_ref() == Some(&status);
-        return if is_known { Vec::new() } else { vec![Change::WriteKafka(status)] };
+    // Another process has taken the lease.
+    if seen.queue.epoch > seen.epoch {
+        return Vec::new();
     }
-    let mut queue = seen.queue.clone();
+    if seen.spec.is_deleted {
+        return pools::finalizers(seen).collect();
+    }
+    if seen.unreadable_queue.is_some() || seen.spec.is_paused {
+        let mut changes = rebalance_statuses(seen);
+        changes.extend(kafka_status(seen, seen.pools.values().map(|it| &it.status)));
+        return changes;
+    }
     // Kubernetes stores whole seconds.
-    let now_ms = now.wall_ms - now.wall_ms.rem_euclid(1000);
-    rebalances::update(seen, &mut queue, now_ms);
-    removal::update(seen, &mut queue, now_ms);
-    rebalances::start_next(&mut queue, now_ms);
+    let queue = next_queue(seen, now.wall_ms - now.wall_ms.rem_euclid(1000));
     if queue == seen.queue {
         return changes(seen);
     }
@@ -31,20 +37,63 @@ pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
     vec![Change::StoreQueue(queue)]
 }
 
+/// The queue after the first part that changes it. Each part relies on what the earlier ones have stored.
+fn next_queue(seen: &Observed, now_ms: i64) -> Queue {
+    let mut queue = seen.queue.clone();
+    queue.version = VERSION;
+    // From now on, the writes of earlier operators to the queue fail.
+    queue.epoch = seen.epoch;
+    shape::accept(seen, &mut queue);
+    versions::accept(seen, &mut queue);
+    settings::accept(seen, &mut queue);
+    if queue == seen.queue {
+        voters::found(seen, &mut queue);
+    }
+    if queue == seen.queue {
+        rebalances::update(seen, &mut queue, now_ms);
+        removal::update(seen, &mut queue, now_ms);
+        auto_drain::cancel(seen, &mut queue, now_ms);
+        turns::give_way(seen, &mut queue, now_ms);
+        turns::start_next(seen, &mut queue, now_ms);
+    }
+    if queue == seen.queue && may_change_nodes(seen) {
+        restarts::update(seen, &mut queue);
+    }
+    queue
+}
+
+fn may_change_nodes(seen: &Observed) -> bool {
+    seen.unsupported.required.is_empty() && pools::can_create_pods(seen)
+}
+
+fn rebalance_statuses(seen: &Observed) -> Vec<Change> {
+    let write = |entry: &QueuedRebalance| {
+        let resource = seen.rebalances.get(&entry.uid)?;
+        let status = status::of_rebalance(seen, entry, resource);
+        (resource.status.as_ref() != Some(&status))
+            .then(|| Change::WriteRebalance(entry.uid.clone(), status))
+    };
+    seen.queue.rebalances.iter().filter_map(write).collect()
+}
+
+fn kafka_status<'a>(
+    seen: &Observed,
+    pools: impl Iterator<Item = &'a status::PoolStatus>,
+) -> Option<Change> {
+    let status = kafka::status(seen, pools);
+    (seen.kafka.as_ref() != Some(&status)).then_some(Change::WriteKafka(status))
+}
+
 /// The changes that follow from the stored queue.
 fn changes(seen: &Observed) -> Vec<Change> {
-    let mut changes = Vec::new();
-    for entry in &seen.queue.rebalances {
-        if let Some(resource) = seen.rebalances.get(&entry.uid) {
-            let status = status::of_rebalance(seen, entry, resource);
-            if resource.status.as_ref() != Some(&status) {
-                changes.push(Change::WriteRebalance(entry.uid.clone(), status));
-            }
-        }
-    }
-    for (name, status) in pools::statuses(seen) {
-        if seen.pools.get(name).is_some_and(|it| it.status != status) {
-            changes.push(Change::WritePool(name.to_owned(), status));
+    let mut changes = rebalance_statuses(seen);
+    // Before the statuses: a pool has no node without its finalizer.
+    changes.extend(pools::finalizers(seen));
+    let pools = pools::statuses(seen);
+    for (name, status) in &pools {
+        let is_kept = |it: &crate::NodePool| !it.is_deleted || !it.status.node_ids.is_empty();
+        if seen.pools.get(*name).is_some_and(|it| it.status != *status && is_kept(it)) {
+            changes.push(Change::WritePool((*name).to_owned(), status.clone()));
         }
     }
     for entry in &seen.queue.rebalances {
@@ -59,14 +108,21 @@ fn changes(seen: &Observed) -> Vec<Change> {
     // After the statuses: if the status of a rebalance cannot be written, no broker is deleted.
     removal::changes(seen, &mut changes);
     changes.extend(auto_drain::change(seen));
-    let status = kafka::status(seen);
-    if seen.kafka.as_ref() != Some(&status) {
-        changes.push(Change::WriteKafka(status));
+    changes.extend(kafka_status(seen, pools.values()));
+    if may_change_nodes(seen) {
+        changes.extend(seen.lacks_services.then_some(Change::CreateServices));
+        changes.extend(
+            pools::missing_pods(seen)
+                .filter(|id| restarts::may_start(seen, *id))
+                .map(Change::CreatePod),
+        );
+        changes.extend(restarts::changes(seen));
+        changes.extend(seen.small_claims.iter().copied().map(Change::GrowClaims));
+        // These may wait for Kafka, so no decision that depends on a fresh look comes after them.
+        changes.extend(voters::change(seen));
+        changes.extend(settings::changes(seen));
+        changes.extend(versions::change(seen));
     }
-    if seen.lacks_services && seen.pools.values().any(|it| !it.status.node_ids.is_empty()) {
-        changes.push(Change::CreateServices);
-    }
-    changes.extend(pools::missing_pods(seen).map(Change::CreatePod));
     if mutated!(seen, DeletesBeforeStatus) {
         changes.reverse();
     }
@@ -84,7 +140,13 @@ fn request(seen: &Observed, entry: &QueuedRebalance) -> Option<BalancerRequest> 
         }
     };
     match &entry.phase {
-        Phase::Proposing(None) if !seen.queue.is_deleting() => plan(false),
+        Phase::Proposing(None) => {
+            let is_due = seen.metadata.is_some()
+                && seen.rebalances.get(&entry.uid).is_some_and(|it| !it.is_paused)
+                && turns::obstacle(seen, &seen.queue, entry).is_none()
+                && named_brokers::awaited(seen, entry).is_empty();
+            plan(false).filter(|_| is_due)
+        }
         // This is also requested before a stop, because a lost request may still arrive, and must not start anything after the
         // stop. The balancer starts a proposal only once.
         Phase::Running(None) | Phase::Stopping(None, _) => plan(true),

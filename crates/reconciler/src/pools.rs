@@ -1,101 +1,185 @@
-//! Which brokers each `KafkaNodePool` has.
+//! Which nodes each `KafkaNodePool` has, and what prevents a change.
 
+use crate::change::Change;
 use crate::observed::{NodePool, Observed};
-use crate::queue::RemovalPhase;
-use crate::removal;
+use crate::queue::{Founding, Removal};
+use crate::reason::{Reason, Warning};
 use crate::request::join;
-use crate::status::{PoolStatus, Reason, Warning};
+use crate::status::{PoolStatus, offline};
+use crate::{removal, shape, voters};
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The statuses that the pools must have.
 pub(crate) fn statuses(seen: &Observed) -> BTreeMap<&str, PoolStatus> {
-    let ids = seen.pools.values().flat_map(|it| &it.status.node_ids);
-    let mut used: BTreeSet<NodeId> = ids.copied().collect();
+    let mut used: BTreeSet<NodeId> = seen.nodes().collect();
     // Also the nodes of a pool that was deleted.
-    used.extend(&seen.pods);
-    used.extend(seen.brokers.iter().flat_map(|it| it.keys()));
-    // An id that is being removed is free only when nothing is left of its broker.
-    used.extend(seen.queue.removal.iter().flat_map(|it| &it.brokers));
-    let status = |(name, pool)| (String::as_str(name), status(seen, pool, &mut used));
-    seen.pools.iter().map(status).collect()
+    used.extend(seen.pods.keys());
+    used.extend(
+        seen.metadata.iter().flat_map(|it| it.brokers.keys().chain(it.quorum.voters.keys())),
+    );
+    // An id that is being removed is free only when nothing is left of its node.
+    used.extend(seen.queue.removal.iter().flat_map(Removal::nodes));
+    let mut statuses = BTreeMap::new();
+    for (name, pool) in &seen.pools {
+        let node_ids = node_ids(seen, pool, &mut used);
+        statuses
+            .insert(name.as_str(), PoolStatus { node_ids, warnings: warnings(seen, name, pool) });
+    }
+    statuses
 }
 
-fn status(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> PoolStatus {
-    let mut status = PoolStatus { node_ids: pool.status.node_ids.clone(), warnings: Vec::new() };
-    let count = status.node_ids.len();
-    if pool.has_controllers && count > 0 {
-        if count != pool.replicas {
-            let message = format!(
-                "The pool keeps its {count} controllers. This operator cannot add or remove controllers yet. Set \
-                 spec.replicas back to {count}."
-            );
-            status.warnings.push(Warning { reason: Reason::Unsupported, message });
-        }
-        return status;
+fn node_ids(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let mut ids = pool.status.node_ids.clone();
+    ids.retain(|id| !seen.is_leaving(*id) || !removal::is_gone(seen, *id));
+    // A new node would get a broker that the scale-down does not know.
+    if ids.iter().any(|id| seen.only_loses_broker(*id)) {
+        return ids;
     }
-    if let Some(removal) = &seen.queue.removal {
-        let of_pool = removal.brokers.intersection(&pool.status.node_ids).copied().collect();
-        match removal.phase {
-            RemovalPhase::Deleting => {
-                status
-                    .node_ids
-                    .retain(|id| !removal.brokers.contains(id) || !removal::is_gone(seen, *id));
-            }
-            RemovalPhase::Emptying => status.warnings = blocked(seen, pool, &of_pool),
-        }
-    }
-    while status.node_ids.len() < pool.replicas {
+    while ids.len() < pool.wanted() {
         let preferred = pool.add_first.iter().copied().find(|id| !used.contains(id));
         let Some(id) = preferred.or_else(|| (0..).map(NodeId).find(|id| !used.contains(id))) else {
             break;
         };
         used.insert(id);
-        status.node_ids.insert(id);
+        ids.insert(id);
     }
-    status
+    ids
 }
 
-/// Why these brokers are not removed yet.
-fn blocked(seen: &Observed, pool: &NodePool, removed: &BTreeSet<NodeId>) -> Vec<Warning> {
-    let brokers = seen.brokers.iter().flatten().filter(|(id, _)| removed.contains(id));
-    let holders: Vec<_> = brokers.filter(|(_, it)| it.replicas > 0).collect();
-    if holders.is_empty() {
-        return Vec::new();
+fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
+    let (shape, refused) = shape::merge(seen, name, pool);
+    if !refused.is_empty() {
+        let message = format!(
+            "The nodes of pool {name} keep their roles and volumes: {}. Set the spec back, or create another pool and delete \
+             this one.",
+            refused.join(", ")
+        );
+        warn(Reason::ChangeRefused, message);
     }
-    let list = join(holders.iter().map(|(id, _)| *id));
-    let count = pool.status.node_ids.len();
-    let message = match &seen.auto_drain {
-        Some(name) => format!(
-            "Brokers [{list}] still have replicas. The KafkaRebalance {name} empties them. To keep them, set spec.replicas back \
-             to {count}."
-        ),
-        None => format!(
-            "Brokers [{list}] are kept because they have replicas. Apply a KafkaRebalance with spec: {{mode: remove-brokers, \
-             brokers: [{list}]}}, or set spec.replicas back to {count}."
-        ),
-    };
-    let mut warnings = vec![Warning { reason: Reason::ScaleDownBlocked, message }];
-    if holders.iter().any(|(_, it)| it.is_cordoned.is_none()) {
-        let message = "This version of Kafka can place new replicas on brokers that are to be removed. The operator looks \
-                       again before it deletes a broker.";
-        let reason = Reason::CordoningUnavailable;
-        warnings.push(Warning { reason, message: message.to_owned() });
+    let ids = &pool.status.node_ids;
+    let surplus = removal::surplus(pool);
+    if let Some(refusal) = removal::refusal(seen, pool, shape.roles) {
+        warn(refusal.reason, refusal.message);
+    } else if removal::is_delayed(pool) && !surplus.is_empty() {
+        let seconds = pool.scale_down_delay.as_secs();
+        let message = format!(
+            "Nodes [{}] are removed when spec.replicas has not changed for {seconds} s.",
+            join(&surplus)
+        );
+        warn(Reason::ScaleDownPending, message);
+    }
+    let Some(removal) = &seen.queue.removal else { return warnings };
+    let holders: BTreeSet<NodeId> = removal
+        .brokers
+        .intersection(ids)
+        .copied()
+        .filter(|id| seen.broker(*id).is_some_and(|it| it.replicas > 0))
+        .collect();
+    let (list, replicas) = (
+        join(&holders),
+        holders.iter().filter_map(|id| seen.broker(*id)).map(|it| it.replicas).sum::<u64>(),
+    );
+    if seen.spec.skips_check && !holders.is_empty() {
+        let message = format!(
+            "Brokers [{list}] are deleted with {replicas} replicas, because of strimzi.io/skip-broker-scaledown-check. Partitions \
+             without another replica in sync go offline. The volume claims stay."
+        );
+        warn(Reason::BrokersNotEmpty, message);
+    } else if !holders.is_empty() {
+        warnings.extend(blocked(seen, pool, &holders, replicas));
+    }
+    let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
+    let controllers = join(removal.controllers.intersection(ids));
+    if let Some(why) =
+        voters::obstacle(seen, &removal.controllers).filter(|_| !controllers.is_empty())
+    {
+        warn(
+            Reason::QuorumWouldBreak,
+            format!("Controllers [{controllers}] are kept, because {why}. The operator waits."),
+        );
+    }
+    let leaving: Vec<NodeId> = ids.iter().copied().filter(|id| seen.is_leaving(*id)).collect();
+    if leaving.iter().any(|it| !surplus.contains(it)) {
+        let message = format!(
+            "Nodes [{}] are being deleted already. The operator finishes that, and then gives the pool new nodes.",
+            join(&leaving)
+        );
+        warn(Reason::CannotCancelRemoval, message);
     }
     warnings
 }
 
+/// Why these brokers are not removed yet.
+fn blocked(
+    seen: &Observed,
+    pool: &NodePool,
+    holders: &BTreeSet<NodeId>,
+    replicas: u64,
+) -> Vec<Warning> {
+    let list = join(holders);
+    let undo = if pool.is_deleted {
+        "The pool is deleted when they are empty.".to_owned()
+    } else if holders.iter().any(|id| seen.only_loses_broker(*id)) {
+        "To keep them, add the role broker again.".to_owned()
+    } else {
+        format!("To keep them, set spec.replicas back to {}.", pool.status.node_ids.len())
+    };
+    let message = match &seen.spec.auto_drain {
+        Some(drain) => format!(
+            "Brokers [{list}] still have replicas. The KafkaRebalance {} empties them. {undo}",
+            drain.name
+        ),
+        None => format!(
+            "Brokers [{list}] are kept because they have {replicas} replicas. Apply a KafkaRebalance with the label \
+             strimzi.io/cluster of this pool and spec: {{mode: remove-brokers, brokers: [{list}]}}. {undo}"
+        ),
+    };
+    let mut warnings = vec![Warning { reason: Reason::ScaleDownBlocked, message }];
+    if let Some(Err(template)) = seen.spec.auto_drain.as_ref().map(|it| &it.template) {
+        let message = format!(
+            "No drain begins, because there is no KafkaRebalance {template} with the annotation strimzi.io/rebalance-template. \
+             Create it, or remove the template from spec.cruiseControl.autoRebalance."
+        );
+        warnings.push(Warning { reason: Reason::TemplateNotFound, message });
+    }
+    warnings.extend(
+        offline(seen, holders)
+            .map(|message| Warning { reason: Reason::OfflinePartitions, message }),
+    );
+    if holders.iter().filter_map(|id| seen.broker(*id)).any(|it| it.is_cordoned.is_none()) {
+        let message = "This version of Kafka can place new replicas on brokers that are to be removed. The operator looks \
+                       again before it deletes a broker.";
+        warnings
+            .push(Warning { reason: Reason::CordoningUnavailable, message: message.to_owned() });
+    }
+    warnings
+}
+
+/// A pool has the finalizer until it is deleted and has no nodes, or its cluster is deleted.
+pub(crate) fn finalizers(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
+    seen.pools.iter().filter_map(|(name, pool)| {
+        let is_free = seen.spec.is_deleted || (pool.is_deleted && pool.status.node_ids.is_empty());
+        // Kubernetes adds no finalizer to a deleted object.
+        let is_wrong = if pool.is_held { is_free } else { !is_free && !pool.is_deleted };
+        is_wrong.then(|| Change::HoldPool(name.clone(), !pool.is_held))
+    })
+}
+
+/// Whether the queue has all that a pod depends on.
+pub(crate) fn can_create_pods(seen: &Observed) -> bool {
+    seen.queue.founding != Founding::Undecided && seen.queue.kafka_version.is_some()
+}
+
 /// The nodes without a pod that must have one.
 pub(crate) fn missing_pods(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
-    // The initial controllers need the ids of all controllers.
-    let all_have_ids = seen
-        .pools
-        .values()
-        .all(|it| !it.has_controllers || !it.status.node_ids.is_empty() || it.replicas == 0);
-    let is_removed = |id: &NodeId| {
-        let removal = seen.queue.removal.as_ref();
-        removal.is_some_and(|it| it.phase == RemovalPhase::Deleting && it.brokers.contains(id))
+    // The quorum may need a voter until it has removed it.
+    let votes = |id: &NodeId| match &seen.metadata {
+        Some(metadata) => metadata.quorum.voters.contains_key(id),
+        None => seen.roles(*id).is_some_and(|it| it.is_controller),
     };
-    let wanted = seen.pools.values().flat_map(|it| &it.status.node_ids).copied();
-    wanted.filter(move |id| all_have_ids && !seen.pods.contains(id) && !is_removed(id))
+    seen.nodes()
+        .filter(move |id| !seen.pods.contains_key(id) && (!seen.is_leaving(*id) || votes(id)))
 }

@@ -1,14 +1,16 @@
-//! The durable record of one Kafka cluster: the rebalances in their order, and the scale-down.
+//! The durable record of one Kafka cluster: the rebalances in their order, the scale-down, the restarts, and what the
+//! operator has accepted of the specs.
 
 use crate::observed::Command;
+use crate::reason::Reason;
 use crate::request::RebalanceRequest;
-use crate::status::Reason;
+use crate::shape::Shape;
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The format of [`Queue`] that this version writes.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 
 /// Names a task of the balancer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -17,26 +19,71 @@ pub struct TaskId(pub String);
 
 /// All work that changes a cluster's brokers or the assignment of its replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default)]
 pub struct Queue {
     /// The format. An operator does not touch a queue with a newer one.
     pub version: u32,
+    /// The epoch of the last operator that worked on it. An operator with an older one does nothing.
+    pub epoch: u32,
+    /// Increases whenever a rebalance begins or ends to move replicas.
+    pub turn: u32,
     /// The scale-down, if there is one.
-    #[serde(default)]
     pub removal: Option<Removal>,
     /// Brokers that the operator cordoned, or is about to cordon.
-    #[serde(default)]
     pub cordoned: BTreeSet<NodeId>,
+    /// Brokers that a scale-down has deleted, or is about to delete.
+    pub removed: BTreeSet<NodeId>,
     /// One entry per `KafkaRebalance`, in the order in which the operator saw them first.
-    #[serde(default)]
     pub rebalances: Vec<QueuedRebalance>,
+    /// The nodes that are being restarted, until they work again.
+    pub restarts: BTreeMap<NodeId, Restart>,
+    /// The roles and volumes of the nodes, by pool.
+    pub shapes: BTreeMap<String, Shape>,
+    /// The release of Kafka that new pods get. `None`: the spec has never named a possible one.
+    pub kafka_version: Option<String>,
+    /// The dynamic settings that the operator set, or is about to set.
+    pub settings: BTreeSet<String>,
+    /// How an empty controller is formatted.
+    pub founding: Founding,
 }
 
 impl Default for Queue {
     fn default() -> Queue {
-        let (removal, cordoned, rebalances) = (None, BTreeSet::new(), Vec::new());
-        Queue { version: VERSION, removal, cordoned, rebalances }
+        Queue {
+            version: VERSION,
+            epoch: 0,
+            turn: 0,
+            removal: None,
+            cordoned: BTreeSet::new(),
+            removed: BTreeSet::new(),
+            rebalances: Vec::new(),
+            restarts: BTreeMap::new(),
+            shapes: BTreeMap::new(),
+            kafka_version: None,
+            settings: BTreeSet::new(),
+            founding: Founding::Undecided,
+        }
     }
+}
+
+/// Whether the cluster has had a quorum.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum Founding {
+    /// The controllers have no ids yet. No pod is created.
+    Undecided,
+    /// These controllers are the first voters.
+    Voters(BTreeSet<NodeId>),
+    /// A quorum has existed. An empty controller joins it, and never begins another one.
+    Done,
+}
+
+/// A node before its restart.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Restart {
+    /// The uid of the pod to delete. No other pod is deleted for this restart.
+    pub pod: String,
+    /// Whether the node was down when its restart was stored. It did not wait for its turn then.
+    pub was_down: bool,
 }
 
 impl Queue {
@@ -67,11 +114,29 @@ impl Queue {
         self.rebalances.iter().find(|it| it.phase.is_running())
     }
 
-    /// Whether brokers are being deleted.
+    /// What an operator with this epoch sends with each request to the balancer, which refuses a lower number than it has seen.
+    /// So it refuses an operator that lost the lease, and a request that arrives after its rebalance has ended.
+    pub fn fence(&self, epoch: u32) -> u64 {
+        (u64::from(epoch) << 32) | u64::from(self.turn)
+    }
+
+    /// The brokers that have to go.
+    pub(crate) fn leaving_brokers(&self) -> &BTreeSet<NodeId> {
+        self.removal.as_ref().map_or(&NOBODY, |it| &it.brokers)
+    }
+
+    /// The scale-down, if it cannot be cancelled any more.
+    pub(crate) fn deleting(&self) -> Option<&Removal> {
+        self.removal.as_ref().filter(|it| it.phase == RemovalPhase::Deleting)
+    }
+
+    /// Whether nodes are being deleted.
     pub fn is_deleting(&self) -> bool {
-        self.removal.as_ref().is_some_and(|it| it.phase == RemovalPhase::Deleting)
+        self.deleting().is_some()
     }
 }
+
+static NOBODY: BTreeSet<NodeId> = BTreeSet::new();
 
 /// A scale-down.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -79,8 +144,18 @@ impl Queue {
 pub struct Removal {
     /// The brokers that have to go.
     pub brokers: BTreeSet<NodeId>,
+    /// The controllers that have to go. A node with both roles that is only in `brokers` stays as a controller.
+    #[serde(default)]
+    pub controllers: BTreeSet<NodeId>,
     /// How far it is.
     pub phase: RemovalPhase,
+}
+
+impl Removal {
+    /// Its brokers and controllers.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.brokers.union(&self.controllers).copied()
+    }
 }
 
 /// How far a scale-down is.
@@ -109,6 +184,15 @@ pub struct QueuedRebalance {
     /// A command that is already part of `phase`, and whose annotation has to be removed. Nothing is requested before that.
     #[serde(default)]
     pub command: Option<Command>,
+    /// The brokers of the cluster when the proposal was requested.
+    #[serde(default)]
+    pub planned_for: BTreeSet<NodeId>,
+    /// Why the last proposal was dropped, until there is a new one.
+    #[serde(default)]
+    pub stale: Option<String>,
+    /// Brokers in the spec that were removed earlier. The request leaves them out.
+    #[serde(default)]
+    pub ignored: BTreeSet<NodeId>,
     /// How far it is.
     pub phase: Phase,
     /// When the phase began, in milliseconds since the Unix epoch.
@@ -118,8 +202,12 @@ pub struct QueuedRebalance {
 impl QueuedRebalance {
     /// The brokers that this rebalance empties.
     pub fn emptied_brokers(&self) -> &BTreeSet<NodeId> {
-        static NONE: BTreeSet<NodeId> = BTreeSet::new();
-        self.request.as_ref().map_or(&NONE, |it| &it.emptied_brokers)
+        self.request.as_ref().map_or(&NOBODY, |it| &it.emptied_brokers)
+    }
+
+    /// The brokers that this rebalance fills.
+    pub fn filled_brokers(&self) -> &BTreeSet<NodeId> {
+        self.request.as_ref().map_or(&NOBODY, |it| &it.filled_brokers)
     }
 }
 
@@ -156,6 +244,10 @@ pub enum AfterStop {
     Propose,
     /// The resource is gone.
     Forget,
+    /// It gives way to a scale-down.
+    Supersede,
+    /// Its scale-down was cancelled.
+    Cancel,
 }
 
 /// How a rebalance ended.
@@ -165,8 +257,14 @@ pub enum Outcome {
     Completed,
     /// The brokers are empty, and the scale-down deletes them.
     BrokersRemoved,
+    /// Its brokers were empty or gone before it began.
+    NothingToDo,
     /// A user stopped it.
     Stopped,
+    /// A scale-down stopped it.
+    Superseded,
+    /// The scale-down for which it emptied brokers was cancelled.
+    Cancelled,
     /// It cannot be done.
     Failed(Reason, String),
 }

@@ -3,13 +3,19 @@
 use crate::commands;
 use crate::mutant::mutated;
 use crate::observed::{BalancerState, KafkaRebalance, Observed, RequestKey, Response, TaskStatus};
-use crate::queue::{AfterStop, Outcome, Phase, Queue, QueuedRebalance, RemovalPhase, TaskId};
-use crate::removal;
-use crate::status::{Reason, RebalanceState};
+use crate::queue::{AfterStop, Outcome, Phase, Queue, QueuedRebalance, TaskId};
+use crate::reason::Reason;
+use crate::request::join;
+use crate::status::RebalanceState;
+use crate::{named_brokers, removal};
+use std::collections::BTreeSet;
 
 impl QueuedRebalance {
     pub(crate) fn enter(&mut self, phase: Phase, now_ms: i64) {
         if self.phase != phase {
+            if !matches!(phase, Phase::Proposing(_)) {
+                self.stale = None;
+            }
             self.phase = phase;
             self.since_ms = now_ms;
         }
@@ -30,6 +36,7 @@ impl QueuedRebalance {
     pub(crate) fn propose(&mut self, resource: &KafkaRebalance, now_ms: i64) {
         self.generation = resource.generation;
         self.attempt = self.attempt.wrapping_add(1);
+        self.ignored.clear();
         match resource.spec.request() {
             Ok(request) => {
                 self.request = Some(request);
@@ -39,6 +46,26 @@ impl QueuedRebalance {
                 self.request = None;
                 self.enter(Phase::Ended(Outcome::Failed(Reason::InvalidSpec, why)), now_ms);
             }
+        }
+    }
+
+    /// Drops its proposal, because it was made for another cluster.
+    pub(crate) fn drop_proposal(&mut self, why: String, now_ms: i64) {
+        if matches!(self.phase, Phase::Proposed(_) | Phase::Approved(_)) {
+            self.stale = Some(why);
+        }
+        if matches!(self.phase, Phase::Proposing(_) | Phase::Proposed(_) | Phase::Approved(_)) {
+            self.attempt = self.attempt.wrapping_add(1);
+            self.enter(Phase::Proposing(None), now_ms);
+        }
+    }
+
+    /// Ends it for a reason of the operator. A running execution is stopped first.
+    pub(crate) fn interrupt(&mut self, then: AfterStop, now_ms: i64) {
+        match &self.phase {
+            Phase::Running(task) => self.enter(Phase::Stopping(task.clone(), then), now_ms),
+            Phase::Stopping(..) | Phase::Ended(_) => {}
+            _ => self.enter(Phase::Ended(outcome_of(then)), now_ms),
         }
     }
 
@@ -63,21 +90,6 @@ pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
     queue.rebalances = entries.into_iter().filter_map(advance).collect();
 }
 
-/// Starts the first approved rebalance if nothing else changes the cluster.
-pub(crate) fn start_next(queue: &mut Queue, now_ms: i64) {
-    if queue.running().is_some() || queue.is_deleting() {
-        return;
-    }
-    // A scale-down only waits for rebalances that empty brokers.
-    let only_drains = queue.removal.is_some();
-    let next = queue.rebalances.iter_mut().find(|it| {
-        matches!(it.phase, Phase::Approved(_)) && (!only_drains || !it.emptied_brokers().is_empty())
-    });
-    if let Some(entry) = next {
-        entry.enter(Phase::Running(None), now_ms);
-    }
-}
-
 /// The entry of a resource that is not in the queue. Its status tells what happened if the queue was lost, or if another operator
 /// worked on it. `None`: Kafka has to respond first.
 fn adopt(
@@ -93,6 +105,9 @@ fn adopt(
         attempt: 0,
         request: None,
         command: None,
+        planned_for: named_brokers::registered(seen).unwrap_or_default(),
+        stale: None,
+        ignored: BTreeSet::new(),
         phase: Phase::Proposing(None),
         since_ms: now_ms,
     };
@@ -100,6 +115,8 @@ fn adopt(
     let Some(status) = &resource.status else { return Some(entry) };
     let phase = match (status.state, &status.task) {
         (RebalanceState::Rebalancing, Some(task)) => Phase::Running(Some(task.clone())),
+        // The status of a paused resource does not tell whether it has run. It must not run again by itself.
+        (RebalanceState::ReconciliationPaused, _) => Phase::Ended(Outcome::Stopped),
         // It is not known whether an execution was approved, so none is requested.
         (RebalanceState::Rebalancing, None) => {
             entry.phase = Phase::Running(None);
@@ -124,12 +141,16 @@ fn adopt(
 fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<QueuedRebalance> {
     let resource = seen.rebalances.get(&entry.uid);
     match (resource, &entry.phase) {
+        // The queue still follows its execution, so that other work can begin after it.
+        (Some(resource), phase) if resource.is_paused && !phase.is_running() => return Some(entry),
+        (Some(resource), _) if resource.is_paused => {}
         (Some(resource), _) => {
             commands::take(seen, &mut entry, resource, now_ms);
             let is_new = entry.generation != resource.generation;
             if is_new && !matches!(entry.phase, Phase::Stopping(_, AfterStop::Propose)) {
                 entry.refresh(resource, now_ms);
             }
+            named_brokers::check(seen, &mut entry, resource, now_ms);
         }
         (None, Phase::Running(task) | Phase::Stopping(task, _)) => {
             entry.command = None;
@@ -140,17 +161,13 @@ fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<Q
     match entry.phase.clone() {
         Phase::Proposing(None) => match seen.responses.get(&entry.key(false)) {
             Some(Response::Task(task)) => entry.phase = Phase::Proposing(Some(task.clone())),
-            Some(Response::Refused(why)) => fail(&mut entry, Reason::RebalanceFailed, why, now_ms),
+            Some(Response::Refused(why)) => fail(&mut entry, Reason::of_refusal(why), why, now_ms),
             Some(Response::NotYet(_)) | None => {}
         },
         Phase::Proposing(Some(task)) => match status(seen, &task) {
-            // Nothing is left to approve if the brokers are empty or gone.
-            Some(Ok(TaskStatus::Completed)) if has_emptied(seen, &entry) => {
-                entry.enter(Phase::Ended(Outcome::Completed), now_ms);
-            }
             Some(Ok(TaskStatus::Completed)) => entry.enter(Phase::Proposed(task), now_ms),
             Some(Ok(TaskStatus::Failed(why))) => {
-                fail(&mut entry, Reason::RebalanceFailed, why, now_ms);
+                fail(&mut entry, Reason::of_refusal(why), why, now_ms);
             }
             Some(Err(Unknown)) => {
                 entry.attempt = entry.attempt.wrapping_add(1);
@@ -164,16 +181,14 @@ fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<Q
         Phase::Running(None) => match seen.responses.get(&entry.key(true)) {
             Some(Response::Task(task)) => entry.phase = Phase::Running(Some(task.clone())),
             Some(Response::Refused(why)) => {
-                end_unsuccessful(seen, &mut entry, Reason::RebalanceFailed, why, now_ms)
+                end_unsuccessful(seen, &mut entry, Reason::of_refusal(why), why, now_ms)
             }
             Some(Response::NotYet(_)) | None => {}
         },
         Phase::Running(Some(task)) => match status(seen, &task) {
-            Some(Ok(TaskStatus::Completed)) => {
-                entry.enter(Phase::Ended(Outcome::Completed), now_ms);
-            }
+            Some(Ok(TaskStatus::Completed)) => end_successful(seen, &mut entry, now_ms),
             Some(Ok(TaskStatus::Failed(why))) => {
-                end_unsuccessful(seen, &mut entry, Reason::RebalanceFailed, why, now_ms);
+                end_unsuccessful(seen, &mut entry, Reason::of_refusal(why), why, now_ms);
             }
             Some(Err(Unknown)) => {
                 end_unsuccessful(seen, &mut entry, Reason::BalancerChanged, UNKNOWN_TASK, now_ms);
@@ -189,8 +204,10 @@ fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<Q
             Some(Response::NotYet(_)) | None => {}
         },
         Phase::Stopping(Some(task), then) => match status(seen, &task) {
-            Some(Ok(TaskStatus::Completed)) if then == AfterStop::Nothing => {
-                entry.enter(Phase::Ended(Outcome::Completed), now_ms);
+            Some(Ok(TaskStatus::Completed))
+                if !matches!(then, AfterStop::Propose | AfterStop::Forget) =>
+            {
+                end_successful(seen, &mut entry, now_ms);
             }
             Some(Ok(TaskStatus::Active)) | None => {}
             Some(_) => return after_stop(seen, entry, then, now_ms),
@@ -220,12 +237,20 @@ fn after_stop(
     match (then, seen.rebalances.get(&entry.uid)) {
         (AfterStop::Forget, _) => return None,
         (AfterStop::Propose, Some(resource)) => entry.propose(resource, now_ms),
-        _ => entry.enter(Phase::Ended(Outcome::Stopped), now_ms),
+        _ => entry.enter(Phase::Ended(outcome_of(then)), now_ms),
     }
     Some(entry)
 }
 
-fn fail(entry: &mut QueuedRebalance, reason: Reason, why: &str, now_ms: i64) {
+fn outcome_of(then: AfterStop) -> Outcome {
+    match then {
+        AfterStop::Supersede => Outcome::Superseded,
+        AfterStop::Cancel => Outcome::Cancelled,
+        AfterStop::Nothing | AfterStop::Propose | AfterStop::Forget => Outcome::Stopped,
+    }
+}
+
+pub(crate) fn fail(entry: &mut QueuedRebalance, reason: Reason, why: &str, now_ms: i64) {
     entry.enter(Phase::Ended(Outcome::Failed(reason, why.to_owned())), now_ms);
 }
 
@@ -233,6 +258,20 @@ fn fail(entry: &mut QueuedRebalance, reason: Reason, why: &str, now_ms: i64) {
 pub(crate) fn has_emptied(seen: &Observed, entry: &QueuedRebalance) -> bool {
     let brokers = entry.emptied_brokers();
     !brokers.is_empty() && brokers.iter().all(|it| removal::is_empty(seen, *it))
+}
+
+/// The balancer reports success. The cluster decides: a drain is complete only if its brokers are empty.
+fn end_successful(seen: &Observed, entry: &mut QueuedRebalance, now_ms: i64) {
+    let holders = join(entry.emptied_brokers().iter().filter(|it| !removal::is_empty(seen, **it)));
+    if holders.is_empty() || mutated!(seen, TrustsCompletion) {
+        entry.enter(Phase::Ended(Outcome::Completed), now_ms);
+    } else if seen.metadata.is_some() {
+        let why = format!(
+            "All moves are done, but brokers [{holders}] have replicas, for example of a new topic. The annotation \
+             strimzi.io/rebalance=refresh moves them too."
+        );
+        fail(entry, Reason::BrokersNotEmpty, &why, now_ms);
+    }
 }
 
 /// The balancer reports no success. The cluster decides: if the brokers are empty, the rebalance is complete.
@@ -243,7 +282,7 @@ fn end_unsuccessful(
     why: &str,
     now_ms: i64,
 ) {
-    if !entry.emptied_brokers().is_empty() && seen.brokers.is_none() {
+    if !entry.emptied_brokers().is_empty() && seen.metadata.is_none() {
         return;
     }
     if has_emptied(seen, entry) && !mutated!(seen, TrustsTasks) {
@@ -253,13 +292,9 @@ fn end_unsuccessful(
     }
 }
 
-/// Ends the rebalances that are complete because their brokers are empty, and renews the proposals that were made for the larger
-/// cluster.
+/// Ends the rebalances that are complete because their brokers are empty, and those whose brokers are deleted with their replicas.
 pub(crate) fn complete_before_removal(seen: &Observed, queue: &mut Queue, now_ms: i64) {
-    let Some(removal) = queue.removal.as_ref().filter(|it| it.phase == RemovalPhase::Deleting)
-    else {
-        return;
-    };
+    let Some(removal) = &queue.removal else { return };
     for entry in &mut queue.rebalances {
         let is_complete = has_emptied(seen, entry);
         match &entry.phase {
@@ -270,11 +305,7 @@ pub(crate) fn complete_before_removal(seen: &Observed, queue: &mut Queue, now_ms
             Phase::Running(_) if is_complete => {
                 entry.enter(Phase::Ended(Outcome::Completed), now_ms);
             }
-            Phase::Proposing(_) | Phase::Proposed(_) | Phase::Approved(_) => {
-                entry.attempt = entry.attempt.wrapping_add(1);
-                entry.enter(Phase::Proposing(None), now_ms);
-            }
-            Phase::Running(_) => {}
+            _ => {}
         }
     }
 }

@@ -1,122 +1,208 @@
-//! A scale-down: brokers are cordoned, emptied, and only then deleted.
+//! A scale-down: brokers are cordoned and emptied, controllers lose their vote, and only then are they deleted.
 
 use crate::change::Change;
 use crate::mutant::mutated;
 use crate::observed::{NodePool, Observed};
 use crate::queue::{Phase, Queue, Removal, RemovalPhase};
+use crate::reason::{Reason, Warning};
 use crate::rebalances::{complete_before_removal, has_emptied};
+use crate::shape::{Roles, drops_brokers};
+use crate::{versions, voters};
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
-/// Whether a broker has no replicas, and gets none in a reassignment. Brokers that are not registered are empty.
+/// Whether a broker has no replicas, and gets none in a reassignment. Brokers that Kafka does not know are empty.
 pub(crate) fn is_empty(seen: &Observed, broker: NodeId) -> bool {
-    let brokers = seen.brokers.as_ref();
-    brokers.is_some_and(|it| it.get(&broker).is_none_or(|it| it.replicas == 0))
+    seen.metadata.is_some() && seen.broker(broker).is_none_or(|it| it.replicas == 0)
 }
 
-/// Whether nothing is left of a broker.
-pub(crate) fn is_gone(seen: &Observed, broker: NodeId) -> bool {
-    let is_registered = seen.brokers.as_ref().is_none_or(|it| it.contains_key(&broker));
-    !seen.pods.contains(&broker) && !is_registered
+/// Whether the replicas of a broker do not prevent its deletion.
+fn may_go(seen: &Observed, broker: NodeId) -> bool {
+    is_empty(seen, broker) || seen.spec.skips_check
 }
 
-/// The brokers that the specs of the pools leave out.
-fn unwanted(seen: &Observed) -> BTreeSet<NodeId> {
-    let of_pool = |pool: &NodePool| {
-        let ids = &pool.status.node_ids;
-        let first = pool.remove_first.iter().copied().filter(|id| ids.contains(id));
-        let others = ids.iter().rev().copied().filter(|id| !pool.remove_first.contains(id));
-        let count = ids.len().saturating_sub(pool.replicas);
-        first.chain(others).take(count).collect::<Vec<_>>()
+/// What has to happen next to a node that is being deleted.
+enum Left {
+    /// Kafka, Kubernetes or another part of the plan has to act.
+    Waiting,
+    Next(Box<Change>),
+    Nothing,
+}
+
+fn left(seen: &Observed, id: NodeId) -> Left {
+    let Some(metadata) = &seen.metadata else { return Left::Waiting };
+    let (quorum, stays) = (&metadata.quorum, seen.only_loses_broker(id));
+    let votes = !stays && quorum.voters.contains_key(&id) && !mutated!(seen, DeletesVoters);
+    if votes || !(may_go(seen, id) || mutated!(seen, LooksOnce)) {
+        return Left::Waiting;
+    }
+    let can_unregister =
+        versions::current(seen).is_some_and(|it| it.supports_controller_unregistration());
+    match seen.pods.get(&id) {
+        // A restart takes its broker away.
+        Some(pod) if stays && pod.is_broker => Left::Waiting,
+        Some(pod) if !stays && pod.is_ending => Left::Waiting,
+        Some(_) if !stays => Left::Next(Box::new(Change::DeletePod(id))),
+        _ if seen.broker(id).is_some_and(|it| it.is_registered) => {
+            Left::Next(Box::new(Change::Unregister(id)))
+        }
+        _ if !stays && can_unregister && quorum.registered.contains(&id) => {
+            Left::Next(Box::new(Change::UnregisterController(id)))
+        }
+        _ => Left::Nothing,
+    }
+}
+
+/// Whether nothing is left of a node that is being deleted.
+pub(crate) fn is_gone(seen: &Observed, id: NodeId) -> bool {
+    matches!(left(seen, id), Left::Nothing)
+}
+
+/// The nodes that the spec of a pool leaves out.
+pub(crate) fn surplus(pool: &NodePool) -> BTreeSet<NodeId> {
+    let ids = &pool.status.node_ids;
+    let mut first: Vec<NodeId> = Vec::new();
+    for id in pool.remove_first.iter().filter(|id| ids.contains(id)).chain(ids.iter().rev()) {
+        if first.len() + pool.wanted() < ids.len() && !first.contains(id) {
+            first.push(*id);
+        }
+    }
+    first.into_iter().collect()
+}
+
+/// Why the scale-down of a pool does not even begin.
+pub(crate) fn refusal(seen: &Observed, pool: &NodePool, roles: Roles) -> Option<Warning> {
+    let loses_nodes = pool.status.node_ids.len() > pool.wanted();
+    let loses_brokers = roles.is_broker && (loses_nodes || drops_brokers(roles, pool.shape.roles));
+    let remains = |has: fn(Roles) -> bool| {
+        let is_kept = |name: &String| seen.queue.shapes.get(name).is_some_and(|it| has(it.roles));
+        seen.pools.iter().any(|(name, it)| it.wanted() > 0 && has(it.shape.roles) && is_kept(name))
     };
-    seen.pools.values().filter(|it| !it.has_controllers).flat_map(of_pool).collect()
+    let is_static = seen.metadata.as_ref().is_some_and(|it| it.quorum.is_static);
+    let (reason, why) = if loses_nodes && roles.is_controller && !remains(|it| it.is_controller) {
+        (
+            Reason::QuorumWouldBreak,
+            "they are the last controllers. Add another pool, or delete the Kafka resource",
+        )
+    } else if loses_nodes && roles.is_controller && is_static {
+        (Reason::QuorumWouldBreak, "the quorum is static. Raise kraft.version to 1 first")
+    } else if loses_brokers && !remains(|it| it.is_broker) && !seen.spec.skips_check {
+        (
+            Reason::ScaleDownBlocked,
+            "they are the last brokers. Add another pool, or delete the Kafka resource",
+        )
+    } else {
+        return None;
+    };
+    Some(Warning { reason, message: format!("The pool keeps its nodes, because {why}.") })
+}
+
+/// Whether `spec.replicas` is too new for a scale-down.
+pub(crate) fn is_delayed(pool: &NodePool) -> bool {
+    !pool.is_deleted && pool.unchanged_for < pool.scale_down_delay
+}
+
+/// The scale-down that the specs of the pools ask for.
+pub(crate) fn wanted(seen: &Observed) -> Removal {
+    let (brokers, controllers) = (BTreeSet::new(), BTreeSet::new());
+    let mut removal = Removal { brokers, controllers, phase: RemovalPhase::Emptying };
+    for (name, pool) in &seen.pools {
+        let Some(roles) = seen.queue.shapes.get(name).map(|it| it.roles) else { continue };
+        if refusal(seen, pool, roles).is_some() {
+            continue;
+        }
+        let mut nodes = surplus(pool);
+        if is_delayed(pool) {
+            nodes.retain(|id| {
+                seen.queue.removal.iter().flat_map(Removal::nodes).any(|it| it == *id)
+            });
+        }
+        removal.brokers.extend(nodes.iter().filter(|_| roles.is_broker));
+        removal.controllers.extend(nodes.iter().filter(|_| roles.is_controller));
+        if drops_brokers(roles, pool.shape.roles) {
+            removal.brokers.extend(&pool.status.node_ids);
+        }
+    }
+    removal
 }
 
 /// Updates the queue from the specs of the pools and the state of the brokers.
 pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
-    let mut unwanted = unwanted(seen);
-    match &queue.removal {
-        Some(removal) if removal.phase == RemovalPhase::Deleting => {
-            let is_listed = |id| seen.pools.values().any(|pool| pool.status.node_ids.contains(id));
-            if removal.brokers.iter().all(|id| is_gone(seen, *id) && !is_listed(id)) {
-                queue.removal = None;
-            } else if !removal.brokers.iter().all(|id| is_empty(seen, *id))
-                && seen.brokers.is_some()
-                && !mutated!(seen, LooksOnce)
-            {
-                // Replicas were placed there in the meantime.
-                let (brokers, phase) = (removal.brokers.clone(), RemovalPhase::Emptying);
-                queue.removal = Some(Removal { brokers, phase });
-            }
+    if let Some(removal) = seen.queue.deleting() {
+        let is_listed = |id| seen.is_leaving(id) && seen.nodes().any(|it| it == id);
+        if removal.nodes().all(|id| is_gone(seen, id) && !is_listed(id)) {
+            finish(seen, queue);
+        } else if !removal.brokers.iter().all(|id| may_go(seen, *id))
+            && seen.metadata.is_some()
+            && !mutated!(seen, LooksOnce)
+        {
+            // Replicas were placed there in the meantime.
+            queue.removal = Some(Removal { phase: RemovalPhase::Emptying, ..removal.clone() });
         }
-        removal => {
-            if mutated!(seen, IgnoresCancel) {
-                unwanted.extend(removal.iter().flat_map(|it| &it.brokers));
-            }
-            let phase = RemovalPhase::Emptying;
-            queue.removal = (!unwanted.is_empty()).then_some(Removal { brokers: unwanted, phase });
-            if may_delete(seen, queue)
-                && let Some(removal) = &mut queue.removal
-            {
-                removal.phase = RemovalPhase::Deleting;
-                if !mutated!(seen, DeletesBeforeCompletion) {
-                    complete_before_removal(seen, queue, now_ms);
-                }
-            }
+    } else {
+        let mut removal = wanted(seen);
+        if mutated!(seen, IgnoresCancel) {
+            removal.brokers.extend(queue.leaving_brokers());
+        }
+        if may_delete(seen, queue, &removal) {
+            removal.phase = RemovalPhase::Deleting;
+            queue.removed.extend(&removal.brokers);
+        }
+        queue.removal = Some(removal).filter(|it| it.nodes().next().is_some());
+        if queue.is_deleting() && !mutated!(seen, DeletesBeforeCompletion) {
+            complete_before_removal(seen, queue, now_ms);
         }
     }
-    let wanted = |id: &NodeId| queue.removal.as_ref().is_none_or(|it| !it.brokers.contains(id));
-    let is_uncordoned = |id: &NodeId| {
-        let broker = seen.brokers.as_ref().and_then(|it| it.get(id));
-        broker.is_some_and(|it| it.is_cordoned != Some(true))
-    };
-    let mut cordoned = queue.cordoned.clone();
+    let leaving = queue.leaving_brokers().clone();
+    let is_uncordoned =
+        |id| seen.broker(id).is_some_and(|it| !it.is_fenced && it.is_cordoned != Some(true));
     // The entry stays until the broker is seen without a cordon, even if it is deleted and created again.
-    cordoned.retain(|id| !wanted(id) || !is_uncordoned(id));
-    cordoned.extend(queue.removal.iter().flat_map(|it| &it.brokers));
-    queue.cordoned = cordoned;
+    queue.cordoned.retain(|id| !is_uncordoned(*id));
+    queue.cordoned.extend(leaving);
 }
 
-/// Whether the brokers of a scale-down can be deleted: they are empty and stay empty, and nothing else moves replicas.
-fn may_delete(seen: &Observed, queue: &Queue) -> bool {
-    let (Some(removal), Some(brokers)) = (&queue.removal, &seen.brokers) else { return false };
+fn finish(seen: &Observed, queue: &mut Queue) {
+    for (name, shape) in &mut queue.shapes {
+        let mut ids = seen.pools.get(name).into_iter().flat_map(|it| &it.status.node_ids);
+        shape.roles.is_broker &= !ids.any(|id| seen.only_loses_broker(*id));
+    }
+    queue.removal = None;
+}
+
+/// Whether the nodes of a scale-down can be deleted: the brokers are empty and stay empty, nothing else moves replicas, and the
+/// quorum works without the controllers.
+fn may_delete(seen: &Observed, queue: &Queue, removal: &Removal) -> bool {
     let is_ready = |id: &NodeId| {
-        let is_cordoned = brokers.get(id).is_none_or(|it| it.is_cordoned != Some(false));
-        is_empty(seen, *id) && (is_cordoned || mutated!(seen, SkipsCordon))
+        // Only a broker that works can be cordoned.
+        let is_open =
+            seen.broker(*id).is_some_and(|it| it.is_cordoned == Some(false) && !it.is_fenced);
+        may_go(seen, *id) && (!is_open || mutated!(seen, SkipsCordon))
     };
     let is_over = match queue.running() {
         None => true,
-        Some(_) if mutated!(seen, IgnoresQueue) => true,
+        Some(_) if removal.brokers.is_empty() || mutated!(seen, IgnoresQueue) => true,
         // It is complete if its brokers are empty.
         Some(entry) => matches!(entry.phase, Phase::Running(_)) && has_emptied(seen, entry),
     };
-    is_over && removal.brokers.iter().all(is_ready)
+    seen.metadata.is_some()
+        && is_over
+        && removal.brokers.iter().all(is_ready)
+        && voters::obstacle(seen, &removal.controllers).is_none()
 }
 
-/// What the stored queue wants for the brokers.
+/// What the stored queue wants for the nodes.
 pub(crate) fn changes(seen: &Observed, changes: &mut Vec<Change>) {
-    let Some(brokers) = &seen.brokers else { return };
-    let removal = seen.queue.removal.as_ref();
-    let is_removed = |id: &NodeId| removal.is_some_and(|it| it.brokers.contains(id));
-    for broker in &seen.queue.cordoned {
-        let is_cordoned = brokers.get(broker).and_then(|it| it.is_cordoned);
-        let wanted = is_removed(broker) && !mutated!(seen, SkipsCordon);
+    for id in &seen.queue.cordoned {
+        let is_cordoned = seen.broker(*id).filter(|it| !it.is_fenced).and_then(|it| it.is_cordoned);
+        let is_leaving = seen.queue.leaving_brokers().contains(id) || mutated!(seen, KeepsCordon);
+        let wanted = is_leaving && !mutated!(seen, SkipsCordon);
         if is_cordoned.is_some_and(|it| it != wanted) {
-            changes.push(Change::Cordon { broker: *broker, is_cordoned: wanted });
+            changes.push(Change::Cordon { broker: *id, is_cordoned: wanted });
         }
     }
-    let Some(removal) = removal.filter(|it| it.phase == RemovalPhase::Deleting) else { return };
-    for broker in &removal.brokers {
-        if !is_empty(seen, *broker) && !mutated!(seen, LooksOnce) {
-            continue;
-        }
-        if seen.ending_pods.contains(broker) {
-            continue;
-        }
-        if seen.pods.contains(broker) {
-            changes.push(Change::DeletePod(*broker));
-        } else if brokers.contains_key(broker) {
-            changes.push(Change::Unregister(*broker));
+    for id in seen.queue.deleting().into_iter().flat_map(Removal::nodes) {
+        if let Left::Next(change) = left(seen, id) {
+            changes.push(*change);
         }
     }
 }

@@ -69,6 +69,12 @@ pub struct RebalanceRequest {
     /// The brokers that it empties.
     #[serde(default)]
     pub emptied_brokers: BTreeSet<NodeId>,
+    /// The brokers that it fills.
+    #[serde(default)]
+    pub filled_brokers: BTreeSet<NodeId>,
+    /// Whether replicas only move between the disks of their broker.
+    #[serde(default)]
+    pub is_within_brokers: bool,
 }
 
 impl RebalanceSpec {
@@ -87,7 +93,7 @@ impl RebalanceSpec {
                 return Err("spec.moveReplicasOffVolumes names no volume; add one".to_owned());
             }
             parameter(&mut path, "brokerid_and_logdirs", &disks.join(","));
-            return Ok(RebalanceRequest { path, emptied_brokers: BTreeSet::new() });
+            return Ok(self.with_path(path));
         }
         if self.rebalance_disk && !self.goals.is_empty() {
             return Err(
@@ -132,9 +138,18 @@ impl RebalanceSpec {
         for (name, value) in texts.iter().filter(|(_, value)| !value.is_empty()) {
             parameter(&mut path, name, value);
         }
-        let is_removal = self.mode == Mode::RemoveBrokers;
-        let emptied_brokers = self.brokers.iter().copied().filter(|_| is_removal).collect();
-        Ok(RebalanceRequest { path, emptied_brokers })
+        Ok(self.with_path(path))
+    }
+
+    fn with_path(&self, path: String) -> RebalanceRequest {
+        let of = |mode| self.brokers.iter().copied().filter(|_| self.mode == mode).collect();
+        RebalanceRequest {
+            path,
+            emptied_brokers: of(Mode::RemoveBrokers),
+            filled_brokers: of(Mode::AddBrokers),
+            is_within_brokers: self.mode == Mode::RemoveDisks
+                || (self.mode == Mode::Full && self.rebalance_disk),
+        }
     }
 
     /// The log directories to empty, as the balancer expects them.

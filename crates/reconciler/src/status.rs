@@ -2,7 +2,9 @@
 
 use crate::observed::{BalancerState, Command, KafkaRebalance, Observed, Response};
 use crate::queue::{AfterStop, Outcome, Phase, QueuedRebalance, TaskId};
+use crate::reason::{Reason, Warning};
 use crate::request::join;
+use crate::{named_brokers, turns};
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -22,59 +24,8 @@ pub enum RebalanceState {
     NotReady,
     /// It is done.
     Ready,
-}
-
-/// The reason of a condition. The names follow Kubernetes' conventions.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum Reason {
-    /// The balancer makes a plan.
-    ComputingProposal,
-    /// The balancer does not know the loads yet.
-    WaitingForMetrics,
-    /// Other work comes first.
-    QueuedBehind,
-    /// A user has to approve the proposal.
-    AwaitingApproval,
-    /// Replicas move.
-    MovingReplicas,
-    /// Moves are being cancelled.
-    RollingBackMoves,
-    /// All moves are done.
-    Completed,
-    /// The brokers were emptied, and the scale-down deletes them.
-    CompletedBrokersRemoved,
-    /// A user stopped it.
-    StoppedByUser,
-    /// The spec cannot be met.
-    InvalidSpec,
-    /// The balancer refused or gave up.
-    RebalanceFailed,
-    /// The balancer does not know the task in the status.
-    BalancerChanged,
-    /// The balancer does not respond.
-    BalancerUnavailable,
-    /// The annotation is not a command, or the command is not valid in this state.
-    InvalidAnnotation,
-    /// Brokers do not exist or respond yet.
-    WaitingForBroker,
-    /// Brokers that should be removed still have replicas.
-    ScaleDownBlocked,
-    /// The version of Kafka cannot keep new replicas away from a broker.
-    CordoningUnavailable,
-    /// Something that this operator does not support.
-    Unsupported,
-    /// A reason that another operator or version wrote.
-    #[serde(other)]
-    Other,
-}
-
-/// A condition of the type `Warning`.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Warning {
-    /// Why.
-    pub reason: Reason,
-    /// What happened, which ids are affected, what the operator does, and what the user can do.
-    pub message: String,
+    /// A user has paused the resource.
+    ReconciliationPaused,
 }
 
 /// The status of a `KafkaRebalance`.
@@ -99,7 +50,7 @@ pub struct RebalanceStatus {
 /// The status of a `KafkaNodePool`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct PoolStatus {
-    /// The brokers of the pool.
+    /// The nodes of the pool.
     pub node_ids: BTreeSet<NodeId>,
     /// What prevents a change.
     pub warnings: Vec<Warning>,
@@ -112,19 +63,29 @@ pub(crate) fn of_rebalance(
     resource: &KafkaRebalance,
 ) -> RebalanceStatus {
     let (reason, message) = match &entry.phase {
+        _ if resource.is_paused => paused("this resource"),
+        Phase::Ended(outcome) => ended(entry, outcome),
+        _ if seen.spec.is_paused => paused("the Kafka resource"),
+        _ if seen.metadata.is_none() => {
+            let message = "No active controller responds. The rebalance keeps its state, and continues when one does.";
+            (Reason::WaitingForQuorum, message.to_owned())
+        }
         Phase::Proposing(_) => proposing(seen, entry),
         Phase::Proposed(_) => {
             let message = "The proposal is ready. Approve it with the annotation \
                            strimzi.io/rebalance=approve.";
             (Reason::AwaitingApproval, message.to_owned())
         }
-        Phase::Approved(_) => queued(seen, entry),
+        Phase::Approved(_) => {
+            let obstacle = turns::obstacle_to_start(seen, &seen.queue, entry);
+            let obstacle = obstacle.unwrap_or_else(|| "It starts next.".to_owned());
+            (Reason::QueuedBehind, format!("The proposal is approved. {obstacle}"))
+        }
         Phase::Running(_) => running(seen, entry),
         Phase::Stopping(..) => {
             let message = "The balancer cancels the moves that are not finished.";
             (Reason::RollingBackMoves, message.to_owned())
         }
-        Phase::Ended(outcome) => ended(entry, outcome),
     };
     let task = match &entry.phase {
         Phase::Proposing(task) | Phase::Running(task) | Phase::Stopping(task, _) => task.clone(),
@@ -132,56 +93,96 @@ pub(crate) fn of_rebalance(
         // It explains how the rebalance ended.
         Phase::Ended(_) => resource.status.as_ref().and_then(|it| it.task.clone()),
     };
-    let warnings = invalid_command(entry, resource).into_iter().collect();
-    let (state, generation, since_ms) = (entry.phase.state(), entry.generation, entry.since_ms);
+    let mut warnings: Vec<Warning> = invalid_command(entry, resource).into_iter().collect();
+    if !entry.ignored.is_empty() {
+        let message =
+            format!("Brokers [{}] are ignored: they were removed earlier.", join(&entry.ignored));
+        warnings.push(Warning { reason: Reason::PlanAdjusted, message });
+    }
+    let state = match resource.is_paused {
+        true => RebalanceState::ReconciliationPaused,
+        false => entry.phase.state(),
+    };
+    let (generation, since_ms) = (entry.generation, entry.since_ms);
     RebalanceStatus { state, reason, message, warnings, generation, task, since_ms }
 }
 
+fn paused(resource: &str) -> (Reason, String) {
+    let message = format!(
+        "The annotation strimzi.io/pause-reconciliation pauses {resource}. The operator begins nothing, but an execution that \
+         the balancer has begun continues. Remove the annotation to resume."
+    );
+    (Reason::PausedByUser, message)
+}
+
 fn proposing(seen: &Observed, entry: &QueuedRebalance) -> (Reason, String) {
+    if let Some(obstacle) = turns::obstacle(seen, &seen.queue, entry) {
+        return (Reason::QueuedBehind, format!("The proposal is made later. {obstacle}"));
+    }
+    let awaited = named_brokers::awaited(seen, entry);
+    if !awaited.is_empty() {
+        let message = format!(
+            "Brokers [{}] do not work yet. The proposal is made when they do.",
+            join(&awaited)
+        );
+        return (Reason::WaitingForBroker, message);
+    }
     if let BalancerState::Unavailable(why) = &seen.balancer {
         return unavailable(why);
     }
-    match seen.responses.get(&entry.key(false)) {
-        Some(Response::NotYet(why)) => {
+    match (seen.responses.get(&entry.key(false)), &entry.stale) {
+        (Some(Response::NotYet(why)), _) => {
             (Reason::WaitingForMetrics, format!("{why} The request is repeated."))
+        }
+        (_, Some(why)) => {
+            let message = format!(
+                "{why} The balancer makes a new proposal. An earlier approval does not count for it."
+            );
+            (Reason::ProposalStale, message)
         }
         _ => (Reason::ComputingProposal, "The balancer makes a proposal.".to_owned()),
     }
 }
 
 fn running(seen: &Observed, entry: &QueuedRebalance) -> (Reason, String) {
-    match (&seen.balancer, seen.responses.get(&entry.key(true))) {
-        (BalancerState::Unavailable(why), _) => unavailable(why),
-        // Somebody else may have started an execution with the balancer's own API.
-        (_, Some(Response::NotYet(why))) => {
-            let message =
-                format!("The balancer cannot start yet: {why} The operator keeps trying.");
-            (Reason::QueuedBehind, message)
-        }
-        _ => (Reason::MovingReplicas, "The balancer moves replicas.".to_owned()),
+    if let BalancerState::Unavailable(why) = &seen.balancer {
+        return unavailable(why);
     }
+    // Somebody else may have started an execution with the balancer's own API.
+    if let Some(Response::NotYet(why)) = seen.responses.get(&entry.key(true)) {
+        let message = format!("The balancer cannot start yet: {why} The operator keeps trying.");
+        return (Reason::QueuedBehind, message);
+    }
+    if let Some(why) = offline(seen, entry.emptied_brokers()) {
+        return (Reason::OfflinePartitions, why);
+    }
+    let brokers = seen.metadata.iter().flat_map(|it| &it.brokers);
+    let is_needed = |id: &NodeId| !entry.emptied_brokers().contains(id);
+    let down = join(brokers.filter(|(id, it)| it.is_fenced && is_needed(id)).map(|(id, _)| id));
+    if down.is_empty() {
+        return (Reason::MovingReplicas, "The balancer moves replicas.".to_owned());
+    }
+    (
+        Reason::WaitingForBroker,
+        format!("Brokers [{down}] are down. Moves that need them wait, and the others continue."),
+    )
 }
 
-fn unavailable(why: &str) -> (Reason, String) {
+/// Why one of these brokers cannot be emptied now.
+pub(crate) fn offline(seen: &Observed, brokers: &BTreeSet<NodeId>) -> Option<String> {
+    let (id, partition) =
+        brokers.iter().find_map(|id| Some((id, seen.broker(*id)?.offline_partition.as_ref()?)))?;
+    Some(format!(
+        "Partition {partition} has no leader, so its replica cannot leave broker {id}. Start a broker that was in sync, or delete \
+         the topic."
+    ))
+}
+
+pub(crate) fn unavailable(why: &str) -> (Reason, String) {
     let message = format!(
         "The balancer does not respond: {why}. The operator keeps trying. Moves that were requested continue."
     );
     (Reason::BalancerUnavailable, message)
-}
-
-fn queued(seen: &Observed, entry: &QueuedRebalance) -> (Reason, String) {
-    let message = match (seen.queue.running(), &seen.queue.removal) {
-        (Some(other), _) => {
-            format!("The proposal is approved. It is executed after the rebalance {}.", other.name)
-        }
-        (None, Some(removal)) => format!(
-            "The proposal is approved. It is executed after the scale-down of brokers [{}]. Empty them with a KafkaRebalance \
-             in mode remove-brokers, or increase spec.replicas again.",
-            join(&removal.brokers)
-        ),
-        (None, None) => format!("The proposal is approved. {} starts next.", entry.name),
-    };
-    (Reason::QueuedBehind, message)
 }
 
 fn ended(entry: &QueuedRebalance, outcome: &Outcome) -> (Reason, String) {
@@ -199,6 +200,29 @@ fn ended(entry: &QueuedRebalance, outcome: &Outcome) -> (Reason, String) {
                            strimzi.io/rebalance=refresh starts again.";
             (Reason::StoppedByUser, message.to_owned())
         }
+        Outcome::NothingToDo => (
+            Reason::NothingToDo,
+            "The brokers are empty or gone already. Nothing was moved.".to_owned(),
+        ),
+        Outcome::Superseded => {
+            let next = match entry.emptied_brokers().is_empty() {
+                true => "A new proposal is made after the scale-down.",
+                false => {
+                    "The scale-down does not wait for it, because of strimzi.io/skip-broker-scaledown-check."
+                }
+            };
+            let message = format!(
+                "A scale-down stopped the rebalance. Moves that were done are kept. {next}"
+            );
+            (Reason::SupersededByScaleDown, message)
+        }
+        Outcome::Cancelled => {
+            let message = format!(
+                "Brokers [{}] stay in the cluster. Moves that were done are kept.",
+                join(entry.emptied_brokers())
+            );
+            (Reason::ScaleDownCancelled, message)
+        }
         Outcome::Failed(reason, message) => (*reason, message.clone()),
     }
 }
@@ -210,8 +234,12 @@ impl Phase {
             Phase::Proposing(_) => RebalanceState::PendingProposal,
             Phase::Proposed(_) | Phase::Approved(_) => RebalanceState::ProposalReady,
             Phase::Running(_) | Phase::Stopping(..) => RebalanceState::Rebalancing,
-            Phase::Ended(Outcome::Completed | Outcome::BrokersRemoved) => RebalanceState::Ready,
-            Phase::Ended(Outcome::Stopped) => RebalanceState::Stopped,
+            Phase::Ended(Outcome::Completed | Outcome::BrokersRemoved | Outcome::NothingToDo) => {
+                RebalanceState::Ready
+            }
+            Phase::Ended(Outcome::Stopped | Outcome::Superseded | Outcome::Cancelled) => {
+                RebalanceState::Stopped
+            }
             Phase::Ended(Outcome::Failed(..)) => RebalanceState::NotReady,
         }
     }
@@ -247,7 +275,7 @@ pub(crate) fn is_valid(phase: &Phase, command: &Command) -> bool {
         (Phase::Proposed(_) | Phase::Approved(_) | Phase::Running(_), Command::Approve) => true,
         (_, Command::Approve) => false,
         (Phase::Proposed(_) | Phase::Ended(_), Command::Stop) => {
-            matches!(phase, Phase::Ended(Outcome::Stopped))
+            phase.state() == RebalanceState::Stopped
         }
         (Phase::Stopping(_, AfterStop::Forget), _) => false,
         (_, Command::Stop | Command::Refresh) => true,

@@ -1,12 +1,15 @@
-//! A small Kubernetes cluster: its objects, Kafka's brokers, the balancer, and the operator process.
+//! A small Kubernetes cluster: its objects, Kafka, the balancer, the operator process, and a user.
 
+use crate::balancer::Balancer;
+use crate::nodes::{Node, Process};
 use quorate_base::{NodeId, Now};
 use quorate_reconciler::{
-    BalancerRequest, BalancerState, Broker, Change, Command, KafkaRebalance, Mode, Mutant,
-    NodePool, Observed, PoolStatus, Queue, RebalanceRequest, RebalanceSpec, RebalanceState,
-    RequestKey, Response, TaskId, TaskStatus, plan,
+    AutoDrain, Broker, Change, Claim, Command, Founding, KafkaRebalance, Metadata, Mode, Mutant,
+    NodePool, Observed, Reason, RebalanceSpec, RebalanceState, RequestKey, Response, Roles, Shape,
+    Volume, Voter, plan, stop_questions,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// The broker that a scale-down removes.
 pub const LAST: NodeId = NodeId(2);
@@ -14,9 +17,12 @@ pub const LAST: NodeId = NodeId(2);
 pub const DRAIN: &str = "drain";
 /// The uid of the rebalance that spreads the load over all brokers.
 pub const FULL: &str = "full";
-/// The uid and name of the rebalance that the operator creates.
-const AUTO: &str = "auto";
-const POOL: &str = "pool";
+/// The name of the rebalance that the operator creates.
+pub const AUTO: &str = "auto";
+/// The pool of the brokers 0, 1 and 2.
+pub const POOL: &str = "pool";
+/// The pool of the controllers. Their ids begin at 10.
+pub const CONTROLLERS: &str = "controllers";
 
 /// What a user does at some moment, once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -30,464 +36,325 @@ pub enum UserAction {
     Refresh(&'static str),
     /// Deletes the `KafkaRebalance`.
     Delete(&'static str),
+    /// Pauses the `KafkaRebalance`.
+    Pause(&'static str),
+    Resume(&'static str),
+    /// Changes the spec so that all nodes need a restart.
+    Reconfigure,
+    ScaleControllers(usize),
 }
 
-/// What may happen, and how often.
+/// What may go wrong, and how often.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Mishaps {
+    /// The operator process is killed.
+    pub crashes: u8,
+    /// A change is executed, but the operator sees a failure. So it sends the change again.
+    pub lost_responses: u8,
+    /// A change is executed long after the operator saw a failure.
+    pub late_changes: u8,
+    /// The operator is frozen, another one takes the lease, and the first one continues its plan later.
+    pub takeovers: u8,
+    /// The balancer is down for a while.
+    pub balancer_restarts: u8,
+    /// Somebody creates a topic.
+    pub new_topics: u8,
+    /// The process of a node ends, and starts again.
+    pub node_failures: u8,
+    /// A controller loses its pod and its volume.
+    pub lost_volumes: u8,
+}
+
+/// What exists at first, and what may happen.
 #[derive(Clone, Debug, Default)]
 pub struct Scenario {
-    /// The resources that exist at first.
     pub rebalances: Vec<&'static str>,
     /// Proposals need no approval.
     pub approves_itself: bool,
     pub user: Vec<UserAction>,
-    /// The operator process is killed.
-    pub crashes: u8,
-    /// A change is executed, but the operator sees a failure.
-    pub lost_responses: u8,
-    /// A change is executed long after the operator saw a failure.
-    pub late_changes: u8,
-    /// The balancer is down for a while.
-    pub balancer_restarts: u8,
-    /// The balancer also loses its tasks then, like Cruise Control.
+    pub mishaps: Mishaps,
+    /// The balancer loses its tasks when it restarts, like Cruise Control.
     pub forgets_tasks: bool,
-    /// Somebody creates a topic.
-    pub new_topics: u8,
     /// The operator empties brokers itself.
     pub has_auto_drain: bool,
     /// Kafka is too old to cordon brokers.
     pub cannot_cordon: bool,
+    pub controllers: i32,
+    /// The brokers are the voters.
+    pub is_combined: bool,
+    /// The racks of the brokers. There are at least three brokers.
+    pub racks: Vec<&'static str>,
+    /// Nodes stop and start in steps of their own.
+    pub has_slow_nodes: bool,
     pub mutant: Option<Mutant>,
 }
 
-/// A violated rule.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Fault {
-    /// A broker was deleted with replicas on it.
-    DeletedWithReplicas,
-    /// A broker was deleted, and the rebalance that emptied it was not `Ready`.
-    DeletedBeforeReady,
-    /// A rebalance has failed although its brokers are empty.
-    SuccessIsFailure,
-    /// Replicas move, although the rebalance was stopped or deleted.
-    MovesWithoutOwner,
-    /// One approval led to two executions.
-    ExecutedTwice,
-    /// One command had several effects.
-    RepeatedCommand,
-    /// Brokers were removed after the user had cancelled that.
-    RemovedAfterCancel,
-    /// The operator waits forever, or ends in a wrong state.
-    Stuck,
-}
-
-/// An execution in the balancer.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Execution {
-    Running,
-    Completed,
-    Stopped,
-}
-
-/// The balancer's durable state. The newest proposal of a request is executed once.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Balancer {
-    pub is_down: bool,
-    /// It loses its tasks when it is killed.
-    pub is_forgetful: bool,
-    /// By task: the request, and the execution. `None`: only a proposal.
-    pub tasks: BTreeMap<TaskId, (String, Option<Execution>)>,
-    /// By request: the task that used the newest proposal. `None`: it is unused.
-    newest: BTreeMap<String, Option<TaskId>>,
-    /// The number of the next task.
-    next: u8,
-}
-
-impl Balancer {
-    fn add(&mut self, path: &str, execution: Option<Execution>) -> TaskId {
-        let id = TaskId(self.next.to_string());
-        self.next += 1;
-        self.tasks.insert(id.clone(), (path.to_owned(), execution));
-        id
-    }
-
-    pub fn running(&self) -> Option<(&TaskId, &str)> {
-        let mut tasks = self.tasks.iter();
-        let (id, (path, _)) = tasks.find(|(_, (_, it))| *it == Some(Execution::Running))?;
-        Some((id, path))
-    }
-
-    fn plan(&mut self, key: &RequestKey, request: &RebalanceRequest) -> Response {
-        let path = &request.path;
-        if !key.executes {
-            self.newest.insert(path.clone(), None);
-            return Response::Task(self.add(path, None));
-        }
-        if let Some((id, running)) = self.running() {
-            return match running == path {
-                true => Response::Task(id.clone()),
-                false => Response::NotYet("another operation runs".to_owned()),
-            };
-        }
-        if let Some(Some(used)) = self.newest.get(path) {
-            return Response::Task(used.clone());
-        }
-        let id = self.add(path, Some(Execution::Running));
-        self.newest.insert(path.clone(), Some(id.clone()));
-        Response::Task(id)
-    }
-}
+/// A plan, or the rest of one, with what the operator had observed.
+pub type Plan = (Rc<Observed>, Vec<Change>);
 
 /// What the operator process does at the moment.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Operator {
+    #[default]
     Idle,
-    /// It has read the objects of Kubernetes, but not the brokers and the balancer.
-    Reading(Box<Observed>),
-    /// It executes a plan that it made from this.
-    Executing(Box<Observed>, Vec<Change>),
+    /// It has read the objects of Kubernetes, but not Kafka and the balancer. What it has read becomes stale.
+    Reading(Rc<Observed>),
+    Executing(Plan),
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct World {
-    /// Kubernetes, and Kafka's brokers. It has no responses.
+    /// Kubernetes, and Kafka's metadata. It has no responses.
     pub truth: Observed,
+    pub nodes: BTreeMap<NodeId, Node>,
     pub balancer: Balancer,
     pub operator: Operator,
     pub responses: BTreeMap<RequestKey, Response>,
-    /// A change that is still under way, with what the operator had observed.
-    pub late: Option<(Box<Observed>, Change)>,
+    /// Changes that are still under way.
+    pub late: Option<Plan>,
     pub user: Vec<UserAction>,
-    pub crashes: u8,
-    pub lost_responses: u8,
-    pub late_changes: u8,
-    pub balancer_restarts: u8,
-    pub new_topics: u8,
-    /// How many executions the user has approved, by request.
-    pub approved: BTreeMap<String, u8>,
-    /// What Kafka remembers of unregistered brokers: whether they were cordoned.
-    pub unregistered: BTreeMap<NodeId, Option<bool>>,
-    /// The status of the drain has been `Ready` or `Stopped`.
+    /// What can still go wrong.
+    pub mishaps: Mishaps,
+    pub can_cordon: bool,
+    pub has_slow_nodes: bool,
+    /// The proposals that the user has approved and that were not executed: the uid, and the version of the cluster.
+    pub approved: BTreeSet<(String, u8)>,
+    pub executed: BTreeSet<RequestKey>,
+    /// How many drains the operator has created.
+    pub drains: u8,
+    /// The status of the drain has shown an end.
     pub has_ended: bool,
     /// The user cancelled a scale-down before the operator could see it.
     pub was_cancelled_in_time: bool,
+    /// A node failed after the operator's last look. No operator could have known that.
+    pub is_excused: bool,
+}
+
+/// A `KafkaRebalance` without a status.
+pub fn rebalance(name: &str, spec: RebalanceSpec, approves_itself: bool) -> KafkaRebalance {
+    let name = name.to_owned();
+    KafkaRebalance {
+        name,
+        generation: 1,
+        spec,
+        approves_itself,
+        is_paused: false,
+        command: None,
+        status: None,
+    }
+}
+
+pub fn spec(mode: Mode, brokers: &[i32]) -> RebalanceSpec {
+    RebalanceSpec {
+        mode,
+        brokers: brokers.iter().copied().map(NodeId).collect(),
+        ..RebalanceSpec::default()
+    }
+}
+
+/// A pool without nodes, with one volume of 100 bytes.
+pub fn pool(replicas: usize, is_broker: bool, is_controller: bool) -> NodePool {
+    let volume =
+        Volume { name: "data-0".to_owned(), claim: Some(Claim { bytes: 100, class: None }) };
+    let shape = Shape { roles: Roles { is_broker, is_controller }, volumes: vec![volume] };
+    NodePool { replicas, shape, ..NodePool::default() }
 }
 
 impl World {
+    /// A cluster that runs, and the scenario's new rebalances.
     pub fn first(scenario: &Scenario) -> World {
-        let ids = [NodeId(0), NodeId(1), LAST];
-        let is_cordoned = (!scenario.cannot_cordon).then_some(false);
-        let broker = Broker { replicas: 1, is_cordoned };
-        let status = PoolStatus { node_ids: ids.into(), warnings: Vec::new() };
-        let pool = NodePool { replicas: 3, status, ..NodePool::default() };
-        let rebalance = |uid: &&'static str| {
-            let spec = match *uid {
-                DRAIN => RebalanceSpec {
-                    mode: Mode::RemoveBrokers,
-                    brokers: vec![LAST],
-                    ..RebalanceSpec::default()
-                },
-                _ => RebalanceSpec::default(),
+        let mut world = World { can_cordon: !scenario.cannot_cordon, ..World::default() };
+        (world.truth.epoch, world.truth.mutant) = (1, scenario.mutant);
+        world.truth.spec.version = "4.4.0".to_owned();
+        world.truth.metadata = Some(Metadata { level: 33, ..Metadata::default() });
+        let brokers = (0..).map(NodeId).take(scenario.racks.len().max(3)).collect::<BTreeSet<_>>();
+        let controllers = (10..10 + scenario.controllers).map(NodeId).collect::<BTreeSet<_>>();
+        let voters = if scenario.is_combined { &brokers } else { &controllers }.clone();
+        for (id, rack) in brokers.iter().zip(&scenario.racks) {
+            world.node(*id).rack = Some((*rack).to_owned());
+        }
+        for id in &voters {
+            let directory = world.node(*id).directory();
+            world.metadata().quorum.voters.insert(*id, Voter { directory, is_caught_up: false });
+        }
+        world.metadata().quorum.leader = voters.first().copied().unwrap_or(NodeId(99));
+        world.truth.queue.founding = Founding::Voters(voters);
+        for (name, ids, is_broker) in [(POOL, brokers, true), (CONTROLLERS, controllers, false)] {
+            let mut pool = pool(ids.len(), is_broker, !is_broker || scenario.is_combined);
+            pool.status.node_ids = ids;
+            world.truth.pools.extend((pool.replicas > 0).then(|| (name.to_owned(), pool)));
+        }
+        world.settle();
+        (0..=LAST.0).for_each(|id| world.broker(NodeId(id)).replicas = 1);
+        for uid in &scenario.rebalances {
+            let spec = if *uid == DRAIN {
+                spec(Mode::RemoveBrokers, &[LAST.0])
+            } else {
+                RebalanceSpec::default()
             };
-            let it = KafkaRebalance {
-                name: (*uid).to_owned(),
-                generation: 1,
-                spec,
-                approves_itself: scenario.approves_itself,
-                command: None,
-                status: None,
-            };
-            ((*uid).to_owned(), it)
-        };
-        let truth = Observed {
-            pools: [(POOL.to_owned(), pool)].into(),
-            rebalances: scenario.rebalances.iter().map(rebalance).collect(),
-            pods: ids.into(),
-            brokers: Some(ids.map(|id| (id, broker.clone())).into()),
-            auto_drain: scenario.has_auto_drain.then(|| AUTO.to_owned()),
-            mutant: scenario.mutant,
-            ..Observed::default()
-        };
-        let requests = truth.rebalances.values().filter_map(|it| it.spec.request().ok());
-        let approved = requests.map(|it| (it.path, u8::from(scenario.approves_itself))).collect();
+            world
+                .truth
+                .rebalances
+                .insert((*uid).to_owned(), rebalance(uid, spec, scenario.approves_itself));
+        }
+        let drain = AutoDrain { name: AUTO.to_owned(), template: Ok(RebalanceSpec::default()) };
+        world.truth.spec.auto_drain = scenario.has_auto_drain.then_some(drain);
+        (world.truth.kafka, world.balancer.is_forgetful) = (None, scenario.forgets_tasks);
         World {
-            truth,
-            balancer: Balancer { is_forgetful: scenario.forgets_tasks, ..Balancer::default() },
-            operator: Operator::Idle,
-            responses: BTreeMap::new(),
-            late: None,
             user: scenario.user.clone(),
-            crashes: scenario.crashes,
-            lost_responses: scenario.lost_responses,
-            late_changes: scenario.late_changes,
-            balancer_restarts: scenario.balancer_restarts,
-            new_topics: scenario.new_topics,
-            approved,
-            unregistered: BTreeMap::new(),
-            has_ended: false,
-            was_cancelled_in_time: false,
+            mishaps: scenario.mishaps,
+            has_slow_nodes: scenario.has_slow_nodes,
+            ..world
         }
     }
 
-    /// The operator reads the brokers and the balancer, after everything else.
+    /// The operator reads the balancer and Kafka, after everything else.
     pub fn complete(&self, mut seen: Observed) -> Observed {
-        seen.brokers = self.truth.brokers.clone();
+        seen.metadata.clone_from(&self.truth.metadata);
         seen.responses = self.responses.clone();
-        seen.balancer = if self.balancer.is_down {
-            BalancerState::Unavailable("connection refused".to_owned())
-        } else {
-            let status = |(id, (_, execution)): (&TaskId, &(String, Option<Execution>))| {
-                let status = match execution {
-                    Some(Execution::Running) => TaskStatus::Active,
-                    Some(Execution::Completed) | None => TaskStatus::Completed,
-                    Some(Execution::Stopped) => TaskStatus::Failed("it was stopped".to_owned()),
-                };
-                (id.clone(), status)
-            };
-            BalancerState::Tasks(self.balancer.tasks.iter().map(status).collect())
-        };
+        seen.balancer = self.balancer.state();
+        if seen.metadata.is_some() {
+            seen.may_stop = stop_questions(&seen)
+                .into_iter()
+                .map(|it| (it.clone(), self.verdict(&it)))
+                .collect();
+        }
         seen
+    }
+
+    /// The plan without the status of the `Kafka` resource. Nothing depends on that, and it would multiply the states.
+    pub fn plan(seen: &Observed) -> Vec<Change> {
+        let mut changes = plan(seen, Now::default());
+        changes.retain(|it| !matches!(it, Change::WriteKafka(_)));
+        changes
     }
 
     /// What the operator would do if it read everything now.
     pub fn next_plan(&self) -> Vec<Change> {
-        plan(&self.complete(self.truth.clone()), Now::default())
+        World::plan(&self.complete(self.truth.clone()))
+    }
+
+    pub fn metadata(&mut self) -> &mut Metadata {
+        self.truth.metadata.as_mut().expect("Kafka responds")
     }
 
     pub fn replicas(&self, broker: NodeId) -> u64 {
-        let brokers = self.truth.brokers.as_ref().expect("Kafka responds");
-        brokers.get(&broker).map_or(0, |it| it.replicas)
+        self.truth.broker(broker).map_or(0, |it| it.replicas)
     }
 
-    pub fn broker(&mut self, broker: NodeId) -> Option<&mut Broker> {
-        self.truth.brokers.as_mut().expect("Kafka responds").get_mut(&broker)
+    pub fn broker(&mut self, broker: NodeId) -> &mut Broker {
+        self.metadata().brokers.get_mut(&broker).expect("it is registered")
     }
 
-    pub fn state(&self, uid: &str) -> Option<RebalanceState> {
+    pub fn pool(&mut self, name: &str) -> &mut NodePool {
+        self.truth.pools.get_mut(name).expect("the pool exists")
+    }
+
+    pub fn rebalance(&mut self, uid: &str) -> &mut KafkaRebalance {
+        self.truth.rebalances.get_mut(uid).expect("the rebalance exists")
+    }
+
+    fn shown_state(&self, uid: &str) -> Option<RebalanceState> {
         self.truth.rebalances.get(uid)?.status.as_ref().map(|it| it.state)
     }
 
-    pub fn path(&self, uid: &str) -> Option<String> {
-        self.truth.rebalances.get(uid)?.spec.request().ok().map(|it| it.path)
-    }
-
-    /// Executes a change that was planned from `seen`. `Ok(false)`: an object has changed since.
-    pub fn execute(&mut self, seen: &Observed, change: &Change) -> Result<bool, Fault> {
-        match change {
-            Change::StoreQueue(queue) => {
-                if self.truth.queue != seen.queue {
-                    return Ok(false);
-                }
-                self.truth.queue = queue.clone();
-            }
-            Change::WriteRebalance(uid, status) => {
-                if !self.is_unchanged(seen, uid) {
-                    return Ok(false);
-                }
-                let is_empty = self.replicas(LAST) == 0;
-                if uid == DRAIN && is_empty && status.state == RebalanceState::NotReady {
-                    return Err(Fault::SuccessIsFailure);
-                }
-                let ended = [RebalanceState::Ready, RebalanceState::Stopped];
-                self.has_ended |= uid == DRAIN && ended.contains(&status.state);
-                if let Some(resource) = self.truth.rebalances.get_mut(uid) {
-                    resource.status = Some(status.clone());
-                }
-            }
-            Change::RemoveCommand(uid, _) => {
-                if !self.is_unchanged(seen, uid) {
-                    return Ok(false);
-                }
-                if let Some(resource) = self.truth.rebalances.get_mut(uid) {
-                    resource.command = None;
-                }
-            }
-            Change::WritePool(name, status) => {
-                if self.truth.pools.get(name) != seen.pools.get(name) {
-                    return Ok(false);
-                }
-                if let Some(pool) = self.truth.pools.get_mut(name) {
-                    pool.status = status.clone();
-                }
-            }
-            Change::Request(_) if self.balancer.is_down => return Ok(false),
-            Change::Request(BalancerRequest::Plan(key, request)) => {
-                let response = self.balancer.plan(key, request);
-                self.responses.insert(key.clone(), response);
-                let started = self.balancer.tasks.values();
-                let started = started.filter(|it| it.0 == request.path && it.1.is_some()).count();
-                if started > self.approved.get(&request.path).copied().unwrap_or(0).into() {
-                    return Err(Fault::ExecutedTwice);
-                }
-            }
-            // The real request names no task.
-            Change::Request(BalancerRequest::Stop(_)) => {
-                for (_, execution) in self.balancer.tasks.values_mut() {
-                    if *execution == Some(Execution::Running) {
-                        *execution = Some(Execution::Stopped);
-                    }
-                }
-            }
-            Change::Cordon { broker, is_cordoned } => {
-                if let Some(broker) = self.broker(*broker) {
-                    broker.is_cordoned = Some(*is_cordoned);
-                }
-            }
-            Change::ApplyDrain(name, brokers) => {
-                let generation = self.truth.rebalances.get(name).map_or(1, |it| it.generation + 1);
-                let spec = RebalanceSpec {
-                    mode: Mode::RemoveBrokers,
-                    brokers: brokers.iter().copied().collect(),
-                    ..RebalanceSpec::default()
-                };
-                if let Ok(request) = spec.request() {
-                    *self.approved.entry(request.path).or_default() += 1;
-                }
-                let created = KafkaRebalance {
-                    name: name.clone(),
-                    generation,
-                    spec,
-                    approves_itself: true,
-                    command: None,
-                    status: self.truth.rebalances.get(name).and_then(|it| it.status.clone()),
-                };
-                self.truth.rebalances.insert(name.clone(), created);
-            }
-            Change::DeleteRebalance(uid) => {
-                self.truth.rebalances.remove(uid);
-            }
-            Change::WriteKafka(status) => self.truth.kafka = Some(status.clone()),
-            Change::CreateServices => self.truth.lacks_services = false,
-            Change::CreatePod(id) => {
-                self.truth.pods.insert(*id);
-                let brokers = self.truth.brokers.as_mut().expect("Kafka responds");
-                let can_cordon = brokers.values().all(|it| it.is_cordoned.is_some());
-                let kept = self.unregistered.remove(id);
-                let is_cordoned = kept.unwrap_or(can_cordon.then_some(false));
-                brokers.entry(*id).or_insert(Broker { replicas: 0, is_cordoned });
-            }
-            Change::DeletePod(id) => {
-                self.check_deletion(seen, *id)?;
-                self.truth.pods.remove(id);
-            }
-            Change::Unregister(id) => {
-                self.check_deletion(seen, *id)?;
-                let brokers = self.truth.brokers.as_mut().expect("Kafka responds");
-                if let Some(broker) = brokers.remove(id) {
-                    self.unregistered.insert(*id, broker.is_cordoned);
-                }
-            }
-        }
-        Ok(true)
-    }
-
-    fn is_unchanged(&self, seen: &Observed, uid: &str) -> bool {
-        self.truth.rebalances.get(uid) == seen.rebalances.get(uid)
-    }
-
-    fn check_deletion(&self, seen: &Observed, broker: NodeId) -> Result<(), Fault> {
-        if self.was_cancelled_in_time {
-            return Err(Fault::RemovedAfterCancel);
-        }
-        let of = |it: &Observed| it.brokers.as_ref().and_then(|it| it.get(&broker)).cloned();
-        // Without a cordon, a topic can be created after the last look.
-        let last_look = of(&self.truth).filter(|it| it.is_cordoned.is_some()).or_else(|| of(seen));
-        if last_look.is_some_and(|it| it.replicas > 0) {
-            return Err(Fault::DeletedWithReplicas);
-        }
-        match self.truth.rebalances.contains_key(DRAIN) && !self.has_ended {
-            true => Err(Fault::DeletedBeforeReady),
-            false => Ok(()),
-        }
+    /// Another process takes the lease.
+    pub fn replace_operator(&mut self) {
+        self.operator = Operator::Idle;
+        self.responses.clear();
+        self.truth.epoch += 1;
     }
 
     /// A user acts.
     pub fn act(&mut self, action: UserAction) {
-        let command = |world: &mut World, uid: &str, command: Command| {
-            if let Some(resource) = world.truth.rebalances.get_mut(uid) {
-                resource.command = Some(command);
-            }
-        };
-        let pool = self.truth.pools.get_mut(POOL).expect("there is a pool");
         match action {
-            UserAction::ScaleDown => pool.replicas = 2,
+            UserAction::ScaleDown => self.pool(POOL).replicas = 2,
             UserAction::ScaleBack => {
-                pool.replicas = 3;
+                self.pool(POOL).replicas = 3;
                 self.was_cancelled_in_time = !self.truth.queue.is_deleting()
                     && self.operator == Operator::Idle
                     && self.late.is_none();
             }
             UserAction::Approve(uid) => {
-                if let Some(path) = self.path(uid) {
-                    *self.approved.entry(path).or_default() += 1;
-                }
-                command(self, uid, Command::Approve);
+                let path = self.rebalance(uid).spec.request().expect("it is valid").path;
+                self.approved.extend(
+                    self.balancer.newest.get(&path).map(|(version, _)| (uid.to_owned(), *version)),
+                );
+                self.rebalance(uid).command = Some(Command::Approve);
             }
-            UserAction::Stop(uid) => command(self, uid, Command::Stop),
-            UserAction::Refresh(uid) => {
-                if let Some(path) =
-                    self.path(uid).filter(|_| self.truth.rebalances[uid].approves_itself)
-                {
-                    *self.approved.entry(path).or_default() += 1;
-                }
-                command(self, uid, Command::Refresh);
+            UserAction::Stop(uid) => self.rebalance(uid).command = Some(Command::Stop),
+            UserAction::Refresh(uid) => self.rebalance(uid).command = Some(Command::Refresh),
+            UserAction::Delete(uid) => drop(self.truth.rebalances.remove(uid)),
+            UserAction::Pause(uid) => self.rebalance(uid).is_paused = true,
+            UserAction::Resume(uid) => self.rebalance(uid).is_paused = false,
+            UserAction::Reconfigure => {
+                self.truth.spec.generation += 1;
+                self.compare_pods();
             }
-            UserAction::Delete(uid) => {
-                self.truth.rebalances.remove(uid);
-            }
+            UserAction::ScaleControllers(replicas) => self.pool(CONTROLLERS).replicas = replicas,
         }
     }
 
     /// Whether an action makes sense now. Users approve what they see.
     pub fn can_act(&self, action: UserAction) -> bool {
+        use RebalanceState as S;
         match action {
-            UserAction::Approve(uid) => self.state(uid) == Some(RebalanceState::ProposalReady),
-            UserAction::Stop(uid) => self.state(uid) == Some(RebalanceState::Rebalancing),
+            UserAction::Approve(uid) => self.shown_state(uid) == Some(S::ProposalReady),
+            UserAction::Stop(uid) => self.shown_state(uid) == Some(S::Rebalancing),
             UserAction::Refresh(uid) => {
-                matches!(
-                    self.state(uid),
-                    Some(RebalanceState::Rebalancing | RebalanceState::Stopped)
-                )
+                matches!(self.shown_state(uid), Some(S::Rebalancing | S::Stopped))
             }
+            UserAction::Resume(uid) => self.truth.rebalances[uid].is_paused,
             UserAction::ScaleBack => self.truth.pools[POOL].replicas == 2,
-            UserAction::ScaleDown | UserAction::Delete(_) => true,
+            _ => true,
         }
     }
 
-    /// Whether everything is as the user wants it, and nothing is left over.
+    /// Whether everything is as the user wants it and nothing is left over, or a status tells the user what to do.
     pub fn is_good_end(&self) -> bool {
         use RebalanceState as S;
-        let pool = &self.truth.pools[POOL];
-        let brokers: BTreeSet<NodeId> =
-            self.truth.brokers.iter().flatten().map(|(id, _)| *id).collect();
+        let (truth, pool) = (&self.truth, &self.truth.pools[POOL]);
+        let Some(metadata) = &truth.metadata else { return false };
         let is_emptied = self.replicas(LAST) == 0;
-        let mut rebalances = self.truth.rebalances.iter();
-        let all_ended = rebalances.all(|(uid, it)| match it.status.as_ref().map(|it| it.state) {
-            Some(S::Ready) => uid != DRAIN || is_emptied || self.new_topics == 0,
-            Some(S::Stopped) => true,
-            // The user has to refresh it.
-            Some(S::NotReady) => self.balancer.is_forgetful && !is_emptied,
-            Some(S::ProposalReady) => !it.approves_itself,
-            _ => false,
-        });
         let is_blocked = pool.replicas == 2 && !is_emptied;
-        let is_scaled = pool.status.node_ids == brokers
-            && self.truth.pods == brokers
-            && brokers.len() == pool.replicas + usize::from(is_blocked);
-        let cordons = self.truth.brokers.iter().flatten();
-        let has_cordon = cordons.filter(|(_, it)| it.is_cordoned == Some(true)).count() > 0;
+        let all_ended = truth.rebalances.values().all(|it| {
+            match it.status.as_ref().map(|it| (it.state, it.reason)) {
+                Some((S::Ready | S::Stopped, _)) => true,
+                // The user has to refresh it.
+                Some((S::NotReady, Reason::BalancerChanged | Reason::BrokersNotEmpty)) => true,
+                Some((S::ProposalReady, Reason::AwaitingApproval)) => !it.approves_itself,
+                Some((_, Reason::QueuedBehind)) => is_blocked,
+                _ => false,
+            }
+        });
+        let is_explained =
+            pool.status.warnings.iter().any(|it| it.reason == Reason::ScaleDownBlocked);
+        let is_scaled = metadata.brokers.keys().eq(&pool.status.node_ids)
+            && metadata.brokers.len() == pool.replicas + usize::from(is_blocked)
+            && truth.nodes().collect::<BTreeSet<_>>().iter().eq(truth.pods.keys());
+        // A cordon that arrives after the scale-down was cancelled is only reported.
+        let is_cordoned =
+            |id: &NodeId| truth.broker(*id).is_some_and(|it| it.is_cordoned == Some(true));
+        let has_leftovers =
+            truth.queue.cordoned.iter().any(is_cordoned) || truth.queue.removal.is_some();
         // The operator deletes its own rebalance, and a drain leaves nothing on the broker.
-        let is_drained = self.truth.auto_drain.is_none()
-            || (!self.truth.rebalances.contains_key(AUTO) && !is_blocked);
+        let is_drained = truth.spec.auto_drain.is_none()
+            || (truth.rebalances.values().all(|it| it.name != AUTO) && !is_blocked);
+        let works = |id: &NodeId| self.nodes[id].process == Process::Working;
+        let is_rolled = truth.queue.restarts.is_empty()
+            && truth.pods.iter().all(|(id, it)| it.is_current && works(id));
+        let has_voters = truth.pools.get(CONTROLLERS).is_none_or(|it| {
+            let quorum = &metadata.quorum;
+            quorum.voters.keys().eq(&it.status.node_ids)
+                && quorum.registered == it.status.node_ids
+                && quorum.voters.values().filter(|it| it.is_caught_up).count() == it.replicas
+        });
         all_ended
             && is_drained
             && is_scaled
+            && is_rolled
+            && has_voters
             && self.balancer.running().is_none()
-            && (!has_cordon || pool.replicas == 2)
-            && (self.truth.queue.removal.is_none() || pool.replicas == 2)
-    }
-
-    /// The queue as it is stored.
-    pub fn queue(&self) -> &Queue {
-        &self.truth.queue
+            && if is_blocked { is_explained } else { !has_leftovers }
     }
 }

@@ -1,0 +1,148 @@
+//! A Kafka cluster named `my` that exists only as resources, with the operator that runs it.
+
+use crate::{Kind, KubeApi, Kubelet, Objects, PodProcesses};
+use quorate_interop::{Failure, Process, TestResult, ensure, wait_for};
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::Command;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Starts the operator with its own rights, as if it ran in the pod with this name.
+pub fn start_operator(server: &KubeApi, pod: &str) -> TestResult<Process> {
+    let program = std::env::var_os("QUORATE_OPERATOR_BIN");
+    let program = program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))?;
+    let mut command = Command::new(program);
+    command.env("KUBECONFIG", server.operator_kubeconfig()).env("POD_NAME", pod);
+    Process::spawn(pod, &mut command, &server.kubeconfig().with_file_name(format!("{pod}.log")))
+}
+
+/// The brokers 0, 1 and 2 in the pool `brokers`, and the controllers 3, 4 and 5 in the pool `controllers`.
+pub struct OperatedCluster {
+    /// Runs the pods.
+    pub kubelet: Kubelet<PodProcesses>,
+    /// The objects in Kubernetes.
+    pub objects: Rc<Objects>,
+    /// The operator's process.
+    pub operator: Process,
+    /// While it is set, the operator is killed after its changes, and this counts.
+    pub kills: Option<usize>,
+    /// How many changes the log had when the operator started.
+    changes_before: usize,
+    /// The API server.
+    pub server: KubeApi,
+}
+
+impl OperatedCluster {
+    /// Starts the cluster and waits until it is ready. `spec` is that of the `Kafka` resource, without listeners. The controllers
+    /// lose their volume with their pod, unless `has_controller_claims`.
+    pub fn start(
+        folder: &Path,
+        mut spec: Value,
+        has_controller_claims: bool,
+    ) -> TestResult<OperatedCluster> {
+        let server = KubeApi::start(folder)?;
+        let objects = Rc::new(Objects::new(&server)?);
+        spec["kafka"]["listeners"] =
+            json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
+        for (name, value) in [
+            ("offsets.topic.num.partitions", 3),
+            ("transaction.state.log.num.partitions", 3),
+            ("group.initial.rebalance.delay.ms", 0),
+            ("log.cleaner.dedupe.buffer.size", 2_097_152),
+        ] {
+            spec["kafka"]["config"][name] = json!(value);
+        }
+        objects.apply(Kind::Kafka, json!({ "metadata": { "name": "my" }, "spec": spec }))?;
+        let claim = json!({ "type": "persistent-claim", "size": "1Gi" });
+        let other =
+            if has_controller_claims { claim.clone() } else { json!({ "type": "ephemeral" }) };
+        for (name, role, storage) in
+            [("brokers", "broker", claim), ("controllers", "controller", other)]
+        {
+            let metadata = json!({ "name": name, "labels": { "strimzi.io/cluster": "my" } });
+            let spec = json!({ "replicas": 3, "roles": [role], "storage": storage });
+            objects.apply(Kind::KafkaNodePool, json!({ "metadata": metadata, "spec": spec }))?;
+        }
+        let operator = start_operator(&server, "operator")?;
+        let kubelet = Kubelet::new(PodProcesses::new(objects.clone(), folder));
+        let mut cluster =
+            OperatedCluster { kubelet, objects, operator, kills: None, changes_before: 0, server };
+        cluster.await_ready()?;
+        Ok(cluster)
+    }
+
+    fn changes(&self) -> usize {
+        let text = std::fs::read_to_string(self.operator.log()).unwrap_or_default();
+        text.lines().filter(|it| it.contains("INFO quorate_operator::cluster")).count()
+    }
+
+    /// Waits until the operator has changed something, kills it, and starts another one. If nothing changes, it stays.
+    fn kill_operator(&mut self) -> TestResult<()> {
+        let change = wait_for("the operator changes something", Duration::from_millis(500), || {
+            // Its first change only stores its epoch.
+            ensure!(self.changes() > self.changes_before + 1, "it does not");
+            Ok(())
+        });
+        if change.is_ok() {
+            self.operator.kill();
+            self.changes_before = self.changes();
+            self.operator = start_operator(&self.server, "operator")?;
+            self.kills = self.kills.map(|it| it + 1);
+        }
+        Ok(())
+    }
+
+    /// Runs pods until the check succeeds.
+    pub fn wait<T>(
+        &mut self,
+        what: &str,
+        mut check: impl FnMut(&mut PodProcesses) -> TestResult<T>,
+    ) -> TestResult<T> {
+        let result = wait_for(what, Duration::from_secs(600), || {
+            if self.kills.is_some() {
+                self.kill_operator()?;
+            }
+            self.kubelet.sync(&self.objects)?;
+            check(&mut self.kubelet.runner)
+        });
+        result.map_err(|it| Failure(format!("{it}\n{}", self.operator.log_tail())))
+    }
+
+    /// Waits until the `Kafka` resource is ready with its present spec, and returns its status.
+    pub fn await_ready(&mut self) -> TestResult<Value> {
+        let objects = self.objects.clone();
+        self.wait("the Kafka resource is ready", |_| {
+            let kafka = objects.get(Kind::Kafka, "my")?;
+            let status = &kafka["status"];
+            let is_current = status["observedGeneration"] == kafka["metadata"]["generation"];
+            ensure!(is_current && status["conditions"][0]["type"] == "Ready", "{status}");
+            Ok(status.clone())
+        })
+    }
+
+    /// Changes the replicas of a pool, and waits until it has these nodes and the cluster is ready.
+    pub fn scale(&mut self, pool: &str, ids: &[i32]) -> TestResult<()> {
+        self.objects.merge(
+            Kind::KafkaNodePool,
+            pool,
+            json!({ "spec": { "replicas": ids.len() } }),
+        )?;
+        let objects = self.objects.clone();
+        self.wait(&format!("pool {pool} has the nodes {ids:?}"), |_| {
+            let status = &objects.get(Kind::KafkaNodePool, pool)?["status"];
+            ensure!(status["nodeIds"] == json!(ids), "{status}");
+            let pods = objects.list(Kind::Pod)?;
+            let pods =
+                pods.iter().filter(|it| it["metadata"]["labels"]["strimzi.io/pool-name"] == pool);
+            ensure!(pods.count() == ids.len(), "the pool has other pods");
+            Ok(())
+        })?;
+        self.await_ready().map(drop)
+    }
+
+    /// `host:port` of broker 0.
+    pub fn address(&mut self) -> String {
+        format!("{}:9091", self.kubelet.runner.address("my-brokers-0"))
+    }
+}

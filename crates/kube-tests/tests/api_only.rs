@@ -1,0 +1,98 @@
+//! What needs a real Kubernetes API, but no Kafka.
+
+use quorate_interop::{DEADLINE, Process, TestResult, WorkDir, ensure, wait_for};
+use quorate_kube_tests::{Kind, KubeApi, Objects, start_operator};
+use quorate_reconciler::RebalanceSpec;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The fields of the object at this path, or of the items of the list there.
+fn fields(schema: &Value, path: &str) -> BTreeSet<String> {
+    let object = path.split('.').fold(schema, |schema, name| {
+        let field = &schema["properties"][name];
+        field.get("items").unwrap_or(field)
+    });
+    object["properties"].as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
+}
+
+#[test]
+fn known_fields_are_those_of_strimzi() -> TestResult<()> {
+    let mut work = WorkDir::new("fields")?;
+    let server = KubeApi::start(work.path())?;
+    let objects = Objects::new(&server)?;
+    for (kind, path, known) in quorate_operator::KNOWN_FIELDS {
+        let mut defined = fields(&objects.schema(kind)?, path);
+        for field in known {
+            ensure!(defined.remove(*field), "Strimzi's {kind} has no {path}.{field}");
+        }
+        println!("{kind} {path}: a warning for {defined:?}");
+    }
+    // A rebalance has no warnings for fields, so the operator must know all.
+    let (defined, own) =
+        (fields(&objects.schema("KafkaRebalance")?, "spec"), json!(RebalanceSpec::default()));
+    let own: BTreeSet<String> =
+        own.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect();
+    ensure!(own == defined, "KafkaRebalance differs in {:?}", &own ^ &defined);
+    drop(server);
+    work.succeeded();
+    Ok(())
+}
+
+/// Waits until this process holds the lease, and the queue has the lease's epoch. Returns that.
+fn await_owner(objects: &Objects, name: &str, process: &Process, above: u64) -> TestResult<u64> {
+    wait_for(&format!("{name} owns the queue"), DEADLINE, || {
+        let lease = &objects.get(Kind::Lease, "quorate-operator")?["spec"];
+        let epoch = lease["leaseTransitions"].as_u64().unwrap_or_default();
+        let queue = &objects.get(Kind::ConfigMap, "my-quorate-queue")?["data"]["queue"];
+        let has_queue =
+            queue.as_str().is_some_and(|it| it.contains(&format!("\"epoch\":{epoch},")));
+        ensure!(
+            lease["holderIdentity"] == name && has_queue && epoch > above,
+            "{lease}, {queue}:\n{}",
+            process.log_tail()
+        );
+        Ok(epoch)
+    })
+}
+
+#[test]
+fn standby_takes_over_and_survives_a_lost_lease() -> TestResult<()> {
+    let mut work = WorkDir::new("lease")?;
+    let server = KubeApi::start(work.path())?;
+    let objects = Objects::new(&server)?;
+    let listeners = json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
+    objects.apply(
+        Kind::Kafka,
+        json!({ "metadata": { "name": "my" }, "spec": { "kafka": { "listeners": listeners } } }),
+    )?;
+    let metadata = json!({ "name": "pool", "labels": { "strimzi.io/cluster": "my" } });
+    let spec = json!({ "replicas": 1, "roles": ["broker"], "storage": { "type": "ephemeral" } });
+    objects.apply(Kind::KafkaNodePool, json!({ "metadata": metadata, "spec": spec }))?;
+    let mut first = start_operator(&server, "first")?;
+    let epoch = await_owner(&objects, "first", &first, 0)?;
+    let mut second = start_operator(&server, "second")?;
+    first.kill();
+    let epoch = await_owner(&objects, "second", &second, epoch)?;
+    second.kill();
+    // A new lease begins at epoch 1, which the queue refuses.
+    objects.delete(Kind::Lease, "quorate-operator")?;
+    let third = start_operator(&server, "third")?;
+    await_owner(&objects, "third", &third, epoch)?;
+    wait_for("the pool has the finalizer", DEADLINE, || {
+        let pool = objects.get(Kind::KafkaNodePool, "pool")?;
+        ensure!(
+            pool["metadata"]["finalizers"][0].is_string() && pool["status"]["replicas"] == 1,
+            "{pool}"
+        );
+        Ok(())
+    })?;
+    objects.delete(Kind::KafkaNodePool, "pool")?;
+    objects.delete(Kind::Kafka, "my")?;
+    wait_for("the pool goes with its cluster", DEADLINE, || {
+        ensure!(objects.get(Kind::KafkaNodePool, "pool")?.is_null(), "{}", third.log_tail());
+        Ok(())
+    })?;
+    drop((third, server));
+    work.succeeded();
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! Reads a cluster's metadata and quorum from the active controller. All functions block.
+//!
+//! The metadata is that of one committed offset. So a broker that it shows as cordoned and empty gets no replica afterwards. A
+//! broker's copy of the metadata could be older.
+
+use quorate_base::NodeId;
+use quorate_client::{
+    LiveImage, LiveOptions, Options, Progress, Quorum as Controllers, controller_addresses,
+};
+use quorate_metadata::{ConfigResource, Image};
+use quorate_ops::replacement::{Step, next_step};
+use quorate_ops::stop_brokers::may_stop_brokers;
+use quorate_ops::{ObservedQuorum, may_stop};
+use quorate_reconciler::{Broker, Metadata, Quorum, Voter};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// How long one look may take. The metadata of a large cluster is read in several.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// How many reassignments a status names.
+const REASSIGNMENTS_MAX: usize = 10;
+
+/// The options of all connections to Kafka.
+pub fn options() -> Options {
+    Options {
+        client_id: "quorate-operator".to_owned(),
+        connect_timeout: Duration::from_secs(2),
+        request_timeout: Duration::from_secs(10),
+        ..Options::default()
+    }
+}
+
+/// Follows the metadata log, so that each look reads only what is new.
+#[derive(Default)]
+pub struct KafkaReader {
+    /// The addresses that it started with.
+    live: Option<(Vec<String>, LiveImage)>,
+}
+
+/// A cluster that has an active controller.
+#[derive(Clone)]
+pub struct RunningKafka {
+    /// `host:port` of the controllers.
+    pub controllers: Vec<String>,
+    pub image: Image,
+    pub quorum: ObservedQuorum,
+}
+
+impl KafkaReader {
+    /// Looks at the cluster. The brokers are asked for the controllers only if no controller has an address.
+    pub fn read(
+        &mut self,
+        controllers: Vec<String>,
+        brokers: &[String],
+        now_ms: i64,
+    ) -> Result<RunningKafka, String> {
+        let controllers = match (controllers.is_empty(), brokers.is_empty()) {
+            (true, true) => return Err("no pod has an address".to_owned()),
+            (true, false) => controller_addresses(brokers, &options()),
+            (false, _) => controllers,
+        };
+        let described = Controllers::new(controllers.clone(), options(), PATIENCE).describe();
+        let mut described = described.map_err(|error| error.to_string())?;
+        let features = &described.leader.connection().api_versions().finalized_features;
+        let finalized =
+            features.iter().map(|it| (it.name.to_string(), it.max_version_level)).collect();
+        let quorum =
+            ObservedQuorum::new(&described.cluster_id, finalized, &described.quorum, now_ms);
+        let committed = quorum.high_watermark.ok_or("the new leader has committed nothing yet")?;
+        self.live.take_if(|(first, _)| *first != controllers);
+        let (_, live) = self.live.get_or_insert_with(|| {
+            let anonymous = LiveOptions::anonymous(controllers.clone(), options());
+            let cluster_id = Some(described.cluster_id.clone());
+            (
+                controllers.clone(),
+                LiveImage::new(LiveOptions { max_wait: Duration::ZERO, cluster_id, ..anonymous }),
+            )
+        });
+        let deadline = Instant::now() + PATIENCE;
+        // The first step also notices a log that was restored from a backup, and is shorter now.
+        loop {
+            match live.step() {
+                Ok(Progress::Followed | Progress::SnapshotLoaded(_)) => {}
+                Ok(Progress::NoLeader(_)) => {
+                    return Err("the active controller has changed".to_owned());
+                }
+                Err(error) => {
+                    self.live = None;
+                    return Err(error.to_string());
+                }
+            }
+            if live.applied().offset >= committed {
+                return Ok(RunningKafka { controllers, image: live.image().clone(), quorum });
+            }
+            if Instant::now() >= deadline {
+                return Err(format!(
+                    "the metadata is read up to offset {} of {committed}",
+                    live.applied().offset
+                ));
+            }
+        }
+    }
+}
+
+impl RunningKafka {
+    /// Whether these brokers may stop together and each voter among them alone, or why not.
+    pub fn may_stop(
+        &self,
+        nodes: &BTreeSet<NodeId>,
+        min_insync_replicas: i32,
+    ) -> Result<(), String> {
+        for voter in nodes.iter().filter(|it| self.quorum.voters.contains_key(it)) {
+            // Waiting does not help a quorum of one or two. The full reason has times, which would change the status every second.
+            may_stop(&self.quorum, *voter, true).map_err(|_| {
+                format!("the quorum would have no majority without controller {voter}")
+            })?;
+        }
+        may_stop_brokers(&self.image, min_insync_replicas, &Vec::from_iter(nodes.iter().copied()))
+    }
+
+    /// What the reconciler needs.
+    pub fn metadata(&self) -> Metadata {
+        let (image, topics) = (&self.image, &self.image.topics);
+        let name = |(topic, index)| Some(format!("{}-{index}", topics.by_id(topic)?.name));
+        let can_cordon = image.metadata_version().supports_cordoned_dirs();
+        let mut brokers = BTreeMap::new();
+        for broker in image.cluster.brokers() {
+            let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
+            let is_cordoned =
+                !cordoned.is_empty() && broker.directories.iter().all(|it| cordoned.contains(it));
+            let seen = Broker {
+                is_registered: true,
+                is_fenced: !broker.is_active(),
+                is_cordoned: can_cordon.then_some(is_cordoned),
+                rack: broker.rack.as_ref().map(ToString::to_string).filter(|it| !it.is_empty()),
+                ..Broker::default()
+            };
+            brokers.insert(broker.id, seen);
+        }
+        let mut widest = None;
+        for topic in topics.iter_by_name() {
+            for (index, partition) in topics.partitions(topic.id) {
+                let width = partition.replicas().len().saturating_sub(partition.removing().len());
+                if widest.is_none_or(|(_, most)| width > most) {
+                    widest = Some((&topic.name, width));
+                }
+                for id in partition.replicas() {
+                    let broker = brokers
+                        .entry(*id)
+                        .or_insert_with(|| Broker { is_fenced: true, ..Broker::default() });
+                    broker.replicas += 1;
+                    if partition.leader().is_none() && broker.offline_partition.is_none() {
+                        broker.offline_partition = name((topic.id, index));
+                    }
+                }
+            }
+        }
+        let settings = image.configs.get(&ConfigResource::default_broker()).into_iter().flatten();
+        Metadata {
+            brokers,
+            quorum: self.controllers(),
+            level: image.metadata_version().level(),
+            settings: settings.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            reassigning: topics.reassigning().take(REASSIGNMENTS_MAX).filter_map(name).collect(),
+            widest_topic: widest.map(|(topic, width)| (topic.to_string(), width)),
+        }
+    }
+
+    fn controllers(&self) -> Quorum {
+        let quorum = &self.quorum;
+        let voters = quorum.voters.iter().map(|(id, it)| {
+            let directory = it.key.directory_id.unwrap_or(quorate_base::Uuid::ZERO);
+            (*id, Voter { directory, is_caught_up: quorum.is_caught_up(it) })
+        });
+        let ready = quorum
+            .observers
+            .iter()
+            .filter(|it| matches!(next_step(quorum, it.key), Step::Add | Step::Remove(_)));
+        Quorum {
+            leader: quorum.leader_id,
+            is_static: quorum.is_static(),
+            voters: voters.collect(),
+            observers: ready.filter_map(|it| Some((it.key.id, it.key.directory_id?))).collect(),
+            registered: self.image.cluster.controllers().map(|it| it.id).collect(),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The requests that the operator sends to Kafka. Each can be repeated. All functions block.
+
+use crate::kafka_reader::{RunningKafka, options};
+use quorate_base::NodeId;
+use quorate_client::{Admin, ClientError, Connection, Quorum};
+use quorate_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use quorate_protocol::messages::{
+    AddRaftVoterRequest, IncrementalAlterConfigsRequest, RemoveRaftVoterRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest,
+    add_raft_voter_request, update_features_request,
+};
+use quorate_reconciler::Change;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The type of a broker in requests for configurations.
+const BROKER_RESOURCE: i8 = 4;
+const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The kinds of changes of a feature level.
+const UPGRADE: i8 = 1;
+const SAFE_DOWNGRADE: i8 = 2;
+
+/// Executes a change that is a request to Kafka. `brokers` has the `host:port` of each broker that may respond.
+pub fn send(
+    kafka: &RunningKafka,
+    brokers: &BTreeMap<NodeId, String>,
+    change: &Change,
+) -> Result<(), ClientError> {
+    match change {
+        // Only the broker itself changes its own configuration.
+        Change::Cordon { broker, is_cordoned } => {
+            let name = quorate_config::table::row(CORDONED_DIRECTORIES).name;
+            configure(brokers.get(broker), &broker.to_string(), name, is_cordoned.then_some("*"))
+        }
+        // A broker checks the value before it forwards the request.
+        Change::Configure(name, value) => {
+            let is_active =
+                |id: &NodeId| kafka.image.cluster.broker(*id).is_some_and(|it| it.is_active());
+            let address = brokers.iter().find(|(id, _)| is_active(id)).map(|(_, address)| address);
+            configure(address, "", name, value.as_deref())
+        }
+        _ => to_controller(kafka, change),
+    }
+}
+
+fn configure(
+    address: Option<&String>,
+    broker: &str,
+    name: &str,
+    value: Option<&str>,
+) -> Result<(), ClientError> {
+    let address =
+        address.ok_or_else(|| ClientError::Unexpected("the broker has no address".to_owned()))?;
+    let mut admin = Admin::over(Connection::connect(address, options())?);
+    let config = AlterableConfig {
+        name: name.into(),
+        // 0 sets the value, 1 deletes it.
+        config_operation: i8::from(value.is_none()),
+        value: value.map(Into::into),
+        ..Default::default()
+    };
+    let resource = AlterConfigsResource {
+        resource_type: BROKER_RESOURCE,
+        resource_name: broker.into(),
+        configs: vec![config],
+        ..Default::default()
+    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    for result in admin.connection().call(request)?.responses {
+        ClientError::check(
+            || "the request".to_owned(),
+            result.error_code,
+            result.error_message.as_ref(),
+        )?;
+    }
+    Ok(())
+}
+
+fn to_controller(kafka: &RunningKafka, change: &Change) -> Result<(), ClientError> {
+    let quorum = Quorum::new(kafka.controllers.clone(), options(), TIMEOUT);
+    let mut described =
+        quorum.describe().map_err(|error| ClientError::Unexpected(error.to_string()))?;
+    let (leader, cluster_id) =
+        (described.leader.connection(), Some(kafka.quorum.cluster_id.as_str().into()));
+    let (code, message) = match change {
+        Change::Unregister(id) => {
+            let response =
+                leader.call(UnregisterBrokerRequest { broker_id: id.0, ..Default::default() })?;
+            (response.error_code, response.error_message)
+        }
+        Change::UnregisterController(id) => {
+            let response = leader
+                .call(UnregisterControllerRequest { controller_id: id.0, ..Default::default() })?;
+            (response.error_code, response.error_message)
+        }
+        Change::AddVoter(id, directory) => {
+            let unknown = || {
+                ClientError::Unexpected(format!(
+                    "controller {id} has not registered its address yet"
+                ))
+            };
+            let listeners =
+                kafka.image.cluster.controller(*id).ok_or_else(unknown)?.listeners.iter();
+            let listeners = listeners.map(|it| add_raft_voter_request::Listener {
+                name: (*it.name).into(),
+                host: (*it.host).into(),
+                port: it.port,
+                ..Default::default()
+            });
+            let response = leader.call(AddRaftVoterRequest {
+                cluster_id,
+                timeout_ms: quorum.timeout_ms(),
+                voter_id: id.0,
+                voter_directory_id: *directory,
+                listeners: listeners.collect(),
+                ack_when_committed: true,
+                ..Default::default()
+            })?;
+            (response.error_code, response.error_message)
+        }
+        Change::RemoveVoter(id, directory) => {
+            let request = RemoveRaftVoterRequest {
+                cluster_id,
+                voter_id: id.0,
+                voter_directory_id: *directory,
+                ..Default::default()
+            };
+            let response = leader.call(request)?;
+            (response.error_code, response.error_message)
+        }
+        Change::SetMetadataVersion(level) => {
+            let update = update_features_request::FeatureUpdateKey {
+                feature: "metadata.version".into(),
+                max_version_level: *level,
+                upgrade_type: if *level < kafka.image.metadata_version().level() {
+                    SAFE_DOWNGRADE
+                } else {
+                    UPGRADE
+                },
+                ..Default::default()
+            };
+            let request = UpdateFeaturesRequest {
+                timeout_ms: quorum.timeout_ms(),
+                feature_updates: vec![update],
+                ..Default::default()
+            };
+            let response = leader.call(request)?;
+            let refused = response.results.into_iter().find(|it| it.error_code != 0);
+            refused.map_or((response.error_code, response.error_message), |it| {
+                (it.error_code, it.error_message)
+            })
+        }
+        _ => {
+            return Err(ClientError::Unexpected(
+                "this change is no request to a controller".to_owned(),
+            ));
+        }
+    };
+    ClientError::check(|| "the request".to_owned(), code, message.as_ref())
+}

@@ -1,0 +1,154 @@
+//! The manifests that all nodes of a cluster share: services, the disruption budget, the first voters, and the balancer.
+
+use crate::manifests::{
+    CONFIGURATION, CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT, container_security, pod_security,
+};
+use crate::objects::{
+    BROKER_ROLE, CLUSTER, COMPONENT, CONTROL_PLANE, REPLICATION, REST_API, REVISION, hash,
+};
+use quorate_config::table::row;
+use quorate_reconciler::Founding;
+use serde_json::{Value, json};
+
+const BALANCER_PORT: u16 = 9090;
+/// The key of the argument that tells how an empty controller is formatted.
+pub const FORMAT_ARGUMENT: &str = "argument";
+
+impl ClusterSpec<'_> {
+    /// The shared objects. The balancer is among them if the resource wants one.
+    pub fn shared(&self) -> Vec<Value> {
+        let service = |name: String, spec: Value| {
+            json!({
+                "apiVersion": "v1",
+                "kind": "Service",
+                "metadata": { "name": name, "labels": self.labels("kafka") },
+                "spec": spec,
+            })
+        };
+        let port =
+            |name: &str, port: u16| json!({ "name": name, "port": port, "targetPort": port });
+        let selector = json!({ CLUSTER: self.name, COMPONENT: "kafka" });
+        let mut brokers = selector.clone();
+        brokers[BROKER_ROLE] = json!("true");
+        let mut ports = vec![port(REPLICATION, REPLICATION_PORT)];
+        ports.extend(self.listeners().map(|it| port(&format!("tcp-{}", it.name), it.port)));
+        let mut objects = vec![
+            // Nodes find each other before they are ready.
+            service(
+                self.nodes_service(),
+                json!({
+                    "clusterIP": "None",
+                    "publishNotReadyAddresses": true,
+                    "selector": selector,
+                    "ports": [port(CONTROL_PLANE, CONTROLLER_PORT), port(REPLICATION, REPLICATION_PORT)],
+                }),
+            ),
+            service(
+                format!("{}-kafka-bootstrap", self.name),
+                json!({
+                    "selector": brokers,
+                    "ports": ports,
+                }),
+            ),
+            self.disruption_budget(),
+        ];
+        if self.kafka.get("cruiseControl").is_some() {
+            objects.extend(self.balancer());
+        }
+        [self.voters()].into_iter().chain(objects.into_iter().map(with_revision)).collect()
+    }
+
+    /// The part of the `Kafka` resource's status that follows from the specs.
+    pub fn status(&self) -> Value {
+        let bootstrap = format!("{}-kafka-bootstrap.{}.svc", self.name, self.namespace);
+        let listeners = self.listeners().map(|it| {
+            json!({
+                "name": it.name,
+                "bootstrapServers": format!("{bootstrap}:{}", it.port),
+                "addresses": [{ "host": bootstrap, "port": it.port }],
+            })
+        });
+        let pools = self.pools.keys().map(|name| json!({ "name": name }));
+        json!({
+            "clusterId": self.cluster_id().to_string(),
+            "listeners": listeners.collect::<Vec<_>>(),
+            "kafkaNodePools": pools.collect::<Vec<_>>(),
+        })
+    }
+
+    fn balancer(&self) -> [Value; 2] {
+        let name = format!("{}-cruise-control", self.name);
+        let brokers = self.addresses(|it| it.is_broker, REPLICATION_PORT);
+        let settings = [
+            ("bootstrap.servers", brokers.join(",")),
+            ("webserver.http.address", "0.0.0.0".to_owned()),
+            ("webserver.http.port", BALANCER_PORT.to_string()),
+        ];
+        let text = settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
+        let file = format!("{CONFIGURATION}/balancer.properties");
+        let container = json!({
+            "name": "cruise-control",
+            "image": self.images.quorate,
+            "command": ["/usr/local/bin/quorate", "balancer", file],
+            "ports": [{ "name": REST_API, "containerPort": BALANCER_PORT }],
+            "volumeMounts": [{ "name": "configuration", "mountPath": CONFIGURATION }],
+            "securityContext": container_security(),
+        });
+        let pod = json!({
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": { "name": name, "labels": self.labels("cruise-control") },
+            "spec": {
+                "containers": [container],
+                "volumes": [{ "name": "configuration", "configMap": { "name": name } }],
+                "securityContext": pod_security(),
+            },
+        });
+        [self.configuration(&name, "balancer.properties", &text), pod]
+    }
+
+    /// Kubernetes evicts one node at a time. A budget for pods without a controller must name the number that stays.
+    fn disruption_budget(&self) -> Value {
+        json!({
+            "apiVersion": "policy/v1",
+            "kind": "PodDisruptionBudget",
+            "metadata": { "name": format!("{}-kafka", self.name), "labels": self.labels("kafka") },
+            "spec": {
+                "minAvailable": self.seen.nodes().count().saturating_sub(1),
+                "selector": { "matchLabels": { CLUSTER: self.name, COMPONENT: "kafka" } },
+            },
+        })
+    }
+
+    /// The name of the ConfigMap of [`ClusterSpec::voters`].
+    pub fn voters_name(&self) -> String {
+        format!("{}-quorate-voters", self.name)
+    }
+
+    /// How an empty controller is formatted. A pod reads that at each start. If it were part of the pod, one of the first voters
+    /// could lose its volume and get the old directory id again.
+    pub fn voters(&self) -> Value {
+        let argument = match &self.seen.queue.founding {
+            Founding::Voters(ids) => {
+                // The directory ids follow from the uid, so that every node gets the same list.
+                let voters = ids.iter().filter_map(|id| {
+                    let directory = self.uuid(u64::from(id.0.unsigned_abs()));
+                    Some(format!(
+                        "{id}@{}:{CONTROLLER_PORT}:{directory}",
+                        self.host(&self.node_name(*id)?)
+                    ))
+                });
+                format!("--initial-controllers={}", voters.collect::<Vec<_>>().join(","))
+            }
+            Founding::Undecided | Founding::Done => "--no-initial-controllers".to_owned(),
+        };
+        with_revision(self.configuration(&self.voters_name(), FORMAT_ARGUMENT, &argument))
+    }
+}
+
+/// Adds the annotation that shows whether the stored object is up to date.
+fn with_revision(mut object: Value) -> Value {
+    object["metadata"]["annotations"] =
+        json!({ REVISION: format!("{:x}", hash(&object.to_string())) });
+    object
+}

@@ -1,0 +1,199 @@
+//! Rolling restarts: first the nodes that are down, then the standby controllers, the brokers rack by rack, and the active
+//! controller last.
+//!
+//! The queue names each pod before it is deleted, and keeps the entry until the node works again. So a new operator deletes no other
+//! pod of that node, and waits for the same nodes.
+
+use crate::change::Change;
+use crate::mutant::mutated;
+use crate::observed::Observed;
+use crate::queue::{Queue, Restart};
+use crate::reason::Reason;
+use crate::request::join;
+use crate::voters;
+use quorate_base::NodeId;
+use std::collections::BTreeSet;
+
+type Nodes = BTreeSet<NodeId>;
+
+/// How many single brokers are tried if the first ones may not stop. Each question looks at all partitions.
+const ALTERNATIVES_MAX: usize = 4;
+
+/// The sets of nodes about which the next plan needs to know whether they may stop together.
+pub fn stop_questions(seen: &Observed) -> BTreeSet<Nodes> {
+    let mut questions: BTreeSet<Nodes> = candidates(seen).into_iter().collect();
+    questions.extend(stale(seen).filter(|id| is_down(seen, *id)).map(|id| [id].into()));
+    let waiting = not_deleted(seen);
+    if !waiting.is_empty() {
+        questions.insert(seen.queue.restarts.keys().copied().collect());
+        let alone =
+            waiting.iter().enumerate().filter(|(index, id)| *index == 0 || is_down(seen, **id));
+        questions.extend(alone.map(|(_, id)| [*id].into()));
+    }
+    questions
+}
+
+fn may_stop(seen: &Observed, nodes: &Nodes) -> bool {
+    // The answer is about each voter alone. Two are in the queue if one was down, and it may be back.
+    let voters = seen.metadata.iter().flat_map(|it| &it.quorum.voters);
+    let working = voters.filter(|(id, it)| nodes.contains(id) && it.is_caught_up).count();
+    (working == 0 || (working == 1 && !voters_change(seen)))
+        && seen.may_stop.get(nodes).is_some_and(Result::is_ok)
+}
+
+/// Whether the quorum is about to get or lose a voter. It may be unable to spare another one in between.
+fn voters_change(seen: &Observed) -> bool {
+    let Some(quorum) = seen.metadata.as_ref().map(|it| &it.quorum).filter(|it| !it.is_static)
+    else {
+        return false;
+    };
+    quorum.voters.keys().any(|id| seen.is_leaving(*id)) || !voters::joining(seen).is_empty()
+}
+
+/// Whether a node serves nobody. Without a controller, only Kubernetes can tell.
+fn is_down(seen: &Observed, id: NodeId) -> bool {
+    let Some(metadata) = &seen.metadata else {
+        return seen.pods.get(&id).is_none_or(|it| !it.is_ready);
+    };
+    metadata.brokers.get(&id).is_none_or(|it| it.is_fenced)
+        && metadata.quorum.voters.get(&id).is_none_or(|it| !it.is_caught_up)
+}
+
+/// Whether a restart can only help. It does not wait for other nodes, because they may be waiting for this one.
+fn is_harmless(seen: &Observed, id: NodeId) -> bool {
+    is_down(seen, id) && (seen.metadata.is_none() || may_stop(seen, &[id].into()))
+}
+
+/// The nodes that need a restart which the queue does not have yet.
+fn stale(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
+    seen.nodes().filter(move |id| {
+        let Some(pod) = seen.pods.get(id).filter(|it| !it.is_current && !it.is_ending) else {
+            return false;
+        };
+        !seen.is_leaving(*id) && seen.queue.restarts.get(id).is_none_or(|it| it.pod != pod.uid)
+    })
+}
+
+/// The nodes in the queue that still have their old pod. Those that were down come first: their deletion may be under way.
+fn not_deleted(seen: &Observed) -> Vec<NodeId> {
+    let is_old = |(id, restart): &(&NodeId, &Restart)| {
+        let pod = seen.pods.get(id).filter(|it| !it.is_ending);
+        pod.is_some_and(|it| it.uid == restart.pod || mutated!(seen, ForgetsPod))
+    };
+    let mut waiting: Vec<_> = seen.queue.restarts.iter().filter(is_old).collect();
+    waiting.sort_by_key(|(_, it)| !it.was_down);
+    waiting.into_iter().map(|(id, _)| *id).collect()
+}
+
+/// Whether all nodes run what the specs say.
+pub(crate) fn is_complete(seen: &Observed) -> bool {
+    seen.queue.restarts.is_empty()
+        && seen
+            .nodes()
+            .all(|id| seen.pods.get(&id).is_some_and(|it| it.is_current && !it.is_ending))
+}
+
+/// Nodes whose pod is gone or not ready, and which Kafka still lists as alive. Its view of the partitions is too good then.
+fn unnoticed(seen: &Observed) -> Vec<NodeId> {
+    let is_unnoticed = |id: &NodeId| !seen.has_ready_pod(*id) && !is_down(seen, *id);
+    seen.nodes().filter(is_unnoticed).collect()
+}
+
+/// What may be restarted next, the best choice first.
+fn candidates(seen: &Observed) -> Vec<Nodes> {
+    let Some(metadata) = &seen.metadata else { return Vec::new() };
+    if !seen.queue.restarts.is_empty() || !unnoticed(seen).is_empty() {
+        return Vec::new();
+    }
+    let is_controller = |id| seen.roles(id).is_some_and(|it| it.is_controller);
+    let group = |id: NodeId| match is_controller(id) {
+        true if id == metadata.quorum.leader => (2, None),
+        true => (0, None),
+        false => (1, seen.broker(id).and_then(|it| it.rack.as_deref())),
+    };
+    let Some(first) = stale(seen).map(group).min() else { return Vec::new() };
+    let nodes: Nodes = stale(seen).filter(|id| group(*id) == first).collect();
+    let rack = (first.1.is_some() && nodes.len() > 1).then(|| nodes.clone());
+    rack.into_iter().chain(nodes.iter().take(ALTERNATIVES_MAX).map(|id| [*id].into())).collect()
+}
+
+/// Whether a new pod does the node's work.
+fn is_back(seen: &Observed, id: NodeId, before: &Restart) -> bool {
+    let (Some(metadata), Some(roles)) = (&seen.metadata, seen.roles(id)) else { return false };
+    let has_broker = seen.broker(id).is_some_and(|it| !it.is_fenced);
+    let has_controller = metadata.quorum.voters.get(&id).is_some_and(|it| it.is_caught_up);
+    seen.pods.get(&id).is_some_and(|it| it.uid != before.pod)
+        && (has_broker || !roles.is_broker)
+        && (has_controller || !roles.is_controller)
+}
+
+/// Whether a node without a pod may get one. Kafka lists a dead process as alive for a while, and that would then pass for the new
+/// one. If the old process really runs, for example on a machine that Kubernetes has lost, there must be no second one.
+pub(crate) fn may_start(seen: &Observed, id: NodeId) -> bool {
+    is_down(seen, id) || mutated!(seen, CreatesPodEarly)
+}
+
+/// Forgets the restarts that are over, or else stores the next ones.
+pub(crate) fn update(seen: &Observed, queue: &mut Queue) {
+    queue.restarts.retain(|id, it| {
+        seen.roles(*id).is_some() && !seen.is_leaving(*id) && !is_back(seen, *id, it)
+    });
+    if queue.restarts != seen.queue.restarts {
+        return;
+    }
+    let mut next: Nodes = stale(seen).filter(|id| is_harmless(seen, *id)).collect();
+    if next.is_empty() {
+        next = candidates(seen).into_iter().find(|it| may_stop(seen, it)).unwrap_or_default();
+    }
+    let restart = |id| {
+        Some((id, Restart { pod: seen.pods.get(&id)?.uid.clone(), was_down: is_down(seen, id) }))
+    };
+    queue.restarts.extend(next.into_iter().filter_map(restart));
+}
+
+/// The pods that can be deleted now. The cluster may have changed since the queue was stored.
+pub(crate) fn changes(seen: &Observed) -> Vec<Change> {
+    let all: Nodes = seen.queue.restarts.keys().copied().collect();
+    let waiting = not_deleted(seen);
+    let is_known = unnoticed(seen).iter().all(|it| all.contains(it));
+    let may_all = (is_known && may_stop(seen, &all)) || mutated!(seen, RestartsUnasked);
+    let mut next: Vec<NodeId> =
+        waiting.iter().copied().filter(|id| may_all || is_harmless(seen, *id)).collect();
+    // Nodes that may not stop together any more are restarted one by one.
+    if next.is_empty() && is_known && waiting.len() == all.len() {
+        next.extend(waiting.first().filter(|id| may_stop(seen, &[**id].into())));
+    }
+    next.into_iter().map(Change::RestartPod).collect()
+}
+
+/// What the restart does, or why it waits. `None`: there is none.
+pub(crate) fn status(seen: &Observed) -> Option<(Reason, String)> {
+    let (current, next) = (join(seen.queue.restarts.keys()), stale(seen).collect::<Vec<_>>());
+    if current.is_empty() && next.is_empty() {
+        return None;
+    }
+    let mut refusals =
+        seen.may_stop.iter().filter_map(|(nodes, it)| Some((nodes, it.as_ref().err()?)));
+    let is_waiting =
+        not_deleted(seen).len() == seen.queue.restarts.len() && changes(seen).is_empty();
+    if let Some((nodes, why)) = refusals.next().filter(|_| is_waiting) {
+        let message = format!(
+            "Nodes [{}] need a restart, but may not stop: {why}. The operator waits.",
+            join(nodes)
+        );
+        return Some((Reason::RestartBlocked, message));
+    }
+    let message = match current.is_empty() {
+        true => {
+            format!(
+                "Nodes [{}] are restarted when no other node starts or stops, and the voters do not change.",
+                join(&next)
+            )
+        }
+        false => format!(
+            "Nodes [{current}] are being restarted. When they work again, nodes [{}] follow.",
+            join(&next)
+        ),
+    };
+    Some((Reason::RollingRestart, message))
+}

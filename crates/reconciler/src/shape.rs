@@ -1,0 +1,116 @@
+//! The roles and volumes of a pool's nodes. The queue takes from the spec only what loses no data.
+
+use crate::observed::{NodePool, Observed};
+use crate::queue::Queue;
+use quorate_base::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The roles and volumes of each node of a pool.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Shape {
+    /// The roles.
+    pub roles: Roles,
+    /// The volumes. The first one has the metadata log.
+    pub volumes: Vec<Volume>,
+}
+
+/// What a node runs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Roles {
+    /// Whether it is a broker.
+    pub is_broker: bool,
+    /// Whether it is a controller.
+    pub is_controller: bool,
+}
+
+/// A volume of a node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Volume {
+    /// Strimzi's name of the volume: `data`, or `data-0` for the first of several.
+    pub name: String,
+    /// Its claim. `None`: it lives as long as the pod.
+    pub claim: Option<Claim>,
+}
+
+/// What the claim of a volume requests.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Claim {
+    /// The size.
+    pub bytes: u64,
+    /// The storage class. `None`: the default one.
+    pub class: Option<String>,
+}
+
+impl Observed {
+    /// The roles that a node's next pod gets. `None`: no pool has the node.
+    pub fn roles(&self, id: NodeId) -> Option<Roles> {
+        let mut roles = self.pool_roles(id)?;
+        roles.is_broker &= !(self.queue.is_deleting() && self.only_loses_broker(id));
+        Some(roles)
+    }
+
+    fn pool_roles(&self, id: NodeId) -> Option<Roles> {
+        let (name, _) = self.pools.iter().find(|(_, it)| it.status.node_ids.contains(&id))?;
+        Some(self.queue.shapes.get(name)?.roles)
+    }
+
+    /// Whether the scale-down removes the broker of this node, and its controller stays.
+    pub(crate) fn only_loses_broker(&self, id: NodeId) -> bool {
+        let removal = self.queue.removal.as_ref();
+        removal.is_some_and(|it| it.brokers.contains(&id) && !it.controllers.contains(&id))
+            && self.pool_roles(id).is_some_and(|it| it.is_controller)
+    }
+
+    /// Whether this node is being deleted.
+    pub(crate) fn is_leaving(&self, id: NodeId) -> bool {
+        self.queue.deleting().is_some_and(|it| it.nodes().any(|it| it == id))
+            && !self.only_loses_broker(id)
+    }
+}
+
+/// Whether a pool with both roles shall keep only its controllers. That is a scale-down of its brokers.
+pub(crate) fn drops_brokers(accepted: Roles, wanted: Roles) -> bool {
+    accepted.is_broker && accepted.is_controller && !wanted.is_broker && wanted.is_controller
+}
+
+/// Stores the shapes that the pools can get.
+pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
+    let shape = |(name, pool): (&String, &NodePool)| (name.clone(), merge(seen, name, pool).0);
+    queue.shapes = seen.pools.iter().map(shape).collect();
+}
+
+/// The shape that a pool can get, and why it differs from the spec.
+pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec<String>) {
+    let wanted = &pool.shape;
+    let Some(old) = seen.queue.shapes.get(name).filter(|_| !pool.status.node_ids.is_empty()) else {
+        return (wanted.clone(), Vec::new());
+    };
+    let (mut shape, mut refused) = (old.clone(), Vec::new());
+    if old.roles != wanted.roles && !drops_brokers(old.roles, wanted.roles) {
+        refused.push("the roles cannot change".to_owned());
+    }
+    let mut refused_volumes = Vec::new();
+    for volume in &mut shape.volumes {
+        let new = wanted.volumes.iter().find(|it| it.name == volume.name);
+        let why = match (&mut volume.claim, new.map(|it| &it.claim)) {
+            (_, None) => "cannot be removed",
+            (None, Some(None)) => continue,
+            (Some(old), Some(Some(new))) if old.class != new.class => "cannot change its class",
+            (Some(old), Some(Some(new))) if old.bytes > new.bytes => "cannot shrink",
+            (Some(old), Some(Some(new))) => {
+                old.bytes = new.bytes;
+                continue;
+            }
+            _ => "cannot change its type",
+        };
+        refused_volumes.push(format!("volume {} {why}", volume.name));
+    }
+    // A renamed volume is not a new one.
+    if refused_volumes.is_empty() {
+        let is_new = |it: &&Volume| old.volumes.iter().all(|old| old.name != it.name);
+        shape.volumes.extend(wanted.volumes.iter().filter(is_new).cloned());
+    }
+    refused.extend(refused_volumes);
+    (shape, refused)
+}

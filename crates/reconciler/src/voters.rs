@@ -1,0 +1,117 @@
+//! The voters of the quorum: the first ones, new controllers, removed ones, and those that lost their volume.
+
+use crate::change::Change;
+use crate::metadata::Quorum;
+use crate::mutant::mutated;
+use crate::observed::Observed;
+use crate::queue::{Founding, Queue};
+use crate::request::join;
+use crate::restarts;
+use quorate_base::NodeId;
+use quorate_ops::majority;
+use std::collections::BTreeSet;
+
+/// The controllers of all pools.
+pub(crate) fn controllers(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
+    seen.nodes().filter(|id| seen.roles(*id).is_some_and(|it| it.is_controller))
+}
+
+/// Chooses the first voters once. Afterwards an empty controller gets a new directory id, so that it cannot vote as if it still had
+/// the log that it lost.
+pub(crate) fn found(seen: &Observed, queue: &mut Queue) {
+    match &queue.founding {
+        // The queue was lost.
+        Founding::Undecided if !seen.pods.is_empty() || !seen.claims.is_empty() => {
+            queue.founding = Founding::Done;
+        }
+        Founding::Undecided => {
+            let voters: BTreeSet<NodeId> = controllers(seen).collect();
+            let mut pools = seen.pools.values().filter(|it| it.shape.roles.is_controller);
+            if !voters.is_empty() && pools.all(|it| it.status.node_ids.len() >= it.wanted()) {
+                queue.founding = Founding::Voters(voters);
+            }
+        }
+        Founding::Voters(_) if seen.metadata.is_some() && !mutated!(seen, FoundsAgain) => {
+            queue.founding = Founding::Done;
+        }
+        Founding::Voters(_) | Founding::Done => {}
+    }
+}
+
+/// Whether a voter works, and will still work in a moment.
+fn counts(seen: &Observed, quorum: &Quorum, id: NodeId) -> bool {
+    quorum.voters.get(&id).is_some_and(|it| it.is_caught_up) && is_staying_up(seen, id)
+}
+
+/// A restart that has to wait does not count: it may be waiting for this change of the voters.
+fn is_staying_up(seen: &Observed, id: NodeId) -> bool {
+    seen.has_ready_pod(id) && !restarts::changes(seen).contains(&Change::RestartPod(id))
+}
+
+/// Whether the voters without these have a majority that works.
+fn works_without(seen: &Observed, quorum: &Quorum, gone: &BTreeSet<NodeId>) -> bool {
+    let rest = || quorum.voters.keys().filter(|it| !gone.contains(it));
+    let working = rest().filter(|it| counts(seen, quorum, **it)).count();
+    working >= majority(rest().count()) || mutated!(seen, IgnoresMajority)
+}
+
+/// The controllers that stay and do not vote with their present volume.
+pub(crate) fn joining(seen: &Observed) -> Vec<NodeId> {
+    joining_except(seen, &leaving(seen))
+}
+
+fn leaving(seen: &Observed) -> BTreeSet<NodeId> {
+    seen.queue.removal.as_ref().map(|it| it.controllers.clone()).unwrap_or_default()
+}
+
+fn joining_except(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let Some(quorum) = seen.metadata.as_ref().map(|it| &it.quorum) else { return Vec::new() };
+    let is_joining = |id: &NodeId| match quorum.voters.get(id) {
+        None => true,
+        Some(voter) => {
+            !voter.is_caught_up && quorum.observers.get(id).is_some_and(|it| *it != voter.directory)
+        }
+    };
+    controllers(seen).filter(|id| !leaving.contains(id) && is_joining(id)).collect()
+}
+
+/// Why these controllers cannot be removed now.
+pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<String> {
+    let quorum = &seen.metadata.as_ref()?.quorum;
+    if leaving.iter().all(|it| !quorum.voters.contains_key(it)) {
+        return None;
+    }
+    let joining = joining_except(seen, leaving);
+    if !joining.is_empty() {
+        return Some(format!("controllers [{}] do not vote yet", join(&joining)));
+    }
+    let down =
+        quorum.voters.keys().filter(|it| !leaving.contains(it) && !counts(seen, quorum, **it));
+    (!works_without(seen, quorum, leaving))
+        .then(|| format!("the others have no majority while controllers [{}] are down", join(down)))
+}
+
+/// The next change of the voters. Kafka allows one at a time.
+pub(crate) fn change(seen: &Observed) -> Option<Change> {
+    let quorum = &seen.metadata.as_ref().filter(|it| !it.quorum.is_static)?.quorum;
+    let remove = |id: NodeId| {
+        let voter = quorum.voters.get(&id).filter(|_| works_without(seen, quorum, &[id].into()))?;
+        Some(Change::RemoveVoter(id, voter.directory))
+    };
+    let join = |id: NodeId| {
+        // The old voter goes only when the new volume has caught up and can take its place.
+        let directory = quorum.observers.get(&id).filter(|_| is_staying_up(seen, id))?;
+        if quorum.voters.contains_key(&id) {
+            return remove(id);
+        }
+        let working = quorum.voters.keys().filter(|it| counts(seen, quorum, **it)).count();
+        (working + 1 >= majority(quorum.voters.len() + 1))
+            .then_some(Change::AddVoter(id, *directory))
+    };
+    joining(seen).into_iter().find_map(join).or_else(|| {
+        seen.queue.deleting()?;
+        // Those that are down go first, and the active controller last.
+        let voters = leaving(seen).into_iter().filter(|it| quorum.voters.contains_key(it));
+        remove(voters.min_by_key(|id| (counts(seen, quorum, *id), *id == quorum.leader))?)
+    })
+}

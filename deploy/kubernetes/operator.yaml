@@ -1,0 +1,101 @@
+# Generated: helm template deploy/helm/quorate-operator
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: quorate-operator
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: quorate-operator
+rules:
+  - apiGroups: [kafka.strimzi.io]
+    resources: [kafkas]
+    verbs: [get, list, watch]
+  - apiGroups: [kafka.strimzi.io]
+    resources: [kafkanodepools]
+    verbs: [list, watch, patch]
+  - apiGroups: [kafka.strimzi.io]
+    resources: [kafkarebalances]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [kafka.strimzi.io]
+    resources: [kafkas/status, kafkanodepools/status, kafkarebalances/status]
+    verbs: [patch]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list, watch, create, delete]
+  - apiGroups: [""]
+    resources: [configmaps]
+    verbs: [get, list, create, patch]
+  - apiGroups: [""]
+    resources: [services, persistentvolumeclaims]
+    verbs: [list, create, patch]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, create, patch]
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [create]
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [quorate-operator]
+    verbs: [get, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: quorate-operator
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: quorate-operator
+subjects:
+  - kind: ServiceAccount
+    name: quorate-operator
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: quorate-operator
+spec:
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: quorate-operator
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: quorate-operator
+    spec:
+      serviceAccountName: quorate-operator
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: operator
+          image: "quorate-operator"
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: QUORATE_IMAGE
+              value: "quorate"
+            - name: QUORATE_KAFKA_IMAGE
+              value: "docker.io/apache/kafka"
+          resources:
+            limits:
+              memory: 384Mi
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
