@@ -51,6 +51,11 @@ fn every_test_named_for_zookeeper_exists() {
 }
 
 #[test]
+fn every_test_named_for_the_operator_exists() {
+    check("operator.md", 70);
+}
+
+#[test]
 fn every_test_named_for_quality_exists() {
     check("quality.md", 8);
 }
