@@ -75,6 +75,9 @@ mod tests {
             .unwrap();
         let [replicas, isr, adding_replicas, removing_replicas] = lists.map(<[i32]>::to_vec);
         let partition = PartitionRecord {
+            partition_id: 0,
+            leader_epoch: 0,
+            partition_epoch: 0,
             topic_id,
             leader: isr[0],
             replicas,

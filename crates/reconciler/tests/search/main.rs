@@ -170,8 +170,12 @@ fn voters_follow_the_pool() {
 
 /// The same with more at once.
 #[test]
-#[ignore = "it takes too long for CI"]
-fn larger_queue_searches_find_no_fault() {
+fn larger_searches_find_no_fault() {
+    is_correct(nodes(3, &[ScaleControllers(5), ScaleControllers(3)], CRASH));
+    // The others take too long for CI.
+    if std::env::var_os("SEARCH_LARGE").is_none() {
+        return;
+    }
     is_correct(drain(Mishaps { crashes: 2, balancer_restarts: 2, ..NONE }));
     is_correct(with(&[DRAIN], &[ScaleDown, Stop(DRAIN)], LATE));
     is_correct(with(&[DRAIN], &[ScaleDown, Refresh(DRAIN)], RESTART));
@@ -185,13 +189,7 @@ fn larger_queue_searches_find_no_fault() {
         has_auto_drain: true,
         ..with(&[], &[ScaleDown], Mishaps { crashes: 1, ..RESTART })
     });
-}
-
-#[test]
-#[ignore = "it takes too long for CI"]
-fn larger_node_searches_find_no_fault() {
     is_correct(nodes(3, &[Reconfigure, ScaleControllers(2)], FAILURE));
-    is_correct(nodes(3, &[ScaleControllers(5), ScaleControllers(3)], CRASH));
     is_correct(nodes(5, &[ScaleControllers(3), Reconfigure], NONE));
 }
 
