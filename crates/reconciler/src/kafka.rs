@@ -175,11 +175,6 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
         );
         warn(Reason::NodesWithoutPool, message);
     }
-    if !seen.unsupported.ignored.is_empty() {
-        warn(
-            Reason::Unsupported,
-            format!("These fields have no effect: {}.", seen.unsupported.ignored.join(", ")),
-        );
-    }
+    warnings.extend(Warning::of_ignored(&seen.unsupported.ignored));
     warnings
 }

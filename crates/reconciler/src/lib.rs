@@ -16,11 +16,14 @@
 //!   stored queue. So a new process plans them again.
 //! - **Every change can be repeated.** A write to Kubernetes names the version of the object that was read. The balancer starts an
 //!   approved proposal once.
+//!
+//! Topics and users have planners of their own, [`plan_topics`] and [`plan_user`].
 #![forbid(unsafe_code)]
 
 mod auto_drain;
 mod change;
 mod commands;
+mod entity;
 mod events;
 mod kafka;
 mod lease;
@@ -39,11 +42,14 @@ mod restarts;
 mod settings;
 mod shape;
 mod status;
+mod topics;
 mod turns;
+mod users;
 mod versions;
 mod voters;
 
 pub use change::{BalancerRequest, Change};
+pub use entity::{Entity, EntityStatus, NoMetadata, Step};
 pub use events::{Event, events};
 pub use kafka::{KafkaStatus, UnsupportedFields};
 pub use lease::{Elector, LEASE_DURATION, Lease};
@@ -64,3 +70,7 @@ pub use request::{Mode, RebalanceRequest, RebalanceSpec, VolumesOfBroker};
 pub use restarts::stop_questions;
 pub use shape::{Claim, Roles, Shape, Volume};
 pub use status::{PoolStatus, RebalanceState, RebalanceStatus};
+pub use topics::{ExistingTopic, KafkaTopic, THROTTLE_SETTINGS, TopicRequest, plan_topics};
+pub use users::{
+    Acl, Authentication, ExistingUser, KafkaUser, SecretState, UserRequest, plan_user,
+};

@@ -93,6 +93,14 @@ pub enum Reason {
     UnreadableQueue,
     /// Something that this operator does not support.
     Unsupported,
+    /// A topic or user names a cluster that does not exist.
+    UnknownCluster,
+    /// Another resource manages the same topic.
+    ResourceConflict,
+    /// The spec of a topic or user wants a change that cannot be made. Strimzi has the same name.
+    NotSupported,
+    /// A user has told the operator to leave a topic alone.
+    Unmanaged,
     /// A reason that another operator or version wrote.
     #[serde(other)]
     Other,
@@ -124,4 +132,12 @@ pub struct Warning {
     pub reason: Reason,
     /// What happened, which ids are affected, what the operator does, and what the user can do.
     pub message: String,
+}
+
+impl Warning {
+    /// The warning about fields that have no effect, if there are any.
+    pub fn of_ignored(fields: &[String]) -> Option<Warning> {
+        let message = format!("These fields have no effect: {}.", fields.join(", "));
+        (!fields.is_empty()).then_some(Warning { reason: Reason::Unsupported, message })
+    }
 }

@@ -1,0 +1,284 @@
+//! Decides what happens to the topics of `KafkaTopic` resources.
+
+use crate::entity::{Entity, EntityStatus, NoMetadata, Step, claim};
+use crate::reason::Reason;
+use quorate_base::Uuid;
+use std::collections::BTreeMap;
+
+/// The settings with which the balancer throttles moves. The operator neither sets nor deletes them.
+pub const THROTTLE_SETTINGS: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+
+/// A `KafkaTopic`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KafkaTopic {
+    /// Its metadata and status.
+    pub entity: Entity,
+    /// It has the annotation `strimzi.io/managed: "false"`.
+    pub is_unmanaged: bool,
+    /// The topic's id in the status.
+    pub id: Option<Uuid>,
+    /// The name that the spec wants.
+    pub topic: String,
+    /// `None`: the cluster's default, or what the topic has.
+    pub partitions: Option<i32>,
+    /// `None`: the cluster's default, or what the topic has.
+    pub replicas: Option<i16>,
+    /// All settings that the topic should have.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A topic in Kafka.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ExistingTopic {
+    /// Kafka's id.
+    pub id: Uuid,
+    /// How many partitions it has.
+    pub partitions: i32,
+    /// How many replicas each partition has when its reassignment has ended.
+    pub replicas: Vec<usize>,
+    /// Its own settings.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A request about the topic of a resource.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TopicRequest {
+    /// Create it as the spec says.
+    Create,
+    /// Raise the number of partitions to this.
+    Grow(i32),
+    /// Set or delete these settings together, because Kafka checks some against others.
+    Configure(BTreeMap<String, Option<String>>),
+    /// Delete the topic with this id, and never a newer one with the same name.
+    Delete(Uuid),
+}
+
+/// The next step of each resource, in their order. `kafka` has the existing topics that a spec or a claim names.
+pub fn plan_topics(
+    resources: &[KafkaTopic],
+    kafka: Result<&BTreeMap<String, ExistingTopic>, NoMetadata>,
+) -> Vec<Step<TopicRequest>> {
+    let existing = |name: &str| kafka.ok().and_then(|it| it.get(name));
+    // A claim binds only while its topic exists. So a user can correct a name that Kafka refuses.
+    let name_of = |it: &KafkaTopic| {
+        it.entity.claim.clone().filter(|it| existing(it).is_some()).unwrap_or(it.topic.clone())
+    };
+    let mut rivals: BTreeMap<String, Vec<&KafkaTopic>> = BTreeMap::new();
+    for resource in resources.iter().filter(|it| !it.is_unmanaged) {
+        rivals.entry(name_of(resource)).or_default().push(resource);
+    }
+    for (name, rivals) in &mut rivals {
+        rivals.sort_by_key(|it| {
+            let Entity { is_deleted, claim, created_ms, name: own, .. } = &it.entity;
+            (*is_deleted, claim.as_ref() != Some(name), *created_ms, own.clone())
+        });
+    }
+    let step = |resource: &KafkaTopic| {
+        if resource.is_unmanaged {
+            return unmanaged(&resource.entity);
+        }
+        let name = name_of(resource);
+        let owner = rivals.get(&name).and_then(|it| it.first()).map_or(resource, |it| *it);
+        let first = resource.entity.first_step(kafka.err());
+        first.unwrap_or_else(|| managed(resource, &name, &owner.entity, existing(&name)))
+    };
+    resources.iter().map(step).collect()
+}
+
+fn unmanaged(entity: &Entity) -> Step<TopicRequest> {
+    if entity.is_held {
+        return Step::Release;
+    }
+    let message = "The annotation strimzi.io/managed is false, so the operator neither changes nor deletes the topic.";
+    Step::Report(EntityStatus { reason: Reason::Unmanaged, message: message.into(), claim: None })
+}
+
+fn managed(
+    resource: &KafkaTopic,
+    name: &str,
+    owner: &Entity,
+    existing: Option<&ExistingTopic>,
+) -> Step<TopicRequest> {
+    let entity = &resource.entity;
+    let has_claim = entity.claim.as_deref() == Some(name);
+    if entity.is_deleted {
+        // The topic stays if another resource wants it, if it is Kafka's own, or if somebody has created it again.
+        let may_delete = has_claim && owner.is_deleted && !name.starts_with("__");
+        let own = existing.filter(|it| may_delete && resource.id.is_none_or(|id| id == it.id));
+        return own.map_or(Step::Release, |it| Step::Send(vec![TopicRequest::Delete(it.id)]));
+    }
+    if owner.name != entity.name {
+        let message = format!(
+            "KafkaTopic {} manages the topic {name}, so this resource has no effect. Delete one of them: the topic stays.",
+            owner.name
+        );
+        return Step::Report(EntityStatus {
+            reason: Reason::ResourceConflict,
+            message,
+            claim: None,
+        });
+    }
+    if !has_claim {
+        return claim(name);
+    }
+    if name != resource.topic {
+        let message = format!(
+            "Kafka cannot rename the topic {name} to {}. Restore spec.topicName, and create another KafkaTopic.",
+            resource.topic
+        );
+        return entity.report(Reason::NotSupported, message);
+    }
+    let Some(existing) = existing else { return Step::Send(vec![TopicRequest::Create]) };
+    let requests = differences(resource, existing);
+    if !requests.is_empty() {
+        return Step::Send(requests);
+    }
+    match refusal(resource, existing) {
+        Some(message) => entity.report(Reason::NotSupported, message),
+        None => entity.report(Reason::Completed, format!("The topic {name} is as the spec says.")),
+    }
+}
+
+fn differences(resource: &KafkaTopic, existing: &ExistingTopic) -> Vec<TopicRequest> {
+    let names = resource.settings.keys().chain(existing.settings.keys());
+    let settings: BTreeMap<_, _> = names
+        .filter(|it| !THROTTLE_SETTINGS.contains(&it.as_str()))
+        .filter(|it| resource.settings.get(*it) != existing.settings.get(*it))
+        .map(|it| (it.clone(), resource.settings.get(it).cloned()))
+        .collect();
+    let grow = resource.partitions.filter(|it| *it > existing.partitions).map(TopicRequest::Grow);
+    let configure = (!settings.is_empty()).then_some(TopicRequest::Configure(settings));
+    grow.into_iter().chain(configure).collect()
+}
+
+fn refusal(resource: &KafkaTopic, existing: &ExistingTopic) -> Option<String> {
+    let (name, has) = (&resource.topic, existing.partitions);
+    if let Some(wanted) = resource.partitions.filter(|it| *it < has) {
+        return Some(format!(
+            "The topic {name} has {has} partitions, and Kafka cannot reduce them to {wanted}. Set spec.partitions to {has}."
+        ));
+    }
+    let wanted = usize::try_from(resource.replicas?).ok()?;
+    let (index, has) = existing.replicas.iter().enumerate().find(|(_, it)| **it != wanted)?;
+    Some(format!(
+        "Partition {index} of {name} has {has} replicas, and the spec wants {wanted}. The operator does not change that. Set \
+         spec.replicas to {has}, or change the replicas with the balancer's topic_configuration."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::Prng;
+
+    fn id(number: u64) -> Uuid {
+        Uuid::random(&mut Prng::new(number))
+    }
+
+    fn resource(name: &str, has_claim: bool) -> KafkaTopic {
+        let claim = has_claim.then(|| "t".to_owned());
+        let entity = Entity { name: name.into(), is_held: true, claim, ..Entity::default() };
+        KafkaTopic { entity, topic: "t".into(), ..KafkaTopic::default() }
+    }
+
+    fn kafka() -> BTreeMap<String, ExistingTopic> {
+        let settings = [("old", "1"), (THROTTLE_SETTINGS[0], "*")];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        [("t".into(), ExistingTopic { id: id(1), partitions: 2, replicas: vec![3, 3], settings })]
+            .into()
+    }
+
+    fn step(change: impl Fn(&mut KafkaTopic)) -> Step<TopicRequest> {
+        let mut topic = resource("a", true);
+        topic.settings.insert("old".into(), "1".into());
+        change(&mut topic);
+        plan_topics(&[topic], Ok(&kafka())).remove(0)
+    }
+
+    fn reason(step: &Step<TopicRequest>) -> Option<Reason> {
+        if let Step::Report(status) = step { Some(status.reason) } else { None }
+    }
+
+    #[test]
+    fn finalizer_and_claim_come_before_the_topic() {
+        let next = |it: &KafkaTopic| plan_topics(std::slice::from_ref(it), Ok(&BTreeMap::new()));
+        let mut topic = resource("a", false);
+        topic.entity.is_held = false;
+        assert_eq!(next(&topic), [Step::Hold]);
+        assert_eq!(next(&resource("a", false)), [claim("t")]);
+        topic = resource("a", true);
+        assert_eq!(next(&topic), [Step::Send(vec![TopicRequest::Create])]);
+        topic.topic = "corrected".into();
+        assert_eq!(next(&topic), [claim("corrected")]);
+    }
+
+    #[test]
+    fn topic_grows_and_keeps_the_balancers_throttle() {
+        assert_eq!(reason(&step(|_| {})), Some(Reason::Completed));
+        let changed = step(|it| {
+            it.partitions = Some(3);
+            it.settings = [("new".into(), "2".into())].into();
+        });
+        let settings = [("new".into(), Some("2".into())), ("old".into(), None)].into();
+        assert_eq!(
+            changed,
+            Step::Send(vec![TopicRequest::Grow(3), TopicRequest::Configure(settings)])
+        );
+    }
+
+    #[test]
+    fn impossible_changes_are_refused() {
+        let steps = [
+            step(|it| it.partitions = Some(1)),
+            step(|it| it.replicas = Some(2)),
+            step(|it| it.topic = "other".into()),
+        ];
+        assert_eq!(steps.each_ref().map(reason), [Some(Reason::NotSupported); 3]);
+    }
+
+    #[test]
+    fn deletion_waits_for_kafka_but_not_for_a_cluster_that_is_gone() {
+        let mut topic = [resource("a", true)];
+        (topic[0].entity.is_deleted, topic[0].entity.is_reported) = (true, true);
+        assert_eq!(plan_topics(&topic, Err(NoMetadata::NoQuorum)), [Step::Wait]);
+        assert_eq!(plan_topics(&topic, Err(NoMetadata::NoCluster)), [Step::Release]);
+        assert_eq!(
+            plan_topics(&topic, Ok(&kafka())),
+            [Step::Send(vec![TopicRequest::Delete(id(1))])]
+        );
+    }
+
+    /// Every combination of flags of two resources for one topic.
+    #[test]
+    fn one_resource_writes_and_no_wanted_topic_is_deleted() {
+        let with_flags = |name: &str, flags: u32| {
+            let flag = |bit: u32| flags & (1 << bit) != 0;
+            let mut topic = resource(name, flag(0));
+            (topic.entity.is_deleted, topic.entity.is_held) = (flag(1), flag(2));
+            (topic.entity.is_paused, topic.is_unmanaged) = (flag(3), flag(4));
+            topic.id = flag(5).then(|| id(2));
+            topic
+        };
+        let (kafka, mut deletions) = (kafka(), 0);
+        for flags in 0..1 << 12 {
+            let both = [with_flags("a", flags), with_flags("b", flags >> 6)];
+            let mut writers = 0;
+            for (topic, step) in both.iter().zip(plan_topics(&both, Ok(&kafka))) {
+                let Step::Send(requests) = step else { continue };
+                let entity = &topic.entity;
+                assert!(entity.is_held && entity.claim.is_some(), "{both:?}");
+                assert!(!entity.is_paused && !topic.is_unmanaged, "{both:?}");
+                if requests == [TopicRequest::Delete(id(1))] {
+                    assert!(both.iter().all(|it| it.entity.is_deleted || it.is_unmanaged));
+                    assert!(topic.id.is_none(), "another topic with the name is deleted");
+                    deletions += 1;
+                } else {
+                    writers += 1;
+                }
+            }
+            assert!(writers <= 1, "{both:?}");
+        }
+        assert!(deletions > 0);
+    }
+}
