@@ -24,5 +24,6 @@ fi
 model=io.strimzi.api.kafka.model
 "$java" -cp 'lib/*' io.strimzi.crdgenerator.CrdGenerator --yaml --target-kube 1.30+ --crd-api-version v1 \
   --api-versions v1 --storage-version v1 $model.kafka.Kafka="$out/kafka.yaml" \
-  $model.nodepool.KafkaNodePool="$out/kafkanodepool.yaml" $model.rebalance.KafkaRebalance="$out/kafkarebalance.yaml"
+  $model.nodepool.KafkaNodePool="$out/kafkanodepool.yaml" $model.rebalance.KafkaRebalance="$out/kafkarebalance.yaml" \
+  $model.topic.KafkaTopic="$out/kafkatopic.yaml" $model.user.KafkaUser="$out/kafkauser.yaml"
 rm -rf "$work"

@@ -68,11 +68,15 @@ fn prepare() -> Result<PathBuf, String> {
         fs::rename(&part, &program).map_err(|error| fault(&program, error))?;
     }
     let definitions = folder.join("crds");
-    if !definitions.is_dir() {
+    // A cache of an earlier version lacks the newest definition.
+    if !definitions.join("kafkauser.yaml").is_file() {
         let part = folder.join("crds.part");
         let mut generate = Command::new(source.join("crds.sh"));
         generate.arg(&part);
         run(generate)?;
+        if definitions.is_dir() {
+            fs::remove_dir_all(&definitions).map_err(|error| fault(&definitions, error))?;
+        }
         fs::rename(&part, &definitions).map_err(|error| fault(&definitions, error))?;
     }
     Ok(folder)

@@ -41,10 +41,20 @@ impl OperatedCluster {
         mut spec: Value,
         has_controller_claims: bool,
     ) -> TestResult<OperatedCluster> {
-        let server = KubeApi::start(folder)?;
-        let objects = Rc::new(Objects::new(&server)?);
         spec["kafka"]["listeners"] =
             json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
+        OperatedCluster::start_with(folder, spec, [3, 3], has_controller_claims)
+    }
+
+    /// The same with the listeners of `spec`, and with these numbers of brokers and controllers.
+    pub fn start_with(
+        folder: &Path,
+        mut spec: Value,
+        [brokers, controllers]: [u8; 2],
+        has_controller_claims: bool,
+    ) -> TestResult<OperatedCluster> {
+        let server = KubeApi::start(folder)?;
+        let objects = Rc::new(Objects::new(&server)?);
         for (name, value) in [
             ("offsets.topic.num.partitions", 3),
             ("transaction.state.log.num.partitions", 3),
@@ -57,11 +67,12 @@ impl OperatedCluster {
         let claim = json!({ "type": "persistent-claim", "size": "1Gi" });
         let other =
             if has_controller_claims { claim.clone() } else { json!({ "type": "ephemeral" }) };
-        for (name, role, storage) in
-            [("brokers", "broker", claim), ("controllers", "controller", other)]
-        {
+        for (name, role, replicas, storage) in [
+            ("brokers", "broker", brokers, claim),
+            ("controllers", "controller", controllers, other),
+        ] {
             let metadata = json!({ "name": name, "labels": { "strimzi.io/cluster": "my" } });
-            let spec = json!({ "replicas": 3, "roles": [role], "storage": storage });
+            let spec = json!({ "replicas": replicas, "roles": [role], "storage": storage });
             objects.apply(Kind::KafkaNodePool, json!({ "metadata": metadata, "spec": spec }))?;
         }
         let operator = start_operator(&server, "operator")?;
@@ -74,7 +85,9 @@ impl OperatedCluster {
 
     fn changes(&self) -> usize {
         let text = std::fs::read_to_string(self.operator.log()).unwrap_or_default();
-        text.lines().filter(|it| it.contains("INFO quorate_operator::cluster")).count()
+        let parts = ["cluster", "topics", "users"].map(|it| format!("INFO quorate_operator::{it}"));
+        let is_change = |line: &str| parts.iter().any(|it| line.contains(it));
+        text.lines().filter(|it| is_change(it)).count()
     }
 
     /// Waits until the operator has changed something, kills it, and starts another one. If nothing changes, it stays.

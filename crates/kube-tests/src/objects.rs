@@ -1,12 +1,15 @@
 //! Blocking access to the objects of the API server, as JSON.
 
 use crate::api::{KubeApi, programs};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, Patch, PatchParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::GroupVersionKind;
 use kube::{Client, Config};
 use quorate_interop::{DEADLINE, Failure, TestResult, wait_for};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::future::Future;
 use tokio::runtime::Runtime;
 
@@ -23,7 +26,11 @@ pub enum Kind {
     Kafka,
     KafkaNodePool,
     KafkaRebalance,
+    KafkaTopic,
+    KafkaUser,
+    NetworkPolicy,
     Pod,
+    Secret,
 }
 
 impl Kind {
@@ -42,6 +49,12 @@ impl Kind {
             Kind::Kafka => (strimzi, "Kafka", "kafkas"),
             Kind::KafkaNodePool => (strimzi, "KafkaNodePool", "kafkanodepools"),
             Kind::KafkaRebalance => (strimzi, "KafkaRebalance", "kafkarebalances"),
+            Kind::KafkaTopic => (strimzi, "KafkaTopic", "kafkatopics"),
+            Kind::KafkaUser => (strimzi, "KafkaUser", "kafkausers"),
+            Kind::NetworkPolicy => {
+                (("networking.k8s.io", "v1"), "NetworkPolicy", "networkpolicies")
+            }
+            Kind::Secret => (("", "v1"), "Secret", "secrets"),
             Kind::Pod => (("", "v1"), "Pod", "pods"),
         };
         ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural)
@@ -65,10 +78,19 @@ impl Objects {
         };
         let client = runtime.block_on(connect).map_err(Failure)?;
         let objects = Objects { runtime, client };
-        for plural in ["kafkas", "kafkanodepools", "kafkarebalances"] {
-            objects.install(plural).map_err(|it| Failure(format!("{it}\n{}", server.log())))?;
+        let kinds = [
+            Kind::Kafka,
+            Kind::KafkaNodePool,
+            Kind::KafkaRebalance,
+            Kind::KafkaTopic,
+            Kind::KafkaUser,
+        ];
+        for kind in kinds {
+            objects
+                .install(&kind.resource().plural)
+                .map_err(|it| Failure(format!("{it}\n{}", server.log())))?;
         }
-        for kind in [Kind::Kafka, Kind::KafkaNodePool, Kind::KafkaRebalance] {
+        for kind in kinds {
             wait_for(&format!("{kind:?} is served"), DEADLINE, || objects.list(kind).map(drop))?;
         }
         wait_for("there is a default namespace", DEADLINE, || {
@@ -153,6 +175,19 @@ impl Objects {
     pub fn get(&self, kind: Kind, name: &str) -> TestResult<Value> {
         let object = self.run(self.api(kind).get_opt(name))?;
         Ok(object.map_or(Value::Null, |it| json!(it)))
+    }
+
+    /// The texts in a Secret, by key.
+    pub fn secret(&self, name: &str) -> TestResult<BTreeMap<String, String>> {
+        let secret = self.get(Kind::Secret, name)?;
+        let data = secret["data"]
+            .as_object()
+            .ok_or_else(|| Failure(format!("there is no Secret {name}")))?;
+        let decode = |(key, value): (&String, &Value)| {
+            let bytes = STANDARD.decode(value.as_str().unwrap_or_default()).unwrap_or_default();
+            (key.clone(), String::from_utf8_lossy(&bytes).into_owned())
+        };
+        Ok(data.iter().map(decode).collect())
     }
 
     /// All objects of a kind.

@@ -97,6 +97,11 @@ impl PodProcesses {
             let fault = |error| Failure(format!("cannot write to {}: {error}", folder.display()));
             fs::create_dir_all(&folder).map_err(fault)?;
             folders.insert(title.to_owned(), folder.display().to_string());
+            if let Some(secret) = volume["secret"]["secretName"].as_str() {
+                for (file, text) in self.objects.secret(secret)? {
+                    fs::write(folder.join(file), text).map_err(fault)?;
+                }
+            }
             let Some(map) = volume["configMap"]["name"].as_str() else { continue };
             let map = self.objects.get(Kind::ConfigMap, map)?;
             for (file, text) in map["data"].as_object().into_iter().flatten() {

@@ -119,7 +119,12 @@ pub async fn apply(
         }
         Change::CreatePod(node) => {
             let objects = snapshot.spec(place).node(*node);
-            create(place, snapshot, objects.ok_or("no pool has this node")?).await
+            create(
+                place,
+                snapshot,
+                objects.ok_or("no pool has this node, or it has no certificate yet")?,
+            )
+            .await
         }
         Change::GrowClaims(node) => {
             let claims = snapshot.spec(place).small_claims(*node, &snapshot.claims);
@@ -225,7 +230,7 @@ async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Resu
 }
 
 /// Changes metadata if the object is still as it was read. Later changes of the same plan use the new version.
-async fn write_metadata(
+pub async fn write_metadata(
     place: &Place,
     kind: Kind,
     object: &mut DynamicObject,
@@ -257,7 +262,7 @@ async fn store_queue(place: &Place, snapshot: &Snapshot, queue: &Queue) -> Resul
 }
 
 /// Writes a status if the object is still as it was read. Later changes of the same plan use the new version.
-async fn write_status(
+pub async fn write_status(
     place: &Place,
     kind: Kind,
     object: &mut DynamicObject,
@@ -283,7 +288,7 @@ async fn delete_pod(place: &Place, snapshot: &Snapshot, node: NodeId) -> Result<
 }
 
 /// Deletes only the object with this uid.
-fn only(uid: &str) -> DeleteParams {
+pub fn only(uid: &str) -> DeleteParams {
     let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
     DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() }
 }

@@ -3,7 +3,8 @@
 use crate::apply::{apply, publish};
 use crate::balancer::{self, Balancer};
 use crate::kafka_reader::KafkaReader;
-use crate::observe::{Place, observe};
+use crate::objects::Kind;
+use crate::observe::{Place, Snapshot, observe};
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
     BalancerState, Change, NodePool, Observed, Phase, Queue, RebalanceRequest, RebalanceStatus,
@@ -167,6 +168,12 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         ));
     }
     memory.complete(&mut snapshot.seen);
+    // All certificates are renewed before the first restart, so that no broker restarts twice.
+    match renew_certificates(place, &snapshot, memory.now()).await {
+        Ok(true) => return Ok(Some(Duration::ZERO)),
+        Ok(false) => {}
+        Err(why) => memory.failure = Some(format!("cannot issue certificates: {why}")),
+    }
     let changes = plan(&snapshot.seen, memory.now());
     for change in &changes {
         if place.tenure.epoch() != Some(epoch) {
@@ -208,6 +215,22 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         (true, _) if !is_busy || seen.spec.is_paused => IDLE,
         _ => BUSY,
     }))
+}
+
+/// Writes the Secrets that are missing or due. Returns whether there were any.
+async fn renew_certificates(place: &Place, snapshot: &Snapshot, now: Now) -> Result<bool, String> {
+    let seen = &snapshot.seen;
+    if seen.spec.is_deleted || seen.spec.is_paused || !seen.unsupported.required.is_empty() {
+        return Ok(false);
+    }
+    let due = snapshot.spec(place).due_secrets(now.wall_ms.unsigned_abs() / 1000)?;
+    let has_any = !due.is_empty();
+    for content in due {
+        let name = content.name.clone();
+        place.write_secret(content, &snapshot.secrets, (Kind::Kafka, &snapshot.kafka)).await?;
+        info!(cluster = place.cluster, "write the Secret {name}");
+    }
+    Ok(has_any)
 }
 
 /// The epoch because of which the queue or the balancer refuses this process.

@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::Timestamp;
 use quorate_base::NodeId;
 use quorate_reconciler::{
-    KafkaStatus, PoolStatus, Reason, RebalanceState, RebalanceStatus, TaskId, Warning,
+    EntityStatus, KafkaStatus, PoolStatus, Reason, RebalanceState, RebalanceStatus, TaskId, Warning,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -105,6 +105,29 @@ pub fn kafka_json(status: &KafkaStatus, before: &Value, now_ms: i64, json: &mut 
     for (field, version) in versions.into_iter().filter(|(_, it)| it.is_some()) {
         json[field] = json!(version);
     }
+}
+
+/// The conditions of a `KafkaTopic` or `KafkaUser`. `ignored` are the fields of its spec that have no effect.
+pub fn entity_json(
+    status: &EntityStatus,
+    ignored: &[String],
+    before: &Value,
+    now_ms: i64,
+) -> Value {
+    let (kind, is_true) = match status.reason {
+        Reason::PausedByUser => (PAUSED, true),
+        Reason::Unmanaged => ("Unmanaged", true),
+        reason => ("Ready", reason == Reason::Completed),
+    };
+    let mut all = vec![json!({
+        "type": kind,
+        "status": if is_true { "True" } else { "False" },
+        "reason": status.reason,
+        "message": status.message,
+        "lastTransitionTime": since(before, kind, &json!(status.reason), now_ms),
+    })];
+    all.extend(warnings_json(Warning::of_ignored(ignored).as_slice(), before, now_ms));
+    Value::Array(all)
 }
 
 fn warnings_json(warnings: &[Warning], before: &Value, now_ms: i64) -> Vec<Value> {

@@ -3,6 +3,7 @@
 use crate::kafka_reader::{RunningKafka, options};
 use quorate_base::NodeId;
 use quorate_client::{Admin, ClientError, Connection, Quorum};
+use quorate_metadata::{ConfigResource, ConfigResourceKind};
 use quorate_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -15,10 +16,10 @@ use quorate_reconciler::Change;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The type of a broker in requests for configurations.
-const BROKER_RESOURCE: i8 = 4;
 const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long Kafka may work on a request.
+pub const TIMEOUT_MS: i32 = 5000;
+const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS as u64);
 /// The kinds of changes of a feature level.
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -55,17 +56,27 @@ fn configure(
     let address =
         address.ok_or_else(|| ClientError::Unexpected("the broker has no address".to_owned()))?;
     let mut admin = Admin::over(Connection::connect(address, options())?);
-    let config = AlterableConfig {
-        name: name.into(),
+    let resource = ConfigResource::new(ConfigResourceKind::Broker, broker);
+    alter_settings(&mut admin, &resource, &[(name.to_owned(), value.map(str::to_owned))].into())
+}
+
+/// Sets settings of a broker or topic, and deletes those without a value.
+pub fn alter_settings(
+    admin: &mut Admin,
+    resource: &ConfigResource,
+    settings: &BTreeMap<String, Option<String>>,
+) -> Result<(), ClientError> {
+    let configs = settings.iter().map(|(name, value)| AlterableConfig {
+        name: name.as_str().into(),
         // 0 sets the value, 1 deletes it.
         config_operation: i8::from(value.is_none()),
-        value: value.map(Into::into),
+        value: value.as_deref().map(Into::into),
         ..Default::default()
-    };
+    });
     let resource = AlterConfigsResource {
-        resource_type: BROKER_RESOURCE,
-        resource_name: broker.into(),
-        configs: vec![config],
+        resource_type: resource.kind.number(),
+        resource_name: (*resource.name).into(),
+        configs: configs.collect(),
         ..Default::default()
     };
     let request =

@@ -5,9 +5,11 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod authority;
 mod balancer;
 mod cluster;
 mod conditions;
+mod entities;
 mod kafka_reader;
 mod kafka_requests;
 mod lease;
@@ -16,9 +18,15 @@ mod objects;
 mod observe;
 mod pods;
 mod properties;
+mod secrets;
+mod security;
 mod services;
 mod specs;
 mod support;
+mod topics;
+mod user_requests;
+mod user_secrets;
+mod users;
 mod watch;
 
 pub use manifests::Images;

@@ -6,13 +6,15 @@ use crate::objects::{
 };
 use crate::pods::has_ended;
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
+use crate::secrets::Secrets;
+use crate::security::{CERTIFICATES, authentication};
 use crate::services::FORMAT_ARGUMENT;
 use crate::specs::{is_dynamic, quantity, settings};
 use crate::support::rack_label;
 use k8s_openapi::api::core::v1::Pod;
 use quorate_base::{NodeId, Prng, Uuid};
 use quorate_protocol::features::MetadataVersion;
-use quorate_reconciler::{Observed, Roles, Volume};
+use quorate_reconciler::{Authentication, Observed, Roles, Volume};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -47,10 +49,12 @@ pub struct ClusterSpec<'a> {
     /// Node ids, roles, volumes and the release come from here, because the specs may ask for impossible ones.
     pub seen: &'a Observed,
     pub images: &'a Images,
+    /// The authorities and the brokers' certificates.
+    pub secrets: &'a Secrets,
 }
 
 impl ClusterSpec<'_> {
-    /// The objects of one node, the pod last. `None`: no pool has it, or the queue lacks something.
+    /// The objects of one node, the pod last. `None`: no pool has it, the queue lacks something, or it has no certificate yet.
     pub fn node(&self, id: NodeId) -> Option<Vec<Value>> {
         let (pool, name, roles) = (self.pool_of(id)?, self.node_name(id)?, self.seen.roles(id)?);
         let disks = &self.seen.queue.shapes.get(pool)?.volumes;
@@ -69,12 +73,18 @@ impl ClusterSpec<'_> {
             });
             mounts.push(json!({ "name": disk.name, "mountPath": mount_path(disk) }));
         }
+        let mut certificate = 0;
+        if roles.is_broker && self.has_tls() {
+            certificate = self.certificate_revision(&name)?;
+            volumes.push(json!({ "name": "certificates", "secret": { "secretName": name, "defaultMode": 0o440 } }));
+            mounts.push(json!({ "name": "certificates", "mountPath": CERTIFICATES }));
+        }
         let [format, main] = self.containers(pool, roles, &json!(mounts))?;
         // The operator's own settings are never dynamic, whatever Kafka allows.
         let mut dynamic: Vec<String> = settings(self.kafka).into_keys().collect();
         dynamic.retain(|it| is_dynamic(it) && properties.contains_key(it));
         properties.retain(|name, _| name != BOOTSTRAP && !dynamic.contains(name));
-        let revision = hash(&json!([main, volumes, properties]).to_string());
+        let revision = hash(&json!([main, volumes, properties]).to_string()) ^ certificate;
         let mut labels = self.labels("kafka");
         labels["strimzi.io/pool-name"] = json!(pool);
         labels[BROKER_ROLE] = json!(roles.is_broker.to_string());
@@ -222,6 +232,10 @@ impl ClusterSpec<'_> {
         })
     }
 
+    pub fn bootstrap_service(&self) -> String {
+        format!("{}-kafka-bootstrap", self.name)
+    }
+
     pub fn nodes_service(&self) -> String {
         format!("{}-kafka-brokers", self.name)
     }
@@ -264,7 +278,12 @@ impl ClusterSpec<'_> {
         let listeners = self.kafka["kafka"]["listeners"].as_array().into_iter().flatten();
         listeners.filter_map(|it| {
             let port = it["port"].as_u64().and_then(|it| u16::try_from(it).ok())?;
-            Some(Listener { name: it["name"].as_str()?, port })
+            Some(Listener {
+                name: it["name"].as_str()?,
+                port,
+                is_tls: it["tls"] == true,
+                authentication: authentication(it),
+            })
         })
     }
 
@@ -286,6 +305,8 @@ impl ClusterSpec<'_> {
 pub struct Listener<'a> {
     pub name: &'a str,
     pub port: u16,
+    pub is_tls: bool,
+    pub authentication: Authentication,
 }
 
 /// Where a pod finds a volume.
@@ -355,6 +376,7 @@ mod tests {
             pools,
             seen: &seen,
             images: &images,
+            secrets: &Secrets::new(),
         })
     }
 
@@ -402,6 +424,46 @@ mod tests {
             with_cluster(|_, seen| seen.queue.founding = Founding::Done, argument),
             "--no-initial-controllers"
         );
+    }
+
+    #[test]
+    fn certificates_name_their_broker_and_restart_only_brokers() {
+        let secure = |kafka: &mut Value, _: &mut Observed| {
+            kafka["kafka"]["listeners"][0]["tls"] = json!(true)
+        };
+        with_cluster(secure, |cluster| {
+            assert!(
+                cluster.node(NodeId(0)).is_none(),
+                "the broker would start without a certificate"
+            );
+            let mut secrets = Secrets::new();
+            let mut pods_on = |day: u64| {
+                for _ in 0..3 {
+                    let due = ClusterSpec { secrets: &secrets, ..cluster.clone() }
+                        .due_secrets(day * 86_400);
+                    secrets.extend(
+                        due.unwrap().into_iter().map(|it| (it.name.clone(), it.into_secret(None))),
+                    );
+                }
+                let cluster = ClusterSpec { secrets: &secrets, ..cluster.clone() };
+                [0, 1].map(|id| cluster.node(NodeId(id)).unwrap().pop())
+            };
+            let (first, later, renewed) = (pods_on(1), pods_on(300), pods_on(340));
+            assert!(first == later && first[0] != renewed[0] && first[1] == renewed[1]);
+            let text = crate::secrets::file(&secrets["my-b-0"], "my-b-0.crt").unwrap();
+            let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).unwrap();
+            let certificate = pem.parse_x509().unwrap();
+            let names =
+                &certificate.subject_alternative_name().unwrap().unwrap().value.general_names;
+            for host in
+                [cluster.host("my-b-0").as_str(), "my-kafka-bootstrap", "my-kafka-bootstrap.ns.svc"]
+            {
+                assert!(
+                    names.contains(&x509_parser::extensions::GeneralName::DNSName(host)),
+                    "{names:?}"
+                );
+            }
+        });
     }
 
     /// The nodes among 0 and 1 that need a restart after this change.

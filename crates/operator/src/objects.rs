@@ -26,6 +26,8 @@ pub const REST_API: &str = "rest-api";
 pub const COMMAND: &str = "strimzi.io/rebalance";
 /// The annotation of a `KafkaRebalance` whose proposals need no approval.
 pub const AUTO_APPROVAL: &str = "strimzi.io/rebalance-auto-approval";
+/// The annotation with which a user pauses a resource.
+pub const PAUSE: &str = "strimzi.io/pause-reconciliation";
 /// The name under which the API server lists this operator's fields.
 pub const MANAGER: &str = "quorate-operator";
 /// The key of the queue in its ConfigMap.
@@ -37,6 +39,8 @@ pub enum Kind {
     Kafka,
     KafkaNodePool,
     KafkaRebalance,
+    KafkaTopic,
+    KafkaUser,
 }
 
 impl Kind {
@@ -46,6 +50,8 @@ impl Kind {
             Kind::Kafka => "Kafka",
             Kind::KafkaNodePool => "KafkaNodePool",
             Kind::KafkaRebalance => "KafkaRebalance",
+            Kind::KafkaTopic => "KafkaTopic",
+            Kind::KafkaUser => "KafkaUser",
         }
     }
 
@@ -55,6 +61,8 @@ impl Kind {
             Kind::Kafka => "kafkas",
             Kind::KafkaNodePool => "kafkanodepools",
             Kind::KafkaRebalance => "kafkarebalances",
+            Kind::KafkaTopic => "kafkatopics",
+            Kind::KafkaUser => "kafkausers",
         };
         let kind = GroupVersionKind::gvk("kafka.strimzi.io", "v1", self.name());
         ApiResource::from_gvk_with_plural(&kind, plural)

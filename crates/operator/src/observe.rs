@@ -11,9 +11,11 @@ use crate::objects::{
     BROKER_ROLE, Kind, QUEUE, REVISION, annotation, auto_drain_name, node_of, queue_name, uid,
 };
 use crate::pods::{Pods, is_ready, selector};
+use crate::secrets::Secrets;
 use crate::{specs, support};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, Resource, ResourceExt};
@@ -37,12 +39,14 @@ pub struct Place {
 }
 
 impl Place {
-    async fn resources(&self, kind: Kind) -> Result<Vec<DynamicObject>, String> {
+    /// The cluster's resources of a kind.
+    pub async fn resources(&self, kind: Kind) -> Result<Vec<DynamicObject>, String> {
         let of_cluster = ListParams::default().labels(&selector(&self.cluster));
         Ok(kind.api(&self.client, &self.namespace).list(&of_cluster).await.map_err(text)?.items)
     }
 
-    async fn list<K>(&self) -> Result<Vec<K>, String>
+    /// The objects with the cluster's label.
+    pub async fn list<K>(&self) -> Result<Vec<K>, String>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
             + Clone
@@ -71,6 +75,8 @@ pub struct Snapshot {
     pub pods: Pods,
     /// The bytes that each volume claim requests, by name.
     pub claims: BTreeMap<String, u64>,
+    /// Empty unless a listener has TLS.
+    pub secrets: Secrets,
     /// `None`: the balancer has no address.
     pub balancer: Option<Balancer>,
     /// `None`: no active controller responds.
@@ -87,6 +93,7 @@ impl Snapshot {
             kafka: &self.kafka.data["spec"],
             pools: self.pools.iter().map(|(name, it)| (name.as_str(), &it.data["spec"])).collect(),
             seen: &self.seen,
+            secrets: &self.secrets,
             images: &place.images,
         }
     }
@@ -141,6 +148,7 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
         rebalances,
         pods,
         claims,
+        secrets: Secrets::new(),
         balancer: None,
         running: None,
     })
@@ -167,12 +175,16 @@ async fn auto_drain(place: &Place, kafka: &Value) -> Result<Option<AutoDrain>, S
 
 /// Reads what the operator has created, and compares it with what it would create now.
 async fn own_objects(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
-    let (claims, services, budgets, maps) = tokio::try_join!(
+    let (claims, services, budgets, maps, policies) = tokio::try_join!(
         place.list::<PersistentVolumeClaim>(),
         place.list::<Service>(),
         place.list::<PodDisruptionBudget>(),
         place.list::<ConfigMap>(),
+        place.list::<NetworkPolicy>(),
     )?;
+    if snapshot.spec(place).has_tls() {
+        snapshot.secrets = place.secrets().await?;
+    }
     snapshot.pods = Pods::new(&place.list::<Pod>().await?);
     let requested = |it: &PersistentVolumeClaim| {
         specs::bytes(&it.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
@@ -183,6 +195,7 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
         services.iter().filter_map(|it| annotation(it, REVISION)).collect();
     revisions.extend(budgets.iter().filter_map(|it| annotation(it, REVISION)));
     revisions.extend(maps.iter().filter_map(|it| annotation(it, REVISION)));
+    revisions.extend(policies.iter().filter_map(|it| annotation(it, REVISION)));
     let spec = snapshot.spec(place);
     let lacks_services = spec.shared().iter().any(|it| match it["kind"] == "Pod" {
         // The balancer is never restarted because the cluster has changed.

@@ -41,8 +41,13 @@ impl ClusterSpec<'_> {
             texts.collect::<Vec<_>>().join(",")
         };
         let mut protocols = vec!["CONTROLPLANE:PLAINTEXT".to_owned()];
-        let others = listeners.iter().filter(|(name, _)| name != "CONTROLPLANE");
-        protocols.extend(others.map(|(name, _)| format!("{name}:PLAINTEXT")));
+        if roles.is_broker {
+            protocols.push("REPLICATION:PLAINTEXT".to_owned());
+            let clients = self.listeners();
+            protocols
+                .extend(clients.map(|it| format!("{}:{}", it.name.to_uppercase(), it.protocol())));
+        }
+        all.extend(self.security_settings(roles));
         let names = [("broker", roles.is_broker), ("controller", roles.is_controller)];
         let names = names.iter().filter(|(_, has)| *has).map(|(role, _)| *role);
         let directories = volumes

@@ -44,13 +44,14 @@ impl ClusterSpec<'_> {
                 }),
             ),
             service(
-                format!("{}-kafka-bootstrap", self.name),
+                self.bootstrap_service(),
                 json!({
                     "selector": brokers,
                     "ports": ports,
                 }),
             ),
             self.disruption_budget(),
+            self.network_policy(),
         ];
         if self.kafka.get("cruiseControl").is_some() {
             objects.extend(self.balancer());
@@ -60,7 +61,7 @@ impl ClusterSpec<'_> {
 
     /// The part of the `Kafka` resource's status that follows from the specs.
     pub fn status(&self) -> Value {
-        let bootstrap = format!("{}-kafka-bootstrap.{}.svc", self.name, self.namespace);
+        let bootstrap = format!("{}.{}.svc", self.bootstrap_service(), self.namespace);
         let listeners = self.listeners().map(|it| {
             json!({
                 "name": it.name,

@@ -1,7 +1,7 @@
 //! Converts Strimzi's resources to the reconciler's types.
 
 use crate::conditions::{pool_status, rebalance_status};
-use crate::objects::{AUTO_APPROVAL, COMMAND, FINALIZER, annotation, is_set, node_ids};
+use crate::objects::{AUTO_APPROVAL, COMMAND, FINALIZER, PAUSE, annotation, is_set, node_ids};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_config::table::{find_in_kafka, row};
@@ -14,7 +14,6 @@ use std::time::Duration;
 
 /// Kafka's version if the resource names none.
 const DEFAULT_VERSION: &str = "4.4.0";
-const PAUSE: &str = "strimzi.io/pause-reconciliation";
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// What a `Kafka` resource wants, without its automatic drain.

@@ -1,10 +1,12 @@
 //! Which fields of Strimzi's resources the operator supports.
 
-use quorate_reconciler::UnsupportedFields;
+use crate::authority::Purpose;
+use crate::security::{authentication, has_authorizer};
+use quorate_reconciler::{Authentication, THROTTLE_SETTINGS, UnsupportedFields};
 use serde_json::Value;
 
 /// The fields that have an effect, by resource.
-const KAFKA: &[&str] = &["kafka", "cruiseControl"];
+const KAFKA: &[&str] = &["kafka", "cruiseControl", "clusterCa", "clientsCa", "entityOperator"];
 const KAFKA_KAFKA: &[&str] =
     &["version", "metadataVersion", "listeners", "config", "authorization", "rack"];
 const POOL: &[&str] = &["replicas", "roles", "storage", "resources"];
@@ -14,10 +16,23 @@ const VOLUME: &[&str] = &["type", "id", "size", "class"];
 const BALANCER: &[&str] = &["autoRebalance"];
 const AUTO_DRAIN: &[&str] = &["mode", "template"];
 const RACK: &[&str] = &["topologyKey", "type"];
+const AUTHORITY: &[&str] = &["validityDays", "renewalDays", "generateCertificateAuthority"];
+const AUTHORIZATION: &[&str] = &["type", "superUsers"];
+const LOGIN: &[&str] = &["type"];
+/// The operator always manages topics and users. So these may be there, but their settings have no effect.
+const ENTITIES: &[&str] = &["topicOperator", "userOperator"];
+const TOPIC: &[&str] = &["topicName", "partitions", "replicas", "config"];
+const USER: &[&str] = &["authentication", "authorization", "quotas"];
+const USER_LOGIN: &[&str] = &["type", "password"];
+const USER_RIGHTS: &[&str] = &["type", "acls"];
+const ACL: &[&str] = &["type", "resource", "host", "operations"];
+const ACL_RESOURCE: &[&str] = &["type", "name", "patternType"];
+const QUOTAS: &[&str] =
+    &["producerByteRate", "consumerByteRate", "requestPercentage", "controllerMutationRate"];
 
 /// The fields that the operator knows: the kind, the path of an object in it, and its fields. Any other field of these objects
 /// gets a warning. A test compares this with Strimzi's definitions.
-pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 9] = [
+pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 21] = [
     ("Kafka", "spec", KAFKA),
     ("Kafka", "spec.kafka", KAFKA_KAFKA),
     ("Kafka", "spec.kafka.listeners", LISTENER),
@@ -27,6 +42,18 @@ pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 9] = [
     ("KafkaNodePool", "spec", POOL),
     ("KafkaNodePool", "spec.storage", STORAGE),
     ("KafkaNodePool", "spec.storage.volumes", VOLUME),
+    ("Kafka", "spec.clusterCa", AUTHORITY),
+    ("Kafka", "spec.clientsCa", AUTHORITY),
+    ("Kafka", "spec.entityOperator", ENTITIES),
+    ("Kafka", "spec.kafka.authorization", AUTHORIZATION),
+    ("Kafka", "spec.kafka.listeners.authentication", LOGIN),
+    ("KafkaTopic", "spec", TOPIC),
+    ("KafkaUser", "spec", USER),
+    ("KafkaUser", "spec.authentication", USER_LOGIN),
+    ("KafkaUser", "spec.authorization", USER_RIGHTS),
+    ("KafkaUser", "spec.authorization.acls", ACL),
+    ("KafkaUser", "spec.authorization.acls.resource", ACL_RESOURCE),
+    ("KafkaUser", "spec.quotas", QUOTAS),
 ];
 
 const REMOVE_BROKERS: &str = "remove-brokers";
@@ -46,39 +73,95 @@ pub fn rack_label(kafka: &Value) -> Option<&str> {
     label.filter(|it| ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"].contains(it))
 }
 
+/// The fields of an object that are not known, with their place.
+fn unknown(place: &str, object: &Value, known: &[&str]) -> Vec<String> {
+    let fields = object.as_object().into_iter().flatten().map(|(name, _)| name);
+    fields.filter(|it| !known.contains(&it.as_str())).map(|it| format!("{place}.{it}")).collect()
+}
+
+/// The fields in the spec of a `KafkaTopic` that have no effect.
+pub fn ignored_in_topic(spec: &Value) -> Vec<String> {
+    let throttles = THROTTLE_SETTINGS.iter().filter(|it| !spec["config"][**it].is_null());
+    let throttles = throttles.map(|it| format!("spec.config.{it}"));
+    unknown("spec", spec, TOPIC).into_iter().chain(throttles).collect()
+}
+
+/// The fields in the spec of a `KafkaUser` that have no effect.
+pub fn ignored_in_user(spec: &Value) -> Vec<String> {
+    let login = if authentication(spec) == Authentication::Scram { USER_LOGIN } else { LOGIN };
+    let mut all = unknown("spec", spec, USER);
+    for (field, known) in
+        [("authentication", login), ("authorization", USER_RIGHTS), ("quotas", QUOTAS)]
+    {
+        all.extend(unknown(&format!("spec.{field}"), &spec[field], known));
+    }
+    for (index, rule) in spec["authorization"]["acls"].as_array().into_iter().flatten().enumerate()
+    {
+        let place = format!("spec.authorization.acls[{index}]");
+        all.extend(unknown(&place, rule, ACL));
+        all.extend(unknown(&format!("{place}.resource"), &rule["resource"], ACL_RESOURCE));
+    }
+    all
+}
+
 /// The unsupported fields of a `Kafka` resource and its pools.
 pub fn unsupported<'a>(
     kafka: &Value,
     pools: impl Iterator<Item = (&'a str, &'a Value)>,
 ) -> UnsupportedFields {
     let mut found = UnsupportedFields::default();
-    if !kafka["kafka"]["authorization"].is_null() {
+    if !kafka["kafka"]["authorization"].is_null() && !has_authorizer(kafka) {
         found.required.push("spec.kafka.authorization".to_owned());
     }
     let listeners = kafka["kafka"]["listeners"].as_array();
     for (index, listener) in listeners.into_iter().flatten().enumerate() {
+        let has_login = match authentication(listener) {
+            Authentication::Scram => true,
+            Authentication::Tls => listener["tls"] == true,
+            Authentication::None | Authentication::ExternalTls => false,
+        };
+        // A client without a login has the same name as the nodes, and so all their rights.
+        if has_authorizer(kafka) && listener["authentication"].is_null() {
+            found.required.push(format!("spec.kafka.authorization together with spec.kafka.listeners[{index}], which has no authentication,"));
+        }
         let wrong = [
             ("networkPolicyPeers", !listener["networkPolicyPeers"].is_null()),
             ("type", listener["type"] != "internal"),
-            ("tls", listener["tls"] != false),
-            ("authentication", !listener["authentication"].is_null()),
+            ("authentication", !listener["authentication"].is_null() && !has_login),
         ];
         for (field, _) in wrong.iter().filter(|(_, is_wrong)| *is_wrong) {
             found.required.push(format!("spec.kafka.listeners[{index}].{field}"));
         }
     }
+    let authorities = [Purpose::Cluster, Purpose::Clients].map(Purpose::field);
+    for field in
+        authorities.iter().filter(|it| kafka[**it]["generateCertificateAuthority"] == false)
+    {
+        found.required.push(format!("spec.{field}.generateCertificateAuthority"));
+    }
     let ignored = &mut found.ignored;
     let mut ignore = |place: &str, object: &Value, known: &[&str]| {
-        let fields = object.as_object().into_iter().flatten().map(|(name, _)| name);
-        let unknown = fields.filter(|it| !known.contains(&it.as_str()));
-        ignored.extend(unknown.map(|it| format!("{place}.{it}")));
+        ignored.extend(unknown(place, object, known));
     };
     ignore("spec", kafka, KAFKA);
+    for field in authorities {
+        ignore(&format!("spec.{field}"), &kafka[field], AUTHORITY);
+    }
+    ignore("spec.entityOperator", &kafka["entityOperator"], ENTITIES);
+    for field in ENTITIES {
+        ignore(&format!("spec.entityOperator.{field}"), &kafka["entityOperator"][field], &[]);
+    }
+    ignore("spec.kafka.authorization", &kafka["kafka"]["authorization"], AUTHORIZATION);
     ignore("spec.kafka", &kafka["kafka"], KAFKA_KAFKA);
     let known: &[&str] = if rack_label(kafka).is_some() { RACK } else { &[] };
     ignore("spec.kafka.rack", &kafka["kafka"]["rack"], known);
     for (index, listener) in listeners.into_iter().flatten().enumerate() {
         ignore(&format!("spec.kafka.listeners[{index}]"), listener, LISTENER);
+        ignore(
+            &format!("spec.kafka.listeners[{index}].authentication"),
+            &listener["authentication"],
+            LOGIN,
+        );
     }
     ignore("spec.cruiseControl", &kafka["cruiseControl"], BALANCER);
     for (index, rebalance) in automatic(kafka).enumerate() {
@@ -107,22 +190,22 @@ mod tests {
     fn security_is_required_and_the_rest_is_ignored() {
         let listeners = json!([
             { "name": "plain", "port": 9092, "type": "internal", "tls": false },
-            { "name": "tls", "port": 9093, "type": "nodeport", "tls": true, "authentication": { "type": "tls" } },
+            { "name": "tls", "port": 9093, "type": "nodeport", "tls": false, "authentication": { "type": "tls" } },
         ]);
         let kafka = json!({
             "kafka": { "listeners": listeners, "authorization": { "type": "simple" }, "rack": { "topologyKey": "row" } },
-            "entityOperator": {},
+            "entityOperator": { "topicOperator": {}, "template": {} },
             "cruiseControl": { "autoRebalance": [{ "mode": "add-brokers" }, { "mode": "remove-brokers" }] },
         });
         assert!(auto_drain(&kafka).is_some());
         let pool = json!({ "replicas": 3, "jvmOptions": {}, "storage": { "volumes": [{ "id": 0, "deleteClaim": true }] } });
         let found = unsupported(&kafka, [("a", &pool)].into_iter());
-        let of_listener = ["type", "tls", "authentication"];
+        let of_listener = ["type", "authentication"];
         let of_listener = of_listener.map(|it| format!("spec.kafka.listeners[1].{it}"));
-        assert_eq!(found.required[0], "spec.kafka.authorization");
+        assert!(found.required[0].contains("listeners[0], which has no authentication"));
         assert_eq!(found.required[1..], of_listener);
         let ignored = [
-            "spec.entityOperator",
+            "spec.entityOperator.template",
             "spec.kafka.rack.topologyKey",
             "spec.cruiseControl.autoRebalance[0].mode",
             "KafkaNodePool a: spec.jvmOptions",

@@ -1,0 +1,219 @@
+//! The task that manages the topics and users of one cluster. It is separate, so that many topics delay no restart.
+
+use crate::apply::{text, write_metadata, write_status};
+use crate::conditions::entity_json;
+use crate::kafka_reader::{KafkaReader, options};
+use crate::objects::{Kind, PAUSE, is_set};
+use crate::observe::Place;
+use crate::pods::Pods;
+use crate::{topics, users};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+use kube::api::DynamicObject;
+use quorate_client::{Admin, ClientError, Connection};
+use quorate_metadata::Image;
+use quorate_reconciler::{Entity, EntityStatus, NoMetadata, Step};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+/// The pause after Kafka has taken a request.
+const SOON: Duration = Duration::from_millis(200);
+/// The pause after a failure.
+const RETRY: Duration = Duration::from_secs(5);
+/// The pause after which changes that others made in Kafka are undone.
+const IDLE: Duration = Duration::from_secs(30);
+
+/// One look at a cluster's topics and users.
+pub struct Pass<'a> {
+    pub place: &'a Place,
+    /// The spec of the `Kafka` resource.
+    pub kafka: Value,
+    /// At least as new as the resources.
+    pub image: Result<Image, NoMetadata>,
+    epoch: u32,
+    /// `host:port` of the brokers that may respond. One that fails is not asked again in this pass.
+    brokers: Vec<String>,
+    admin: Option<Admin>,
+    pause: Duration,
+}
+
+/// Works while this process holds the lease. `changed` signals that an object has changed.
+pub async fn run(place: Place, changed: Arc<Notify>) {
+    let (mut reader, mut passwords) = (KafkaReader::default(), users::Passwords::default());
+    let mut last_error = None;
+    loop {
+        let epoch = place.tenure.held().await;
+        let result = pass(&place, epoch, &mut reader, &mut passwords).await;
+        let error = result.clone().err();
+        if let Some(why) = error.as_ref().filter(|_| error != last_error) {
+            warn!(cluster = place.cluster, "topics and users: {why}; the operator tries again");
+        }
+        last_error = error;
+        match result.unwrap_or(Some(RETRY)) {
+            Some(pause) => drop(timeout(pause, changed.notified()).await),
+            None => changed.notified().await,
+        }
+    }
+}
+
+/// Takes one step for each resource. Returns how long to wait; `None` if there is no resource.
+async fn pass(
+    place: &Place,
+    epoch: u32,
+    reader: &mut KafkaReader,
+    passwords: &mut users::Passwords,
+) -> Result<Option<Duration>, String> {
+    let (topics, users) =
+        tokio::try_join!(place.resources(Kind::KafkaTopic), place.resources(Kind::KafkaUser))?;
+    let mut taken = std::mem::take(reader);
+    if topics.is_empty() && users.is_empty() {
+        return Ok(None);
+    }
+    let api = Kind::Kafka.api(&place.client, &place.namespace);
+    let kafka = api.get_opt(&place.cluster).await.map_err(text)?;
+    let kafka = kafka.filter(|it| it.metadata.deletion_timestamp.is_none());
+    let pods = Pods::new(&place.list::<Pod>().await?);
+    let mut brokers = pods.brokers();
+    let mut image = Err(NoMetadata::NoCluster);
+    if kafka.is_some() {
+        let (controllers, addresses) =
+            (pods.controllers(), Vec::from_iter(brokers.values().cloned()));
+        let read = spawn_blocking(move || {
+            let running = taken.read(controllers, &addresses, Timestamp::now().as_millisecond());
+            (taken, running.inspect_err(|why| debug!("no metadata: {why}")))
+        });
+        let (taken, running) = read.await.map_err(|error| error.to_string())?;
+        (*reader, image) = (taken, running.map(|it| it.image).or(Err(NoMetadata::NoQuorum)));
+    }
+    brokers.retain(|id, _| {
+        image.as_ref().is_ok_and(|it| it.cluster.broker(*id).is_some_and(|it| it.is_active()))
+    });
+    let mut pass = Pass {
+        place,
+        kafka: kafka.map(|it| it.data["spec"].clone()).unwrap_or_default(),
+        pause: if image.is_ok() { IDLE } else { RETRY },
+        image,
+        epoch,
+        brokers: brokers.into_values().collect(),
+        admin: None,
+    };
+    let of_users = users::reconcile(&mut pass, users, passwords).await;
+    topics::reconcile(&mut pass, topics).await.and(of_users)?;
+    Ok(Some(pass.pause))
+}
+
+/// The finalizer of a kind, and the field of its status that has the claim.
+fn marks(kind: Kind) -> (&'static str, &'static str) {
+    match kind {
+        Kind::KafkaTopic => ("strimzi.io/topic-operator", "topicName"),
+        _ => ("quorate.io/remove-user", "username"),
+    }
+}
+
+/// The metadata and status of a topic or user.
+pub fn entity(kind: Kind, object: &DynamicObject) -> Entity {
+    let ((finalizer, claim), status) = (marks(kind), &object.data["status"]);
+    Entity {
+        name: object.name_any(),
+        created_ms: object.creation_timestamp().map_or(0, |it| it.0.as_millisecond()),
+        is_deleted: object.metadata.deletion_timestamp.is_some(),
+        is_held: object.finalizers().iter().any(|it| it == finalizer),
+        is_paused: is_set(object, PAUSE),
+        is_reported: status["observedGeneration"].as_i64() == object.metadata.generation,
+        claim: status[claim].as_str().map(str::to_owned),
+    }
+}
+
+impl Pass<'_> {
+    /// Fails if this process has lost the lease.
+    pub fn check_lease(&self) -> Result<(), String> {
+        let is_held = self.place.tenure.epoch() == Some(self.epoch);
+        is_held.then_some(()).ok_or(format!("StaleOperatorFenced: epoch {} has ended", self.epoch))
+    }
+
+    /// Sends a request to a broker, which checks it and forwards it to the active controller.
+    pub async fn send(
+        &mut self,
+        request: impl FnOnce(&mut Admin) -> Result<(), ClientError> + Send + 'static,
+    ) -> Result<(), String> {
+        let address = self.brokers.last().cloned().ok_or("No broker responds")?;
+        let admin = self.admin.take();
+        let sent = spawn_blocking(move || {
+            let connect = || Connection::connect(&address, options()).map(Admin::over);
+            let mut admin = admin.map_or_else(connect, Ok)?;
+            match request(&mut admin) {
+                result @ (Ok(()) | Err(ClientError::Refused { .. })) => Ok((admin, result)),
+                Err(error) => Err(error),
+            }
+        });
+        let result = match sent.await.map_err(|error| error.to_string())? {
+            Ok((admin, result)) => {
+                self.admin = Some(admin);
+                result
+            }
+            Err(error) => {
+                self.brokers.pop();
+                Err(error)
+            }
+        };
+        result.map_err(|error| error.to_string())
+    }
+
+    /// Does the part of a step that changes the resource. `sent` has the results of the step's requests. `fields` makes the fields of
+    /// the status that only this kind has. `ignored` are the fields of the spec that have no effect.
+    pub async fn finish<R>(
+        &mut self,
+        (kind, object): (Kind, &mut DynamicObject),
+        (step, sent): (Step<R>, Vec<Result<(), String>>),
+        ignored: &[String],
+        fields: impl FnOnce(&EntityStatus) -> Value,
+    ) {
+        let (finalizer, claim) = marks(kind);
+        let status = match (&step, sent.into_iter().find_map(Result::err)) {
+            (Step::Wait, _) => return,
+            (Step::Send(_), None) => {
+                self.pause = SOON;
+                return;
+            }
+            (Step::Send(_), Some(why)) => {
+                self.pause = self.pause.min(RETRY);
+                Some(entity(kind, object).refused(&why))
+            }
+            (Step::Report(status), _) => Some(status.clone()),
+            (Step::Hold | Step::Release, _) => None,
+        };
+        let written = if let Some(status) = status {
+            let mut json = fields(&status);
+            json[claim] = json!(status.claim);
+            json["observedGeneration"] = json!(object.metadata.generation);
+            let (before, now) = (&object.data["status"], Timestamp::now().as_millisecond());
+            json["conditions"] = entity_json(&status, ignored, before, now);
+            if let Some(fields) = json.as_object_mut() {
+                fields.retain(|_, it| !it.is_null());
+            }
+            if json == *before {
+                return;
+            }
+            write_status(self.place, kind, object, json).await
+        } else {
+            let others =
+                object.finalizers().iter().map(String::as_str).filter(|it| *it != finalizer);
+            let all: Vec<&str> =
+                others.chain(matches!(step, Step::Hold).then_some(finalizer)).collect();
+            let metadata = json!({ "finalizers": all });
+            write_metadata(self.place, kind, object, metadata).await
+        };
+        // The watch begins the next pass. One resource that cannot be written delays no other.
+        if let Err(error) = written {
+            let (kind, name) = (kind.name(), object.name_any());
+            warn!(cluster = self.place.cluster, "cannot write {kind} {name}: {}", text(error));
+            self.pause = self.pause.min(RETRY);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Reads and writes the Secrets of a cluster and its users.
+
+use crate::apply::text;
+use crate::objects::{CLUSTER, Kind, REVISION};
+use crate::observe::Place;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{Api, DynamicObject, PostParams};
+use kube::{Resource, ResourceExt};
+use ring::rand::{SecureRandom, SystemRandom};
+use std::collections::BTreeMap;
+
+/// The label with the kind of the resource that a Secret belongs to.
+const OWNER_KIND: &str = "strimzi.io/kind";
+/// The annotation with which a user renews the certificate in a Secret.
+pub const FORCE_RENEW: &str = "strimzi.io/force-renew";
+
+/// The Secrets with the label of a cluster, by name.
+pub type Secrets = BTreeMap<String, Secret>;
+
+/// What a Secret should contain.
+pub struct Content {
+    pub name: String,
+    /// Tells later what the content was made from.
+    pub revision: String,
+    pub files: BTreeMap<String, String>,
+}
+
+/// The text under a key.
+pub fn file<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
+    std::str::from_utf8(&secret.data.as_ref()?.get(key)?.0).ok().filter(|it| !it.is_empty())
+}
+
+/// Whether a Secret was made for a resource of this kind.
+pub fn belongs_to(secret: &Secret, kind: Kind) -> bool {
+    secret.labels().get(OWNER_KIND).is_some_and(|it| it == kind.name())
+}
+
+/// Bytes that nobody can guess.
+pub fn random<const N: usize>() -> Result<[u8; N], String> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system has no random numbers")?;
+    Ok(bytes)
+}
+
+impl Content {
+    /// The next version of `old`. It keeps other people's labels and annotations, and consumes the command to renew.
+    pub fn into_secret(self, old: Option<&Secret>) -> Secret {
+        let mut secret = old.cloned().unwrap_or_default();
+        secret.metadata.name = Some(self.name);
+        secret.annotations_mut().remove(FORCE_RENEW);
+        secret.annotations_mut().insert(REVISION.to_owned(), self.revision);
+        let files = self.files.into_iter().map(|(key, it)| (key, ByteString(it.into_bytes())));
+        secret.data = Some(files.collect());
+        secret
+    }
+}
+
+impl Place {
+    /// The Secrets of the namespace.
+    pub fn secret_api(&self) -> Api<Secret> {
+        Api::namespaced(self.client.clone(), &self.namespace)
+    }
+
+    /// Reads the cluster's Secrets.
+    pub async fn secrets(&self) -> Result<Secrets, String> {
+        Ok(self.list::<Secret>().await?.into_iter().map(|it| (it.name_any(), it)).collect())
+    }
+
+    /// Writes a Secret if it is still as it was read. It never overwrites one that has another purpose.
+    pub async fn write_secret(
+        &self,
+        content: Content,
+        read: &Secrets,
+        (kind, owner): (Kind, &DynamicObject),
+    ) -> Result<(), String> {
+        let (name, old) = (content.name.clone(), read.get(&content.name));
+        if old.is_some_and(|it| !belongs_to(it, kind)) {
+            return Err(format!("the Secret {name} exists, and belongs to no {}", kind.name()));
+        }
+        let mut secret = content.into_secret(old);
+        secret.labels_mut().insert(CLUSTER.to_owned(), self.cluster.clone());
+        secret.labels_mut().insert(OWNER_KIND.to_owned(), kind.name().to_owned());
+        secret.metadata.owner_references =
+            Some(owner.controller_owner_ref(&kind.resource()).into_iter().collect());
+        let (api, parameters) = (self.secret_api(), PostParams::default());
+        let written = match old {
+            Some(_) => api.replace(&name, &parameters, &secret).await,
+            None => api.create(&parameters, &secret).await,
+        };
+        written.map(drop).map_err(|it| format!("cannot write the Secret {name}: {}", text(it)))
+    }
+}

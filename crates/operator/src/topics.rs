@@ -1,0 +1,130 @@
+//! Reads `KafkaTopic` resources and their topics, and executes the planner's steps.
+
+use crate::entities::{Pass, entity};
+use crate::kafka_requests::{TIMEOUT_MS, alter_settings};
+use crate::objects::{Kind, annotation};
+use crate::support::ignored_in_topic;
+use kube::ResourceExt;
+use kube::api::DynamicObject;
+use quorate_client::{Admin, ClientError, NewTopic};
+use quorate_metadata::{ConfigResource, Image};
+use quorate_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use quorate_protocol::messages::delete_topics_request::DeleteTopicState;
+use quorate_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
+use quorate_reconciler::{
+    EntityStatus, ExistingTopic, KafkaTopic, Step, THROTTLE_SETTINGS, TopicRequest, plan_topics,
+};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use tracing::info;
+
+/// Takes one step for each resource.
+pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Result<(), String> {
+    let topics: Vec<KafkaTopic> = objects.iter().map(read).collect();
+    let names = topics.iter().flat_map(|it| it.entity.claim.iter().chain([&it.topic]));
+    let kafka = pass.image.as_ref().map_err(|it| *it).map(|image| {
+        BTreeMap::from_iter(names.filter_map(|it| Some((it.clone(), existing(image, it)?))))
+    });
+    let steps = plan_topics(&topics, kafka.as_ref().map_err(|it| *it));
+    for ((mut object, topic), step) in objects.into_iter().zip(topics).zip(steps) {
+        pass.check_lease()?;
+        let mut sent = Vec::new();
+        if let Step::Send(requests) = &step {
+            for request in requests {
+                let (own, copy) = (topic.clone(), request.clone());
+                sent.push(pass.send(move |admin| send(admin, own, copy)).await.inspect(|()| {
+                    info!(
+                        cluster = pass.place.cluster,
+                        "KafkaTopic {}: {request:?}", topic.entity.name
+                    );
+                }));
+            }
+        }
+        let fields = |status: &EntityStatus| {
+            let id = status.claim.as_ref().and_then(|name| match &kafka {
+                // The id of a deleted resource must not change: it protects a newer topic with the same name.
+                Ok(kafka) if !topic.entity.is_deleted => kafka.get(name).map(|it| it.id),
+                _ => topic.id,
+            });
+            json!({ "topicId": id.map(|it| it.to_string()) })
+        };
+        let ignored = ignored_in_topic(&object.data["spec"]);
+        pass.finish((Kind::KafkaTopic, &mut object), (step, sent), &ignored, fields).await;
+    }
+    Ok(())
+}
+
+fn read(object: &DynamicObject) -> KafkaTopic {
+    let spec = &object.data["spec"];
+    let settings = spec["config"].as_object().into_iter().flatten();
+    let settings =
+        settings.filter(|(name, it)| !it.is_null() && !THROTTLE_SETTINGS.contains(&name.as_str()));
+    KafkaTopic {
+        entity: entity(Kind::KafkaTopic, object),
+        is_unmanaged: annotation(object, "strimzi.io/managed") == Some("false"),
+        id: object.data["status"]["topicId"].as_str().and_then(|it| it.parse().ok()),
+        topic: spec["topicName"].as_str().map_or_else(|| object.name_any(), str::to_owned),
+        // Kafka refuses the largest number. Without a number it would use its default.
+        partitions: spec["partitions"].as_i64().map(|it| it.try_into().unwrap_or(i32::MAX)),
+        replicas: spec["replicas"].as_i64().map(|it| it.try_into().unwrap_or(i16::MAX)),
+        settings: settings.map(|(name, it)| (name.clone(), setting(it))).collect(),
+    }
+}
+
+fn setting(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(setting).collect::<Vec<_>>().join(","),
+        _ => value.to_string(),
+    }
+}
+
+fn existing(image: &Image, name: &str) -> Option<ExistingTopic> {
+    let topic = image.topics.by_name(name)?;
+    let partitions = image.topics.partitions(topic.id);
+    let settings = image.configs.get(&ConfigResource::topic(name)).into_iter().flatten();
+    Some(ExistingTopic {
+        id: topic.id,
+        partitions: topic.partition_count,
+        replicas: partitions
+            .map(|(_, it)| it.replicas().len().saturating_sub(it.removing().len()))
+            .collect(),
+        settings: settings.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+    })
+}
+
+fn send(admin: &mut Admin, topic: KafkaTopic, request: TopicRequest) -> Result<(), ClientError> {
+    let name = topic.entity.claim.unwrap_or(topic.topic);
+    match request {
+        TopicRequest::Create => admin.create_topic(NewTopic {
+            name,
+            partitions: topic.partitions,
+            replication_factor: topic.replicas,
+            assignment: Vec::new(),
+            configs: topic.settings.into_iter().collect(),
+        }),
+        TopicRequest::Configure(settings) => {
+            alter_settings(admin, &ConfigResource::topic(name.as_str()), &settings)
+        }
+        TopicRequest::Grow(count) => {
+            let (name, assignments) = (name.as_str().into(), None);
+            let topics =
+                vec![CreatePartitionsTopic { name, count, assignments, ..Default::default() }];
+            let request =
+                CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+            admin.connection().call(request)?.results.iter().try_for_each(|it| {
+                let what = || format!("add partitions to {}", it.name);
+                ClientError::check(what, it.error_code, it.error_message.as_ref())
+            })
+        }
+        TopicRequest::Delete(topic_id) => {
+            let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];
+            let request =
+                DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+            admin.connection().call(request)?.responses.iter().try_for_each(|it| {
+                let what = || format!("delete topic {name}");
+                ClientError::check(what, it.error_code, it.error_message.as_ref())
+            })
+        }
+    }
+}
