@@ -85,7 +85,12 @@ spec:
       containers:
         - name: operator
           image: "quorate-operator"
+          ports:
+            - name: metrics
+              containerPort: 8080
           env:
+            - name: QUORATE_METRICS
+              value: "0.0.0.0:8080"
             - name: POD_NAME
               valueFrom:
                 fieldRef:

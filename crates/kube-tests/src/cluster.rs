@@ -14,6 +14,7 @@ pub fn start_operator(server: &KubeApi, pod: &str) -> TestResult<Process> {
     let program = program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))?;
     let mut command = Command::new(program);
     command.env("KUBECONFIG", server.operator_kubeconfig()).env("POD_NAME", pod);
+    command.env("QUORATE_METRICS", "127.0.0.1:0");
     Process::spawn(pod, &mut command, &server.kubeconfig().with_file_name(format!("{pod}.log")))
 }
 

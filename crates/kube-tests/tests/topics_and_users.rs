@@ -13,6 +13,8 @@ use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::settings::Protocol;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::sync::Arc;
 
 const SCRAM_PORT: u16 = 9092;
@@ -346,6 +348,32 @@ fn renewal_restarts_each_broker_once(test: &mut OperatedCluster) -> TestResult<(
     })
 }
 
+/// Waits until the operator's metrics count a refused topic, and show when an authority ends.
+fn metrics_tell_what_is_wrong(test: &mut OperatedCluster) -> TestResult<()> {
+    change(test, TOPIC, "wide", json!({ "replicas": 9 }), "ChangeFailed")?;
+    let log = test.operator.log().to_owned();
+    let scrape = || -> std::io::Result<String> {
+        let mut text = std::fs::read_to_string(&log)?;
+        let address = text.lines().rev().find_map(|it| it.split_once("metrics are served on "));
+        let mut stream = TcpStream::connect(address.unwrap_or_default().1)?;
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: operator\r\n\r\n")?;
+        text.clear();
+        stream.read_to_string(&mut text).map(|_| text)
+    };
+    test.wait("the metrics are complete", |_| {
+        let text = scrape().map_err(|error| Failure(error.to_string()))?;
+        for line in [
+            "quorate_operator_leader 1\n",
+            "not_ready{cluster=\"my\",kind=\"KafkaTopic\"} 1\n",
+            "not_ready{cluster=\"my\",kind=\"Kafka\"} 0\n",
+            "end_timestamp_seconds{cluster=\"my\",authority=\"clusterCa\"} ",
+        ] {
+            ensure!(text.contains(line), "{line} is missing in {text}");
+        }
+        Ok(())
+    })
+}
+
 #[test]
 fn topics_users_and_certificates_work_with_real_brokers() -> TestResult<()> {
     let mut work = WorkDir::new("entities")?;
@@ -368,6 +396,8 @@ fn topics_users_and_certificates_work_with_real_brokers() -> TestResult<()> {
     users_follow_their_resources(&mut test)?;
     renewal_restarts_each_broker_once(&mut test)?;
     ensure!(test.kills.take() > Some(0), "the operator was never killed");
+    metrics_tell_what_is_wrong(&mut test)?;
+    ensure!(test.kubelet.runner.stops.len() == 2, "a node was restarted again");
 
     let mut brokers = Brokers::connect(vec![test.address()], Options::default())?;
     let end = brokers.offset(&("orders".to_owned(), 0), OffsetAt::End, Default::default())?;

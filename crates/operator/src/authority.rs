@@ -36,8 +36,8 @@ pub struct Authority<'a> {
     key: KeyPair,
     /// As PEM.
     pub certificate: &'a str,
-    /// In seconds since 1970.
-    ends: u64,
+    /// When the certificate ends, in seconds since 1970.
+    pub ends: u64,
 }
 
 impl Purpose {

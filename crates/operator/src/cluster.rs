@@ -1,8 +1,10 @@
 //! The task of one Kafka cluster: it reads, plans and executes, again and again.
 
 use crate::apply::{apply, publish};
+use crate::authority::Purpose;
 use crate::balancer::{self, Balancer};
 use crate::kafka_reader::KafkaReader;
+use crate::metrics::Metric;
 use crate::objects::Kind;
 use crate::observe::{Place, Snapshot, observe};
 use quorate_base::{Now, Time};
@@ -133,7 +135,9 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
     let mut last_error = String::new();
     loop {
         let epoch = place.tenure.held().await;
-        let pause = match pass(&place, epoch, &mut memory).await {
+        let result = pass(&place, epoch, &mut memory).await;
+        place.metrics.count_pass(&place.cluster, "nodes", result.is_err());
+        let pause = match result {
             Ok(Some(pause)) => {
                 last_error.clear();
                 pause
@@ -167,6 +171,7 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
             "StaleOperatorFenced: this process has epoch {epoch}, and the cluster has seen epoch {newer}"
         ));
     }
+    measure(place, &snapshot);
     memory.complete(&mut snapshot.seen);
     // All certificates are renewed before the first restart, so that no broker restarts twice.
     match renew_certificates(place, &snapshot, memory.now()).await {
@@ -215,6 +220,17 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         (true, _) if !is_busy || seen.spec.is_paused => IDLE,
         _ => BUSY,
     }))
+}
+
+fn measure(place: &Place, snapshot: &Snapshot) {
+    let (metrics, cluster, seen) = (&place.metrics, &place.cluster, &snapshot.seen);
+    let is_fine = seen.spec.is_paused || seen.kafka.as_ref().is_some_and(|it| it.is_ready);
+    let not_ready = (!seen.spec.is_deleted).then_some(u64::from(!is_fine));
+    metrics.set(Metric::NotReady, cluster, Kind::Kafka.name(), not_ready);
+    for purpose in [Purpose::Cluster, Purpose::Clients] {
+        let end = purpose.load(cluster, &snapshot.secrets).ok().map(|it| it.ends);
+        metrics.set(Metric::AuthorityEnd, cluster, purpose.field(), end);
+    }
 }
 
 /// Writes the Secrets that are missing or due. Returns whether there were any.

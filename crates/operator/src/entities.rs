@@ -3,6 +3,7 @@
 use crate::apply::{text, write_metadata, write_status};
 use crate::conditions::entity_json;
 use crate::kafka_reader::{KafkaReader, options};
+use crate::metrics::Metric;
 use crate::objects::{Kind, PAUSE, is_set};
 use crate::observe::Place;
 use crate::pods::Pods;
@@ -50,6 +51,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
     loop {
         let epoch = place.tenure.held().await;
         let result = pass(&place, epoch, &mut reader, &mut passwords).await;
+        place.metrics.count_pass(&place.cluster, "topics-and-users", result.is_err());
         let error = result.clone().err();
         if let Some(why) = error.as_ref().filter(|_| error != last_error) {
             warn!(cluster = place.cluster, "topics and users: {why}; the operator tries again");
@@ -71,6 +73,16 @@ async fn pass(
 ) -> Result<Option<Duration>, String> {
     let (topics, users) =
         tokio::try_join!(place.resources(Kind::KafkaTopic), place.resources(Kind::KafkaUser))?;
+    for (kind, all) in [(Kind::KafkaTopic, &topics), (Kind::KafkaUser, &users)] {
+        let not_ready =
+            all.iter().filter(|it| it.data["status"]["conditions"][0]["status"] != "True");
+        place.metrics.set(
+            Metric::NotReady,
+            &place.cluster,
+            kind.name(),
+            Some(not_ready.count() as u64),
+        );
+    }
     let mut taken = std::mem::take(reader);
     if topics.is_empty() && users.is_empty() {
         return Ok(None);

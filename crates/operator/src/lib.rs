@@ -14,6 +14,7 @@ mod kafka_reader;
 mod kafka_requests;
 mod lease;
 mod manifests;
+mod metrics;
 mod objects;
 mod observe;
 mod pods;

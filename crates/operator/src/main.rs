@@ -11,7 +11,8 @@ the current context in KUBECONFIG.
 
 environment: QUORATE_IMAGE        the image of controllers and the balancer (default: quorate)
              QUORATE_KAFKA_IMAGE  the image of brokers, without a tag (default: docker.io/apache/kafka)
-             POD_NAME             this process's name in the lease quorate-operator (default: HOSTNAME)";
+             POD_NAME             this process's name in the lease quorate-operator (default: HOSTNAME)
+             QUORATE_METRICS      host:port on which it serves its metrics (default: none)";
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -46,8 +47,21 @@ async fn main() -> ExitCode {
     };
     let identity = std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME"));
     let identity = identity.unwrap_or_else(|_| format!("process-{}", std::process::id()));
+    let mut listener = None;
+    if let Ok(address) = std::env::var("QUORATE_METRICS") {
+        match tokio::net::TcpListener::bind(&address).await {
+            Ok(bound) => listener = Some(bound),
+            Err(error) => {
+                eprintln!("cannot serve metrics on {address}: {error}; change QUORATE_METRICS");
+                return ExitCode::from(2);
+            }
+        }
+    }
+    if let Some(address) = listener.as_ref().and_then(|it| it.local_addr().ok()) {
+        tracing::info!("metrics are served on {address}");
+    }
     tokio::select! {
-        () = quorate_operator::run(client, &namespace, &images, identity) => ExitCode::FAILURE,
+        () = quorate_operator::run(client, &namespace, &images, identity, listener) => ExitCode::FAILURE,
         () = stopped() => ExitCode::SUCCESS,
     }
 }

@@ -7,6 +7,7 @@ use crate::conditions::kafka_status;
 use crate::kafka_reader::RunningKafka;
 use crate::lease::Tenure;
 use crate::manifests::{ClusterSpec, Images};
+use crate::metrics::Metrics;
 use crate::objects::{
     BROKER_ROLE, Kind, QUEUE, REVISION, annotation, auto_drain_name, node_of, queue_name, uid,
 };
@@ -36,6 +37,7 @@ pub struct Place {
     pub cluster: String,
     pub images: Images,
     pub tenure: Tenure,
+    pub metrics: Metrics,
 }
 
 impl Place {

@@ -4,6 +4,7 @@ use crate::cluster;
 use crate::entities;
 use crate::lease;
 use crate::manifests::Images;
+use crate::metrics::Metrics;
 use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
 use futures::StreamExt;
@@ -15,6 +16,7 @@ use kube::runtime::watcher::{Config, Error, Event, watcher};
 use kube::{Client, Resource, ResourceExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
@@ -32,9 +34,19 @@ struct Running {
 }
 
 /// Runs the Kafka clusters of a namespace while this process holds the lease, under the name `identity`. It ends only if Kubernetes
-/// can no longer be watched.
-pub async fn run(client: Client, namespace: &str, images: &Images, identity: String) {
+/// can no longer be watched. It serves its metrics on `listener`.
+pub async fn run(
+    client: Client,
+    namespace: &str,
+    images: &Images,
+    identity: String,
+    listener: Option<TcpListener>,
+) {
     let tenure = lease::compete(Api::namespaced(client.clone(), namespace), identity);
+    let metrics = Metrics::default();
+    if let Some(listener) = listener {
+        tokio::spawn(metrics.clone().serve(listener, tenure.clone()));
+    }
     info!("the operator works on the Kafka clusters in namespace {namespace}");
     let api = |kind: Kind, work| watch(kind.api(&client, namespace), kind == Kind::Kafka, work);
     let both = &[Work::Nodes, Work::TopicsAndUsers];
@@ -57,8 +69,14 @@ pub async fn run(client: Client, namespace: &str, images: &Images, identity: Str
             let changed = Arc::new(Notify::new());
             let (client, namespace) = (client.clone(), namespace.to_owned());
             let images = images.clone();
-            let place =
-                Place { client, namespace, cluster: key.0.clone(), images, tenure: tenure.clone() };
+            let place = Place {
+                client,
+                namespace,
+                cluster: key.0.clone(),
+                images,
+                tenure: tenure.clone(),
+                metrics: metrics.clone(),
+            };
             let task = match key.1 {
                 Work::Nodes => tokio::spawn(cluster::run(place, changed.clone())),
                 Work::TopicsAndUsers => tokio::spawn(entities::run(place, changed.clone())),

@@ -83,7 +83,12 @@ spec:
       containers:
         - name: operator
           image: {{ .Values.images.operator | quote }}
+          ports:
+            - name: metrics
+              containerPort: 8080
           env:
+            - name: QUORATE_METRICS
+              value: "0.0.0.0:8080"
             - name: POD_NAME
               valueFrom:
                 fieldRef:
