@@ -113,6 +113,7 @@ impl<'a> Replacements<'a> {
             false => {
                 (is_outside(id, self.destinations) && !is_own_topic(partition))
                     || (loses_added && is_outside(id, self.added))
+                    || planned.is_some_and(|it| it.needs_room.contains(id))
                     || self.room.get(id).is_some_and(|room| *room < bytes)
             }
         };

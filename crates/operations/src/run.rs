@@ -117,16 +117,7 @@ fn run(
     if adapt(view, goals, &removed, &mut replacements, operation) {
         return;
     }
-    let full = without_room(view, operation.proposal, goals);
-    for (partition, broker) in &full {
-        let reason =
-            format!("Broker {broker} may have no room: a replica that was to leave it stays.");
-        match replacements.must_move {
-            true => give_up(operation, partition, reason),
-            false => change(operation, partition, None, reason),
-        }
-    }
-    if !full.is_empty() {
+    if avoid_full_brokers(view, goals, &removed, &mut replacements, operation) {
         return;
     }
     // A removal first frees the topics that the balancer itself needs, also if they came to the broker after the plan.
@@ -395,6 +386,37 @@ fn adapt(
         }
     }
     has_changed || operation.changed.len() != before
+}
+
+/// Changes the moves to brokers on which no room is made any more. Returns whether there are any.
+fn avoid_full_brokers(
+    view: &View<'_>,
+    goals: &Goals<'_>,
+    removed: &BTreeSet<NodeId>,
+    replacements: &mut Replacements<'_>,
+    operation: &mut Operation,
+) -> bool {
+    let full = without_room(view, operation.proposal, goals);
+    for (partition, broker) in &full {
+        let reason =
+            format!("Broker {broker} may have no room: a replica that was to leave it stays.");
+        let Some(goal) = goals.get(partition).filter(|_| replacements.must_move) else {
+            change(operation, partition, None, reason);
+            continue;
+        };
+        let mut replicas = view.partition(partition).into_iter().flat_map(|it| &it.replicas);
+        match replacements.choose(partition, &goal.to, &[*broker], goal.planned) {
+            Ok(to) => change(operation, partition, Some(to), reason),
+            Err(NoTarget::NotYet) => {}
+            // Without its goal, the partition would get a target again, and perhaps the same one.
+            Err(NoTarget::TooFewBrokers) if replicas.any(|id| removed.contains(id)) => {
+                fail(operation, too_few_brokers(partition));
+                break;
+            }
+            Err(NoTarget::TooFewBrokers) => give_up(operation, partition, reason),
+        }
+    }
+    !full.is_empty()
 }
 
 fn too_few_brokers(partition: &TopicPartition) -> String {

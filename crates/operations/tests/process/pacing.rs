@@ -92,3 +92,26 @@ fn no_move_begins_to_a_broker_that_restarts() {
     driver.pass(MINUTE);
     assert_eq!(moving(&driver), [0, 1]);
 }
+
+/// The replacement by the partition's number would be the full broker again.
+#[test]
+fn replica_that_must_move_avoids_a_broker_that_stays_full() {
+    for request in [Request::RemoveBrokers(vec![NodeId(3)]), Request::FixOffline] {
+        let mut driver = Driver::new(&[&[NodeId(2)], &[NodeId(0)], &[NodeId(3)]]);
+        driver.plan = vec![(partition(0), vec![NodeId(1)]), (partition(2), vec![NodeId(2)])];
+        driver.needs_room = vec![NodeId(2)];
+        driver.holds_moves = true;
+        driver.pass(MINUTE);
+        let task = driver.task(ClientRequest::Run(call(request))).id;
+        driver.pass(MINUTE);
+        // Another administrator keeps partition 0 on broker 2.
+        driver.cluster.partitions.get_mut(&partition(0)).unwrap().target =
+            Some(NodeId::list(&[2, 0]));
+        driver.pass(MINUTE / 30);
+        assert_eq!(moving(&driver), [0, 2]);
+        driver.end_moves();
+        driver.pass(MINUTE);
+        assert_eq!(driver.cluster.partitions[&partition(2)].replicas, [NodeId(0)]);
+        assert_eq!(driver.status(task).status, TaskStatus::Completed);
+    }
+}
