@@ -56,7 +56,10 @@ pub(crate) fn moves_to_start(
         let is_free = |id: &NodeId| busy.get(id).is_none_or(|count| *count < limit);
         let is_running = |id| view.is_alive(id) || mutated!(view.settings, MovesToAnyBroker);
         let can_receive = |id: &NodeId| is_running(*id) && !lacks_room(goal, *id, &leaving);
-        if !gains.iter().chain(&loses).all(is_free) || !gains.iter().all(can_receive) {
+        if !gains.iter().chain(&loses).all(is_free)
+            || !gains.iter().all(can_receive)
+            || awaits_cordoned(view, partition, goal)
+        {
             continue;
         }
         for broker in gains.into_iter().chain(loses) {
@@ -75,6 +78,14 @@ pub(crate) fn moves_to_start(
         }
     }
     starting
+}
+
+/// Whether Kafka has refused a move because of a cordon, and one of its brokers restarts. Nobody can see or lift that broker's
+/// cordon now, so more attempts would only fail the operation.
+fn awaits_cordoned(view: &View<'_>, partition: &TopicPartition, goal: &Goal<'_>) -> bool {
+    let requested = || RequestedMove { partition: partition.clone(), to: goal.to.to_vec() };
+    goal.to.iter().any(|id| !view.is_alive(*id) && !view.is_lost(*id))
+        && view.cordon_refusal(&KafkaRequest::Move(requested())).is_some()
 }
 
 /// For each broker, the first of these steps that names it.

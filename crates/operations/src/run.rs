@@ -310,8 +310,8 @@ fn adapt(
                 .to
                 .iter()
                 .any(|id| replacements.is_cordoned(*id) && state.replicas.contains(id));
-        let for_cordon =
-            view.refused.last(&request).filter(|why| keeps_cordoned && why.contains("cordoned"));
+        let names_cordoned = view.cordon_refusal(&request);
+        let for_cordon = names_cordoned.filter(|_| keeps_cordoned);
         let leaves_cordoned = for_cordon.is_some() && replacements.must_move && !is_optional;
         if let Some(why) = for_cordon.or(view.refusal(&request)).filter(|_| !leaves_cordoned) {
             has_changed = true;
@@ -326,10 +326,12 @@ fn adapt(
         // A dead broker that only keeps its replica is no reason to copy more than the plan shows. But Kafka accepts no target
         // with an unregistered broker, and takes no replica away while one that stays is not in sync.
         let may_be_dead = |id: &NodeId| {
-            let is_registered = view.cluster.brokers.contains_key(id);
+            // A dead broker does not show its cordon. Only Kafka's refusal does.
+            let may_stay = view.cluster.brokers.contains_key(id)
+                && !(names_cordoned.is_some() && replacements.must_move);
             goal.planned.filter(|it| it.via.is_empty()).is_some_and(|it| {
                 is_same_set(&it.from, &goal.to)
-                    || (it.from.contains(id) && is_registered && goal.to.len() >= it.from.len())
+                    || (it.from.contains(id) && may_stay && goal.to.len() >= it.from.len())
             })
         };
         let is_cordoned = |id: &NodeId| {

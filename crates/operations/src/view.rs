@@ -146,6 +146,11 @@ impl<'a> View<'a> {
         self.refused.why(request)
     }
 
+    /// Kafka's reason, if the last attempt of this request has failed because it names a cordoned broker.
+    pub fn cordon_refusal(&self, request: &KafkaRequest) -> Option<&'a str> {
+        self.refused.last(request).filter(|why| why.contains("cordoned"))
+    }
+
     /// Brokers that must not get replicas: the newest operation that names them is a removal.
     pub fn banned(&self) -> BTreeSet<NodeId> {
         Restricted::new(self.contents).removed.into_keys().collect()

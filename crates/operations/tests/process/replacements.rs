@@ -162,3 +162,24 @@ fn replacements_fill_no_disk_above_its_limit() {
         assert_eq!(matches!(driver.status(task).status, TaskStatus::Failed { .. }), room_mb < 5);
     }
 }
+
+/// A broker that is not running does not show its cordon. Only Kafka's refusal does.
+#[test]
+fn removal_survives_a_stopped_broker_with_a_cordon() {
+    for (returns, expected) in [(false, [1, 0]), (true, [1, 2])] {
+        let mut driver = Driver::new(&[&[3, 2].map(NodeId)]);
+        driver.plan = vec![(partition(0), NodeId::list(&[1, 2]))];
+        driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = false;
+        driver.cluster.cordoned.insert(NodeId(2));
+        driver.paused.insert(NodeId(2));
+        let task = driver.task(ClientRequest::Run(removal())).id;
+        driver.pass(2 * MINUTE);
+        if returns {
+            driver.cluster.brokers.get_mut(&NodeId(2)).unwrap().is_alive = true;
+            driver.cluster.cordoned.clear();
+        }
+        driver.pass(3 * MINUTE);
+        assert_eq!(driver.status(task).status, TaskStatus::Completed);
+        assert_eq!(driver.cluster.partitions[&partition(0)].replicas, expected.map(NodeId));
+    }
+}
