@@ -382,7 +382,7 @@ impl Executor {
     pub fn observed(&mut self, result: Result<ObservedCluster, Failure>, cx: &mut Context<'_>) {
         let stage = std::mem::replace(&mut self.stage, Stage::Wait);
         let next = cx.now.time + cx.settings.poll;
-        let cluster = match result {
+        let mut cluster = match result {
             Ok(cluster) => cluster,
             Err(Failure { why }) => {
                 match stage {
@@ -403,6 +403,7 @@ impl Executor {
                 return self.wait(next);
             }
         };
+        self.refused.compare(&mut cluster, cx.contents.is_stopping());
         if matches!(stage, Stage::Observe | Stage::ObserveForRepair) {
             self.outages.update(&cluster, cx.now.time + cx.settings.dead_broker_after);
         }
@@ -571,7 +572,8 @@ impl Executor {
             || responses.iter().any(|it| matches!(it, KafkaResponse::Missing(_)));
         // The moves follow at once when their throttles are set.
         let is_prepared = requests.iter().all(|it| matches!(it, KafkaRequest::SetConfig(..)))
-            && responses.iter().all(|it| *it == KafkaResponse::Accepted);
+            && responses.iter().all(|it| *it == KafkaResponse::Accepted)
+            && !self.refused.has_lagging_broker();
         let results = requests.into_iter().zip(responses);
         let refused: Vec<&str> =
             results.filter_map(|(it, response)| self.refused.count(it, response)).collect();

@@ -1,6 +1,7 @@
-//! Requests that Kafka has refused, that were not sent, or that got no response. An operation does not repeat them
-//! indefinitely.
+//! Requests that Kafka has refused, that were not sent, that got no response, or whose effect no broker shows yet. An operation
+//! does not repeat them indefinitely.
 
+use crate::cluster::{ConfigKey, ObservedCluster};
 use crate::event::{Failure, KafkaResponse};
 use crate::record::KafkaRequest;
 use std::collections::BTreeMap;
@@ -9,10 +10,17 @@ use std::collections::BTreeMap;
 const FAILURES_MAX: u8 = 60;
 /// One refusal counts as this many attempts that failed because a broker was busy.
 const REFUSAL: u8 = FAILURES_MAX / 3;
+/// An entry that its broker does not show is set this many times without a pause.
+const QUICK_REPEATS_MAX: u8 = 10;
 
-/// How many times each request has failed, and why.
+/// What became of the requests.
 #[derive(Clone, PartialEq, Hash, Debug, Default)]
-pub(crate) struct Refusals(BTreeMap<KafkaRequest, (u8, String)>);
+pub(crate) struct Refusals {
+    /// How many times each request has failed, and why.
+    failed: BTreeMap<KafkaRequest, (u8, String)>,
+    /// Entries that Kafka has accepted and no observation has shown: how many times they were set, and the value.
+    unshown: BTreeMap<ConfigKey, (u8, String)>,
+}
 
 impl Refusals {
     /// Counts a response. Returns Kafka's reason if it has refused this request for the first time.
@@ -23,7 +31,15 @@ impl Refusals {
     ) -> Option<&'a str> {
         let (weight, why) = match response {
             KafkaResponse::Accepted => {
-                self.0.remove(&request);
+                self.failed.remove(&request);
+                match request {
+                    KafkaRequest::SetConfig(key, value) => {
+                        let entry = self.unshown.entry(key).or_default();
+                        *entry = (entry.0.saturating_add(1), value);
+                    }
+                    KafkaRequest::RemoveConfig(key) => drop(self.unshown.remove(&key)),
+                    _ => {}
+                }
                 return None;
             }
             KafkaResponse::Refused(Failure { why }) => (REFUSAL, why),
@@ -31,27 +47,41 @@ impl Refusals {
                 (1, why)
             }
         };
-        let (count, reason) = self.0.entry(request).or_default();
+        let (count, reason) = self.failed.entry(request).or_default();
         let is_first = *count < REFUSAL && weight == REFUSAL;
         *count = count.saturating_add(weight).min(FAILURES_MAX);
         reason.clone_from(why);
         is_first.then_some(why)
     }
 
-    /// For tests that compare states, and that lose too few responses to reach the limit.
+    /// Call this with each observation. A broker's metadata may be older than Kafka's response. So for an operation that stops,
+    /// this adds the entries that were never shown. Otherwise nobody would remove them.
+    pub fn compare(&mut self, cluster: &mut ObservedCluster, is_stopping: bool) {
+        self.unshown.retain(|key, _| !cluster.configs.contains_key(key));
+        let unshown = self.unshown.iter().filter(|_| is_stopping);
+        cluster.configs.extend(unshown.map(|(key, (_, value))| (key.clone(), value.clone())));
+    }
+
+    /// Whether an entry was set again and again, and its broker still does not show it.
+    pub fn has_lagging_broker(&self) -> bool {
+        self.unshown.values().any(|(count, _)| *count >= QUICK_REPEATS_MAX)
+    }
+
+    /// For tests that compare states, that lose too few responses to reach the limit, and whose brokers never lag.
     #[cfg(feature = "mutants")]
     pub fn forget_small_counts(&mut self) {
-        self.0.retain(|_, (count, _)| *count >= REFUSAL);
+        self.failed.retain(|_, (count, _)| *count >= REFUSAL);
+        self.unshown.clear();
     }
 
     /// Why the last attempt has failed. `None`: there was none, or it has succeeded.
     pub fn last(&self, request: &KafkaRequest) -> Option<&str> {
-        self.0.get(request).map(|(_, why)| why.as_str())
+        self.failed.get(request).map(|(_, why)| why.as_str())
     }
 
     /// Why this request fails again and again. `None`: it does not.
     pub fn why(&self, request: &KafkaRequest) -> Option<&str> {
-        let (count, why) = self.0.get(request)?;
+        let (count, why) = self.failed.get(request)?;
         (*count >= FAILURES_MAX).then_some(why.as_str())
     }
 }

@@ -147,3 +147,21 @@ fn cordon_that_an_administrator_lifts_stays_lifted() {
     driver.pass(5 * MINUTE);
     assert!(driver.cluster.configs.contains_key(&cordon()));
 }
+
+#[test]
+fn stop_removes_entries_that_brokers_never_showed() {
+    for request in [ClientRequest::Run(removal()), throttled_removal()] {
+        let mut driver = cluster_to_drain();
+        driver.cluster.can_cordon.insert(NodeId(3));
+        driver.lags = true;
+        driver.pass(MINUTE);
+        let task = driver.task(request).id;
+        driver.pass(MINUTE / 20);
+        assert!(driver.log.len() < 100, "{} records in three seconds", driver.log.len());
+        assert!(driver.cluster.configs.contains_key(&cordon()));
+        driver.respond(ClientRequest::Stop).unwrap();
+        driver.pass(MINUTE / 6);
+        assert!(matches!(driver.status(task).status, TaskStatus::Failed { .. }));
+        assert!(driver.cluster.configs.is_empty(), "{:?}", driver.cluster.configs);
+    }
+}

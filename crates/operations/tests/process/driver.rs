@@ -29,6 +29,8 @@ pub struct Driver {
     pub holds_moves: bool,
     /// Brokers that do not list their log directories.
     pub paused: BTreeSet<NodeId>,
+    /// The brokers' metadata is so old that they show no configuration entries.
+    pub lags: bool,
     /// Clients that have disconnected without an event.
     pub disconnected: BTreeSet<RequestNumber>,
     /// The topic cannot be read.
@@ -113,6 +115,7 @@ impl Driver {
             sent: Vec::new(),
             holds_moves: false,
             paused: BTreeSet::new(),
+            lags: false,
             disconnected: BTreeSet::new(),
             is_unreadable: false,
             is_unwritable: false,
@@ -239,7 +242,7 @@ impl Driver {
             Action::Observe(entries, listed) => {
                 let mut cluster = self.cluster.clone();
                 cluster.listed = &(&listed | &cluster.cordoned) - &self.paused;
-                cluster.configs.retain(|key, _| entries.contains(key));
+                cluster.configs.retain(|key, _| entries.contains(key) && !self.lags);
                 self.observed_entries = entries.len();
                 Event::Observed(Ok(cluster))
             }
@@ -253,7 +256,7 @@ impl Driver {
             Action::ObserveMoves(entries) => {
                 let ObservedCluster { mut partitions, mut configs, .. } = self.cluster.clone();
                 partitions.retain(|_, it| it.target.is_some());
-                configs.retain(|key, _| entries.contains(key));
+                configs.retain(|key, _| entries.contains(key) && !self.lags);
                 Event::Observed(Ok(ObservedCluster { partitions, configs, ..Default::default() }))
             }
             Action::Inspect(number) => Event::Inspected(number, Ok(self.cluster.clone())),
