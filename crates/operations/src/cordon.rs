@@ -26,7 +26,7 @@ pub(crate) fn cordons_to_observe(contents: &Contents) -> impl Iterator<Item = Co
 }
 
 /// The brokers that the balancer has cordoned.
-pub(crate) fn own_cordons(owner: &Owner) -> impl Iterator<Item = NodeId> {
+pub fn own_cordons(owner: &Owner) -> impl Iterator<Item = NodeId> {
     owner.configs.iter().filter_map(|(key, _)| match key {
         ConfigKey::Broker(broker, name) if name == CORDONED_DIRECTORIES => Some(*broker),
         _ => None,

@@ -69,6 +69,7 @@ pub use cluster::{
     CORDONED_DIRECTORIES, ConfigKey, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE,
     LEADER_REPLICAS, ObservedBroker, ObservedCluster, ObservedPartition, TopicPartition,
 };
+pub use cordon::own_cordons;
 pub use event::{
     Action, Event, Failure, KafkaResponse, Level, NewPlan, RequestNumber, TopicContent, Waiter,
     WriteResult,

@@ -10,7 +10,7 @@ use quorate_base::{NodeId, Uuid};
 use quorate_client::{ClientError, Options, quorum_request};
 use quorate_operations::{
     CORDONED_DIRECTORIES, ConfigKey, KafkaRequest, ObservedBroker, ObservedCluster,
-    ObservedPartition, Owner, TopicPartition,
+    ObservedPartition, Owner, TopicPartition, own_cordons,
 };
 use quorate_protocol::features::MetadataVersion;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -39,6 +39,8 @@ pub struct Observer {
     reader: StateReader,
     /// The entries of brokers that have responded, and those that the balancer has set.
     known: Configs,
+    /// The brokers that the balancer has cordoned, according to the owner's last record.
+    own_cordons: BTreeSet<NodeId>,
     /// Whether the next observation reads the log directories of all brokers.
     lists_all: bool,
 }
@@ -46,8 +48,13 @@ pub struct Observer {
 impl Observer {
     /// Does not read anything yet.
     pub fn new(bootstrap: &[String], client: Options) -> Observer {
-        let links = BrokerLinks::new(bootstrap, client);
-        Observer { links, reader: StateReader::default(), known: Configs::new(), lists_all: false }
+        Observer {
+            links: BrokerLinks::new(bootstrap, client),
+            reader: StateReader::default(),
+            known: Configs::new(),
+            own_cordons: BTreeSet::new(),
+            lists_all: false,
+        }
     }
 
     /// Call this when the owner's record lists these entries as set by the balancer.
@@ -56,6 +63,9 @@ impl Observer {
         for (key, value) in brokers {
             self.known.entry(key.clone()).or_insert_with(|| value.clone());
         }
+        // If such a broker stops before it lists its directories again, it would seem cordoned by another administrator.
+        let before = std::mem::replace(&mut self.own_cordons, own_cordons(owner).collect());
+        before.difference(&self.own_cordons).for_each(|id| self.reader.forget_cordon(*id));
     }
 
     /// Call this when Kafka has accepted a request.
@@ -399,6 +409,22 @@ mod tests {
             observed.partitions.values().map(|it| it.bytes_to_copy).sum::<u64>(),
             1 + 70 + 100
         );
+    }
+
+    #[test]
+    fn lifted_cordon_of_silent_broker_is_forgotten() {
+        let mut observer = Observer::new(&["127.0.0.1:1".to_owned()], Options::default());
+        let disks = vec![DiskInfo { is_cordoned: true, ..Default::default() }];
+        observer.reader.disks = [3, 4].map(|id| (NodeId(id), disks.clone())).into();
+        let key = ConfigKey::Broker(NodeId(3), CORDONED_DIRECTORIES.to_owned());
+        let cordons = Owner { configs: [(key, "*".to_owned())].into(), ..Default::default() };
+        let brokers = [3, 4].map(|id| (NodeId(id), BrokerInfo::default())).into();
+        let mut state = ClusterState { brokers, ..Default::default() };
+        for (owner, expected) in [(cordons, &[3, 4][..]), (Owner::default(), &[4])] {
+            observer.note_recorded(&owner);
+            observer.reader.add_disks(&mut state);
+            assert_eq!(state.cordoned(), NodeId::list(expected));
+        }
     }
 
     #[test]

@@ -125,7 +125,7 @@ impl ClusterState {
 /// Reads the state of a cluster. It remembers the disks of brokers that do not respond.
 #[derive(Debug, Default)]
 pub struct StateReader {
-    disks: BTreeMap<NodeId, Vec<DiskInfo>>,
+    pub(super) disks: BTreeMap<NodeId, Vec<DiskInfo>>,
 }
 
 impl StateReader {
@@ -168,6 +168,11 @@ impl StateReader {
         for (id, broker) in &mut state.brokers {
             broker.disks = self.disks.get(id).cloned();
         }
+    }
+
+    /// Call this when the cordon of a broker has ended since it last listed its directories.
+    pub(super) fn forget_cordon(&mut self, broker: NodeId) {
+        self.disks.get_mut(&broker).into_iter().flatten().for_each(|it| it.is_cordoned = false);
     }
 
     /// Reads the log directories of these brokers. For brokers that do not respond, keeps the previous result. Returns those
