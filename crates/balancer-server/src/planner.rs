@@ -15,7 +15,7 @@ use quorate_operations::{
     BrokerLoad, GoalChange, NewPlan, OPERATIONS_TOPIC as TOPIC, ObservedCluster, Parameters,
     PartitionMove, Refused, Report, ReportSummary, Restrictions, TopicPartition,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub const MB: f64 = 1024.0 * 1024.0;
@@ -253,28 +253,37 @@ fn exclusions(
     Ok(exclusions)
 }
 
-/// The steps of the plan. Also returns the partitions that it skips, because they are already being reassigned.
-fn moves(
-    state: &ClusterState,
-    cluster: &Cluster,
-    plan: &Plan,
-) -> (Vec<PartitionMove>, Vec<TopicPartition>) {
-    let (mut moves, mut skipped) = (Vec::new(), Vec::new());
+/// The partitions whose steps are left out.
+#[derive(Default)]
+struct Skipped {
+    /// They are already being reassigned.
+    moving: Vec<TopicPartition>,
+    /// They need the room that a skipped step would make.
+    without_room: Vec<TopicPartition>,
+}
+
+/// The steps of the plan, and those that it skips.
+fn moves(state: &ClusterState, cluster: &Cluster, plan: &Plan) -> (Vec<PartitionMove>, Skipped) {
+    let (mut moves, mut skipped) = (Vec::new(), Skipped::default());
+    let mut stay_full: BTreeSet<BrokerIndex> = BTreeSet::new();
     let disks = disk_paths(state);
     for step in &plan.steps {
         let (topic, partition) = cluster.name_of(*step);
         let name = TopicPartition { topic: topic.to_owned(), partition };
         let info = state.topics.get(topic).and_then(|it| it.partitions.get(partition as usize));
-        if info.is_none_or(|it| it.is_moving()) {
-            skipped.push(name);
+        let (old, new) = (cluster.placement.partition(*step), plan.placement.partition(*step));
+        let full = plan.needs_room.range((*step, 0)..=(*step, BrokerIndex::MAX));
+        let is_moving = info.is_none_or(|it| it.is_moving());
+        if is_moving || full.clone().any(|(_, broker)| stay_full.contains(broker)) {
+            stay_full.extend(old.replicas.iter().filter(|it| !new.replicas.contains(it)));
+            let list = if is_moving { &mut skipped.moving } else { &mut skipped.without_room };
+            list.push(name);
             continue;
         }
         let id = |it: BrokerIndex| cluster.brokers[usize::from(it)].id;
-        let (old, new) = (cluster.placement.partition(*step), plan.placement.partition(*step));
         let from: Vec<NodeId> = old.replicas.iter().map(|it| id(*it)).collect();
         // A move between disks needs no reassignment, whichever replica leads.
         let to = if old == new { from.clone() } else { new.leader_first().map(id).collect() };
-        let full = plan.needs_room.range((*step, 0)..=(*step, BrokerIndex::MAX));
         let mut directories = BTreeMap::new();
         for (broker, disk) in plan.disks_of(*step) {
             let path = cluster.disks_of(broker).get(disk).map(|it| it.path.as_str());
@@ -340,7 +349,9 @@ fn report(
         new.iter().any(|it| !replicas.contains(it)) || new.len() < replicas.len()
     };
     let sizing = Sizing::of(cluster, settings);
-    let limits = Limits::new(cluster, settings, &Usage::of(cluster, &plan.placement), &plan.holds);
+    let usage = Usage::of(cluster, &plan.placement);
+    let mut limits = Limits::new(cluster, settings, &usage, &plan.holds);
+    limits.close_disks(cluster, &exclusions.cordoned_disks);
     let replica_moves = plan.steps.iter().filter(moved).count();
     Report {
         summary: ReportSummary {
@@ -394,12 +405,7 @@ fn loads(
     (0..).zip(&cluster.brokers).map(load).collect()
 }
 
-fn notes(
-    cluster: &Cluster,
-    plan: &Plan,
-    confidence: Confidence,
-    skipped: &[TopicPartition],
-) -> Vec<String> {
+fn notes(cluster: &Cluster, plan: &Plan, confidence: Confidence, skipped: &Skipped) -> Vec<String> {
     let mut notes = vec![confidence.to_string()];
     for left in plan.left.iter().take(REMARKS_MAX) {
         let (topic, partition) = cluster.name_of(left.partition);
@@ -408,13 +414,16 @@ fn notes(
     if plan.left.len() > REMARKS_MAX {
         notes.push(format!("{} more partitions stay.", plan.left.len() - REMARKS_MAX));
     }
-    if !skipped.is_empty() {
-        let names: Vec<String> =
-            skipped.iter().take(REMARKS_MAX).map(|it| it.to_string()).collect();
-        let (count, names) = (skipped.len(), names.join(", "));
-        notes.push(format!(
-            "{count} partitions are left out because they are being moved: {names}."
-        ));
+    for (skipped, why) in [
+        (&skipped.moving, "they are being moved"),
+        (&skipped.without_room, "their new brokers have no room until then"),
+    ] {
+        if !skipped.is_empty() {
+            let names: Vec<String> =
+                skipped.iter().take(REMARKS_MAX).map(|it| it.to_string()).collect();
+            let (count, names) = (skipped.len(), names.join(", "));
+            notes.push(format!("{count} partitions are left out because {why}: {names}."));
+        }
     }
     notes
 }

@@ -57,7 +57,7 @@ impl Limits {
     }
 
     /// The free space of these log directories does not count. A broker without other directories gets no replicas anyway.
-    pub(crate) fn close_disks(&mut self, cluster: &Cluster, closed: &[(NodeId, String)]) {
+    pub fn close_disks(&mut self, cluster: &Cluster, closed: &[(NodeId, String)]) {
         let brokers: BTreeSet<BrokerIndex> =
             closed.iter().filter_map(|(id, _)| cluster.broker(*id)).collect();
         for broker in brokers {

@@ -410,5 +410,38 @@ fn free_space_of_a_cordoned_disk_does_not_count() {
         input.state.brokers.get_mut(&NodeId(4)).unwrap().disks = Some(disks);
         let plan = make_plan(input.clone(), &parameters(Request::FixOffline));
         assert_eq!(plan.is_err(), is_cordoned, "{plan:?}");
+        // Replacements and approvals rely on this number.
+        let plan = make_plan(input.clone(), &parameters(Request::PreferredLeaders)).unwrap();
+        let room_mb = plan.report.after[3].room_bytes.unwrap().div_ceil(1 << 20);
+        assert_eq!(room_mb, if is_cordoned { 80 } else { 160 });
     }
+}
+
+/// Broker 2 has room for one topic only when the other one has left it.
+#[test]
+fn arrival_is_left_out_with_the_move_that_makes_room() {
+    let topics = [("grows", 500, &[1][..]), ("shrinks", 300, &[1, 2]), ("stays", 100, &[2])];
+    let mut input = input();
+    input.state.brokers.retain(|id, _| id.0 <= 2);
+    input.state.topics.clear();
+    for (name, _, replicas) in topics {
+        let (leader, replicas) = (Some(NodeId(replicas[0])), NodeId::list(replicas));
+        let partitions = vec![PartitionInfo { replicas, leader, ..Default::default() }];
+        input.state.topics.insert(name.to_owned(), TopicInfo { partitions, ..Default::default() });
+    }
+    for (id, broker) in &mut input.state.brokers {
+        let own = topics.iter().filter(|it| it.2.contains(&id.0));
+        let replicas = own.map(|it| (it.0.to_owned(), [(0, it.1 << 20)].into())).collect();
+        let capacity = Some(1000 << 20);
+        broker.disks =
+            Some(vec![DiskInfo { is_alive: true, capacity, replicas, ..Default::default() }]);
+    }
+    let changes = vec![("grows".to_owned(), 2), ("shrinks".to_owned(), 1)];
+    let request = parameters(Request::ChangeReplication(changes));
+    assert_eq!(make_plan(input.clone(), &request).unwrap().moves.len(), 2);
+    input.state.topics.get_mut("shrinks").unwrap().partitions[0].adding = vec![NodeId(2)];
+    let plan = make_plan(input, &request).unwrap();
+    assert_eq!(plan.moves, []);
+    let notes = plan.report.summary.notes.join("\n");
+    assert!(notes.contains("have no room until then: grows-0"), "{notes}");
 }
