@@ -103,12 +103,12 @@ fn between_brokers(
     let cordoned = find(cluster, &exclusions.cordoned)?;
     scope.leave_cordoned(cluster, wanted, &cordoned);
     // A change of the replication factor also moves offline replicas of other topics, but does not depend on that.
-    let is_asked = |partition: u32| match request {
-        Request::ChangeReplication(topics) => {
-            topics.iter().any(|(name, _)| name == wanted.name_of(partition).0)
-        }
-        _ => true,
+    let asked: Option<BTreeSet<&str>> = match request {
+        Request::ChangeReplication(topics) => Some(topics.iter().map(|it| &*it.0).collect()),
+        _ => None,
     };
+    let is_asked =
+        |partition: u32| asked.as_ref().is_none_or(|it| it.contains(wanted.name_of(partition).0));
     let leaving = match request {
         Request::RemoveBrokers(ids) => find(cluster, ids)?,
         _ => Vec::new(),
