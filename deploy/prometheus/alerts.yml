@@ -284,6 +284,23 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.cluster }} are being moved for a day."
           runbook: docs/guide/monitor.md#quoratereassignmentlong
+  # Only the active controller of a migration from ZooKeeper has these metrics.
+  - name: quorate-zookeeper
+    rules:
+      - alert: QuorateZooKeeperBehind
+        expr: 'max by (cluster) (quorate_zookeeper_lag_seconds{job="quorate"}) > 30'
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "Changes of {{ $labels.cluster }} do not reach ZooKeeper."
+          runbook: docs/guide/monitor.md#quoratezookeeperbehind
+      - alert: QuorateZooKeeperBrokersFailing
+        expr: 'max by (cluster) (quorate_zookeeper_brokers_failing{job="quorate"}) > 0'
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.cluster }} in ZooKeeper mode get no updates."
+          runbook: docs/guide/monitor.md#quoratezookeeperbrokersfailing
   # Only balancers that compare replicas (quorate.balancer.verify.interval.ms) have these metrics.
   - name: quorate-verify
     rules:

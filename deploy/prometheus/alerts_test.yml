@@ -811,3 +811,29 @@ tests:
             exp_annotations:
               summary: 'A key or trust store of c1 was changed to something that cannot be used.'
               runbook: docs/guide/monitor.md#quoratetlsstoreinvalid
+  - name: a migration from ZooKeeper is healthy, and then it is not
+    interval: 1m
+    input_series:
+      - { series: 'quorate_zookeeper_lag_seconds{cluster="main",instance="c1",job="quorate"}', values: '0+0x5 45 0+0x5 60+60x20' }
+      - { series: 'quorate_zookeeper_brokers_failing{cluster="main",instance="c1",job="quorate"}', values: '0+0x5 1 0+0x5 2+0x20' }
+    alert_rule_test:
+      - alertname: QuorateZooKeeperBehind
+        eval_time: 6m
+        exp_alerts: []
+      - alertname: QuorateZooKeeperBrokersFailing
+        eval_time: 6m
+        exp_alerts: []
+      - alertname: QuorateZooKeeperBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', severity: 'page' }
+            exp_annotations:
+              summary: 'Changes of main do not reach ZooKeeper.'
+              runbook: docs/guide/monitor.md#quoratezookeeperbehind
+      - alertname: QuorateZooKeeperBrokersFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', severity: 'page' }
+            exp_annotations:
+              summary: '2 brokers of main in ZooKeeper mode get no updates.'
+              runbook: docs/guide/monitor.md#quoratezookeeperbrokersfailing

@@ -5,8 +5,12 @@ use crate::combined;
 use crate::failure::Failure;
 use clap::Command;
 use quorate_config::combined::split;
+use quorate_config::{Properties, ServerConfig, StorageConfig, ZK_MIGRATION_FLAG};
+use quorate_inspect::{InspectOptions, inspect};
+use quorate_security::outgoing::ClientSecurity;
 use quorate_server::broker::is_program;
 use quorate_server::run::read_settings;
+use quorate_zookeeper_io::Access;
 use std::path::Path;
 
 /// Describes the command line.
@@ -27,10 +31,18 @@ pub fn command() -> Command {
 
 /// Runs `quorate server`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
-    let overrides: Vec<String> = parsed.values("override").map(str::to_owned).collect();
+    let mut overrides: Vec<String> = parsed.values("override").map(str::to_owned).collect();
     let name = &parsed.words()[0];
     let file = Path::new(name);
-    let properties = read_settings(file, &overrides)?;
+    let mut properties = read_settings(file, &overrides)?;
+    if let Some(without) = without_leftover_flag(&properties) {
+        eprintln!(
+            "WARNING: {name} has {ZK_MIGRATION_FLAG}=true without usable settings for it. The metadata log shows no \
+             migration from ZooKeeper, so this node ignores the setting. Remove it"
+        );
+        properties = without;
+        overrides.push(flag_off());
+    }
     if let Some(node) = split(&properties)? {
         combined::check_if_new(&node)?;
         if !is_program(&node.command) {
@@ -47,4 +59,27 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         0 => Ok(()),
         exit_code => Err(Failure { message: String::new(), exit_code }),
     }
+}
+
+fn flag_off() -> String {
+    format!("{ZK_MIGRATION_FLAG}=false")
+}
+
+/// The settings without the flag of a migration from ZooKeeper, if it would stop the start of a node that does not migrate.
+/// Kafka 4 ignores the flag, so it can stay in a file for years.
+fn without_leftover_flag(properties: &Properties) -> Option<Properties> {
+    properties.get(ZK_MIGRATION_FLAG).filter(|it| it.value.trim().eq_ignore_ascii_case("true"))?;
+    let migration = ServerConfig::from_properties(properties).ok().and_then(|it| it.zk_migration);
+    let is_usable = migration.is_some_and(|it| {
+        Access::read(&it.properties, None).is_ok()
+            && ClientSecurity::load(&it.broker_security).is_ok()
+    });
+    if is_usable {
+        return None;
+    }
+    let mut without = properties.clone();
+    without.override_with(&flag_off()).ok()?;
+    let dir = StorageConfig::from_properties(&without).ok()?.metadata_dir;
+    let image = inspect(&InspectOptions::of(dir)).log.image?.image;
+    (image.features.has_metadata_version() && !image.is_migrating()).then_some(without)
 }

@@ -201,3 +201,21 @@ fn a_log_that_cannot_grow_stops_the_server_and_loses_nothing() {
     let server = node.start();
     assert_eq!(cluster_id(&server), "cluster-A");
 }
+
+#[test]
+fn leftover_migration_flag_stops_only_a_new_quorum() {
+    let flag = "zookeeper.metadata.migration.enable=true";
+    let node = Node::standalone(1);
+    let mut args = node.server_args();
+    args.extend(["--override".to_owned(), flag.to_owned()]);
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    quorate(&args).assert_err(2, "zookeeper.connect: missing");
+    for settings in [vec![], vec![flag.to_owned()]] {
+        let server = node.start_with(&settings);
+        assert_eq!(cluster_id(&server), "cluster-A");
+        server.signal("TERM");
+        let (exit_code, log) = server.end();
+        let has_warning = log.contains("so this node ignores the setting");
+        assert_eq!((exit_code, has_warning), (Some(0), !settings.is_empty()), "{log}");
+    }
+}

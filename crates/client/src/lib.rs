@@ -35,6 +35,7 @@ pub use brokers::{Brokers, Coordinator, Leader, TopicPartition};
 pub use connection::{Connection, Options};
 pub use controllers::controller_addresses;
 pub use error::ClientError;
+pub use first_response::first_response;
 pub use live_image::{LiveImage, Progress};
 pub use live_log::{Comparison, LiveError, LiveLog, LiveOptions, Step};
 pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};

@@ -10,6 +10,8 @@ use std::process::Command;
 pub enum KafkaVersion {
     /// The last release with ZooKeeper. Its brokers need a cluster formatted at 3.9-IV0.
     V3_9_1,
+    /// Only the drills of the migration from ZooKeeper start it.
+    V3_9_2,
     V4_1_1,
     V4_3_0,
     /// Only its command-line tools are used. They drive 4.4.0, whose own tools are not published.
@@ -22,6 +24,7 @@ impl KafkaVersion {
     pub fn as_str(self) -> &'static str {
         match self {
             KafkaVersion::V3_9_1 => "3.9.1",
+            KafkaVersion::V3_9_2 => "3.9.2",
             KafkaVersion::V4_1_1 => "4.1.1",
             KafkaVersion::V4_3_0 => "4.3.0",
             KafkaVersion::V4_3_1 => "4.3.1",
@@ -32,7 +35,7 @@ impl KafkaVersion {
     /// The `--release-version` with which to format a cluster, so that brokers of this version can join.
     pub fn release_version(self) -> &'static str {
         match self {
-            KafkaVersion::V3_9_1 => "3.9-IV0",
+            KafkaVersion::V3_9_1 | KafkaVersion::V3_9_2 => "3.9-IV0",
             KafkaVersion::V4_1_1 => "4.1",
             KafkaVersion::V4_3_0 | KafkaVersion::V4_3_1 => "4.3",
             KafkaVersion::V4_4_0 => "4.4",
@@ -122,7 +125,7 @@ pub enum Tool {
 impl Tool {
     /// The main class of the script. Some classes moved from the core jar to the tools jar between releases.
     pub fn class(self, version: KafkaVersion) -> &'static str {
-        let old = version == KafkaVersion::V3_9_1;
+        let old = version < KafkaVersion::V4_1_1;
         match self {
             Tool::Acls if old => "kafka.admin.AclCommand",
             Tool::Acls => "org.apache.kafka.tools.AclCommand",

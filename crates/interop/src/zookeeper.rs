@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
-/// The last release that runs in ZooKeeper mode.
+/// The release of all JVMs, unless a test names another.
 const KAFKA: KafkaVersion = KafkaVersion::V3_9_1;
 /// The chroot of the brokers.
 pub const CHROOT: &str = "/kafka";
@@ -34,6 +34,8 @@ pub struct ZooKeeperCluster {
     pub brokers: BTreeMap<i32, Node>,
     /// The KRaft controllers by id.
     pub controllers: BTreeMap<i32, Node>,
+    /// The release of all JVMs.
+    pub kafka: KafkaVersion,
     port: u16,
     server: Process,
     /// The option that names the JAAS file of all JVMs.
@@ -50,6 +52,20 @@ impl ZooKeeperCluster {
 
     /// The same with more lines in the server's file. The server and the brokers get this JAAS file.
     pub fn start_with(name: &str, more: &str, jaas: Option<&Path>) -> TestResult<ZooKeeperCluster> {
+        ZooKeeperCluster::start_all(KAFKA, name, more, jaas)
+    }
+
+    /// Starts the ZooKeeper server of this release, without brokers.
+    pub fn start_of(kafka: KafkaVersion, name: &str) -> TestResult<ZooKeeperCluster> {
+        ZooKeeperCluster::start_all(kafka, &format!("{name}-{kafka}"), "", None)
+    }
+
+    fn start_all(
+        kafka: KafkaVersion,
+        name: &str,
+        more: &str,
+        jaas: Option<&Path>,
+    ) -> TestResult<ZooKeeperCluster> {
         let jaas_option =
             jaas.map(|it| format!("-Djava.security.auth.login.config={}", it.display()));
         let work = WorkDir::new(name)?;
@@ -59,7 +75,7 @@ impl ZooKeeperCluster {
             work.path().join("zookeeper").display()
         );
         fs::write(&file, text).map_err(|e| Failure(format!("{}: {e}", file.display())))?;
-        let mut command = KAFKA.java(128, "WARN")?;
+        let mut command = kafka.java(128, "WARN")?;
         command.args(&jaas_option);
         command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(&file);
         let log = work.path().join("zookeeper.log");
@@ -71,7 +87,7 @@ impl ZooKeeperCluster {
             TcpStream::connect(("127.0.0.1", port)).map(drop).map_err(|e| Failure(e.to_string()))
         })?;
         let (brokers, controllers) = Default::default();
-        Ok(ZooKeeperCluster { brokers, controllers, port, server, jaas_option, work })
+        Ok(ZooKeeperCluster { brokers, controllers, kafka, port, server, jaas_option, work })
     }
 
     /// `zookeeper.connect` for a chroot.
@@ -105,7 +121,7 @@ impl ZooKeeperCluster {
         for (name, value) in settings {
             all.insert((*name).to_owned(), (*value).to_owned());
         }
-        let program = Program::Kafka(KAFKA);
+        let program = Program::Kafka(self.kafka);
         let mut node = Node::new(self.work.path(), &name, key, port, program, &lines(&all))?;
         self.jaas_option.iter().for_each(|option| node.jvm_option(option));
         node.start()?;
@@ -147,7 +163,7 @@ impl ZooKeeperCluster {
             for (name, value) in settings {
                 all.insert((*name).to_owned(), (*value).to_owned());
             }
-            let program = Program::Kafka(KAFKA);
+            let program = Program::Kafka(self.kafka);
             let node = Node::new(self.work.path(), &name, id, port, program, &lines(&all))?;
             format_controller(&node, cluster_id, None, &[])?;
             self.controllers.insert(id, node);
@@ -180,19 +196,18 @@ impl ZooKeeperCluster {
 
     /// Runs one of Kafka's tools with exactly these arguments.
     pub fn tool_raw(&self, tool: Tool, args: &[&str]) -> TestResult<ToolOutput> {
-        Toolbox { version: KAFKA, dir: self.path() }.run(tool, args, "")
+        Toolbox { version: self.kafka, dir: self.path() }.run(tool, args, "")
     }
 
-    /// `quorate migrate-zk` with this subcommand, for the cluster at a chroot. The brokers are those of [`CHROOT`].
-    pub fn migrate_zk(&self, subcommand: &str, chroot: &str) -> TestResult<Command> {
-        self.migrate_zk_at(subcommand, &self.connect(chroot))
-    }
-
-    fn migrate_zk_at(&self, subcommand: &str, connect: &str) -> TestResult<Command> {
+    /// `quorate migrate-zk` for the cluster at `connect`. The brokers are those of [`CHROOT`].
+    fn migrate_zk(&self, subcommand: &str, connect: &str, args: &[&str]) -> TestResult<Command> {
         let bootstrap = self.bootstrap();
         let mut command = Command::new(quorate_binary()?);
         command.args(["migrate-zk", subcommand, "--zookeeper", connect]);
-        command.args(["--bootstrap", &bootstrap]);
+        command.args(["--bootstrap", &bootstrap]).args(args);
+        if !args.contains(&"--leader-age-ms") {
+            command.args(["--leader-age-ms", "0"]);
+        }
         Ok(command)
     }
 
@@ -203,21 +218,22 @@ impl ZooKeeperCluster {
 
     /// The same for any value of `zookeeper.connect`.
     pub fn check_at(&self, connect: &str, args: &[&str]) -> TestResult<ToolOutput> {
-        let mut command = self.migrate_zk_at("check", connect)?;
-        output(&format!("migrate-zk check of {connect}"), command.args(args))
+        let mut command = self.migrate_zk("check", connect, args)?;
+        output(&format!("migrate-zk check of {connect}"), &mut command)
     }
 
     /// Starts `quorate migrate-zk watch` for the brokers' chroot. `name` is that of its log.
     pub fn watch(&self, name: &str, args: &[&str]) -> TestResult<Watch> {
         let log = self.path().join(format!("{name}.log"));
-        let process = Process::spawn(name, self.migrate_zk("watch", CHROOT)?.args(args), &log)?;
+        let mut command = self.migrate_zk("watch", &self.connect(CHROOT), args)?;
+        let process = Process::spawn(name, &mut command, &log)?;
         Ok(Watch { process, seen: 0 })
     }
 
     /// Runs `quorate migrate-zk watch --rollback` until it exits.
     pub fn rollback(&self, chroot: &str, args: &[&str]) -> TestResult<ToolOutput> {
-        let mut command = self.migrate_zk("watch", chroot)?;
-        output(&format!("rollback of {chroot}"), command.arg("--rollback").args(args))
+        let mut command = self.migrate_zk("watch", &self.connect(chroot), args)?;
+        output(&format!("rollback of {chroot}"), command.arg("--rollback"))
     }
 
     /// A client that changes znodes.

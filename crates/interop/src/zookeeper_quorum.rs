@@ -3,8 +3,8 @@
 use crate::node::NodeLocation;
 use crate::setup::{controller_properties, format_controller, lines, quorum_properties};
 use crate::{
-    CHROOT, Controller, DEADLINE, Failure, KafkaVersion, Node, STOP_DEADLINE, TestResult,
-    TopicView, VerifiableClients, ZooKeeperCluster, ensure, free_port, topic_seen_by, wait_for,
+    CHROOT, Controller, DEADLINE, Failure, Node, STOP_DEADLINE, TestResult, TopicView,
+    VerifiableClients, ZooKeeperCluster, ensure, free_port, topic_seen_by, wait_for,
 };
 use quorate_base::Uuid;
 use quorate_client::Admin;
@@ -182,11 +182,7 @@ impl ZooKeeperMigration {
 
     /// Starts a producer and a consumer, on a topic with a replica on every broker.
     pub fn start_clients(&self) -> TestResult<VerifiableClients> {
-        VerifiableClients::start_at(
-            &self.cluster.brokers,
-            self.cluster.path(),
-            KafkaVersion::V3_9_1,
-        )
+        VerifiableClients::start_at(&self.cluster.brokers, self.cluster.path(), self.cluster.kafka)
     }
 }
 

@@ -79,7 +79,7 @@ fn cluster_migrates_from_zookeeper_to_quorate_and_to_kafkas_controllers() -> Tes
     let printed = run_guide("guide-zookeeper", &pages, KafkaVersion::V3_9_1)?;
     for expected in [
         "Next step: start the KRaft controllers with the settings of the migration.",
-        "Next step: restart broker(s) 1, 2 with the settings of the migration, one after the other.",
+        "CONTINUE: restart broker(s) 1, 2 with the settings of the migration, one after the other",
         "Next step: restart broker(s) 1, 2 in KRaft mode, one after the other.",
         "Next step: decide whether to end the migration.",
         "Next step: restart the controllers without the settings of the migration",

@@ -7,7 +7,7 @@ use quorate_interop::{
     CHROOT, DEADLINE, Failure, STOP_DEADLINE, TestResult, Tool, ToolOutput, ZooKeeperClient,
     ZooKeeperCluster, ensure, wait_for,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// A change of a healthy cluster, and the subjects of all findings that are not warnings or notes.
 struct Case {
@@ -176,7 +176,8 @@ fn passwords_need_the_secret(
     client: &ZooKeeperClient,
 ) -> TestResult<()> {
     client.copy(CHROOT, "/password")?;
-    let config = r#"{"version":1,"config":{"ssl.key.password":"cipherAlgorithm:AES/CBC/PKCS5Padding,iterations:4096"}}"#;
+    let stored = include_str!("../../server/tests/fixtures/zookeeper-password.txt").trim();
+    let config = json!({"version": 1, "config": {"ssl.key.password": stored}}).to_string();
     client.write("/password/config/brokers/1", config.as_bytes())?;
     let base = "process.roles=controller\ncontroller.listener.names=CONTROLLER\nnode.id=";
     for (name, text, expected) in [
@@ -185,10 +186,15 @@ fn passwords_need_the_secret(
             "3000\n",
             &["refused the controllers: has no password.encoder.secret"][..],
         ),
-        ("with.properties", "3000\npassword.encoder.secret=s\n", &[]),
+        ("with.properties", "3000\npassword.encoder.secret=not-a-secret-only-a-test\n", &[]),
+        (
+            "wrong.properties",
+            "3000\npassword.encoder.secret=s\n",
+            &["refused the controllers: does not decrypt ssl.key.password of broker 1"],
+        ),
         (
             "same-id.properties",
-            "1\npassword.encoder.secret=s\n",
+            "1\npassword.encoder.secret=not-a-secret-only-a-test\n",
             &["refused broker 1: the same id"],
         ),
     ] {
@@ -248,6 +254,12 @@ fn each_phase_is_recognized_and_mistakes_are_reported() -> TestResult<()> {
     let file = cluster.controllers[&3000].properties().display().to_string();
     let controllers = ["--controllers", &file];
     await_step(&cluster, &controllers, "restart broker(s) 1 with the settings of the migration")?;
+
+    let with_age = |ms| [&controllers[..], &["--leader-age-ms", ms]].concat();
+    let too_new =
+        cluster.check(CHROOT, &with_age("3600000"))?.says("led it for less than 3600 s")?;
+    ensure!(too_new.code == 3, "{too_new:?}");
+    await_step(&cluster, &with_age("500"), "restart broker(s) 1 with the settings")?;
 
     // The same quorum, with what an earlier attempt has left.
     client.copy(CHROOT, "/leftover")?;

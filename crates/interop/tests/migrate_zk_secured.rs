@@ -147,6 +147,7 @@ impl Secured {
                 "controller.listener.names=CONTROLLER\ninter.broker.listener.name={listener}\n\
                  listener.security.protocol.map=CONTROLLER:PLAINTEXT,{listener}:SASL_PLAINTEXT\n\
                  sasl.mechanism.inter.broker.protocol=PLAIN\n\
+                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
                  sasl.jaas.config={PLAIN} username=\"{user}\" password=\"{password}\";\n"
             );
             let file = self.file("controller.properties", &text)?;
@@ -155,7 +156,9 @@ impl Secured {
                 expected.as_slice(),
             )?;
         }
-        Ok(())
+        let file = self.file("open.properties", "controller.listener.names=CONTROLLER\n")?;
+        let expected = ["refused the controllers: the brokers have an authorizer"];
+        self.check(&["--zk-jaas-file", &self.jaas, "--controllers", &file], &expected)
     }
 
     /// Takes charge as a KRaft controller in epoch 51 does.

@@ -8,7 +8,9 @@ use quorate_ops::zookeeper::{
     BrokerReports, BrokerSettings, Comparison, ControlFault, KraftQuorum, Observation, Phase,
     Verdict, check,
 };
-use quorate_ops::{ObservedQuorum, Replica, Setting, Severity};
+use quorate_ops::{
+    Controller, ControllerInfo, ObservedQuorum, Program, Replica, Setting, Severity,
+};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::{
     AccessControlEntryRecord, ConfigRecord, FeatureLevelRecord, RegisterBrokerRecord,
@@ -39,6 +41,9 @@ pub struct World {
     pub comparison: Comparison,
     /// The voter that does not fetch.
     behind: Option<i32>,
+    leader_age: Option<Duration>,
+    /// The program of controller 3000.
+    program: Program,
     wants_to_finalize: bool,
 }
 
@@ -74,6 +79,8 @@ impl World {
             responding: None,
             comparison: Comparison::default(),
             behind: None,
+            leader_age: None,
+            program: Program::Kafka,
             wants_to_finalize: false,
         };
         for id in ids {
@@ -146,6 +153,8 @@ impl World {
             since_fetch: (self.behind != Some(id)).then_some(Duration::ZERO),
             since_caught_up: None,
         };
+        let (supported, settings) = Default::default();
+        let info = Ok(ControllerInfo { program: self.program, supported, settings });
         let observed = ObservedQuorum {
             cluster_id: "c".to_owned(),
             leader_id: NodeId(3000),
@@ -155,7 +164,7 @@ impl World {
             finalized: BTreeMap::new(),
             voters: [3000, 3001].map(|id| (NodeId(id), voter(id))).into(),
             observers: Vec::new(),
-            controllers: BTreeMap::new(),
+            controllers: [(NodeId(3000), Controller { address: "c:9093".to_owned(), info })].into(),
         };
         let quorum = match &self.image {
             None => self.responding.as_deref().map_or(KraftQuorum::NotConfigured, |responding| {
@@ -176,6 +185,9 @@ impl World {
             controller_file: self.file.as_ref(),
             quorum,
             comparison: &self.comparison,
+            decrypted: &BTreeMap::new(),
+            leader_age: self.leader_age,
+            leader_age_min: Duration::from_secs(60),
             wants_to_finalize: self.wants_to_finalize,
         })
     }
@@ -336,6 +348,7 @@ fn metadata_that_zookeeper_cannot_store_is_refused_until_the_end() {
     let acl = |name: &str| {
         MetadataRecord::AccessControlEntry(AccessControlEntryRecord {
             resource_type: 2,
+            pattern_type: 3,
             resource_name: name.into(),
             ..Default::default()
         })
@@ -345,7 +358,8 @@ fn metadata_that_zookeeper_cannot_store_is_refused_until_the_end() {
         (config(16), Some("client metrics subscription m")),
         (config(32), Some("the settings of group m")),
         (acl("a.b"), None),
-        (acl("a/b"), Some("the ACLs of a/b")),
+        (acl("a/b"), Some("the ACLs of \"a/b\"")),
+        (acl(".."), Some("the ACLs of \"..\"")),
     ] {
         for (state, is_open) in [(DUAL_WRITE, true), (FINISHED, false)] {
             let mut world = World::migrating(state);
@@ -362,7 +376,7 @@ fn change_that_did_not_reach_zookeeper_is_refused() {
     let mut world = World::migrating(DUAL_WRITE);
     world.restart_brokers_in_kraft_mode();
     world.reports(&[]);
-    world.comparison.differences.push("topic orders".to_owned());
+    world.comparison.differences.insert("topic orders".to_owned());
     world.reports(&[("REFUSED ZooKeeper", "in 1 place(s): topic orders")]);
 }
 
@@ -426,7 +440,7 @@ fn zookeeper_must_follow_the_leader_after_the_copy() {
     // The advice for lost changes would let the old quorum overwrite ZooKeeper.
     let rolled_back = |it: &mut World| {
         it.zookeeper.controller = controller(None);
-        it.comparison.differences.push("topic new".to_owned());
+        it.comparison.differences.insert("topic new".to_owned());
     };
     after(rolled_back, ("REFUSED ZooKeeper", "Keep the directories"));
     let mut world = World::migrating(DUAL_WRITE);
@@ -443,4 +457,70 @@ fn login_that_was_not_tried_is_only_a_warning() {
         ("WARNING broker 1", "not tried: no route"),
         ("WARNING broker 2", "broken disks"),
     ]);
+}
+
+#[test]
+fn first_broker_waits_for_a_stable_leader() {
+    let mut world = World::migrating(BEFORE_COPY);
+    [1, 2].into_iter().for_each(|id| world.set(id, FLAG, "false", None));
+    world.leader_age = Some(Duration::from_secs(60));
+    world.reports(&[]);
+    world.leader_age = Some(Duration::from_secs(59));
+    world.reports(&[("WAIT the quorum", "3000 has led it for less than 60 s")]);
+    world.set(1, FLAG, "true", None);
+    world.reports(&[]);
+}
+
+#[test]
+fn java_class_is_refused_if_a_voter_runs_quorate() {
+    let mut world = World::migrating(BEFORE_COPY);
+    world.set(1, FLAG, "false", None);
+    world.set(1, "client.quota.callback.class", "com.example.Quotas", Some(""));
+    world.set(2, "authorizer.class.name", "com.example.Own", Some(""));
+    let quotas = ("WARNING broker(s) 1", "com.example.Quotas");
+    world.reports(&[quotas, ("WARNING broker(s) 2", "com.example.Own")]);
+    world.program = Program::Quorate;
+    world.reports(&[quotas, ("REFUSED broker(s) 2", "Controller(s) 3000 run Quorate")]);
+}
+
+#[test]
+fn migration_can_end_after_its_control_was_lost() {
+    let mut world = World::migrating(DUAL_WRITE);
+    (world.zookeeper.controller, world.wants_to_finalize) = (None, true);
+    world.restart_brokers_in_kraft_mode();
+    world.reports(&[("WARNING ZooKeeper", "loses nothing that the quorum has")]);
+    world.register_broker(2, true);
+    assert_eq!(world.check(Severity::Note).2, Verdict::Refused);
+}
+
+#[test]
+fn controllers_need_the_settings_that_they_take_over() {
+    let mut world = World::new();
+    world.set(1, "authorizer.class.name", "kafka.security.authorizer.AclAuthorizer", Some(""));
+    world.set(1, "delete.topic.enable", "false", Some("true"));
+    world.set(1, "num.partitions", "1", Some("1"));
+    world.set(1, "zookeeper.connect", "zk:2181/kafka", None);
+    let file = |text: &str| Properties::parse(text.as_bytes(), "c.properties").ok();
+    world.file = file("zookeeper.connect=other:2181/kafka\nnum.partitions=2\n");
+    world.reports(&[
+        ("REFUSED the controllers", "there is none in c.properties"),
+        ("WARNING the controllers", "delete.topic.enable=false"),
+        ("WARNING the controllers", "num.partitions=1"),
+        ("WARNING the controllers", "zookeeper.connect=other"),
+    ]);
+    world.file = file(
+        "zookeeper.connect=zk:2181/kafka\nauthorizer.class.name=a\ndelete.topic.enable=false\n",
+    );
+    world.reports(&[]);
+    world.set(1, "zookeeper.connect", "zk:2181", None);
+    world.reports(&[("REFUSED the controllers", "the same ZooKeeper and chroot")]);
+}
+
+#[test]
+fn quorum_without_a_leader_is_waited_for() {
+    let mut world = World::new();
+    world.responding = Some(Vec::new());
+    world.reports(&[]);
+    world.responding = Some(vec!["c:9093".to_owned()]);
+    world.reports(&[("WAIT the quorum", "controllers run at c:9093")]);
 }

@@ -2,10 +2,12 @@
 
 use crate::zookeeper::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, World};
 use quorate_base::NodeId;
-use quorate_ops::zookeeper::{Rollback, RollbackStep, rollback_writes};
+use quorate_ops::zookeeper::{Comparison, Rollback, RollbackStep, rollback_writes};
 use quorate_zookeeper::{
-    ControllerNode, MigrationNode, PartitionNode, PartitionState, TopicNode, Write, path,
+    ControllerNode, MigrationNode, MigrationProgress, PartitionNode, PartitionState, TopicNode,
+    Write, path,
 };
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A quorum in this state, and a partition whose state has the quorum's epoch 51 and the leader epoch 4.
@@ -129,7 +131,7 @@ fn no_combination_of_obstacles_lets_it_write() {
 #[test]
 fn only_the_last_comparison_counts() {
     let faults: [fn(&mut World); 4] = [
-        |it| it.comparison.differences.push("topic new".to_owned()),
+        |it| it.comparison.differences.extend(["topic new".to_owned()]),
         |it| it.comparison.is_behind = true,
         |it| it.register_controller(3001, false),
         |it| it.register_broker(2, false),
@@ -142,6 +144,47 @@ fn only_the_last_comparison_counts() {
         assert!(!text.contains("stop all controllers"), "{text}");
         stop_controllers(&mut world);
         assert!(!writes(&mut rollback, 2, &world));
+    }
+}
+
+/// Each series of three looks at two changes, which the quorum's stop may interrupt. ZooKeeper gets nothing after that.
+#[test]
+fn difference_that_was_seen_last_is_never_dropped() {
+    let found = |bits: u32| -> BTreeSet<String> {
+        (0..2).filter(|it| bits & (1 << it) != 0).map(|it| format!("topic {it}")).collect()
+    };
+    for (series, is_interrupted) in (0..64).flat_map(|it| [(it, false), (it, true)]) {
+        let (mut rollback, mut world) = (Rollback::new(false), world(DUAL_WRITE));
+        step(&mut rollback, 0, &world);
+        let offset = COPIED.offset + 1;
+        let mut comparison = Comparison::new(found(series), offset);
+        comparison.add(&found(series >> 2), offset);
+        comparison.add(&found(series >> 4), offset);
+        let result = if is_interrupted { comparison.interrupted() } else { Some(comparison) };
+        if let Some(comparison) = result {
+            world.comparison = comparison;
+            step(&mut rollback, 1, &world);
+        }
+        stop_controllers(&mut world);
+        let is_equal = found(series >> 4).is_empty();
+        assert_eq!(writes(&mut rollback, 2, &world), is_equal, "{series:b}, {is_interrupted}");
+    }
+}
+
+#[test]
+fn changes_after_the_comparison_must_have_arrived() {
+    for (awaited, claimed_in, written_in, expected) in
+        [(454, 2, 2, true), (455, 2, 2, false), (454, 3, 2, false), (454, 3, 3, true)]
+    {
+        let (mut rollback, mut world) = (Rollback::new(false), world(DUAL_WRITE));
+        world.comparison.awaited = Some(awaited);
+        assert!(step(&mut rollback, 0, &world).1.contains("the leader (3000) last"));
+        stop_controllers(&mut world);
+        world.zookeeper.controller =
+            Some(ControllerNode { id: NodeId(3001), kraft_epoch: Some(claimed_in) });
+        world.zookeeper.migration =
+            Some(MigrationNode::Copied(MigrationProgress { epoch: written_in, ..COPIED }));
+        assert_eq!(writes(&mut rollback, 1, &world), expected, "{awaited}, {claimed_in}");
     }
 }
 

@@ -22,3 +22,4 @@ pub mod telemetry;
 mod zk_migration;
 
 pub use node_config::own_login;
+pub use zk_migration::is_secret_of;

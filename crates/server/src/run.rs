@@ -376,8 +376,8 @@ impl Server {
         let (reads, reads_seen) = watch::channel(None);
         if let Some(migration) = &config.zk_migration {
             let (core, views) = (queue.clone(), reads_seen.clone());
-            let node = NodeAccess { clock, core, log: reader, views };
-            zk_migration::start(migration, &node_config.controller, node)?;
+            let node = NodeAccess { clock, core, log: reader, telemetry: telemetry.clone(), views };
+            zk_migration::start(migration, &node_config.controller, authorizes, node)?;
         }
         let tools = CoreTools {
             clock,

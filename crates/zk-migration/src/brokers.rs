@@ -25,7 +25,7 @@ pub(crate) struct Brokers {
     /// The number in `/controller_epoch`.
     pub(crate) controller_epoch: i32,
     /// The newest image whose topics are in ZooKeeper, or were committed before this controller took control.
-    pub(crate) stored: Image,
+    stored: Image,
     links: BTreeMap<NodeId, Link>,
 }
 
@@ -35,6 +35,9 @@ struct Link {
     registration: (i64, bool),
     /// The image of the last round that the broker has confirmed.
     confirmed: Option<Image>,
+    /// The broker can have logs only of these topics: those of the last round that began, or else of the image when this link
+    /// was made. Before that, it may have heard of any topic, from another leader or in KRaft mode.
+    offered: Image,
     /// False if the broker may know more or less than `confirmed`. Then the next round sends everything.
     is_in_step: bool,
     round: Option<Round>,
@@ -56,6 +59,17 @@ struct Round {
 impl Brokers {
     pub(crate) fn new(controller_epoch: i32, image: Image) -> Brokers {
         Brokers { controller_epoch, stored: image, links: BTreeMap::new() }
+    }
+
+    /// ZooKeeper has this image, except the settings of the `refused` topics.
+    pub(crate) fn set_stored<'a>(&mut self, image: &Image, refused: impl Iterator<Item = &'a str>) {
+        let ids = refused.filter_map(|name| image.topics.by_name(name)).map(|it| it.id);
+        self.stored = without_topics(image, ids);
+    }
+
+    /// How many running brokers get no updates.
+    pub(crate) fn failing(&self) -> usize {
+        self.links.values().filter(|it| it.pause.is_some() && !it.registration.1).count()
     }
 
     /// Closes all connections.
@@ -83,7 +97,8 @@ impl Brokers {
         let gone = self.links.extract_if(.., is_gone);
         out.actions.extend(gone.map(|(broker, _)| Action::Disconnect { broker }));
         for broker in image.cluster.brokers().filter(|it| it.is_migrating_zk_broker) {
-            let link = self.links.entry(broker.id).or_default();
+            let new = || Link { offered: image.clone(), ..Link::default() };
+            let link = self.links.entry(broker.id).or_insert_with(new);
             link.follow_registration(broker, out);
             // Everything is sent only to a broker that is known to run.
             let may_begin = link.is_in_step || !broker.fenced;
@@ -184,16 +199,13 @@ impl Link {
     }
 
     fn begin_round(&mut self, broker: NodeId, newest: &Image, stored: &Image) {
-        let (image, rest) = match self.confirmed.as_ref().filter(|_| self.is_in_step) {
-            Some(known) => {
-                let image = without_unstored_topics(newest, stored, known);
-                let rest = changes(broker, known, &image);
-                (image, rest)
-            }
-            None => {
-                let known = self.confirmed.as_ref().unwrap_or(newest);
+        let image = without_unstored_topics(newest, stored, &self.offered);
+        self.offered = image.clone();
+        let rest = match &self.confirmed {
+            Some(known) if self.is_in_step => changes(broker, known, &image),
+            known => {
                 let is_full = self.failed_full_lists < FULL_LISTS_MAX;
-                (newest.clone(), everything(broker, known, newest, is_full))
+                everything(broker, known.as_ref().unwrap_or(&image), &image, is_full)
             }
         };
         match rest.is_empty() {
@@ -205,13 +217,19 @@ impl Link {
 
 /// A broker reads the settings of a new topic from ZooKeeper. If it came too early, it would use the defaults. If ZooKeeper is
 /// down, it would wait, and handle no change of a leader in that time. So a new topic waits until ZooKeeper has it.
-fn without_unstored_topics(newest: &Image, stored: &Image, known: &Image) -> Image {
-    let mut image = newest.clone();
-    for change in stored.diff(newest).topics() {
-        if change.old.is_none() && known.topics.by_id(change.key).is_none() {
-            let record = RemoveTopicRecord { topic_id: change.key, ..Default::default() };
-            image.apply(&record.into()).expect("the topic is in the image");
-        }
+///
+/// An `offered` topic stays: a full list without it would make the broker set its log aside.
+fn without_unstored_topics(newest: &Image, stored: &Image, offered: &Image) -> Image {
+    let diff = stored.diff(newest);
+    let unstored = diff.topics().filter(|it| it.old.is_none()).map(|it| it.key);
+    without_topics(newest, unstored.filter(|id| offered.topics.by_id(*id).is_none()))
+}
+
+fn without_topics(image: &Image, ids: impl Iterator<Item = Uuid>) -> Image {
+    let mut image = image.clone();
+    for topic_id in ids {
+        let record = RemoveTopicRecord { topic_id, ..Default::default() };
+        image.apply(&record.into()).expect("the topic is in the image");
     }
     image
 }

@@ -11,6 +11,13 @@ use serde_json::{Value, json};
 
 const WAY_BACK: &str = "See \"The way back to ZooKeeper\" in docs/guide/migrate-zookeeper.md";
 
+/// Quorate's own keys in `/migration`, which Kafka ignores: the number in `/controller_epoch` after the last claim, and the
+/// first offset of the epoch in `kraft_metadata_epoch`.
+const CLAIMED: &str = "quorate_controller_epoch";
+const EPOCH_START: &str = "quorate_metadata_epoch_start";
+/// The epoch of the quorum at the last claim.
+const CLAIMED_IN: &str = "kraft_controller_epoch";
+
 /// This controller's control of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Claim {
@@ -23,29 +30,42 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// The first operation of each transaction.
-    pub(crate) fn check(&self) -> Write {
-        Write::Check { path: path::CONTROLLER_EPOCH.to_owned(), version: self.epoch_version }
+    /// The first operations of each transaction. The second one notices that somebody has deleted `/controller`.
+    pub(crate) fn checks(&self) -> Vec<Write> {
+        vec![
+            Write::Check { path: path::CONTROLLER_EPOCH.to_owned(), version: self.epoch_version },
+            Write::Check { path: path::CONTROLLER.to_owned(), version: 0 },
+        ]
     }
 
     /// Records that ZooKeeper has everything below the offset `end`.
-    pub(crate) fn progress(&mut self, me: NodeId, epoch: Epoch, end: Offset) -> Write {
+    pub(crate) fn progress(
+        &mut self,
+        me: NodeId,
+        (epoch, start): (Epoch, Option<Offset>),
+        end: Offset,
+    ) -> Write {
         let version = self.progress_version;
         self.progress_version = version.wrapping_add(1);
-        let data = progress_data(me, epoch, Some(end - 1));
+        // An active controller has committed a record in its own epoch.
+        let mut data = progress_data(end - 1, epoch);
+        if let Some(start) = start {
+            data[EPOCH_START] = start.into();
+        }
+        let data = signed(data, me, epoch, self.controller_epoch);
         Write::Set { path: path::MIGRATION.to_owned(), data, version: Some(version) }
     }
 }
 
-fn progress_data(me: NodeId, epoch: Epoch, offset: Option<Offset>) -> Vec<u8> {
-    let data = json!({
-        "version": 0,
-        "kraft_controller_id": me.0,
-        "kraft_controller_epoch": epoch,
-        "kraft_metadata_offset": offset.unwrap_or(-1),
-        // An active controller has committed a record in its own epoch.
-        "kraft_metadata_epoch": offset.map_or(-1, |_| epoch),
-    });
+fn progress_data(offset: Offset, epoch: Epoch) -> Value {
+    json!({"version": 0, "kraft_metadata_offset": offset, "kraft_metadata_epoch": epoch})
+}
+
+/// Adds who has control to the data of `/migration`.
+fn signed(mut data: Value, me: NodeId, epoch: Epoch, controller_epoch: i32) -> Vec<u8> {
+    data["kraft_controller_id"] = me.0.into();
+    data[CLAIMED_IN] = epoch.into();
+    data[CLAIMED] = controller_epoch.into();
     data.to_string().into_bytes()
 }
 
@@ -53,7 +73,7 @@ fn progress_data(me: NodeId, epoch: Epoch, offset: Option<Offset>) -> Vec<u8> {
 pub(crate) fn forbidden(
     config: &DriverConfig,
     quorum: &QuorumState,
-    epoch: Epoch,
+    (epoch, has_claimed): (Epoch, bool),
     (tree, zookeeper): (&Tree, &ClusterState),
 ) -> Option<String> {
     match &zookeeper.cluster_id {
@@ -83,6 +103,19 @@ pub(crate) fn forbidden(
         _ => None,
     };
     let is_copied = quorum.image.zk_migration == Some(ZkMigration::DualWrite);
+    let stored = stored_progress(tree).unwrap_or_default();
+    let last_claim = stored[CLAIMED_IN].as_i64();
+    // A broker that becomes the controller raises the number.
+    let is_vacant = zookeeper.controller.is_none()
+        && copied.is_some()
+        && stored[CLAIMED].as_i64() == zookeeper.controller_epoch.map(i64::from)
+        && last_claim <= Some(epoch.into());
+    // A rollback returns all brokers to ZooKeeper mode first.
+    let is_no_rollback = has_broker_in_kraft_mode(quorum);
+    let is_in_log = |offset: Offset, of_record: Epoch| {
+        (has_claimed || of_record < epoch)
+            && quorum.may_have_record(offset, of_record, stored[EPOCH_START].as_i64())
+    };
     match (holder, copied) {
         (Some((id, theirs)), _)
             if theirs > epoch
@@ -99,23 +132,23 @@ pub(crate) fn forbidden(
              attempt runs any more, finish its rollback, which deletes /migration. {WAY_BACK}"
         )),
         // This controller has lost its leadership, and does not know yet. Its claim would hide that brokers were in control.
-        (None, None) if !is_copied && last_claim(tree) > Some(epoch.into()) => Some(format!(
+        (None, None) if !is_copied && last_claim > Some(epoch.into()) => Some(format!(
             "/migration was written in a later epoch than {epoch}, in which this controller leads. If it is left from an \
              earlier attempt, delete it"
         )),
-        // A rollback returns all brokers to ZooKeeper mode first.
-        (None, _) if is_copied && has_broker_in_kraft_mode(quorum) => Some(
-            "/controller was deleted while brokers run in KRaft mode, so ZooKeeper gets no more changes. Keep the directories of \
-             the controllers: they have the current metadata. Restart all brokers in KRaft mode, and end the migration"
+        (None, _) if is_copied && is_no_rollback && !is_vacant => Some(
+            "/controller was deleted while brokers run in KRaft mode, and a broker in ZooKeeper mode may have taken control. \
+             ZooKeeper gets no more changes. Keep the directories of the controllers: they have the current metadata. Restart \
+             all brokers in KRaft mode, and end the migration"
                 .to_owned(),
         ),
         // The brokers may have changed anything since then. This quorum would undo that, and they would set logs aside.
-        (None, _) if is_copied => Some(format!(
+        (None, _) if is_copied && !is_no_rollback => Some(format!(
             "control has returned to the brokers in ZooKeeper mode, so the metadata of this quorum is outdated. Finish the \
              rollback: stop the controllers, and delete their directories and /migration. {WAY_BACK}"
         )),
         // The offset alone says nothing: every log passes it after some time, even without a change.
-        (_, Some((offset, epoch))) if !quorum.may_have_record(offset, epoch) => Some(format!(
+        (_, Some((offset, epoch))) if !is_in_log(offset, epoch) => Some(format!(
             "ZooKeeper has the metadata up to offset {offset} of epoch {epoch}, which the log of this quorum lacks. It is an old \
              copy, was recovered, or belongs to another attempt. Start the controllers with their current directories, or roll \
              back. To replace the metadata in ZooKeeper by that of this quorum, delete /migration. {WAY_BACK}"
@@ -128,10 +161,9 @@ fn has_broker_in_kraft_mode(quorum: &QuorumState) -> bool {
     quorum.image.cluster.brokers().any(|it| !it.is_migrating_zk_broker && !it.fenced)
 }
 
-/// The epoch of the quorum in `/migration`.
-fn last_claim(tree: &Tree) -> Option<i64> {
-    let data: Value = serde_json::from_slice(&tree.get(path::MIGRATION)?.data).ok()?;
-    data["kraft_controller_epoch"].as_i64()
+/// The data of `/migration`.
+fn stored_progress(tree: &Tree) -> Option<Value> {
+    serde_json::from_slice(&tree.get(path::MIGRATION)?.data).ok().filter(Value::is_object)
 }
 
 /// The transaction that takes control, or renews it. It fails if anything has changed since `tree` was read.
@@ -164,15 +196,13 @@ pub(crate) fn claim(
     });
     let data = data.to_string().into_bytes();
     writes.push(Write::Create { path: path::CONTROLLER.to_owned(), data, is_sequential: false });
-    let (path, not_copied) = (path::MIGRATION.to_owned(), progress_data(me, epoch, None));
+    let is_copied = matches!(zookeeper.migration, Some(MigrationNode::Copied(_)));
+    let data = stored_progress(tree).filter(|_| is_copied).unwrap_or_else(|| progress_data(-1, -1));
+    let (path, data) = (path::MIGRATION.to_owned(), signed(data, me, epoch, controller_epoch));
     let progress = tree.get(&path);
     writes.push(match progress {
-        None => Write::Create { path, data: not_copied, is_sequential: false },
-        Some(it) => {
-            let is_copied = matches!(zookeeper.migration, Some(MigrationNode::Copied(_)));
-            let data = if is_copied { it.data.clone() } else { not_copied };
-            Write::Set { path, data, version: Some(it.version) }
-        }
+        None => Write::Create { path, data, is_sequential: false },
+        Some(it) => Write::Set { path, data, version: Some(it.version) },
     });
     let progress_version = progress.map_or(0, |it| it.version.wrapping_add(1));
     Some((

@@ -2,7 +2,7 @@
 
 use crate::passwords::is_password;
 use crate::problem::some_of;
-use crate::{PasswordCipher, QuorumState};
+use crate::{DriverConfig, QuorumState};
 use quorate_base::{NodeId, Prng, Uuid};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
 use quorate_metadata::{ConfigResourceKind, ZooKeeperCopy};
@@ -42,6 +42,17 @@ pub(crate) fn obstacle(
     if let Some(ids) = some_of(unreachable.map(|it| it.id)) {
         return Some(format!(
             "broker(s) {ids} have no listener {listener}. Set inter.broker.listener.name on the controllers as on the brokers"
+        ));
+    }
+    // The copy of a cluster for a rehearsal has the same cluster id and broker ids. Only its addresses differ.
+    let strangers = zookeeper.brokers.iter().filter(|(id, node)| {
+        let registered = cluster.broker(**id).and_then(|it| it.listener(listener));
+        registered.map(|it| (it.host.as_str(), it.port)) != node.listener(listener)
+    });
+    if let Some(ids) = some_of(strangers.map(|(id, _)| id)) {
+        return Some(format!(
+            "broker(s) {ids} have another address in ZooKeeper than in this quorum. Make sure that zookeeper.connect does not \
+             name the original or a copy of their cluster. If their addresses have changed, restart them"
         ));
     }
     unsettled(zookeeper)
@@ -86,7 +97,7 @@ fn unsettled(zookeeper: &ClusterState) -> Option<String> {
 pub(crate) fn prepare(
     quorum: &QuorumState,
     (znodes, zookeeper): (&Znodes, &ClusterState),
-    cipher: &dyn PasswordCipher,
+    config: &DriverConfig,
     prng: &mut Prng,
 ) -> Result<ZooKeeperCopy, String> {
     let converted = convert(znodes, zookeeper);
@@ -99,12 +110,18 @@ pub(crate) fn prepare(
     let (mut records, mut image) = (converted.records, quorum.image.clone());
     for record in &mut records {
         match record {
+            // Brokers forward changes without checking them.
+            MetadataRecord::AccessControlEntry(_) if !config.has_authorizer => {
+                let text = "ZooKeeper has ACLs, but this controller has no authorizer, so it would allow every change. Set \
+                            authorizer.class.name on all controllers. If the brokers have no authorizer either, delete the ACLs";
+                return Err(text.to_owned());
+            }
             MetadataRecord::AccessControlEntry(it) => it.id = Uuid::random(prng),
             MetadataRecord::Config(it)
                 if it.resource_type == ConfigResourceKind::Broker.number()
                     && is_password(&it.name) =>
             {
-                let password = cipher.decrypt(it.value.as_deref().unwrap_or_default());
+                let password = config.cipher.decrypt(it.value.as_deref().unwrap_or_default());
                 let password = password.map_err(|why| {
                     format!("{} of broker {} cannot be decrypted: {why}", it.name, it.resource_name)
                 })?;

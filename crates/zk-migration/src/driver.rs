@@ -12,19 +12,21 @@ use crate::control::{self, Claim};
 use crate::event::Out;
 use crate::mirror::{self, Mirror};
 use crate::problem::{Problem, some_of};
+use crate::refusals::Refusals;
 use crate::tree::{LOG_IN, all_parts, control_parts, to_znodes};
-use crate::{Action, CallId, Event, PasswordCipher, QuorumState, Tree, WriteError, copy};
+use crate::{Action, CallId, Event, PasswordCipher, QuorumState, Status, Tree, WriteError, copy};
 use quorate_base::{Epoch, LogLevel, NodeId, Now, Offset, Prng, Time};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
 use quorate_metadata::{Image, Str, ZkMigration};
 use quorate_zookeeper::{ClusterState, Write};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The pause before the next attempt.
 const PAUSE: Duration = Duration::from_millis(500);
 /// After a rehearsal that failed, the pause is so many times as long as its reads took. ZooKeeper has other work.
 const PAUSE_PER_READ: u32 = 4;
+/// A leader that cannot use ZooKeeper for this long lets another voter try.
+const HAND_OVER_AFTER: Duration = Duration::from_secs(15);
 
 /// The settings of the driver.
 pub struct DriverConfig {
@@ -34,6 +36,8 @@ pub struct DriverConfig {
     pub cluster_id: String,
     /// The listener on which brokers get requests.
     pub listener: Str,
+    /// Whether this controller checks ACLs.
+    pub has_authorizer: bool,
     /// Converts the passwords in the settings of brokers.
     pub cipher: Box<dyn PasswordCipher + Send>,
 }
@@ -57,9 +61,14 @@ struct Term {
     call: Option<(CallId, Time)>,
     /// Set from the claim on, once the metadata is copied.
     brokers: Option<Brokers>,
-    /// The znodes on which ZooKeeper has refused an operation.
-    refused: BTreeSet<String>,
+    /// Whether it has sent a claim. Before that, nothing in ZooKeeper can be from this term.
+    has_claimed: bool,
+    /// When it hands over the leadership if ZooKeeper stays unusable, and how often it has tried that.
+    hand_over: Option<(Time, usize)>,
+    refused: Refusals,
     problem: Problem,
+    /// The offsets and times. [`Driver::status`] adds the rest.
+    status: Status,
 }
 
 enum Stage {
@@ -87,8 +96,8 @@ enum Stage {
 struct Mirroring {
     claim: Claim,
     mirror: Mirror,
-    /// The image of the current plan, and the end of its records.
-    target: Option<(Image, Offset)>,
+    /// The image of the current plan, the end of its records, and when it was made.
+    target: Option<(Image, Offset, Time)>,
     /// Whether ZooKeeper has had one whole image since it was read.
     is_complete: bool,
 }
@@ -112,10 +121,31 @@ impl Driver {
         let term = self.term.as_ref()?;
         let survey = match term.stage {
             Stage::Pause(end) => Some((end, "look at ZooKeeper again")),
+            Stage::Mirror(_) if term.call.is_none() => {
+                term.refused.next_timeout().map(|at| (at, "try a refused znode again"))
+            }
             _ => None,
         };
         let broker = term.brokers.as_ref().and_then(Brokers::next_timeout);
         survey.into_iter().chain(broker.map(|at| (at, "try a broker again"))).min()
+    }
+
+    /// For metrics.
+    pub fn status(&self) -> Status {
+        let Some(term) = &self.term else { return Status::default() };
+        let stage = match &term.stage {
+            Stage::Pause(_) => "pause",
+            Stage::Survey => "survey",
+            Stage::Rehearse => "rehearse",
+            Stage::Claim(_) => "claim",
+            Stage::Read(_) => "read",
+            Stage::Copy { .. } => "copy",
+            Stage::Release => "release",
+            Stage::Mirror(it) if it.is_complete => "mirror",
+            Stage::Mirror(_) => "compare",
+        };
+        let failing_brokers = term.brokers.as_ref().map_or(0, Brokers::failing);
+        Status { stage: Some(stage), failing_brokers, ..term.status }
     }
 
     /// Handles one event and appends the resulting actions, in order.
@@ -171,11 +201,14 @@ fn follow_quorum(term: &mut Option<Term>, quorum: QuorumState, step: &mut Step<'
         (None, Some(epoch)) => {
             *term = Some(Term {
                 epoch,
+                status: Status { stored_end: quorum.offset, ..Status::default() },
                 quorum,
                 stage: Stage::Pause(step.now.time),
                 call: None,
                 brokers: None,
-                refused: BTreeSet::new(),
+                has_claimed: false,
+                hand_over: None,
+                refused: Refusals::default(),
                 problem: Problem::default(),
             })
         }
@@ -189,6 +222,12 @@ impl Term {
 
     /// Begins what does not wait for a result.
     fn advance(&mut self, step: &mut Step<'_>) {
+        if self.is_copied() {
+            let is_idle = matches!(self.stage, Stage::Mirror(_)) && self.call.is_none();
+            if !is_idle || self.status.stored_end < self.quorum.offset {
+                self.status.behind_since.get_or_insert(step.now.time);
+            }
+        }
         match self.take_stage(step) {
             Stage::Pause(end) if end <= step.now.time => self.read(step, Stage::Survey),
             Stage::Copy { claim, tree, .. } if self.is_copied() => {
@@ -232,10 +271,30 @@ impl Term {
         match (self.take_stage(step), result) {
             (_, Err(why)) => {
                 let text = format!("cannot read ZooKeeper, and keeps trying: {why}");
-                self.report(step, LogLevel::Warn, text)
+                self.report(step, LogLevel::Warn, text);
+                self.on_unusable(step)
             }
             (Stage::Read(claim), Ok(tree)) if self.is_copied() => self.begin_mirror(claim, tree),
             (stage, Ok(tree)) => self.judge(step, stage, tree, PAUSE.max(took * PAUSE_PER_READ)),
+        }
+    }
+
+    /// The cause may be this node's network, login or `zookeeper.connect`. A leader that instructs brokers stays in office: its
+    /// successor would need ZooKeeper to begin with that.
+    fn on_unusable(&mut self, step: &mut Step<'_>) {
+        if !self.is_copied() || self.brokers.is_some() {
+            return;
+        }
+        let (now, me, voters) = (step.now.time, step.config.node_id, &self.quorum.voters);
+        let (due, tries) = self.hand_over.get_or_insert((now + HAND_OVER_AFTER, 0));
+        // Each leader begins with the voter after it, so every voter gets its turn.
+        let mut others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != me).collect();
+        others.sort_by_key(|id| (*id < me, *id));
+        if let Some(to) = others.into_iter().cycle().nth(*tries).filter(|_| *due <= now) {
+            (*due, *tries) = (now + HAND_OVER_AFTER, *tries + 1);
+            let text = format!("cannot use ZooKeeper, and hands the leadership to controller {to}");
+            step.out.log(LogLevel::Warn, text);
+            step.out.actions.push(Action::HandOver { to });
         }
     }
 
@@ -243,9 +302,12 @@ impl Term {
     fn judge(&mut self, step: &mut Step<'_>, stage: Stage, tree: Tree, pause: Duration) {
         let znodes = to_znodes(&tree);
         let zookeeper = ClusterState::new(&znodes);
-        let found = (&tree, &zookeeper);
-        if let Some(why) = control::forbidden(step.config, &self.quorum, self.epoch, found) {
+        let (term, found) = ((self.epoch, self.has_claimed), (&tree, &zookeeper));
+        if let Some(why) = control::forbidden(step.config, &self.quorum, term, found) {
             self.leave_brokers(step);
+            if zookeeper.cluster_id.as_ref() != Some(&step.config.cluster_id) {
+                self.on_unusable(step);
+            }
             let text = format!("does not take control of the cluster in ZooKeeper: {why}");
             return self.report(step, LogLevel::Error, text);
         }
@@ -255,9 +317,7 @@ impl Term {
         let copy = match copy::obstacle(&self.quorum, &zookeeper, &step.config.listener) {
             Some(why) => Err(why),
             None if matches!(stage, Stage::Survey) => return self.read(step, Stage::Rehearse),
-            None => {
-                copy::prepare(&self.quorum, (&znodes, &zookeeper), &*step.config.cipher, step.prng)
-            }
+            None => copy::prepare(&self.quorum, (&znodes, &zookeeper), step.config, step.prng),
         };
         match (copy, stage) {
             (Err(why), _) => {
@@ -294,7 +354,7 @@ impl Term {
     fn claim(&mut self, step: &mut Step<'_>, tree: &Tree, zookeeper: &ClusterState) {
         match control::claim(step.now, step.config.node_id, self.epoch, tree, zookeeper) {
             Some((claim, writes)) => {
-                self.stage = Stage::Claim(claim);
+                (self.stage, self.has_claimed) = (Stage::Claim(claim), true);
                 self.write(step, writes);
             }
             None => {
@@ -314,7 +374,11 @@ impl Term {
                         let text = format!(
                             "its ACL does not allow this controller to change {path}. {LOG_IN}"
                         );
-                        self.refused.extend(matches!(stage, Stage::Mirror(_)).then_some(path));
+                        if matches!(stage, Stage::Mirror(_)) {
+                            self.refused.add(step.now.time, path);
+                        } else {
+                            self.on_unusable(step);
+                        }
                         text
                     }
                 };
@@ -334,16 +398,8 @@ impl Term {
                 self.read(step, Stage::Read(claim));
             }
             (Stage::Mirror(mut it), Ok(())) => {
-                if let (false, Some((image, end))) = (it.mirror.has_writes(), &it.target) {
-                    self.brokers.iter_mut().for_each(|brokers| brokers.stored = image.clone());
-                    if !std::mem::replace(&mut it.is_complete, true) {
-                        self.problem.end();
-                        let text = format!(
-                            "ZooKeeper has the metadata up to offset {}, and gets every change",
-                            end - 1
-                        );
-                        step.out.log(LogLevel::Info, text);
-                    }
+                if !it.mirror.has_writes() {
+                    self.on_stored(step, &mut it);
                 }
                 self.stage = Stage::Mirror(it);
             }
@@ -351,6 +407,37 @@ impl Term {
                 let text = "has returned control of the cluster to the brokers in ZooKeeper mode";
                 step.out.log(LogLevel::Info, text);
             }
+        }
+    }
+
+    /// The last write of a plan is done.
+    fn on_stored(&mut self, step: &mut Step<'_>, it: &mut Mirroring) {
+        let Some((image, end, planned)) = &it.target else { return };
+        if let Some(brokers) = &mut self.brokers {
+            brokers.set_stored(image, it.mirror.topics_with_refused_settings());
+        }
+        let (was_complete, took) =
+            (std::mem::replace(&mut it.is_complete, true), step.now.time.since(*planned));
+        match was_complete {
+            true => self.status.change_time = took,
+            false => self.status.comparison_time = took,
+        }
+        if let Some(paths) = some_of(&self.refused.paths) {
+            let text = format!(
+                "ZooKeeper lacks changes, because its ACLs do not allow this controller to change {paths}. Repair them: this \
+                 controller tries again every minute"
+            );
+            return self.report(step, LogLevel::Warn, text);
+        }
+        self.status.stored_end = *end;
+        self.status.behind_since = (*end < self.quorum.offset).then_some(*planned);
+        if !was_complete {
+            self.problem.end();
+            let text = format!(
+                "ZooKeeper has the metadata up to offset {}, and gets every change",
+                end - 1
+            );
+            step.out.log(LogLevel::Info, text);
         }
     }
 
@@ -375,13 +462,16 @@ impl Term {
         let (Stage::Mirror(it), None) = (&mut self.stage, self.call) else { return };
         let QuorumState { image, offset, .. } = &self.quorum;
         if !it.mirror.has_writes() {
-            if it.target.as_ref().is_some_and(|(_, end)| end == offset) {
+            if it.is_complete && self.refused.try_again(step.now.time) {
+                return self.read(step, Stage::Survey);
+            }
+            if it.target.as_ref().is_some_and(|(_, end, _)| end == offset) {
                 return;
             }
             let context = mirror::Context {
                 controller_epoch: it.claim.controller_epoch,
                 cipher: &*step.config.cipher,
-                refused: &self.refused,
+                refused: &self.refused.paths,
             };
             if let Some(skipped) = some_of(it.mirror.plan(image, &context)) {
                 let text = format!(
@@ -389,12 +479,13 @@ impl Term {
                 );
                 step.out.log(LogLevel::Warn, text);
             }
-            it.target = Some((image.clone(), *offset));
+            it.target = Some((image.clone(), *offset, step.now.time));
         }
-        let mut writes = vec![it.claim.check()];
+        let mut writes = it.claim.checks();
         writes.extend(it.mirror.take_writes());
-        if let (false, Some((_, end))) = (it.mirror.has_writes(), &it.target) {
-            writes.push(it.claim.progress(step.config.node_id, self.epoch, *end));
+        if let (false, Some((_, end, _))) = (it.mirror.has_writes(), &it.target) {
+            let start = self.quorum.start_of(self.epoch);
+            writes.push(it.claim.progress(step.config.node_id, (self.epoch, start), *end));
         }
         self.write(step, writes);
     }

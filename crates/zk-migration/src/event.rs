@@ -27,13 +27,25 @@ pub struct QuorumState {
 }
 
 impl QuorumState {
-    /// Whether the log has a record of this epoch at this offset, as far as it remembers.
-    pub(crate) fn may_have_record(&self, offset: Offset, epoch: Epoch) -> bool {
+    /// The first offset of an epoch. The oldest epoch in the log may have begun before the log's start, so it has none.
+    pub(crate) fn start_of(&self, epoch: Epoch) -> Option<Offset> {
+        self.epoch_starts.iter().skip(1).find(|(_, it)| *it == epoch).map(|(start, _)| *start)
+    }
+
+    /// Whether the log has a record of this epoch at this offset, as far as it remembers. An old copy of the log can elect a
+    /// leader in the same epoch, but that epoch then has another `start`.
+    pub(crate) fn may_have_record(
+        &self,
+        offset: Offset,
+        epoch: Epoch,
+        start: Option<Offset>,
+    ) -> bool {
         let found = self.epoch_starts.iter().rfind(|(start, _)| *start <= offset);
         // A log that was restored or recovered begins with a far higher epoch, and may lack any earlier record.
         let is_rebuilt =
             |(_, first): &(_, Epoch)| first.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP;
         offset < self.offset
+            && start.zip(self.start_of(epoch)).is_none_or(|(theirs, own)| theirs == own)
             && match found {
                 Some((_, own)) => *own == epoch,
                 None => !self.epoch_starts.first().is_some_and(is_rebuilt),
@@ -69,6 +81,8 @@ pub enum Action {
     Send { call: CallId, broker: NodeId, address: String, request: Box<BrokerRequest> },
     /// Close the connection to a broker. Its next request must not wait for the current one.
     Disconnect { broker: NodeId },
+    /// Give the leadership of the quorum to this voter, if it has caught up.
+    HandOver { to: NodeId },
     /// A line for the operator.
     Log { level: LogLevel, message: String },
 }

@@ -16,11 +16,14 @@ mod event;
 mod mirror;
 mod passwords;
 mod problem;
+mod refusals;
 mod request;
+mod status;
 mod tree;
 
 pub use driver::{Driver, DriverConfig};
 pub use event::{Action, CallId, Event, QuorumState};
 pub use passwords::PasswordCipher;
 pub use request::{BrokerRequest, BrokerResponse, Instruction, StoppedReplica};
+pub use status::Status;
 pub use tree::{Part, Tree, WriteError, read_tree, to_znodes};

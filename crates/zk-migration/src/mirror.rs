@@ -9,15 +9,16 @@ use quorate_metadata::Image;
 use quorate_zookeeper::{Entry, Write, Znode, config_data, path};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 /// ZooKeeper closes the connection at a request of more than 1 MiB.
 const ZNODE_BYTES_MAX: usize = 950 * 1024;
 /// A transaction with more than one group of writes stays below this size.
 const TRANSACTION_BYTES: usize = 256 * 1024;
-/// How often one state is written to raise its version.
-const CATCH_UP_MAX: i32 = 1_000;
 /// `restore` and `recover` raise partition epochs by millions. No version can follow an epoch that is this far ahead.
 const OUT_OF_REACH: i32 = 100_000;
+
+const REFUSED: &str = "ZooKeeper refuses it";
 
 /// What ZooKeeper holds once the planned writes are done. After a failed write it is useless: ZooKeeper must be read again.
 pub(crate) struct Mirror {
@@ -26,6 +27,10 @@ pub(crate) struct Mirror {
     planned: Option<Image>,
     /// The writes of one group belong into one transaction: a change and its notification.
     groups: VecDeque<Vec<Write>>,
+    /// The states that are written again after all groups, each with the versions that it must still pass.
+    repeats: Vec<(String, Range<i32>)>,
+    /// The paths of the changes that were left out, because ZooKeeper would refuse them.
+    left_out: BTreeSet<String>,
 }
 
 /// What a plan needs in addition to the image.
@@ -108,12 +113,25 @@ impl Kind<'_> {
 impl Mirror {
     /// Starts from everything that ZooKeeper holds.
     pub(crate) fn new(tree: Tree) -> Mirror {
-        Mirror { tree, planned: None, groups: VecDeque::new() }
+        Mirror {
+            tree,
+            planned: None,
+            groups: VecDeque::new(),
+            repeats: Vec::new(),
+            left_out: BTreeSet::new(),
+        }
+    }
+
+    /// The names of the topics whose settings in ZooKeeper are missing or old, until an ACL is repaired.
+    pub(crate) fn topics_with_refused_settings(&self) -> impl Iterator<Item = &str> {
+        self.left_out
+            .iter()
+            .filter_map(|it| it.strip_prefix(path::TOPIC_CONFIGS)?.strip_prefix('/'))
     }
 
     /// True while planned writes remain.
     pub(crate) fn has_writes(&self) -> bool {
-        !self.groups.is_empty()
+        !self.groups.is_empty() || !self.repeats.is_empty()
     }
 
     /// The next writes that fit into one transaction.
@@ -126,6 +144,16 @@ impl Mirror {
             }
             writes.extend(self.groups.pop_front().into_iter().flatten());
         }
+        while let Some((path, versions)) = self.repeats.last_mut()
+            && self.groups.is_empty()
+            && bytes < TRANSACTION_BYTES
+        {
+            let data = self.tree[&*path].data.clone();
+            let write = Write::Set { path: path.clone(), data, version: versions.next() };
+            bytes += size_bytes(&write);
+            writes.push(write);
+            self.repeats.pop_if(|(_, versions)| versions.start == versions.end);
+        }
         writes
     }
 
@@ -134,15 +162,18 @@ impl Mirror {
     pub(crate) fn plan(&mut self, image: &Image, context: &Context<'_>) -> Vec<String> {
         let before = self.planned.replace(image.clone());
         let mut entries: BTreeMap<String, Option<Entry>> = BTreeMap::new();
+        let mut skipped = Vec::new();
         if before.is_none() {
             let stored = self.tree.keys().filter(|it| Kind::of(it).is_some());
             entries.extend(stored.map(|path| (path.clone(), None)));
             // After a rollback, ZooKeeper's controller would delete these topics, although the quorum has not.
             let marks: Vec<String> =
                 below(&self.tree, path::DELETIONS).map(str::to_owned).collect();
-            marks.iter().for_each(|it| self.delete(it, context));
+            for path in marks {
+                skipped
+                    .extend(self.delete(&path, context).err().map(|why| format!("{path} ({why})")));
+            }
         }
-        let mut skipped = Vec::new();
         for entry in Entry::changed(before.unwrap_or_default().diff(image)) {
             match entry.path() {
                 Some(path) => drop(entries.insert(path, Some(entry))),
@@ -161,14 +192,16 @@ impl Mirror {
             let empty = || config_data(Map::new());
             let done = match (data, kind) {
                 (Some(data), _) => self.put(&path, kind, data, version, context),
+                // A broker does not start if it cannot resolve the name of such a znode, even of an empty one.
+                (None, _) if path.starts_with(path::IPS) => self.remove(&path, kind, context),
                 (None, Kind::BrokerConfig | Kind::Quotas) if self.tree.contains_key(&path) => {
                     self.put(&path, kind, empty(), 0, context)
                 }
-                (None, _) => {
-                    self.remove(&path, kind, context);
-                    Ok(())
-                }
+                (None, _) => self.remove(&path, kind, context),
             };
+            if done.as_ref().is_err_and(|why| why == REFUSED) {
+                self.left_out.insert(path.clone());
+            }
             skipped.extend(done.err().map(|why| format!("{path} ({why})")));
         }
         skipped
@@ -194,16 +227,15 @@ impl Mirror {
         {
             return Ok(());
         }
-        if ancestors(path).chain([path]).any(|it| self.cannot_write(it, path, context)) {
-            return Err("ZooKeeper refuses it".to_owned());
-        }
+        self.may_write(path, context)?;
+        self.may_notify(path, kind, context)?;
         if let Kind::State(_) = kind
             && !ancestors(path).nth(2).is_some_and(|topic| self.tree.contains_key(topic))
         {
             return Err("its topic is not stored".to_owned());
         }
         if kind == Kind::Topic && stored.is_some_and(|it| it["topic_id"] != data["topic_id"]) {
-            self.delete(path, context);
+            self.delete(path, context)?;
         }
         if kind == Kind::BrokerConfig {
             convert_passwords(&mut data, |it| context.cipher.encrypt(it))?;
@@ -214,75 +246,75 @@ impl Mirror {
         }
         let mut group = Vec::new();
         ancestors(path).for_each(|it| self.create_empty(it, &mut group));
-        let (path, mut version) = (path.to_owned(), self.tree.get(path).map(|it| it.version));
-        for _ in 0..CATCH_UP_MAX {
-            let (path, data) = (path.clone(), data.clone());
-            group.push(match version {
-                None => Write::Create { path, data, is_sequential: false },
-                Some(version) => Write::Set { path, data, version: Some(version) },
-            });
-            version = Some(version.map_or(0, |it| it.wrapping_add(1)));
-            if version >= Some(version_min) {
-                break;
-            }
+        let (path, found) = (path.to_owned(), self.tree.get(path).map(|it| it.version));
+        group.push(match found {
+            None => Write::Create { path: path.clone(), data: data.clone(), is_sequential: false },
+            version => Write::Set { path: path.clone(), data: data.clone(), version },
+        });
+        self.notify(&path, kind, &mut group);
+        let mut version = found.map_or(0, |it| it.wrapping_add(1));
+        if (0..version_min).contains(&version) {
+            self.repeats.push((path.clone(), version..version_min));
+            version = version_min;
         }
-        self.notify(&path, kind, &mut group, context);
-        let version = version.unwrap_or_default();
         self.tree.insert(path, Znode { data, version, is_ephemeral: false });
         self.groups.push_back(group);
         Ok(())
     }
 
-    /// Whether `put` would repeat an operation on `node` that ZooKeeper has refused.
-    fn cannot_write(&self, node: &str, target: &str, context: &Context<'_>) -> bool {
-        context.refused.contains(node) && (node == target || !self.tree.contains_key(node))
+    /// Fails if a write of this znode, or the creation of a parent, would repeat an operation that ZooKeeper has refused.
+    fn may_write(&self, path: &str, context: &Context<'_>) -> Result<(), String> {
+        let missing = ancestors(path).filter(|it| !self.tree.contains_key(*it));
+        match missing.chain([path]).any(|it| context.refused.contains(it)) {
+            true => Err(REFUSED.to_owned()),
+            false => Ok(()),
+        }
     }
 
-    fn remove(&mut self, path: &str, kind: Kind<'_>, context: &Context<'_>) {
+    /// A change is never written without its notification. Both sides would look equal, while brokers keep a revoked ACL.
+    fn may_notify(&self, path: &str, kind: Kind<'_>, context: &Context<'_>) -> Result<(), String> {
+        let Some((parent, name, _)) = kind.notification(path) else { return Ok(()) };
+        self.may_write(&format!("{parent}/{name}"), context)
+    }
+
+    fn remove(&mut self, path: &str, kind: Kind<'_>, context: &Context<'_>) -> Result<(), String> {
         match kind {
-            _ if !self.tree.contains_key(path) => {}
+            _ if !self.tree.contains_key(path) => Ok(()),
             // No id may be used twice.
-            Kind::ProducerIds => {}
+            Kind::ProducerIds => Ok(()),
             Kind::State(partition) => self.delete(partition, context),
-            Kind::Acls { .. } | Kind::Token(_) => {
-                self.delete(path, context);
-                if !self.tree.contains_key(path) {
-                    let mut group = self.groups.pop_back().unwrap_or_default();
-                    self.notify(path, kind, &mut group, context);
-                    self.groups.push_back(group);
-                }
+            Kind::Acls { .. } | Kind::Token(_) | Kind::Quotas => {
+                self.may_notify(path, kind, context)?;
+                self.delete(path, context)?;
+                let mut group = self.groups.pop_back().unwrap_or_default();
+                self.notify(path, kind, &mut group);
+                self.groups.push_back(group);
+                Ok(())
             }
             _ => self.delete(path, context),
         }
     }
 
     /// Deletes a znode with everything below it, unless ZooKeeper refuses a part of that.
-    fn delete(&mut self, path: &str, context: &Context<'_>) {
+    fn delete(&mut self, path: &str, context: &Context<'_>) -> Result<(), String> {
         let own = self.tree.contains_key(path).then_some(path);
         let all: Vec<String> =
             own.into_iter().chain(below(&self.tree, path)).map(str::to_owned).collect();
         if all.iter().any(|it| context.refused.contains(it)) {
-            return;
+            return Err(REFUSED.to_owned());
         }
         for path in all.into_iter().rev() {
             self.tree.remove(&path);
             self.groups.push_back(vec![Write::Delete { path, version: None }]);
         }
+        Ok(())
     }
 
-    fn notify(
-        &mut self,
-        path: &str,
-        kind: Kind<'_>,
-        group: &mut Vec<Write>,
-        context: &Context<'_>,
-    ) {
+    fn notify(&mut self, path: &str, kind: Kind<'_>, group: &mut Vec<Write>) {
         let Some((parent, name, data)) = kind.notification(path) else { return };
         let path = format!("{parent}/{name}");
-        if !ancestors(&path).chain([&*path]).any(|it| self.cannot_write(it, &path, context)) {
-            ancestors(&path).for_each(|it| self.create_empty(it, group));
-            group.push(Write::Create { path, data: data.into_bytes(), is_sequential: true });
-        }
+        ancestors(&path).for_each(|it| self.create_empty(it, group));
+        group.push(Write::Create { path, data: data.into_bytes(), is_sequential: true });
     }
 
     fn create_empty(&mut self, path: &str, group: &mut Vec<Write>) {

@@ -1,16 +1,18 @@
 //! One case for each loss or stall that Kafka's own controller has during a migration.
 
-use crate::world::changes::{acl, config, fence, topic};
+use crate::world::changes::{acl, broker_in_kraft_mode, config, fence, topic};
 use crate::world::zookeeper::{BEFORE, ZooKeeper};
 use crate::world::{BROKERS, Fate, World};
 use quorate_base::{NodeId, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Uuid};
 use quorate_metadata::{ConfigResource, Str};
 use quorate_protocol::MetadataRecord;
+use quorate_protocol::records::client_quota_record::EntityData;
 use quorate_protocol::records::{
-    PartitionChangeRecord, RegisterBrokerRecord, RegisterControllerRecord, RemoveTopicRecord,
-    UnregisterControllerRecord,
+    ClientQuotaRecord, PartitionChangeRecord, RegisterControllerRecord,
+    RemoveAccessControlEntryRecord, RemoveTopicRecord, UnregisterControllerRecord,
 };
 use quorate_zookeeper::path;
+use std::time::Duration;
 
 const ID: Uuid = Uuid([7; 16]);
 const ORDERS_0: &str = "/brokers/topics/orders/partitions/0/state";
@@ -53,7 +55,11 @@ fn copy_decrypts_passwords_and_changes_no_metadata() {
 #[test]
 fn obstacles_leave_the_brokers_in_control() {
     type Change = fn(&mut ZooKeeper);
-    let cases: [(Change, &str); 9] = [
+    let cases: [(Change, &str); 10] = [
+        (
+            |it| it.put("/brokers/ids/2", r#"{"endpoints":["PLAINTEXT://production:19092"]}"#),
+            "broker(s) 2 have another address in ZooKeeper",
+        ),
         (|it| it.put(path::CLUSTER_ID, r#"{"id":"other"}"#), "ZooKeeper has cluster other"),
         (|it| it.delete_all("/brokers/ids/2"), "broker(s) 2 have replicas, but do not run"),
         (|it| it.put("/brokers/ids/4", "{}"), "broker(s) 4 have not joined"),
@@ -168,13 +174,84 @@ fn raised_partition_epochs_cause_no_flood_of_writes() {
 #[test]
 fn deleted_controller_znode_is_no_rollback_while_a_broker_runs_in_kraft_mode() {
     let mut world = copied();
-    world.commit(vec![
-        RegisterBrokerRecord { broker_id: 4, fenced: false, ..Default::default() }.into(),
-    ]);
+    world.commit(vec![broker_in_kraft_mode()]);
+    for has_failover in [false, true] {
+        world.zookeeper.delete_all(path::CONTROLLER);
+        if has_failover {
+            world.elect(1);
+        }
+        world.commit(vec![config(2, "orders", "retention.ms", has_failover.then_some("5"))]);
+        world.publish(world.leader);
+        // No broker in ZooKeeper mode takes control in this time.
+        for _ in 0..2 {
+            while world.serve_zookeeper(world.leader, Fate::Done) {}
+            world.wait(Duration::from_secs(1));
+        }
+        world.settle();
+        world.assert_in_step();
+    }
     world.zookeeper.delete_all(path::CONTROLLER);
-    world.elect(1);
+    world.elect_broker();
+    // That broker stops, so only the number in /controller_epoch shows that it had control.
+    world.zookeeper.delete_all(path::CONTROLLER);
+    world.elect(2);
     world.settle();
     assert!(world.has_logged("Keep the directories") && !world.has_logged("Finish the rollback"));
+}
+
+#[test]
+fn old_directories_take_no_control_in_the_same_epoch() {
+    let mut world = copied();
+    let backup = world.backup();
+    world.elect(1);
+    world.commit(topic("new", ID, &BROKERS));
+    world.settle();
+    let before = world.zookeeper.tree.clone();
+    world.restore(backup);
+    world.elect(1);
+    world.end += 100;
+    world.settle();
+    assert!(world.has_logged("which the log of this quorum lacks"));
+    assert!(world.zookeeper.tree == before);
+}
+
+#[test]
+fn change_waits_until_its_notification_is_allowed() {
+    const ACLS: &str = "/kafka-acl/TransactionalId/t";
+    let mut world = copied();
+    world.commit(vec![acl(ID, "t", 3)]);
+    world.settle();
+    let notifications = ["/kafka-acl-changes/acl_changes_", "/config/changes/config_change_"];
+    world.zookeeper.protected.extend(notifications.map(str::to_owned));
+    let revoke = RemoveAccessControlEntryRecord { id: ID, ..Default::default() };
+    world.commit([vec![revoke.into()], topic("new", ID, &BROKERS)].concat());
+    move_leader(&mut world, 2);
+    world.settle();
+    assert!(world.has_logged("ZooKeeper lacks changes") && world.status().behind_since.is_some());
+    assert!(world.zookeeper.tree.contains_key(ACLS), "the comparison must show the difference");
+    assert!(world.zookeeper.text(ORDERS_0).contains(r#""leader":2"#));
+
+    world.zookeeper.protected.clear();
+    world.settle();
+    world.assert_in_step();
+    assert_eq!(world.zookeeper.notifications.iter().filter(|it| it.ends_with(":t")).count(), 2);
+}
+
+#[test]
+fn restarted_broker_waits_for_the_settings_of_a_topic() {
+    let mut world = copied();
+    world.commit(topic("new", ID, &BROKERS));
+    world.publish(0);
+    world.serve_zookeeper(0, Fate::Lost);
+    world.restart_broker(NodeId(1));
+    world.unfence(NodeId(1));
+    world.publish(0);
+    world.serve_brokers();
+    let broker = &world.brokers[&NodeId(1)];
+    assert!(!broker.metadata.is_empty() && !broker.logs.contains_key(&("new".into(), 0)));
+    assert!(world.status().behind_since.is_some() && world.status().stored_end < world.end);
+    world.settle();
+    world.assert_in_step();
 }
 
 #[test]
@@ -294,4 +371,62 @@ fn copy_waits_for_every_voter() {
         world.settle();
         assert_eq!(world.is_copied(), is_copied);
     }
+}
+
+#[test]
+fn version_catches_up_after_many_missed_changes() {
+    let mut world = copied();
+    (0..2_500).for_each(|it| move_leader(&mut world, 1 + it % 2));
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn brokers_can_read_extreme_quotas() {
+    let mut world = copied();
+    for (kind, name, path) in [("ip", "::1", "/config/ips/::1"), ("user", "u", "/config/users/u")] {
+        let (entity_type, entity_name) = (kind.into(), Some(name.into()));
+        let entity = vec![EntityData { entity_type, entity_name, ..Default::default() }];
+        let (key, value) = ("rate".into(), i64::MAX as f64);
+        world.commit(vec![ClientQuotaRecord { entity, key, value, ..Default::default() }.into()]);
+        world.settle();
+        assert!(world.zookeeper.text(path).contains(r#""9223372036854775807""#), "{path}");
+    }
+    let (entity_type, entity_name) = ("ip".into(), Some("::1".into()));
+    let entity = vec![EntityData { entity_type, entity_name, ..Default::default() }];
+    let removal =
+        ClientQuotaRecord { entity, key: "rate".into(), remove: true, ..Default::default() };
+    world.commit(vec![removal.into()]);
+    world.settle();
+    world.assert_in_step();
+    assert!(!world.zookeeper.tree.contains_key("/config/ips/::1"));
+}
+
+#[test]
+fn acls_are_not_copied_without_an_authorizer() {
+    let mut world = World::new(BEFORE);
+    world.has_authorizer = false;
+    world.format();
+    world.settle();
+    assert!(!world.is_copied() && world.has_logged("this controller has no authorizer"));
+    assert!(world.zookeeper.has_broker_in_control());
+}
+
+#[test]
+fn leader_that_cannot_take_control_hands_over() {
+    let mut world = copied();
+    let outage = |world: &mut World| {
+        for _ in 0..40 {
+            world.serve_zookeeper(world.leader, Fate::Lost);
+            world.wait(Duration::from_secs(1));
+        }
+    };
+    move_leader(&mut world, 2);
+    world.publish(0);
+    outage(&mut world);
+    assert!(!world.has_logged("hands over"), "it still instructs the brokers");
+    world.elect(1);
+    outage(&mut world);
+    let handed: Vec<_> = world.log.iter().filter(|it| it.starts_with("hands over")).collect();
+    assert_eq!(handed, ["hands over to 3002", "hands over to 3000"]);
 }

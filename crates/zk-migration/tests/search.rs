@@ -5,13 +5,23 @@
 
 use crate::world::changes::{self, pick};
 use crate::world::zookeeper::BEFORE;
-use crate::world::{BROKERS, Fate, World, broker};
+use crate::world::{BROKERS, Backup, Fate, World, broker};
 use quorate_base::{NodeId, Prng};
 use quorate_zookeeper::path;
 use std::time::Duration;
 
 const SEEDS: std::ops::Range<u64> = 0..60;
 const STEPS: usize = 600;
+/// The znodes whose ACLs may be wrong for a while: those of notifications, settings and deletions.
+const PROTECTED: [&str; 7] = [
+    "/config/changes/config_change_",
+    "/kafka-acl-changes/acl_changes_",
+    "/kafka-acl-extended-changes/acl_changes_",
+    "/delegation_token/token_changes/token_change_",
+    "/config/topics/a",
+    "/brokers/topics/a.b",
+    "/brokers/topics/orders/partitions/0/state",
+];
 
 #[test]
 fn random_migrations_lose_nothing() {
@@ -36,7 +46,8 @@ fn random_migrations_lose_nothing() {
 fn run(seed: u64) -> bool {
     let (world, prng) = (&mut World::new(BEFORE), &mut Prng::new(seed));
     let (failures, has_mistakes) = (prng.below(20), prng.chance(1, 2));
-    let mut outage = 0..0;
+    let (has_wrong_acls, has_both_modes) = (prng.chance(1, 3), prng.chance(1, 3));
+    let (mut outage, mut backup) = (0..0, None);
     for step in 0..STEPS {
         let at = if prng.chance(3, 4) { world.leader } else { prng.below(3) as usize };
         let id = pick(prng, &BROKERS).unwrap();
@@ -52,6 +63,15 @@ fn run(seed: u64) -> bool {
             110..130 => world.publish(at),
             130..140 => drop(world.serve_copy(at)),
             140..155 => world.wait(Duration::from_millis(prng.below(1500))),
+            155 if has_wrong_acls => {
+                let path = pick(prng, &PROTECTED).unwrap().to_owned();
+                if !world.zookeeper.protected.remove(&path) {
+                    world.zookeeper.protected.extend([path, PROTECTED[step % 7].to_owned()]);
+                }
+            }
+            156 if has_both_modes && world.is_copied() => {
+                world.commit(vec![changes::broker_in_kraft_mode()])
+            }
             155..180 => change(world, prng),
             180..186 => world.unfence(id),
             186..189 => world.elect_broker(),
@@ -65,9 +85,15 @@ fn run(seed: u64) -> bool {
             195 => world.commit(changes::fence(&world.image, id, world.brokers[&id].epoch)),
             196 if prng.chance(1, 2) => outage = step..step + prng.below(100) as usize,
             197..199 if has_mistakes => mistake(world, prng),
+            199 if !has_mistakes && world.is_copied() => {
+                backup = Some(world.backup());
+                // The quorum runs on.
+                world.end += 1;
+            }
             _ => {}
         }
     }
+    world.zookeeper.protected.clear();
     let was_busy = world.metadata_writes > 0;
     BROKERS.into_iter().for_each(|id| world.unfence(id));
     // Only a new leader notices what another client has changed.
@@ -81,7 +107,25 @@ fn run(seed: u64) -> bool {
         world.settle();
     }
     world.assert_in_step();
+    if let Some(backup) = backup {
+        start_old_copy(world, backup, prng);
+    }
     was_busy
+}
+
+/// The old directories elect leaders in the same epochs as the real quorum did, and their log passes its offsets.
+fn start_old_copy(world: &mut World, backup: Backup, prng: &mut Prng) {
+    let (before, epoch, end) = (world.zookeeper.tree.clone(), world.epoch, world.end);
+    let leader = world.leader;
+    world.restore(backup);
+    while world.epoch <= epoch {
+        world.elect(leader);
+        if world.epoch >= epoch {
+            world.end = world.end.max(end) + prng.below(3) as i64;
+            world.settle();
+        }
+    }
+    assert!(world.zookeeper.tree == before, "an old copy has taken control");
 }
 
 /// Whoever controls the cluster changes something.

@@ -3,6 +3,7 @@
 use crate::connection::{Connection, Response};
 use crate::wire::{self, op};
 use crate::{Access, Error, Rejection};
+use quorate_client::first_response;
 use quorate_zookeeper::{Found, Grant, Identity, Read, Write, Znode, Znodes};
 use std::time::Duration;
 
@@ -19,20 +20,16 @@ pub struct Session {
 }
 
 impl Session {
-    /// Connects to the first server that responds. `connect` has the form of `zookeeper.connect`. `timeout` applies to the
+    /// Connects to the first server that responds; one that hangs does not delay the others. `connect` has the form of `zookeeper.connect`. `timeout` applies to the
     /// session, and to each response.
     pub fn open(connect: &str, access: &Access, timeout: Duration) -> Result<Session, Error> {
         let (servers, chroot) = servers_and_chroot(connect);
-        let mut errors = Vec::new();
-        for server in servers {
-            match Connection::open(&server, access, timeout) {
-                Ok(connection) => {
-                    let protects_znodes = access.protects_znodes;
-                    return Ok(Session { connection, chroot, protects_znodes });
-                }
-                Err(error) => errors.push(error),
-            }
-        }
+        let (protects_znodes, access) = (access.protects_znodes, access.clone());
+        let open = move |server: &str| Connection::open(server, &access, timeout);
+        let errors: Vec<Error> = match first_response(&servers, open) {
+            Ok(connection) => return Ok(Session { connection, chroot, protects_znodes }),
+            Err(errors) => errors.into_iter().map(|(_, error)| error).collect(),
+        };
         let why = errors.iter().map(Error::to_string).collect::<Vec<_>>().join("; ");
         let is_denied = errors.iter().all(|it| matches!(it, Error::Access(_)));
         Err(if is_denied { Error::Access(why) } else { Error::Connection(why) })
@@ -172,7 +169,27 @@ fn servers_and_chroot(connect: &str) -> (Vec<String>, String) {
 
 #[cfg(test)]
 mod tests {
-    use super::servers_and_chroot;
+    use super::*;
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpListener;
+
+    #[test]
+    fn server_that_hangs_is_not_waited_for() {
+        let [hanging, working] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let connect = [&hanging, &working].map(|it| it.local_addr().unwrap().to_string()).join(",");
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = working.accept().unwrap();
+            let mut request = wire::sized(&wire::connect(Duration::ZERO));
+            stream.read_exact(&mut request).unwrap();
+            stream.write_all(&wire::sized(&[0, 0, 0, 0, 0, 0, 0, 7])).unwrap();
+        });
+        let access = Access::default();
+        let started = std::time::Instant::now();
+        let session = Session::open(&connect, &access, Duration::from_secs(120)).unwrap();
+        assert_eq!(session.timeout(), Duration::from_millis(7));
+        assert!(started.elapsed() < Duration::from_secs(120));
+        server.join().unwrap();
+    }
 
     #[test]
     fn servers_get_the_default_port() {

@@ -78,6 +78,18 @@ pub struct BrokerNode {
     pub rack: Option<String>,
 }
 
+impl BrokerNode {
+    /// The host and the port of a listener.
+    pub fn listener(&self, listener: &str) -> Option<(&str, u16)> {
+        self.endpoints.iter().find_map(|endpoint| {
+            let (name, address) = endpoint.split_once("://")?;
+            let (host, port) = address.rsplit_once(':')?;
+            let found = (host.trim_matches(['[', ']']), port.parse().ok()?);
+            name.eq_ignore_ascii_case(listener).then_some(found)
+        })
+    }
+}
+
 /// `/brokers/topics/T` and the states of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicNode {

@@ -1,8 +1,9 @@
 //! Makes the metadata of both sides of a migration comparable.
 
+use crate::Entry;
 use crate::records::ConvertedMetadata;
 use quorate_base::Uuid;
-use quorate_metadata::{ApplyError, ConfigResourceKind, Image, may_hold_secret};
+use quorate_metadata::{ApplyError, ConfigResourceKind, Image, QuotaEntity, may_hold_secret};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::AccessControlEntryRecord;
 use sha2::{Digest, Sha256};
@@ -70,14 +71,25 @@ fn reduced(record: MetadataRecord) -> Option<MetadataRecord> {
             }
             R::Config(it)
         }
-        R::AccessControlEntry(mut it) if !it.resource_name.as_str().contains('/') => {
+        R::AccessControlEntry(mut it) => {
+            let (resource_type, pattern_type) = (it.resource_type, it.pattern_type);
+            Entry::Acls { resource_type, pattern_type, name: (&it.resource_name).into() }.path()?;
             it.id = id_of(&it);
             R::AccessControlEntry(it)
         }
-        // ZooKeeper stores blocks of ids. The quorum stores the next id.
-        R::Topic(_) | R::ClientQuota(_) | R::UserScramCredential(_) | R::DelegationToken(_) => {
-            record
+        R::ClientQuota(it) => {
+            let parts = it.entity.iter();
+            let parts =
+                parts.map(|it| ((&it.entity_type).into(), it.entity_name.as_ref().map(Into::into)));
+            Entry::Quotas(QuotaEntity::new(parts)).path()?;
+            R::ClientQuota(it)
         }
+        R::UserScramCredential(it) => {
+            Entry::of_user((&it.name).into()).path()?;
+            R::UserScramCredential(it)
+        }
+        R::Topic(_) | R::DelegationToken(_) => record,
+        // That includes the producer ids: ZooKeeper stores blocks, and the quorum the next id.
         _ => return None,
     })
 }

@@ -55,16 +55,28 @@ impl Entry {
         }
         all.extend(diff.configs().map(|it| Entry::Config(it.key.clone())));
         all.extend(diff.client_quotas().map(|it| Entry::Quotas(it.key.clone())));
-        let user = |name: &Str| QuotaEntity::new([(Str::from("user"), Some(name.clone()))]);
-        all.extend(diff.scram().map(|it| Entry::Quotas(user(&it.key.1))));
-        all.extend(diff.acls().flat_map(|it| [it.old, it.new]).flatten().map(|it| Entry::Acls {
-            resource_type: it.resource_type,
-            pattern_type: it.pattern_type,
-            name: it.resource_name.clone(),
-        }));
+        all.extend(diff.scram().map(|it| Entry::of_user(it.key.1.clone())));
+        all.extend(diff.acls().flat_map(|it| [it.old, it.new]).flatten().map(Entry::of_acl));
         all.extend(diff.delegation_tokens().map(|it| Entry::Token(it.key.clone())));
         all.extend(diff.producer_ids().map(|_| Entry::ProducerIds));
         all
+    }
+
+    /// The ACLs, quotas and credentials of an image whose names ZooKeeper cannot store.
+    pub fn with_unfit_names(image: &Image) -> BTreeSet<Entry> {
+        let acls = image.acls.iter().map(Entry::of_acl);
+        let quotas = image.client_quotas.iter().map(|(entity, _)| Entry::Quotas(entity.clone()));
+        let users = image.scram.iter().map(|(_, user, _)| Entry::of_user(user.clone()));
+        acls.chain(quotas).chain(users).filter(|it| it.path().is_none()).collect()
+    }
+
+    fn of_acl(it: &StandardAcl) -> Entry {
+        let (resource_type, pattern_type) = (it.resource_type, it.pattern_type);
+        Entry::Acls { resource_type, pattern_type, name: it.resource_name.clone() }
+    }
+
+    pub(crate) fn of_user(name: Str) -> Entry {
+        Entry::Quotas(QuotaEntity::new([(Str::from("user"), Some(name))]))
     }
 
     /// The entry's znode; `None` if ZooKeeper has no place for it.
@@ -162,7 +174,8 @@ fn quota_path(entity: &QuotaEntity) -> Option<String> {
     match entity.parts() {
         [(kind, it)] if *kind == "user" => child(path::USERS, &name(it)),
         [(kind, it)] if *kind == "client-id" => child(path::CLIENTS, &name(it)),
-        [(kind, it)] if *kind == "ip" => child(path::IPS, &name(it)),
+        // Brokers resolve this name without decoding it, and do not start if that fails.
+        [(kind, it)] if *kind == "ip" => child(path::IPS, &name(it).replace("%3A", ":")),
         [(first, client), (second, user)] if *first == "client-id" && *second == "user" => {
             child(path::USERS, &name(user))?;
             child(&path::clients_of(&name(user)), &name(client))
@@ -231,10 +244,9 @@ fn config(image: &Image, resource: &ConfigResource) -> Option<Value> {
 }
 
 fn quotas(image: &Image, entity: &QuotaEntity) -> Option<Value> {
-    // A whole number has no decimal point here. Brokers cannot read a byte rate with one.
     let limits = image.client_quotas.get(entity).into_iter().flatten();
     let mut all: Map<String, Value> =
-        limits.map(|(key, limit)| (key.to_string(), limit.to_string().into())).collect();
+        limits.map(|(key, limit)| (key.to_string(), quota_text(*limit).into())).collect();
     if let [(kind, Some(user))] = entity.parts()
         && *kind == "user"
     {
@@ -250,6 +262,12 @@ fn quotas(image: &Image, entity: &QuotaEntity) -> Option<Value> {
         }
     }
     (!all.is_empty()).then(|| config_data(all))
+}
+
+/// Brokers read a byte rate as a Java long. So it has no decimal point, and the highest long is not rounded up.
+fn quota_text(limit: f64) -> String {
+    let whole = limit as i64;
+    if whole as f64 == limit { whole.to_string() } else { limit.to_string() }
 }
 
 /// `None` for an operation that brokers in ZooKeeper mode do not know.

@@ -2,6 +2,7 @@
 
 use super::znodes::{ZooKeeper, read_finished};
 use crate::failure::Failure;
+use quorate_base::Offset;
 use quorate_client::LiveImage;
 use quorate_inspect::{Difference, differences};
 use quorate_metadata::{ApplyError, Image};
@@ -26,37 +27,56 @@ pub fn compare(
     live: &mut LiveImage,
     timeout: Duration,
 ) -> Result<Comparison, Failure> {
-    let failed = |why| zookeeper.failure(why);
-    let mut lasting = differences_now(znodes, live.image())?;
-    let (started, last_offset) = (Instant::now(), live.applied().offset - 1);
+    let mut comparison = Comparison::new(differences_now(znodes, live.image())?, last_offset(live));
+    let (started, first_offset) = (Instant::now(), last_offset(live));
     let mut grown = started;
     loop {
-        let is_behind = !matches!(
+        let has_reached = matches!(
             ClusterState::new(znodes).migration,
-            Some(MigrationNode::Copied(progress)) if progress.offset >= last_offset
+            Some(MigrationNode::Copied(progress)) if progress.offset >= first_offset
         );
-        let is_behind = is_behind && grown.elapsed() < IDLE;
-        if (lasting.is_empty() && !is_behind) || started.elapsed() >= WRITE_LAG {
-            return Ok(Comparison { differences: lasting.into_iter().collect(), is_behind });
+        comparison.is_behind = !has_reached && grown.elapsed() < IDLE;
+        let is_equal = comparison.differences.is_empty();
+        if (is_equal && !comparison.is_behind) || started.elapsed() >= WRITE_LAG {
+            return Ok(comparison);
         }
         std::thread::sleep(PAUSE);
-        let mut session = zookeeper.open().map_err(failed)?;
-        if lasting.is_empty() {
-            let paths = [path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
-            let reads = paths.map(|path| Read::Data(path.to_owned()));
-            session.sync().and_then(|()| session.read(&reads, znodes)).map_err(failed)?;
-        } else {
-            *znodes = read_finished(&mut session).map_err(failed)?;
-        }
         let before = live.applied();
-        live.catch_up(timeout)?;
+        // While this waits for a quorum that was stopped for a rollback, nobody elects leaders.
+        let read = read_again(zookeeper, znodes, is_equal)
+            .and_then(|()| Ok(live.catch_up(timeout.min(IDLE))?));
         if live.applied() != before {
             grown = Instant::now();
         }
-        if !lasting.is_empty() {
-            lasting = &lasting & &differences_now(znodes, live.image())?;
+        if !is_equal {
+            comparison.add(&differences_now(znodes, live.image())?, last_offset(live));
+        }
+        if let Err(failure) = read {
+            return comparison.interrupted().ok_or(failure);
         }
     }
+}
+
+fn last_offset(live: &LiveImage) -> Offset {
+    live.applied().offset - 1
+}
+
+fn read_again(
+    zookeeper: &ZooKeeper,
+    znodes: &mut Znodes,
+    only_control: bool,
+) -> Result<(), Failure> {
+    let mut read = || {
+        let mut session = zookeeper.open()?;
+        if only_control {
+            let paths = [path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
+            session.sync()?;
+            return session.read(&paths.map(|path| Read::Data(path.to_owned())), znodes);
+        }
+        *znodes = read_finished(&mut session)?;
+        Ok(())
+    };
+    read().map_err(|why| zookeeper.failure(why))
 }
 
 /// The names of all keys that differ, for example `topic orders`.

@@ -26,10 +26,12 @@ pub fn control_faults(
     let mechanism = setting("sasl.mechanism.inter.broker.protocol").unwrap_or("GSSAPI");
     let options = towards_brokers(file, &listener, mechanism, defaults);
     let tried: BTreeMap<_, _> = at_once(brokers.iter(), |(id, node)| {
-        let result = match (address(node, &listener), &options) {
+        let result = match (node.listener(&listener), &options) {
             (None, _) => Err(ControlFault::NoListener(listener.clone())),
             (_, Err(why)) => Err(ControlFault::NotChecked(why.clone())),
-            (Some(address), Ok(options)) => try_control(&address, options.clone()),
+            (Some((host, port)), Ok(options)) => {
+                try_control(&host_port(host, port), options.clone())
+            }
         };
         (*id, result)
     });
@@ -52,14 +54,6 @@ fn towards_brokers(
     }
     let defaults = Options { request_timeout: TIMEOUT, ..defaults };
     node_options(&file, "--controllers", defaults).map_err(|why| why.message.replace('\n', "; "))
-}
-
-fn address(node: &BrokerNode, listener: &str) -> Option<String> {
-    node.endpoints.iter().find_map(|endpoint| {
-        let (name, address) = endpoint.split_once("://")?;
-        let (host, port) = address.rsplit_once(':')?;
-        name.eq_ignore_ascii_case(listener).then(|| host_port(host.trim_matches(['[', ']']), port))
-    })
 }
 
 fn try_control(address: &str, options: Options) -> Result<(), ControlFault> {

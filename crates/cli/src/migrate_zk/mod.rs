@@ -67,7 +67,7 @@ fn finalize() -> Arg {
 }
 
 /// How to reach the parts of the cluster.
-fn cluster() -> [Arg; 7] {
+fn cluster() -> [Arg; 8] {
     [
         option(
             "zookeeper",
@@ -92,6 +92,11 @@ fn cluster() -> [Arg; 7] {
             "zk-jaas-file",
             "FILE",
             "A JAAS file whose section Client has the login at ZooKeeper [default: java.security.auth.login.config in $KAFKA_OPTS]",
+        ),
+        option(
+            "leader-age-ms",
+            "MS",
+            "How long a new quorum must have had one leader, before the first broker joins it [default: 60000]",
         ),
         timeout("Timeout for each of ZooKeeper, the brokers and the quorum [default: 30000]"),
     ]

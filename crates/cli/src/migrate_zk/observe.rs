@@ -9,10 +9,12 @@ use crate::shadow::arguments::Bootstrap;
 use quorate_base::NodeId;
 use quorate_client::{Brokers, ClientError, LiveError, LiveImage, Options, Quorum};
 use quorate_config::Properties;
+use quorate_metadata::{LogEventKind, ZkMigration};
 use quorate_ops::ObservedQuorum;
 use quorate_ops::zookeeper::{BrokerReports, BrokerSettings};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::{ListPartitionReassignmentsRequest, MetadataRequest};
+use quorate_server::driver::clock::wall_ms;
 use quorate_zookeeper::ClusterState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -30,7 +32,7 @@ pub type Settings = BTreeMap<NodeId, Result<BrokerSettings, String>>;
 pub enum SeenQuorum {
     NotConfigured,
     Unreachable { why: String, responding: Vec<String> },
-    Running { observed: ObservedQuorum, live: Box<LiveImage> },
+    Running { observed: ObservedQuorum, live: Box<LiveImage>, leader_age: Option<Duration> },
 }
 
 /// The options of all connections, before any file is read.
@@ -133,7 +135,11 @@ pub fn quorum(
     let (mut live, started) = (LiveImage::new(quorum.observer()), Instant::now());
     loop {
         match live.catch_up(ELECTION) {
-            Ok(()) => return Ok(SeenQuorum::Running { observed, live: Box::new(live) }),
+            Ok(()) => {
+                let is_new = live.image().zk_migration == Some(ZkMigration::BeforeCopy);
+                let leader_age = is_new.then(|| leader_age(&quorum, &observed));
+                return Ok(SeenQuorum::Running { observed, live: Box::new(live), leader_age });
+            }
             // A long log takes more time.
             Err(LiveError::OutOfReach(_)) if started.elapsed() < timeout => {}
             Err(why) => {
@@ -142,6 +148,20 @@ pub fn quorum(
             }
         }
     }
+}
+
+/// The time since the newest epoch began, by the leader's clock; zero if there is no leader now. It reads the log again, which is
+/// short before the copy.
+fn leader_age(quorum: &Quorum, observed: &ObservedQuorum) -> Duration {
+    let mut began_ms = None;
+    let read = LiveImage::new(quorum.observer()).report(ELECTION, &mut |event| {
+        if matches!(event.kind, LogEventKind::Leader(_) | LogEventKind::Snapshot(_)) {
+            began_ms = Some(event.time_ms);
+        }
+    });
+    let now_ms = wall_ms().saturating_add(observed.clock_ahead_ms.unwrap_or(0));
+    let age_ms = began_ms.filter(|_| read.is_ok()).map_or(0, |it| now_ms.saturating_sub(it));
+    Duration::from_millis(age_ms.try_into().unwrap_or(0))
 }
 
 /// `host:port` of all controllers in the values of [`ADDRESSES`].

@@ -10,11 +10,15 @@ use crate::quorum::leader::{ANSWER_MS, timeout_of};
 use quorate_config::Properties;
 use quorate_metadata::ZkMigration;
 use quorate_ops::zookeeper::{BrokerReports, Comparison, KraftQuorum, Observation};
+use quorate_server::is_secret_of;
 use quorate_storage::read_properties;
 use quorate_zookeeper::{ClusterState, Rights, convert};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
+
+/// The default of `--leader-age-ms`.
+const LEADER_AGE: Duration = Duration::from_secs(60);
 
 /// Everything that the rules need.
 pub struct ObservedCluster {
@@ -26,6 +30,8 @@ pub struct ObservedCluster {
     controller_file: Option<Properties>,
     quorum: SeenQuorum,
     comparison: Comparison,
+    decrypted: BTreeMap<String, bool>,
+    leader_age_min: Duration,
     wants_to_finalize: bool,
 }
 
@@ -34,6 +40,10 @@ impl ObservedCluster {
     /// controller, so it also tries the addresses in `known`, and adds those that it learns.
     pub fn read(args: &Parsed, known: Option<&mut BTreeSet<String>>) -> Result<Self, Failure> {
         let timeout = timeout_of(args, ANSWER_MS)?;
+        let leader_age_min = args.value("leader-age-ms").map_or(Ok(LEADER_AGE), |text| {
+            let wrong = format!("--leader-age-ms: {text} is not a number of milliseconds");
+            text.parse().map(Duration::from_millis).map_err(|_| Failure::usage(wrong))
+        })?;
         let file = args.value("controllers").map(|file| read_properties(Path::new(file)));
         let controller_file = file.transpose()?;
         let zookeeper = ZooKeeper::new(args, controller_file.as_ref(), timeout)?;
@@ -53,7 +63,9 @@ impl ObservedCluster {
         };
         let mut state = ClusterState::new(&znodes);
         state.unreadable.extend(convert(&znodes, &state).unreadable);
+        let mut decrypted = BTreeMap::new();
         if let Some(file) = controller_file.as_ref().filter(|_| !is_rollback) {
+            decrypted = try_secret(file, &state);
             reports.control_faults = control_faults(file, &state.brokers, options());
         }
         Ok(ObservedCluster {
@@ -65,6 +77,8 @@ impl ObservedCluster {
             controller_file,
             quorum,
             comparison,
+            decrypted,
+            leader_age_min,
             wants_to_finalize: args.has("finalize"),
         })
     }
@@ -99,12 +113,29 @@ impl ObservedCluster {
                 SeenQuorum::Unreachable { why, responding } => {
                     KraftQuorum::Unreachable { why, responding }
                 }
-                SeenQuorum::Running { observed, live } => {
+                SeenQuorum::Running { observed, live, .. } => {
                     KraftQuorum::Running { observed, image: live.image(), applied: live.applied() }
                 }
             },
             comparison: &self.comparison,
+            decrypted: &self.decrypted,
+            leader_age: match self.quorum {
+                SeenQuorum::Running { leader_age, .. } => leader_age,
+                _ => None,
+            },
+            leader_age_min: self.leader_age_min,
             wants_to_finalize: self.wants_to_finalize,
         }
     }
+}
+
+/// Tries the controller's secret on the passwords in the settings of brokers.
+fn try_secret(file: &Properties, state: &ClusterState) -> BTreeMap<String, bool> {
+    let has_providers = file.get("config.providers").is_some();
+    let secret = file.get("password.encoder.secret").map(|it| it.value.as_str());
+    let Some(secret) = secret.filter(|it| !(has_providers && it.contains("${"))) else {
+        return BTreeMap::new();
+    };
+    let values = state.broker_configs.values().flat_map(|it| it.values());
+    values.filter_map(|it| Some((it.clone(), is_secret_of(secret, it)?))).collect()
 }

@@ -3,12 +3,14 @@
 use super::{BrokerSettings, KraftQuorum, Observation, Phase, value};
 use crate::findings::Severity::{Note, Refusal, Warning};
 use crate::findings::{Findings, listed};
+use crate::quorum::list;
 use quorate_base::NodeId;
 use quorate_protocol::features::MetadataVersion;
 use std::collections::BTreeMap;
 
 pub(super) const PROTOCOL_VERSION: &str = "inter.broker.protocol.version";
 const SECRET: &str = "password.encoder.secret";
+const QUOTA_CALLBACK: &str = "client.quota.callback.class";
 /// The part of an encrypted value that names its cipher.
 const ENCRYPTED: &str = "cipherAlgorithm:";
 /// Java classes that also run in KRaft mode, or are replaced by Kafka's own.
@@ -84,16 +86,41 @@ pub(super) fn releases_and_protocol_versions(it: &Observation<'_>, findings: &mu
 
 /// A controller without the secret copies the encrypted text as the password.
 pub(super) fn encrypted_passwords(it: &Observation<'_>, findings: &mut Findings) {
-    let mut encrypted = Vec::new();
+    let (mut encrypted, mut wrong, mut untried) = (Vec::new(), Vec::new(), Vec::new());
     for (broker, config) in &it.zookeeper.broker_configs {
-        let names = config.iter().filter(|(_, value)| value.contains(ENCRYPTED));
-        encrypted.extend(names.map(|(name, _)| format!("{name} of broker {broker}")));
+        for (name, value) in config.iter().filter(|(_, value)| value.contains(ENCRYPTED)) {
+            let name = format!("{name} of broker {broker}");
+            match it.decrypted.get(value) {
+                Some(true) => {}
+                Some(false) => wrong.push(name.clone()),
+                None => untried.push(name.clone()),
+            }
+            encrypted.push(name);
+        }
     }
     if encrypted.is_empty() {
         return;
     }
     let (severity, ending) = match it.controller_file {
-        Some(file) if file.get(SECRET).is_some_and(|it| !it.value.is_empty()) => return,
+        Some(file) if file.get(SECRET).is_some_and(|it| !it.value.is_empty()) => {
+            if !wrong.is_empty() {
+                let text = format!(
+                    "the {SECRET} in {} does not decrypt {}, so the copy would fail. Copy it from the brokers' files",
+                    file.file(),
+                    listed(&wrong)
+                );
+                findings.add(Refusal, "the controllers", text);
+            }
+            if !untried.is_empty() {
+                let text = format!(
+                    "their {SECRET} was not tried on {}. That needs Kafka's default cipher, and a secret that is not from a \
+                     config provider. Make sure that it equals the brokers' secret",
+                    listed(&untried)
+                );
+                findings.add(Warning, "the controllers", text);
+            }
+            return;
+        }
         Some(file) => {
             (Refusal, format!("{} has no {SECRET}. Copy it from the brokers' files", file.file()))
         }
@@ -181,25 +208,39 @@ pub(super) fn java_classes_and_old_formats(it: &Observation<'_>, findings: &mut 
     let classes = [
         "authorizer.class.name",
         "principal.builder.class",
-        "client.quota.callback.class",
+        QUOTA_CALLBACK,
         "create.topic.policy.class.name",
         "alter.config.policy.class.name",
     ];
-    let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut found: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
     for (id, settings) in it.settings() {
         for name in classes {
             let class = value(settings, name);
             if !KNOWN_CLASSES.contains(&class) {
-                found.entry(format!("{name}={class}")).or_default().push(id.to_string());
+                found.entry((name, class)).or_default().push(id.to_string());
             }
         }
     }
-    for (setting, ids) in found {
-        let text = format!(
-            "{setting}: in KRaft mode the controllers need this class too. Check that it supports KRaft, and install it on the \
-             controllers"
-        );
-        findings.add(Warning, &format!("broker(s) {}", listed(&ids)), text);
+    let with_quorate = it.voters_with_quorate();
+    for ((name, class), ids) in found {
+        // Brokers apply quotas themselves.
+        let (severity, text) = match with_quorate.is_empty() || name == QUOTA_CALLBACK {
+            true => (
+                Warning,
+                "Check that it supports KRaft, and install it on the controllers. Quorate cannot run it".to_owned(),
+            ),
+            false => (
+                Refusal,
+                format!(
+                    "Controller(s) {} run Quorate, which cannot load Java classes. Remove the setting (quorate.topic.policy.* \
+                     can replace a policy), or migrate with Kafka's controllers",
+                    list(&with_quorate)
+                ),
+            ),
+        };
+        let text =
+            format!("{name}={class}: in KRaft mode the controllers need this class too. {text}");
+        findings.add(severity, &format!("broker(s) {}", listed(&ids)), text);
     }
     let old = it.settings().filter(|(_, settings)| {
         let format = settings.get("log.message.format.version");

@@ -1,9 +1,9 @@
 //! Rules that say whether the last step of the operator is complete, and whether the step without a way back is safe.
 
 use super::rollback::brokers_in_kraft_mode;
-use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM};
-use crate::findings::Findings;
-use crate::findings::Severity::{Refusal, Wait};
+use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM, value};
+use crate::findings::Severity::{Refusal, Wait, Warning};
+use crate::findings::{Findings, listed};
 use crate::quorum::list;
 use quorate_metadata::ZkMigration;
 
@@ -24,6 +24,49 @@ pub(super) fn voters_that_are_not_back(it: &Observation<'_>, findings: &mut Find
             format!("{why}. Start it if it does not run, and restart no other node meanwhile");
         findings.add(Wait, &format!("controller {id}"), text);
     }
+}
+
+/// Without this, a quorum that has no leader yet would look like one that was not started.
+pub(super) fn quorum_without_leader(it: &Observation<'_>, findings: &mut Findings) {
+    if let KraftQuorum::Unreachable { responding: responding @ [_, ..], .. } = &it.quorum {
+        let text = format!(
+            "controllers run at {}, but this command finds no leader. If that lasts, start the others, or ask \
+             `quorate quorum status` for the reason",
+            listed(responding)
+        );
+        findings.add(Wait, QUORUM, text);
+    }
+}
+
+/// A quorum that keeps electing leaders would do so during the copy too, while nobody controls the cluster.
+pub(super) fn leader_that_is_new(it: &Observation<'_>, findings: &mut Findings) {
+    let KraftQuorum::Running { observed, .. } = &it.quorum else { return };
+    let has_begun = it.settings().any(|(_, settings)| value(settings, FLAG) == "true");
+    if !has_begun && it.leader_age.is_some_and(|age| age < it.leader_age_min) {
+        let text = format!(
+            "controller {} has led it for less than {} s, in epoch {}. Brokers should join only a stable quorum. If the epoch \
+             keeps rising, look into the controllers' logs. --leader-age-ms changes the time",
+            observed.leader_id,
+            it.leader_age_min.as_secs_f64(),
+            observed.leader_epoch
+        );
+        findings.add(Wait, QUORUM, text);
+    }
+}
+
+/// Whether the operator may end a migration whose quorum has lost control of ZooKeeper. No broker uses what is there.
+pub(super) fn ends_without_zookeeper(it: &Observation<'_>, findings: &mut Findings) -> bool {
+    let is_so = it.wants_to_finalize
+        && it.migration() == Some(ZkMigration::DualWrite)
+        && it.zookeeper.controller.is_none()
+        && it.brokers_in_zookeeper_mode().is_empty()
+        && !brokers_in_kraft_mode(it).is_empty();
+    if is_so {
+        let text = "/controller was deleted, so it has missed changes. All brokers run in KRaft mode, and the end of the \
+                    migration loses nothing that the quorum has";
+        findings.add(Warning, "ZooKeeper", text);
+    }
+    is_so
 }
 
 /// Such a broker would be rejected if it came back in ZooKeeper mode after the end.
@@ -52,7 +95,8 @@ pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mu
         // A rollback returns all brokers to ZooKeeper mode first.
         if !brokers_in_kraft_mode(it).is_empty() {
             let text = "/controller was deleted while brokers run in KRaft mode, so ZooKeeper gets no more changes, and a rollback \
-                        loses them. Keep the directories of the controllers. Restart all brokers in KRaft mode, and end the migration";
+                        loses them. Keep the directories of the controllers. If no controller takes control again within \
+                        seconds, restart all brokers in KRaft mode, and run this command with --finalize";
             return findings.add(Refusal, "ZooKeeper", text);
         }
         let text = "it has copied the metadata, but ZooKeeper no longer names it as the controller. It is left from an attempt \

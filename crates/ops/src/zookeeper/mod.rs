@@ -3,22 +3,26 @@
 
 mod access_rules;
 mod broker_rules;
+mod comparison;
+mod controller_rules;
 mod gates;
 mod quorum_rules;
 mod rollback;
 mod znode_rules;
 
+pub use comparison::Comparison;
 pub use rollback::{Rollback, RollbackStep, rollback_writes};
 
 use crate::findings::Severity::{Refusal, Wait};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
-use crate::{ObservedQuorum, Setting};
+use crate::{ObservedQuorum, Program, Setting};
 use quorate_base::{NodeId, OffsetAndEpoch};
 use quorate_config::Properties;
 use quorate_metadata::{Image, ZkMigration};
 use quorate_zookeeper::{ClusterState, MigrationNode, MigrationProgress, Rights};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The setting of brokers and controllers that take part in the migration.
 const FLAG: &str = "zookeeper.metadata.migration.enable";
@@ -44,17 +48,15 @@ pub struct Observation<'a> {
     pub quorum: KraftQuorum<'a>,
     /// How ZooKeeper differs from the quorum.
     pub comparison: &'a Comparison,
+    /// Whether the secret in the controller's file decrypts a password in ZooKeeper, by its stored value. Those that could
+    /// not be tried are missing.
+    pub decrypted: &'a BTreeMap<String, bool>,
+    /// How long the quorum has had its leader. Only read before the copy.
+    pub leader_age: Option<Duration>,
+    /// How long that must be, before the first broker joins.
+    pub leader_age_min: Duration,
     /// The operator asks about the last step, which cannot be undone.
     pub wants_to_finalize: bool,
-}
-
-/// The result of a comparison of ZooKeeper with a quorum that writes to it.
-#[derive(Clone, Debug, Default)]
-pub struct Comparison {
-    /// The differences that last longer than a write, for example `topic orders`.
-    pub differences: Vec<String>,
-    /// ZooKeeper has not reached an offset of the quorum's log in the time of a write.
-    pub is_behind: bool,
 }
 
 /// What the brokers report besides their settings.
@@ -194,7 +196,7 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 34] = [
+const RULES: [(Phase, Rule); 39] = [
     (Phase::Finished, access_rules::brokers_of_other_cluster),
     (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),
@@ -222,19 +224,27 @@ const RULES: [(Phase, Rule); 34] = [
     (Phase::WaitingForBrokers, broker_rules::broker_ids),              // R15
     (Phase::WaitingForBrokers, broker_rules::log_directories),         // R16
     (Phase::DualWrite, broker_rules::java_classes_and_old_formats),    // R22, R23
-    (Phase::DualWrite, access_rules::login_at_brokers),                // R13
-    (Phase::DualWrite, access_rules::login_at_zookeeper),              // R14
-    (Phase::DualWrite, znode_rules::slow_elections),                   // R26
-    (Phase::Finished, gates::voters_that_are_not_back),                // R20
-    (Phase::DualWrite, gates::brokers_that_are_not_back),              // R5, R20
+    (Phase::DualWrite, controller_rules::missing_authorizer),
+    (Phase::DualWrite, controller_rules::other_defaults),
+    (Phase::DualWrite, controller_rules::other_zookeeper),
+    (Phase::DualWrite, access_rules::login_at_brokers), // R13
+    (Phase::DualWrite, access_rules::login_at_zookeeper), // R14
+    (Phase::DualWrite, znode_rules::slow_elections),    // R26
+    (Phase::Finished, gates::voters_that_are_not_back), // R20
+    (Phase::NotStarted, gates::quorum_without_leader),
+    (Phase::WaitingForBrokers, gates::leader_that_is_new),
+    (Phase::DualWrite, gates::brokers_that_are_not_back), // R5, R20
     (Phase::DualWrite, gates::zookeeper_that_does_not_follow),
     (Phase::DualWrite, gates::end_that_is_too_early), // R5
 ];
 
 /// Applies all rules.
 pub fn check(observation: &Observation<'_>) -> Findings {
-    let phase = observation.phase();
+    let mut phase = observation.phase();
     let mut findings = Findings::default();
+    if gates::ends_without_zookeeper(observation, &mut findings) {
+        phase = Phase::Finished;
+    }
     for (_, rule) in RULES.iter().filter(|(last, _)| phase <= *last) {
         rule(observation, &mut findings);
     }
@@ -324,6 +334,17 @@ impl Observation<'_> {
         let KraftQuorum::Running { observed, image, .. } = &self.quorum else { return Vec::new() };
         let voters = image.cluster.controllers().filter(|it| observed.voters.contains_key(&it.id));
         voters.filter(|it| it.zk_migration_ready == has_flag).map(|it| it.id).collect()
+    }
+
+    /// The voters that run Quorate.
+    fn voters_with_quorate(&self) -> Vec<NodeId> {
+        let KraftQuorum::Running { observed, .. } = &self.quorum else { return Vec::new() };
+        observed
+            .voters
+            .keys()
+            .copied()
+            .filter(|id| observed.program(*id) == Program::Quorate)
+            .collect()
     }
 
     /// How far ZooKeeper has followed a quorum; `None` before a copy.

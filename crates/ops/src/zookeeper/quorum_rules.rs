@@ -7,6 +7,7 @@ use crate::quorum::list;
 use quorate_base::NodeId;
 use quorate_metadata::{ConfigResourceKind, Image, ZkMigration};
 use quorate_protocol::features::MetadataVersion;
+use quorate_zookeeper::Entry;
 use std::collections::BTreeSet;
 
 const FORMAT_AGAIN: &str = "Stop all controllers, delete their directories, and format them again";
@@ -106,7 +107,9 @@ pub(super) fn unregistered_brokers(it: &Observation<'_>, findings: &mut Findings
         findings.add(Wait, &format!("broker {id}"), text);
     }
     if without_flag.is_empty() {
-        findings.add(Wait, QUORUM, "it copies the metadata when all brokers have registered");
+        let text = "it copies the metadata when all brokers have registered, and all replicas are in sync. If that lasts, the log \
+                    of its leader says what it waits for";
+        findings.add(Wait, QUORUM, text);
     }
 }
 
@@ -161,7 +164,7 @@ pub(super) fn lost_changes(it: &Observation<'_>, findings: &mut Findings) {
             "it differs from the quorum in {} place(s): {}. The controllers have lost changes, which would be missing after a \
              rollback. Restart the leading controller: the next leader compares everything, and writes what is missing",
             differences.len(),
-            listed(differences)
+            listed(&Vec::from_iter(differences))
         );
         findings.add(Refusal, "ZooKeeper", text);
     }
@@ -180,8 +183,7 @@ pub(super) fn without_place_in_zookeeper(image: &Image) -> Vec<String> {
         ConfigResourceKind::Group => format!("the settings of group {}", resource.name),
         _ => format!("client metrics subscription {}", resource.name),
     });
-    let acls = image.acls.iter().filter(|acl| acl.resource_name.as_str().contains('/'));
-    let acls: BTreeSet<String> =
-        acls.map(|it| format!("the ACLs of {}", it.resource_name)).collect();
-    configs.chain(acls).collect()
+    let unfit: BTreeSet<String> =
+        Entry::with_unfit_names(image).iter().map(Entry::to_string).collect();
+    configs.chain(unfit).collect()
 }

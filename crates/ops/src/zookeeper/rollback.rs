@@ -11,7 +11,7 @@ use super::{
 use crate::findings::Severity::{Refusal, Wait, Warning};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
-use quorate_base::NodeId;
+use quorate_base::{Epoch, NodeId, Offset};
 use quorate_metadata::ZkMigration;
 use quorate_zookeeper::{ClusterState, Write, path};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +21,8 @@ use std::time::Duration;
 const QUIET: Duration = Duration::from_secs(3);
 /// How long a comparison counts after the quorum was last seen. It may have run on where this command does not reach it.
 const COMPARISON_VALID: Duration = Duration::from_secs(600);
+/// Only `restore` and `recover` raise a partition's epoch this high. The version of its znode cannot follow.
+const RAISED_EPOCH: i32 = 10_000_000;
 const CONTROLLERS: &str = "the controllers";
 
 /// What happens next in a rollback.
@@ -43,10 +45,21 @@ pub enum RollbackStep {
 pub struct Rollback {
     /// The operator continues without evidence that ZooKeeper has everything.
     accepts_loss: bool,
-    /// When the running quorum was last found to have nothing that ZooKeeper lacks, and whether it had made its copy.
-    compared: Option<(Duration, bool)>,
+    /// The last comparison, if it found nothing that ZooKeeper lacks for long.
+    compared: Option<Compared>,
     /// Since when the znodes have these versions.
     unchanged: Option<(Duration, BTreeMap<&'static str, i32>)>,
+}
+
+/// What a running quorum was like when it was compared.
+#[derive(Clone, Copy, Debug)]
+struct Compared {
+    at: Duration,
+    has_copy: bool,
+    /// The epoch of its leader.
+    epoch: Epoch,
+    /// Changes up to this offset were still on their way to ZooKeeper.
+    awaited: Option<Offset>,
 }
 
 impl Rollback {
@@ -64,7 +77,12 @@ impl Rollback {
             return (findings, RollbackStep::Impossible);
         }
         let step = match it.quorum {
-            KraftQuorum::Running { .. } => self.with_quorum(now, it, &mut findings),
+            KraftQuorum::Running { observed, .. } => self.with_quorum(
+                now,
+                it,
+                (observed.leader_id, observed.leader_epoch),
+                &mut findings,
+            ),
             _ => self.without_quorum(now, it, writes, &mut findings),
         };
         let is_ready = Verdict::from(&findings) == Verdict::Ready;
@@ -127,6 +145,7 @@ impl Rollback {
         &mut self,
         now: Duration,
         it: &Observation<'_>,
+        (leader, epoch): (NodeId, Epoch),
         findings: &mut Findings,
     ) -> RollbackStep {
         self.unchanged = None;
@@ -154,7 +173,8 @@ impl Rollback {
         }
         let is_complete =
             in_kraft_mode.is_empty() && !findings.refuses() && !it.comparison.is_behind;
-        self.compared = is_complete.then_some((now, has_copy));
+        let awaited = it.comparison.awaited;
+        self.compared = is_complete.then_some(Compared { at: now, has_copy, epoch, awaited });
         if !in_kraft_mode.is_empty() {
             znode_rules::work_in_progress(it, findings);
             return RollbackStep::Operator(format!(
@@ -164,7 +184,10 @@ impl Rollback {
             ));
         }
         brokers_that_are_away(it, findings, self.accepts_loss);
-        RollbackStep::Operator("stop all controllers, and keep this command running".to_owned())
+        // Without followers the leader commits nothing more, and still writes the rest to ZooKeeper.
+        RollbackStep::Operator(format!(
+            "stop all controllers, the leader ({leader}) last, and keep this command running"
+        ))
     }
 
     fn without_quorum(
@@ -250,7 +273,7 @@ impl Rollback {
 
     /// Why ZooKeeper may lack changes of a quorum that is still named as the controller.
     fn doubt(&self, now: Duration, it: &Observation<'_>) -> Option<String> {
-        it.kraft_controller()?;
+        let (_, claimed_in) = it.kraft_controller()?;
         // The quorum may have made changes after the comparison. If they matter, the brokers have heard of them.
         let known = it.reports.leader_epochs.iter().filter(|((topic, index), epoch)| {
             let partition = it.zookeeper.topics.get(topic).and_then(|it| it.partitions.get(index));
@@ -265,11 +288,21 @@ impl Rollback {
                 listed(&known)
             ));
         }
-        let is_compared = self.compared.is_some_and(|(at, had_copy)| {
-            now.saturating_sub(at) <= COMPARISON_VALID && (had_copy || it.progress().is_none())
+        let progress = it.progress();
+        let compared = self.compared.filter(|it| {
+            now.saturating_sub(it.at) <= COMPARISON_VALID && (it.has_copy || progress.is_none())
         });
-        let text = "it may lack changes, because this command has not just found it equal to the running quorum";
-        (!is_compared).then(|| text.to_owned())
+        let why = match (compared, progress) {
+            (None, _) => "this command has not just found it equal to the running quorum",
+            (Some(it), _) if it.awaited > progress.map(|it| it.offset) => {
+                "it differed from the quorum when this command last saw both"
+            }
+            (Some(it), Some(progress)) if claimed_in > it.epoch.max(progress.epoch) => {
+                "a later leader of the quorum has stopped before it wrote its changes"
+            }
+            _ => return None,
+        };
+        Some(format!("it may lack changes, because {why}"))
     }
 }
 
@@ -311,6 +344,15 @@ fn what_stays_behind(it: &Observation<'_>, findings: &mut Findings) {
     let lost = it.image().map(quorum_rules::without_place_in_zookeeper).unwrap_or_default();
     if !lost.is_empty() {
         let text = format!("ZooKeeper cannot store {}. The rollback loses that", listed(&lost));
+        findings.add(Warning, QUORUM, text);
+    }
+    let has_raised_epochs = it.image().is_some_and(|image| {
+        let mut all = image.topics.iter_by_id().flat_map(|it| image.topics.partitions(it.id));
+        all.any(|(_, it)| it.partition_epoch() >= RAISED_EPOCH)
+    });
+    if has_raised_epochs {
+        let text = "it was restored or recovered, and ZooKeeper cannot store its partition epochs. After the rollback, a broker \
+                    ignores new leaders until it has restarted. So do not delay the last restart of the brokers";
         findings.add(Warning, QUORUM, text);
     }
 }

@@ -104,7 +104,7 @@ pub(super) fn controller_epoch_too_low(it: &Observation<'_>, findings: &mut Find
             );
             refuse(findings, path::CONTROLLER_EPOCH, text);
         }
-        Some((_, kraft_epoch)) if highest.max(kraft_epoch) >= epoch => {
+        Some((_, kraft_epoch)) if highest > epoch || kraft_epoch >= epoch => {
             let text = format!(
                 "it is {epoch}, and the quorum writes epochs into the partitions' states that are as high. `{ROLLBACK}` \
                  corrects that. In a rollback by hand, run `{}` when the controllers have stopped, and before you delete {}. Without it, partitions may stay without a leader",

@@ -10,6 +10,7 @@ pub mod reference;
 pub mod sample;
 pub mod table;
 pub mod text;
+mod zk_migration;
 
 use dialect::Dialect;
 use sample::Sample;

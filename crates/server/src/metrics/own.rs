@@ -5,6 +5,7 @@ use super::table::{
     Metric, Row, Shape, Values, count, idle_ratio, maybe, maybe_of_view, number, of_view,
 };
 use super::text::Kind;
+use super::zk_migration;
 use crate::driver::queue::WaitingRequests;
 use crate::http::health::VoterHealth;
 use crate::telemetry::{EventKind, Histogram};
@@ -186,6 +187,10 @@ pub static METRICS: &[Metric] = &[
     row("quorate_image_acls", Gauge, "Access control entries.", |s| count(s.image.acls.len())),
     row("quorate_image_hash", Gauge, "The lower 48 bits of the hash of the metadata at quorate_image_hash_offset. Equal content has equal hashes on each node. Updated at most once per minute.", |s| maybe(s.hash.map(|(_, hash)| (hash & 0xffff_ffff_ffff) as f64))),
     row("quorate_image_hash_offset", Gauge, "End offset of the metadata that was hashed.", |s| maybe(s.hash.map(|(offset, _)| offset as f64))),
+
+    row("quorate_zookeeper_stage", Gauge, "1 for what the active controller does for a migration from ZooKeeper, 0 for the other stages. After the copy it should be `mirror`. Absent without a migration.", zk_migration::stages),
+    row("quorate_zookeeper_lag_seconds", Gauge, "How long ZooKeeper has lacked a committed change; on the active controller, from the copy to the end of a migration. +Inf if it runs without zookeeper.metadata.migration.enable.", zk_migration::lag_seconds),
+    row("quorate_zookeeper_brokers_failing", Gauge, "Unfenced brokers in ZooKeeper mode whose updates fail; on the active controller, from the copy to the end of a migration.", zk_migration::failing_brokers),
 
     row("process_resident_memory_bytes", Gauge, "Memory in RAM.", |s| number(s.process.resident_bytes as f64)),
     row("process_virtual_memory_bytes", Gauge, "Address space.", |s| number(s.process.virtual_bytes as f64)),

@@ -2,6 +2,7 @@
 
 use super::sample::{Sample, registration_state};
 use super::text::Kind;
+use super::zk_migration;
 use crate::driver::meter::CoreView;
 use crate::telemetry::{ApiStats, Distribution, Histogram, Recent};
 use quorate_base::NodeId;
@@ -242,6 +243,11 @@ pub static METRICS: &[Metric] = &[
     row(CONTROLLER, "EventQueueOperationsTimedOutCount", Gauge, "Events that waited in the queue until they timed out. Always 0: Quorate drops none.", |_| number(0.0)),
     row(CONTROLLER, "NewActiveControllersCount", Gauge, "New leaders that this node has seen, including itself.", |s| number(s.telemetry.core.new_leaders.get() as f64)),
     row(CONTROLLER, "IgnoredStaticVoters", Gauge, "1 if controller.quorum.voters is set though the quorum is dynamic.", |s| of_view(s, |it| f64::from(u8::from(s.has_static_voters && it.node.quorum.kraft_version > 0)))),
+    row(CONTROLLER, "ZkMigrationState", Gauge, "The migration from ZooKeeper: 2 before the copy, 1 while both sides are written, 3 ended, 0 none. After a restart, an ended one may show as 0.", zk_migration::state),
+    row(CONTROLLER, "MigratingZkBrokerCount", Gauge, "Brokers that are registered in ZooKeeper mode.", zk_migration::brokers),
+    row(CONTROLLER, "ZkWriteBehindLag", Gauge, "Committed records that ZooKeeper lacks; a new leader counts from its election. 0 except on the active controller after the copy.", zk_migration::lag_records),
+    row(CONTROLLER, "ZkWriteSnapshotTimeMs", Gauge, "Milliseconds that the writes took after this leader's last complete comparison with ZooKeeper.", zk_migration::comparison_ms),
+    row(CONTROLLER, "ZkWriteDeltaTimeMs", Gauge, "Milliseconds that this leader's last write of changes to ZooKeeper took.", zk_migration::change_ms),
 
     row(EVENTS, "EventQueueTimeMs", Timer, "Milliseconds that events waited for the core thread; quantiles over the last one to two minutes.", |s| distribution(s, &s.telemetry.core.queue)),
     row(EVENTS, "EventQueueProcessingTimeMs", Timer, "Milliseconds that the core thread took for an event; quantiles over the last one to two minutes.", |s| distribution(s, &s.telemetry.core.step)),

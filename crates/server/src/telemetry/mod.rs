@@ -96,6 +96,8 @@ pub struct Telemetry {
     pub unreachable_brokers: Counter,
     /// The broker of a combined node.
     pub supervised_broker: OnceLock<NodeId>,
+    /// The driver of a migration from ZooKeeper; `None` on a node without its setting.
+    pub zk_migration: tokio::sync::watch::Sender<Option<quorate_zk_migration::Status>>,
     stopping: AtomicBool,
 }
 
@@ -118,6 +120,7 @@ impl Telemetry {
             incidents: Incidents::new(clock),
             unreachable_brokers: Counter::default(),
             supervised_broker: OnceLock::new(),
+            zk_migration: tokio::sync::watch::Sender::default(),
             stopping: AtomicBool::new(false),
         })
     }

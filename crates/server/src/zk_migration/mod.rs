@@ -7,11 +7,14 @@ mod brokers;
 mod passwords;
 mod session;
 
+pub use passwords::is_secret_of;
+
 use crate::driver::clock::Clock;
 use crate::driver::core::exit;
 use crate::driver::queue::CoreQueue;
 use crate::random;
 use crate::run::StartError;
+use crate::telemetry::Telemetry;
 use brokers::BrokerConnections;
 use quorate_base::{Epoch, LogLevel, Offset};
 use quorate_config::{ConfigError, Problem, ZkMigrationConfig};
@@ -34,6 +37,7 @@ pub(crate) struct NodeAccess {
     pub(crate) clock: Clock,
     pub(crate) core: CoreQueue,
     pub(crate) log: LogReader,
+    pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) views: watch::Receiver<Option<Arc<ReadView>>>,
 }
 
@@ -41,6 +45,7 @@ pub(crate) struct NodeAccess {
 pub(crate) fn start(
     config: &ZkMigrationConfig,
     controller: &ControllerConfig,
+    has_authorizer: bool,
     node: NodeAccess,
 ) -> Result<(), StartError> {
     let wrong = |why: String| ConfigError::Problems(vec![Problem(why)]);
@@ -52,6 +57,7 @@ pub(crate) fn start(
         node_id: controller.node_id,
         cluster_id: controller.cluster_id.to_string(),
         listener: config.broker_listener.as_str().into(),
+        has_authorizer,
         cipher: Box::new(passwords::KafkaCipher::new(config.password_secret.clone())),
     };
     let (results, inbox) = mpsc::unbounded_channel();
@@ -110,6 +116,7 @@ impl Edge {
             };
             if let Some(event) = event {
                 self.driver.step(clock.now(), event, &mut actions);
+                self.node.telemetry.zk_migration.send_replace(Some(self.driver.status()));
                 actions.drain(..).for_each(|action| self.execute(action));
             }
         }
@@ -144,6 +151,9 @@ impl Edge {
                 self.brokers.send(call, broker, address, request)
             }
             Action::Disconnect { broker } => self.brokers.disconnect(broker),
+            Action::HandOver { to } => {
+                self.node.core.tell(quorate_node::Event::TransferLeader { to: Some(to) })
+            }
             Action::Log { level, message } => match level {
                 LogLevel::Debug => tracing::debug!("migration: {message}"),
                 LogLevel::Info => tracing::info!("migration: {message}"),

@@ -17,6 +17,16 @@ const CIPHER: &str = "AES/CBC/PKCS5Padding";
 const ITERATIONS: u32 = 4096;
 /// A value in ZooKeeper must not keep the driver busy for minutes.
 const ITERATIONS_MAX: u32 = 1_000_000;
+const WRONG_SECRET: &str = "password.encoder.secret differs from that of the broker";
+
+/// Whether this `password.encoder.secret` decrypts a value from ZooKeeper; `None` if that is no password with Kafka's default
+/// cipher.
+pub fn is_secret_of(secret: &str, stored: &str) -> Option<bool> {
+    match KafkaCipher::new(Some(Secret::new(secret))).decrypt(stored) {
+        Ok(_) => Some(true),
+        Err(why) => (why == WRONG_SECRET).then_some(false),
+    }
+}
 
 /// Converts passwords with `password.encoder.secret`.
 pub(super) struct KafkaCipher(Option<Secret>);
@@ -34,7 +44,8 @@ impl KafkaCipher {
             .ok_or("copy password.encoder.secret from a broker to the controllers")?;
         let iterations = NonZeroU32::new(iterations).filter(|it| it.get() <= ITERATIONS_MAX);
         let iterations = iterations.ok_or("its number of iterations is not supported")?;
-        let (secret, mut key) = (secret.reveal().as_bytes(), [0; 32]);
+        // Kafka trims the value.
+        let (secret, mut key) = (secret.reveal().trim().as_bytes(), [0; 32]);
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA512, iterations, salt, secret, &mut key);
         Ok(key)
     }
@@ -76,7 +87,7 @@ impl PasswordCipher for KafkaCipher {
         };
         let expected = part("passwordLength")?;
         let password = password.filter(|it| length(it) == expected);
-        password.ok_or_else(|| "password.encoder.secret differs from that of the broker".to_owned())
+        password.ok_or_else(|| WRONG_SECRET.to_owned())
     }
 
     fn encrypt(&self, password: &str) -> Result<String, String> {
@@ -116,6 +127,10 @@ mod tests {
         assert!(cipher("other").decrypt(RECORDED).unwrap_err().contains("differs"));
         assert!(KafkaCipher::new(None).decrypt(RECORDED).unwrap_err().contains("copy password"));
         assert!(cipher("other").decrypt("plain").unwrap_err().contains("it has no"));
+        let tried =
+            [("not-a-secret-only-a-test ", RECORDED), ("other", RECORDED), ("other", "plain")];
+        let tried = tried.map(|(secret, stored)| is_secret_of(secret, stored));
+        assert_eq!(tried, [Some(true), Some(false), None]);
     }
 
     #[test]

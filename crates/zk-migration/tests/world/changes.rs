@@ -9,7 +9,8 @@ use quorate_protocol::records::*;
 
 /// Some sort between a topic and its partitions, and some need encoding.
 const TOPICS: [&str; 5] = ["a", "a.b", "a-", "orders", "partitions"];
-const NAMES: [&str; 6] = ["alice", "CN=bob,O=x y", "*", "a/b", "é", "<default>"];
+const NAMES: [&str; 9] =
+    ["alice", "CN=bob,O=x y", "*", "a/b", "é", "<default>", "..", "\u{1f511}", "::1"];
 
 pub fn pick<T: Clone>(prng: &mut Prng, all: &[T]) -> Option<T> {
     (!all.is_empty()).then(|| all[prng.below(all.len() as u64) as usize].clone())
@@ -18,8 +19,9 @@ pub fn pick<T: Clone>(prng: &mut Prng, all: &[T]) -> Option<T> {
 pub fn registration(id: NodeId, epoch: i64, fenced: bool) -> MetadataRecord {
     let listener = BrokerEndpoint {
         name: "PLAINTEXT".into(),
-        host: "h".into(),
-        port: 1,
+        // As in the recorded znodes.
+        host: "127.0.0.1".into(),
+        port: if id.0 == 1 { 19091 } else { 19092 },
         ..Default::default()
     };
     RegisterBrokerRecord {
@@ -31,6 +33,11 @@ pub fn registration(id: NodeId, epoch: i64, fenced: bool) -> MetadataRecord {
         ..Default::default()
     }
     .into()
+}
+
+/// A broker in KRaft mode. It gets no requests, so it has no model.
+pub fn broker_in_kraft_mode() -> MetadataRecord {
+    RegisterBrokerRecord { broker_id: 4, fenced: false, ..Default::default() }.into()
 }
 
 /// The broker is fenced, and the partitions that it leads have no leader.

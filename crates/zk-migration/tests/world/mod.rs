@@ -7,11 +7,12 @@ pub mod zookeeper;
 
 use broker::Broker;
 use quorate_base::{Epoch, NodeId, Now, Time, Uuid};
-use quorate_metadata::{Image, ZkMigration, ZooKeeperCopy};
+use quorate_metadata::{Image, Str, ZkMigration, ZooKeeperCopy};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::{FeatureLevelRecord, RegisterControllerRecord};
 use quorate_zk_migration::{
-    Action, BrokerResponse, Driver, DriverConfig, Event, PasswordCipher, QuorumState, WriteError,
+    Action, BrokerResponse, Driver, DriverConfig, Event, PasswordCipher, QuorumState, Status,
+    WriteError,
 };
 use quorate_zookeeper::{MigrationNode, Write, comparable_quorum, path};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,15 +51,23 @@ pub enum Fate {
     Late,
 }
 
+/// The image, the end of the log, the epoch, and the starts of all epochs.
+pub type Backup = (Image, i64, Epoch, Vec<(i64, Epoch)>);
+
 pub struct Controller {
     driver: Driver,
     /// The state that it has seen last. It may have lost its leadership since.
     state: Option<ZkMigration>,
+    image: Image,
+    /// The epoch in which it believes to lead.
+    active: Option<Epoch>,
     /// Reads and writes, in order.
     pub to_zookeeper: VecDeque<Action>,
     to_brokers: BTreeMap<NodeId, Action>,
     copy: Option<(Epoch, ZooKeeperCopy)>,
     refused_copies: u64,
+    /// The topics that were committed when it began to instruct brokers, and the epoch. It cannot know which of them brokers have.
+    inherited: Option<(Epoch, Image)>,
 }
 
 pub struct World {
@@ -77,6 +86,10 @@ pub struct World {
     pub is_outdated: bool,
     /// The replicas that the log has taken from their brokers at some time.
     removed: BTreeSet<(NodeId, Uuid, i32)>,
+    /// The new topics whose settings ZooKeeper has never had.
+    unstored: BTreeMap<Uuid, Str>,
+    /// The setting of controllers that start from now on.
+    pub has_authorizer: bool,
     pub log: Vec<String>,
     /// How many writes have changed metadata.
     pub metadata_writes: usize,
@@ -100,6 +113,8 @@ impl World {
             late_writes: Vec::new(),
             is_outdated: false,
             removed: BTreeSet::new(),
+            unstored: BTreeMap::new(),
+            has_authorizer: true,
             log: Vec::new(),
             metadata_writes: 0,
         };
@@ -136,15 +151,19 @@ impl World {
             node_id: VOTERS[at],
             cluster_id: "1GVRmYuRTxGrsI3xbqr6tA".to_owned(),
             listener: "PLAINTEXT".into(),
+            has_authorizer: self.has_authorizer,
             cipher: Box::new(Brackets),
         };
         Controller {
             driver: Driver::new(config, self.now.time.as_nanos()),
             state: None,
+            image: Image::empty(),
+            active: None,
             to_zookeeper: VecDeque::new(),
             to_brokers: BTreeMap::new(),
             copy: None,
             refused_copies: 0,
+            inherited: None,
         }
     }
 
@@ -158,6 +177,10 @@ impl World {
             self.image.apply(&record).unwrap();
             self.end += 1;
         }
+        let diff = before.diff(&self.image);
+        let created = diff.topics().filter(|it| it.old.is_none()).filter_map(|it| it.new);
+        self.unstored.extend(created.map(|it| (it.id, it.name.clone())));
+        self.note_stored_topics();
         for change in before.diff(&self.image).partitions() {
             let had = change.old.into_iter().flat_map(|it| it.replicas());
             let lost = had.filter(|id| !change.new.is_some_and(|it| it.is_on(**id)));
@@ -165,13 +188,35 @@ impl World {
         }
     }
 
+    fn note_stored_topics(&mut self) {
+        let tree = &self.zookeeper.tree;
+        self.unstored.retain(|_, name| !tree.contains_key(&format!("/config/topics/{name}")));
+    }
+
+    /// The leader's metrics.
+    pub fn status(&self) -> Status {
+        self.controllers[self.leader].driver.status()
+    }
+
+    /// Starts all controllers with a copy of their directories. They have not elected a leader yet.
+    pub fn restore(&mut self, backup: Backup) {
+        (self.image, self.end, self.epoch, self.epoch_starts) = backup;
+        self.controllers = (0..VOTERS.len()).map(|at| self.new_controller(at)).collect();
+    }
+
+    pub fn backup(&self) -> Backup {
+        (self.image.clone(), self.end, self.epoch, self.epoch_starts.clone())
+    }
+
     /// Tells a controller the state of the quorum.
     pub fn publish(&mut self, at: usize) {
         self.controllers[at].state = self.image.zk_migration;
+        self.controllers[at].image = self.image.clone();
+        self.controllers[at].active = (at == self.leader).then_some(self.epoch);
         let state = QuorumState {
             image: self.image.clone(),
             offset: self.end,
-            active: (at == self.leader).then_some(self.epoch),
+            active: self.controllers[at].active,
             epoch_starts: self.epoch_starts[..].into(),
             voters: VOTERS.into(),
             refused_copies: self.controllers[at].refused_copies,
@@ -220,18 +265,42 @@ impl World {
         controller.driver.step(self.now, event, &mut actions);
         let due = controller.driver.next_timeout();
         assert!(due.is_none_or(|(due, _)| due > self.now.time), "it would spin: {due:?}");
+        let stage = controller.driver.status().stage;
+        assert!(stage.is_none_or(|it| Status::STAGES.contains(&it)), "{stage:?}");
+        controller.inherited.take_if(|(epoch, _)| Some(*epoch) != controller.active);
         for action in actions {
             match action {
                 Action::Read { .. } | Action::Write { .. } => {
                     controller.to_zookeeper.push_back(action)
                 }
                 Action::Copy { epoch, copy } => controller.copy = Some((epoch, copy)),
-                Action::Send { broker, .. } => {
+                Action::Send { broker, ref request, .. } => {
+                    let inherited = controller.inherited.as_ref().map(|(_, image)| image);
+                    let has = |image: &Image, id: &Uuid| image.topics.by_id(*id).is_some();
+                    let early = self.unstored.iter().find(|(id, _)| {
+                        has(&request.image, id) && !inherited.is_some_and(|it| has(it, id))
+                    });
+                    assert_eq!(early, None, "broker {broker} would use default settings");
                     assert_eq!(controller.state, Some(ZkMigration::DualWrite));
                     assert!(controller.to_brokers.insert(broker, action).is_none(), "two at once");
                 }
+                Action::HandOver { to } => {
+                    assert!(controller.inherited.is_none(), "brokers would lose their controller");
+                    self.log.push(format!("hands over to {to}"))
+                }
                 Action::Disconnect { broker } => drop(controller.to_brokers.remove(&broker)),
-                Action::Log { message, .. } => self.log.push(message),
+                Action::Log { message, .. } => {
+                    if message.starts_with("does not take control") {
+                        controller.inherited = None;
+                    }
+                    let begins = message.starts_with("has copied")
+                        || (message.starts_with("controls the cluster")
+                            && controller.state == Some(ZkMigration::DualWrite));
+                    if let (true, Some(epoch)) = (begins, controller.active) {
+                        controller.inherited.get_or_insert((epoch, controller.image.clone()));
+                    }
+                    self.log.push(message)
+                }
             }
         }
     }
@@ -307,6 +376,7 @@ impl World {
             return Ok(());
         }
         self.metadata_writes += changed.len();
+        self.note_stored_topics();
         assert!(self.is_copied() && !self.is_outdated, "it overwrites {changed:?}");
         let notifications = &self.zookeeper.notifications[notified..];
         for path in changed {
@@ -314,6 +384,14 @@ impl World {
             if path.ends_with("/state") && !text.is_empty() {
                 let number = self.zookeeper.controller_epoch();
                 assert!(text.contains(&format!(r#""controller_epoch":{number},"#)), "{text}");
+            }
+            let acls =
+                ["/kafka-acl/", "/kafka-acl-extended/prefixed/", "/delegation_token/tokens/"];
+            if acls.iter().any(|it| path.starts_with(it)) && path.matches('/').count() > 2 {
+                let is_parent = self.zookeeper.tree.contains_key(path) && text.is_empty();
+                let name = path.rsplit('/').next().unwrap();
+                let is_notified = notifications.iter().any(|it| it.contains(name));
+                assert!(is_parent || is_notified, "no notification: {path}");
             }
             if let Some(entity) = path.strip_prefix("/config/").filter(|_| !text.is_empty()) {
                 assert!(
@@ -392,6 +470,8 @@ impl World {
         };
         assert_eq!((progress.offset, progress.epoch), (self.end - 1, self.epoch));
         assert!(self.zookeeper.controller_epoch() > self.epoch);
+        let Status { stored_end, behind_since, failing_brokers, .. } = self.status();
+        assert_eq!((stored_end, behind_since, failing_brokers), (self.end, None, 0));
         let reserved =
             format!(r#""block_start":"{}""#, self.image.producer_ids.next_producer_id().unwrap());
         assert!(self.zookeeper.text(path::PRODUCER_IDS).contains(&reserved));
