@@ -86,6 +86,7 @@ pub fn ci(size: Size) -> Result<(), String> {
 pub fn drills(filters: &[&str]) -> Result<(), String> {
     tools::check(Purpose::Tests, false)?;
     real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS)?;
+    real_kafka::fetch_kafka(&maven::DRILL_VERSIONS)?;
     let is_wanted = |test: &str| filters.is_empty() || filters.iter().any(|it| test.contains(it));
     let mut jobs = jobs(Size::All, |test| starts_with_any(test, &DRILLS) && is_wanted(test))?;
     for job in &mut jobs {

@@ -11,6 +11,9 @@ use std::process::Command;
 /// The Kafka versions that the interop tests start.
 pub const INTEROP_VERSIONS: [&str; 5] = ["3.9.1", "4.1.1", "4.3.0", "4.3.1", "4.4.0"];
 
+/// The versions that only drills start.
+pub const DRILL_VERSIONS: [&str; 1] = ["3.9.2"];
+
 /// Kafka 4.x logs with log4j 2, but its dependencies do not include these two artifacts.
 const LOG4J_VERSION: &str = "2.25.4";
 
@@ -49,7 +52,7 @@ pub fn kafka_classpath(version: &str) -> Result<Vec<PathBuf>, String> {
         run_maven(mvn, &format!("the jars of Apache Kafka {version}"))?;
         fs::write(dir.join(".done"), "").map_err(|e| format!("{}: {e}", dir.display()))?;
     }
-    let is_started = INTEROP_VERSIONS.contains(&version);
+    let is_started = INTEROP_VERSIONS.contains(&version) || DRILL_VERSIONS.contains(&version);
     if is_started && !dir.join(class_data::NAME).exists() {
         println!("writing an archive of the classes of Apache Kafka {version}");
         if let Err(why) = class_data::write(&dir) {

@@ -1,5 +1,9 @@
 //! Migrations from ZooKeeper to Quorate that go wrong, turn back, or have security. CI has no time for them.
 
+mod kills;
+mod mixed;
+mod rollbacks;
+
 use crate::migrate_zk_quorum::{
     LEDGER, MANY_SNAPSHOTS, REPLICATED_OFFSETS, admin, await_setting, create_shrink_and_delete,
     elect_preferred_leaders, start_quorum,
@@ -7,13 +11,15 @@ use crate::migrate_zk_quorum::{
 use quorate_client::NewTopic;
 use quorate_interop::{
     CHROOT, Controller, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, Signal, TestResult, Tool,
-    WorkDir, ZooKeeperCluster, ZooKeeperMigration, ensure, free_port, run_guide, topic_seen_by,
-    wait_for,
+    VerifiableClients, WorkDir, ZooKeeperCluster, ZooKeeperMigration, ensure, free_port,
+    report_result, run_guide, wait_for,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
 
 const VOTERS: [i32; 3] = ZooKeeperMigration::VOTERS;
+const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 const OUTAGE: Duration = Duration::from_secs(60);
 
 #[test]
@@ -25,7 +31,10 @@ fn cluster_survives_failures_and_returns_to_zookeeper() -> TestResult<()> {
     it.cluster.await_brokers()?;
     let mut clients = it.start_clients()?;
     add_many_acls(&it)?;
-    start_quorum(&mut it)?;
+    let settings = [MANY_SNAPSHOTS, AUTHORIZER, ("super.users", "User:ANONYMOUS")];
+    for id in VOTERS {
+        it.format_controller(id, Controller::Quorate, &settings)?.start()?;
+    }
     it.await_line("broker(s) 1, 2 have not joined")?;
     for id in [1, 2] {
         it.restart_in_zookeeper_mode(id, true)?;
@@ -60,9 +69,14 @@ fn cluster_survives_failures_and_returns_to_zookeeper() -> TestResult<()> {
         it.await_topic(LEDGER, |it| it.isr_is(2))?;
     }
     it.await_topic("outage-59", |it| it.partitions[0].leader.is_some())?;
-    clients.finish()?;
+    finish(it, clients, "failures")
+}
+
+/// Checks that no record is lost, and reports the result.
+fn finish(it: ZooKeeperMigration, clients: VerifiableClients, name: &str) -> TestResult<()> {
+    let (records, kafka) = (clients.finish()?, it.cluster.kafka);
     it.cluster.discard();
-    Ok(())
+    report_result("zookeeper-quorum.md", &[name, kafka.as_str()], &[records.to_string()])
 }
 
 /// With these, the copy is a transaction of several batches.
@@ -150,94 +164,6 @@ fn roll_back(it: &mut ZooKeeperMigration) -> TestResult<()> {
 }
 
 #[test]
-fn watch_rolls_back_from_kraft_mode() -> TestResult<()> {
-    let mut it = ZooKeeperMigration::new(ZooKeeperCluster::start("zk-rollback")?)?;
-    start_quorum(&mut it)?;
-    for id in [1, 2] {
-        it.add_prepared_broker(id, &[REPLICATED_OFFSETS])?;
-    }
-    it.await_control()?;
-    it.cluster.await_brokers()?;
-    let mut clients = it.start_clients()?;
-    let roll = |it: &mut ZooKeeperMigration,
-                restart: fn(&mut ZooKeeperMigration, i32) -> TestResult<()>| {
-        [1, 2].into_iter().try_for_each(|id| {
-            restart(it, id)?;
-            it.await_topic(LEDGER, |it| it.isr_is(2))
-        })
-    };
-    roll(&mut it, ZooKeeperMigration::restart_in_kraft_mode)?;
-    let file = it.controller(3001).properties().display().to_string();
-    let mut watch =
-        it.cluster.watch("rollback", &["--rollback", "--execute", "--controllers", &file])?;
-    watch.await_line("CONTINUE: restart broker(s) 1, 2 in ZooKeeper mode", "")?;
-    roll(&mut it, |it, id| it.restart_in_zookeeper_mode(id, true))?;
-    watch.await_line("CONTINUE: stop all controllers", "")?;
-    VOTERS.into_iter().for_each(|id| it.controller(id).kill());
-    watch.await_line("CONTINUE: restart broker(s) 1, 2 without the settings", "")?;
-    it.restart_in_zookeeper_mode(1, false)?;
-    await_follower_or_kafkas_fault(&mut it)?;
-    it.restart_in_zookeeper_mode(2, false)?;
-    it.await_topic(LEDGER, |it| it.isr_is(2))?;
-    watch.await_success()?;
-    clients.await_more(20)?;
-    clients.finish()?;
-    it.cluster.discard();
-    Ok(())
-}
-
-/// A broker of Kafka 3.9.1 can lose the thread that sends its ISR changes, when it turns from the quorum to ZooKeeper's
-/// controller. Only its own restart helps, as the guide says.
-fn await_follower_or_kafkas_fault(it: &mut ZooKeeperMigration) -> TestResult<()> {
-    let (address, log) = (it.broker(2).address(), it.broker(2).log().to_owned());
-    wait_for("broker 1 is in sync, or broker 2 is stuck", DEADLINE, || {
-        let log = std::fs::read_to_string(&log).unwrap_or_default();
-        let is_stuck = log.contains("alter-partition-channel-manager]: Error due to");
-        ensure!(is_stuck || topic_seen_by(&address, LEDGER)?.isr_is(2), "neither");
-        Ok(())
-    })
-}
-
-#[test]
-fn kafkas_controller_and_quorate_take_turns() -> TestResult<()> {
-    let mut it = ZooKeeperMigration::new(ZooKeeperCluster::start("zk-mixed")?)?;
-    let java = Controller::Java(KafkaVersion::V3_9_1);
-    for (id, controller) in VOTERS.into_iter().zip([java, Controller::Quorate, Controller::Quorate])
-    {
-        it.format_controller(id, controller, &[MANY_SNAPSHOTS])?.start()?;
-    }
-    for id in [1, 2] {
-        it.add_prepared_broker(id, &[REPLICATED_OFFSETS])?;
-    }
-    it.cluster.await_brokers()?;
-    it.await_control()?;
-    let mut clients = it.start_clients()?;
-    let zookeeper = it.cluster.client()?;
-    for wants_java in [false, true, false] {
-        let leader = wait_for("the other program leads", DEADLINE, || {
-            let leader = it.leader()?;
-            if (leader == 3001) != wants_java {
-                it.restart_controller(leader, true)?;
-                return Err(Failure::new(format!("{leader} did")));
-            }
-            Ok(leader)
-        })?;
-        wait_for("it has control", DEADLINE, || {
-            let holder = zookeeper.read(&format!("{CHROOT}/controller"))?;
-            ensure!(holder.contains(&format!("\"brokerid\":{leader}")), "{holder}");
-            Ok(())
-        })?;
-        it.await_check("in KRaft mode")?;
-        create_shrink_and_delete(&mut it)?;
-        it.await_check("in KRaft mode")?;
-        clients.await_more(20)?;
-    }
-    clients.finish()?;
-    it.cluster.discard();
-    Ok(())
-}
-
-#[test]
 fn guide_migrates_a_cluster() -> TestResult<()> {
     let pages = ["docs/guide/migrate-zookeeper-quorate.md"];
     let printed = run_guide("guide-zookeeper-quorate", &pages, KafkaVersion::V3_9_1)?;
@@ -305,10 +231,7 @@ fn secured_broker_gets_acls_users_and_passwords() -> TestResult<()> {
     };
     set_users(&it, "user_early=\"e\"")?;
 
-    let authorizer = [
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-        ("super.users", "User:ANONYMOUS;User:admin"),
-    ];
+    let authorizer = [AUTHORIZER, ("super.users", "User:ANONYMOUS;User:admin")];
     for id in VOTERS {
         let controller =
             it.format_controller(id, Controller::Quorate, &[&shared[..], &authorizer].concat())?;
@@ -322,6 +245,11 @@ fn secured_broker_gets_acls_users_and_passwords() -> TestResult<()> {
     let log = std::fs::read(log).map_err(|it| Failure::new(it.to_string()))?;
     ensure!(String::from_utf8_lossy(&log).contains("user_early"), "the password was not decrypted");
     it.await_control()?;
+    let (file, jaas) =
+        (it.controller(3001).properties().display().to_string(), jaas.display().to_string());
+    wait_for("the check accepts the settings", DEADLINE, || {
+        it.cluster.check(CHROOT, &["--controllers", &file, "--zk-jaas-file", &jaas])?.ok()
+    })?;
     run(
         &it,
         Tool::Acls,
