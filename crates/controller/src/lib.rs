@@ -73,3 +73,4 @@ pub use request::{
     EnvelopeSender, Operation, Principal, RequestContext, RequestId, Resource, fetching_replica,
 };
 pub use token_secrets::TokenSecrets;
+pub use zk_migration::TOPIC_SETTINGS_WITHOUT_ZOOKEEPER;

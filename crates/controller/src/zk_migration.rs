@@ -16,6 +16,10 @@ const COPY_TRANSACTION: &str = "ZK Migration";
 /// The leader must respond to fetches between two steps. Otherwise the voters elect another one, whose copy fails the same way.
 const COPY_RECORDS_PER_STEP: usize = 1_000;
 
+/// A broker in ZooKeeper mode does not start if one of these is true for any topic.
+pub const TOPIC_SETTINGS_WITHOUT_ZOOKEEPER: [&str; 2] =
+    ["remote.log.copy.disable", "remote.log.delete.on.disable"];
+
 /// The record with which a new quorum begins to wait for the copy; `None` if it does not migrate.
 pub(crate) fn first_state(
     config: &ControllerConfig,

@@ -208,3 +208,25 @@ fn migration_ends_when_nothing_needs_zookeeper() {
     let request = BrokerRegistrationRequest { is_migrating_zk_broker: true, ..broker(11) };
     assert_eq!(error(world.try_register(request).error_code), ErrorCode::BrokerIdNotRegistered);
 }
+
+#[test]
+fn setting_that_stops_zookeeper_brokers_is_refused() {
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let (mut world, _) = copied();
+    for name in quorate_controller::TOPIC_SETTINGS_WITHOUT_ZOOKEEPER {
+        for (value, expected) in [("true", ErrorCode::InvalidConfig), ("false", ErrorCode::None)] {
+            let (name, value) = (name.into(), Some(value.into()));
+            let resource = AlterConfigsResource {
+                resource_type: 2,
+                resource_name: "t".into(),
+                configs: vec![AlterableConfig { name, value, ..Default::default() }],
+                ..Default::default()
+            };
+            let request =
+                IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+            let response = world.ask(ControllerRequest::IncrementalAlterConfigs(request));
+            let AnyResponse::IncrementalAlterConfigs(it) = response else { panic!("{response:?}") };
+            assert_eq!(error(it.responses[0].error_code), expected);
+        }
+    }
+}

@@ -12,7 +12,7 @@ use quorate_client::NewTopic;
 use quorate_interop::{
     CHROOT, Controller, DEADLINE, Failure, KafkaVersion, STOP_DEADLINE, Signal, TestResult, Tool,
     VerifiableClients, WorkDir, ZooKeeperCluster, ZooKeeperMigration, ensure, free_port,
-    report_result, run_guide, wait_for,
+    report_result, run_guide, topic_seen_by, wait_for,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -93,14 +93,19 @@ fn add_many_acls(it: &ZooKeeperMigration) -> TestResult<()> {
 
 /// Topics are created and leaders change while ZooKeeper does not respond.
 fn zookeeper_pauses(it: &mut ZooKeeperMigration) -> TestResult<()> {
+    let mut admin = admin(it)?;
+    admin.create_topic(NewTopic::assigned("growing", vec![vec![1]]))?;
+    it.await_topic("growing", |it| it.isr_is(1))?;
+    let log = it.broker(1).dir().join("growing-0");
+    wait_for("its log exists", DEADLINE, || log.exists().then_some(()).ok_or(Failure::new("no")))?;
     let since = Instant::now();
     it.cluster.server().signal(Signal::STOP)?;
-    let mut admin = admin(it)?;
     for number in 0..60 {
         let configs = vec![("retention.ms".to_owned(), "7200000".to_owned())];
         admin.create_topic(NewTopic {
             name: format!("outage-{number}"),
             configs,
+            replication_factor: Some(2),
             ..NewTopic::default()
         })?;
     }
@@ -113,7 +118,15 @@ fn zookeeper_pauses(it: &mut ZooKeeperMigration) -> TestResult<()> {
         // This paces the changes. Nothing waits for it.
         std::thread::sleep(Duration::from_secs(3));
     }
+    // Broker 2 waits for ZooKeeper to create this log, and then finds that its session has expired.
+    admin.reassign(&[(("growing".to_owned(), 0), Some(vec![1, 2]))].into())?;
+    let address = it.broker(1).address();
+    wait_for("the brokers have heard of it", DEADLINE, || {
+        ensure!(topic_seen_by(&address, "growing")?.partitions[0].replicas.len() == 2, "not yet");
+        Ok(())
+    })?;
     it.cluster.server().signal(Signal::CONT)?;
+    it.await_topic("growing", |it| it.isr_is(2))?;
     it.await_topic("outage-59", |it| it.partitions[0].leader.is_some())?;
     let dirs = [1, 2].map(|id| it.broker(id).dir().to_owned());
     wait_for("each new topic has its log", DEADLINE, || {

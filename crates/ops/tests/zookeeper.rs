@@ -513,7 +513,9 @@ fn controllers_need_the_settings_that_they_take_over() {
     );
     world.reports(&[]);
     world.set(1, "zookeeper.connect", "zk:2181", None);
-    world.reports(&[("REFUSED the controllers", "the same ZooKeeper and chroot")]);
+    world.set(1, "password.encoder.secret", "", None);
+    let secret = ("WARNING the controllers", "Copy the secret");
+    world.reports(&[("REFUSED the controllers", "the same ZooKeeper and chroot"), secret]);
 }
 
 #[test]
@@ -523,4 +525,22 @@ fn quorum_without_a_leader_is_waited_for() {
     world.reports(&[]);
     world.responding = Some(vec!["c:9093".to_owned()]);
     world.reports(&[("WAIT the quorum", "controllers run at c:9093")]);
+}
+
+#[test]
+fn topic_setting_that_stops_brokers_is_refused() {
+    let mut world = World::migrating(DUAL_WRITE);
+    world.restart_brokers_in_kraft_mode();
+    for (value, expected) in
+        [("false", None), ("true", Some(("REFUSED the quorum", "topic(s) t have")))]
+    {
+        world.apply(MetadataRecord::Config(ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".into(),
+            name: "remote.log.copy.disable".into(),
+            value: Some(value.into()),
+            ..Default::default()
+        }));
+        world.reports(expected.as_slice());
+    }
 }

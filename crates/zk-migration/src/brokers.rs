@@ -19,6 +19,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_
 /// A broker always fails a full LeaderAndIsr if one of its logs has no topic id. It still needs its leaders, so after this many
 /// failures it gets the same partitions as changes.
 const FULL_LISTS_MAX: u32 = 5;
+/// After this many failures, logs are no longer created ahead. With the pauses, that is more than a broker needs for a new session.
+const CREATIONS_MAX: u32 = 10;
 
 /// The links to all brokers, while this controller has control.
 pub(crate) struct Brokers {
@@ -38,6 +40,8 @@ struct Link {
     /// The broker can have logs only of these topics: those of the last round that began, or else of the image when this link
     /// was made. Before that, it may have heard of any topic, from another leader or in KRaft mode.
     offered: Image,
+    /// The image when this link was made, until the broker has confirmed a round.
+    first: Image,
     /// False if the broker may know more or less than `confirmed`. Then the next round sends everything.
     is_in_step: bool,
     round: Option<Round>,
@@ -45,15 +49,25 @@ struct Link {
     pause: Option<(Time, Duration)>,
     /// How often it has failed to handle a full LeaderAndIsr since the last round that it confirmed.
     failed_full_lists: u32,
+    /// The same for the creation of logs. A log of an earlier topic with the same name makes that fail until the full list.
+    failed_creations: u32,
     problem: Problem,
 }
 
 /// The requests that bring a broker to one image.
 struct Round {
     image: Image,
-    /// The request on its way, with its name, and whether it is a full LeaderAndIsr.
-    sent: Option<(CallId, &'static str, bool)>,
+    /// The request on its way, with its name.
+    sent: Option<(CallId, &'static str, Purpose)>,
     rest: VecDeque<Instruction>,
+}
+
+/// The requests whose failures are counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    FullList,
+    Creation,
+    Other,
 }
 
 impl Brokers {
@@ -97,7 +111,7 @@ impl Brokers {
         let gone = self.links.extract_if(.., is_gone);
         out.actions.extend(gone.map(|(broker, _)| Action::Disconnect { broker }));
         for broker in image.cluster.brokers().filter(|it| it.is_migrating_zk_broker) {
-            let new = || Link { offered: image.clone(), ..Link::default() };
+            let new = || Link { offered: image.clone(), first: image.clone(), ..Link::default() };
             let link = self.links.entry(broker.id).or_insert_with(new);
             link.follow_registration(broker, out);
             // Everything is sent only to a broker that is known to run.
@@ -115,7 +129,11 @@ impl Brokers {
                 continue;
             };
             let Some(instruction) = round.rest.pop_front() else { continue };
-            let is_full = matches!(instruction, Instruction::Replicas { is_full: true, .. });
+            let purpose = match instruction {
+                Instruction::Replicas { is_full: true, .. } => Purpose::FullList,
+                Instruction::CreateLogs(_) => Purpose::Creation,
+                _ => Purpose::Other,
+            };
             let request = Box::new(BrokerRequest {
                 controller: config.node_id,
                 controller_epoch: self.controller_epoch,
@@ -127,7 +145,7 @@ impl Brokers {
             let address = HostPort { host: &listener.host, port: listener.port }.to_string();
             let name = request.name();
             let call = out.call(|call| Action::Send { call, broker: broker.id, address, request });
-            round.sent = Some((call, name, is_full));
+            round.sent = Some((call, name, purpose));
         }
     }
 
@@ -140,18 +158,22 @@ impl Brokers {
     ) {
         let Some(link) = self.links.get_mut(&broker) else { return };
         let Some(round) = &mut link.round else { return };
-        let Some((_, name, is_full)) = round.sent.take_if(|(sent, ..)| *sent == call) else {
+        let Some((_, name, purpose)) = round.sent.take_if(|(sent, ..)| *sent == call) else {
             return;
         };
         let response = match result {
             Ok(response) if response.error_code == 0 => response,
             Ok(BrokerResponse { error_code, .. }) => {
                 let error = ErrorCode::from_code(error_code);
-                link.failed_full_lists +=
-                    u32::from(is_full && error == Some(ErrorCode::UnknownServerError));
+                let is_own_fault = error == Some(ErrorCode::UnknownServerError);
+                link.failed_full_lists += u32::from(is_own_fault && purpose == Purpose::FullList);
+                link.failed_creations += u32::from(is_own_fault && purpose == Purpose::Creation);
                 let advice = match error {
                     Some(ErrorCode::ClusterAuthorizationFailed) => {
                         ". Give the controllers' user the ClusterAction permission on the brokers"
+                    }
+                    _ if is_own_fault && purpose != Purpose::Creation => {
+                        ". If its replicas then stay out of sync, restart it"
                     }
                     _ => "",
                 };
@@ -161,6 +183,8 @@ impl Brokers {
             Err(why) => return link.fail(now, broker, &format!("{name} failed: {why}"), out),
         };
         let errors = response.partition_errors.iter();
+        // The real states follow, and show the errors that matter.
+        let errors = errors.filter(|_| purpose != Purpose::Creation);
         if let Some(errors) =
             some_of(errors.map(|(it, code)| format!("{it} ({})", error_name(*code))))
         {
@@ -169,6 +193,7 @@ impl Brokers {
         if round.rest.is_empty() {
             link.confirmed = link.round.take().map(|it| it.image);
             (link.is_in_step, link.pause, link.failed_full_lists) = (true, None, 0);
+            (link.first, link.failed_creations) = (Image::default(), 0);
             if link.problem.end() {
                 out.log(LogLevel::Info, format!("broker {broker} gets updates again"));
             }
@@ -201,13 +226,21 @@ impl Link {
     fn begin_round(&mut self, broker: NodeId, newest: &Image, stored: &Image) {
         let image = without_unstored_topics(newest, stored, &self.offered);
         self.offered = image.clone();
-        let rest = match &self.confirmed {
+        let mut rest = match &self.confirmed {
             Some(known) if self.is_in_step => changes(broker, known, &image),
             known => {
                 let is_full = self.failed_full_lists < FULL_LISTS_MAX;
                 everything(broker, known.as_ref().unwrap_or(&image), &image, is_full)
             }
         };
+        let mut new = new_followers(broker, self.confirmed.as_ref().unwrap_or(&self.first), &image);
+        new.sort_unstable();
+        if let Some(at) = rest.iter().position(|it| matches!(it, Instruction::Replicas { .. }))
+            && !new.is_empty()
+            && self.failed_creations < CREATIONS_MAX
+        {
+            rest.insert(at, Instruction::CreateLogs(new));
+        }
         match rest.is_empty() {
             true => self.confirmed = Some(image),
             false => self.round = Some(Round { image, sent: None, rest: rest.into() }),
@@ -232,6 +265,22 @@ fn without_topics(image: &Image, ids: impl Iterator<Item = Uuid>) -> Image {
         image.apply(&record.into()).expect("the topic is in the image");
     }
     image
+}
+
+/// The partitions that the broker follows in `new`, and does not have in `old`.
+///
+/// It reads ZooKeeper when it creates a log. If that fails, it has already noted the leader epochs of the partitions that it
+/// follows in the request, but starts no fetchers. It ignores a repeat with the same epochs. So these logs are created first.
+fn new_followers(broker: NodeId, old: &Image, new: &Image) -> Vec<(Uuid, i32)> {
+    let added = old.diff(new).partitions().filter(|it| {
+        it.new.is_some_and(|it| it.is_on(broker) && it.leader() != Some(broker))
+            && !it.old.is_some_and(|it| it.is_on(broker))
+    });
+    let has_namesake = |id: Uuid| {
+        let namesake = new.topics.by_id(id).and_then(|it| old.topics.by_name(&it.name));
+        namesake.is_some_and(|it| it.id != id)
+    };
+    added.map(|it| it.key).filter(|(id, _)| !has_namesake(*id)).collect()
 }
 
 /// The replicas that the broker has in `old`, and not in `new`.

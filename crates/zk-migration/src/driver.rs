@@ -479,6 +479,12 @@ impl Term {
                 );
                 step.out.log(LogLevel::Warn, text);
             }
+            if let Some(paths) = some_of(it.mirror.replaced().filter(|_| it.target.is_none())) {
+                let text = format!(
+                    "replaces {paths} in ZooKeeper by what the log has. That undoes changes by tools with --zookeeper"
+                );
+                step.out.log(LogLevel::Info, text);
+            }
             it.target = Some((image.clone(), *offset, step.now.time));
         }
         let mut writes = it.claim.checks();

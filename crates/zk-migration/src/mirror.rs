@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// ZooKeeper closes the connection at a request of more than 1 MiB.
-const ZNODE_BYTES_MAX: usize = 950 * 1024;
+const GROUP_BYTES_MAX: usize = 950 * 1024;
 /// A transaction with more than one group of writes stays below this size.
 const TRANSACTION_BYTES: usize = 256 * 1024;
 /// `restore` and `recover` raise partition epochs by millions. No version can follow an epoch that is this far ahead.
@@ -129,6 +129,14 @@ impl Mirror {
             .filter_map(|it| it.strip_prefix(path::TOPIC_CONFIGS)?.strip_prefix('/'))
     }
 
+    /// The settings, users, ACLs and tokens that the planned writes change or delete.
+    pub(crate) fn replaced(&self) -> impl Iterator<Item = &str> {
+        let writes = self.groups.iter().flatten().filter(|it| !matches!(it, Write::Create { .. }));
+        let is_notified =
+            |path: &&str| Kind::of(path).is_some_and(|it| it.notification(path).is_some());
+        writes.map(Write::path).filter(is_notified)
+    }
+
     /// True while planned writes remain.
     pub(crate) fn has_writes(&self) -> bool {
         !self.groups.is_empty() || !self.repeats.is_empty()
@@ -241,8 +249,9 @@ impl Mirror {
             convert_passwords(&mut data, |it| context.cipher.encrypt(it))?;
         }
         let data = data.to_string().into_bytes();
-        if data.len() > ZNODE_BYTES_MAX {
-            return Err(format!("{} bytes are too many", data.len()));
+        let bytes = data.len() + path.len() + kind.notification(path).map_or(0, |it| it.2.len());
+        if bytes > GROUP_BYTES_MAX {
+            return Err(format!("{bytes} bytes are too many"));
         }
         let mut group = Vec::new();
         ancestors(path).for_each(|it| self.create_empty(it, &mut group));

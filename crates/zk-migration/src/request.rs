@@ -35,6 +35,8 @@ pub struct BrokerRequest {
 pub enum Instruction {
     /// LeaderAndIsr: lead or follow these partitions. If the list `is_full`, the broker sets all its other logs aside.
     Replicas { partitions: Vec<(Uuid, i32)>, is_full: bool },
+    /// LeaderAndIsr with the epochs of a partition that the broker does not know yet: create these logs, and do not fetch.
+    CreateLogs(Vec<(Uuid, i32)>),
     /// UpdateMetadata: tell clients about these partitions, and about the live brokers.
     Metadata(Vec<(Uuid, i32)>),
     /// UpdateMetadata with all partitions. The broker forgets other topics.
@@ -82,7 +84,7 @@ impl BrokerRequest {
     /// Name, key and version.
     fn api(&self) -> (&'static str, i16, i16) {
         match self.instruction {
-            Instruction::Replicas { .. } => ("LeaderAndIsr", 4, 7),
+            Instruction::Replicas { .. } | Instruction::CreateLogs(_) => ("LeaderAndIsr", 4, 7),
             Instruction::Delete(_) => ("StopReplica", 5, 4),
             _ => ("UpdateMetadata", 6, 8),
         }
@@ -102,8 +104,10 @@ impl BrokerRequest {
         w.i32(self.controller_epoch);
         w.i64(self.broker_epoch);
         match &self.instruction {
-            Instruction::Replicas { partitions, is_full } => {
-                w.i8(if *is_full { FULL } else { INCREMENTAL });
+            it @ (Instruction::Replicas { partitions, .. }
+            | Instruction::CreateLogs(partitions)) => {
+                let is_full = matches!(it, Instruction::Replicas { is_full: true, .. });
+                w.i8(if is_full { FULL } else { INCREMENTAL });
                 self.topics(&mut w, partitions, Self::replica_state)?;
                 self.leaders(&mut w)?;
                 no_tags(&mut w);
@@ -144,9 +148,13 @@ impl BrokerRequest {
                 w.i32(index);
                 w.i32(self.controller_epoch);
                 w.i32(NodeId::or_minus_one(it.leader()));
-                w.i32(it.leader_epoch());
+                let (leader_epoch, partition_epoch) = match self.instruction {
+                    Instruction::CreateLogs(_) => (-1, 0),
+                    _ => (it.leader_epoch(), it.partition_epoch()),
+                };
+                w.i32(leader_epoch);
                 ids(w, it.isr())?;
-                w.i32(it.partition_epoch());
+                w.i32(partition_epoch);
                 ids(w, it.replicas())?;
                 state(self, w, it)
             })
@@ -234,7 +242,7 @@ impl BrokerRequest {
             Ok((code != 0).then(|| (format!("{topic}-{index}"), code)))
         };
         let errors = match self.instruction {
-            Instruction::Replicas { .. } => {
+            Instruction::Replicas { .. } | Instruction::CreateLogs(_) => {
                 let of_topic = |r: &mut Reader| {
                     let topic = self.image.topics.by_id(r.uuid()?).map_or("?", |it| &it.name);
                     let errors = r.array(true, 7, |r| error(r, topic))?;

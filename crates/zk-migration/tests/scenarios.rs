@@ -430,3 +430,37 @@ fn leader_that_cannot_take_control_hands_over() {
     let handed: Vec<_> = world.log.iter().filter(|it| it.starts_with("hands over")).collect();
     assert_eq!(handed, ["hands over to 3002", "hands over to 3000"]);
 }
+
+#[test]
+fn change_by_another_client_is_undone_and_logged() {
+    let mut world = copied();
+    assert!(!world.has_logged("replaces"));
+    world.zookeeper.put("/config/users/new", r#"{"config":{"producer_byte_rate":"1"}}"#);
+    world.elect(1);
+    world.settle();
+    world.assert_in_step();
+    assert!(world.has_logged("replaces /config/users/new in ZooKeeper"));
+}
+
+#[test]
+fn path_and_notification_count_for_the_size() {
+    let mut world = copied();
+    let name = "\"".repeat(32_000);
+    let mut record = acl(ID, &name, 4);
+    if let MetadataRecord::AccessControlEntry(it) = &mut record {
+        it.principal = "x".repeat(940 << 10).into();
+    }
+    world.commit(vec![record]);
+    world.settle();
+    assert!(world.has_logged("bytes are too many"));
+}
+
+#[test]
+fn follower_fetches_although_its_session_had_expired() {
+    let mut world = copied();
+    world.brokers.get_mut(&NodeId(2)).unwrap().failing_creations = 2;
+    world.commit(topic("new", ID, &BROKERS));
+    world.settle();
+    assert!(world.has_logged("it refuses LeaderAndIsr with UNKNOWN_SERVER_ERROR"));
+    world.assert_in_step();
+}

@@ -99,9 +99,10 @@ fn inapplicable(why: ApplyError) -> Failure {
 }
 
 fn name(it: Difference) -> String {
+    let side = if it.b.is_none() { " (only in ZooKeeper)" } else { "" };
     match it.kind {
         // Its key is a random id.
-        "acl" => it.a.or(it.b).unwrap_or_default(),
-        kind => format!("{kind} {}", it.key),
+        "acl" => it.a.or(it.b).unwrap_or_default() + side,
+        kind => format!("{kind} {}{side}", it.key),
     }
 }

@@ -3,7 +3,7 @@
 use crate::ControllerConfig;
 use crate::decide::effective_configs::{node_setting, topic_fallback};
 use crate::decide::refusal::ApiError;
-use crate::topic_names;
+use crate::{TOPIC_SETTINGS_WITHOUT_ZOOKEEPER, topic_names};
 use quorate_config::table::{self, CLIENT_METRICS, GROUP, TOPIC, find_in};
 use quorate_config::{Setting, parts, trimmed};
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Str};
@@ -135,6 +135,13 @@ fn check_topic(context: &Context<'_>, before: &Values, after: &Values) -> Result
         return invalid_config(format!(
             "conflict topic config setting min.compaction.lag.ms ({least}) > \
              max.compaction.lag.ms ({most})"
+        ));
+    }
+    if context.image.is_migrating()
+        && let Some(name) = TOPIC_SETTINGS_WITHOUT_ZOOKEEPER.iter().find(|it| values.is_true(it))
+    {
+        return invalid_config(format!(
+            "Brokers in ZooKeeper mode do not start with {name}=true. Set it after the migration from ZooKeeper has ended."
         ));
     }
     if values.is_true("remote.storage.enable") {

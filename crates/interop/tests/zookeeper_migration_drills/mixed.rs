@@ -31,6 +31,8 @@ fn drill(kafka: KafkaVersion) -> TestResult<()> {
         MANY_SNAPSHOTS,
         ("metadata.max.idle.interval.ms", "0"),
         ("zookeeper.session.timeout.ms", "6000"),
+        // On a busy machine, too, the leader changes only when it restarts.
+        ("controller.quorum.fetch.timeout.ms", "20000"),
     ];
     for id in VOTERS {
         let program = if id == JAVA { Controller::Java(kafka) } else { Controller::Quorate };
@@ -105,6 +107,7 @@ fn create_during_outage(
         ensure!(count() >= before + times, "it has not logged {text:?}");
         Ok(())
     })?;
+    ensure!(it.leader()? == leader, "controller {leader} has lost its leadership");
     it.cluster.server().signal(Signal::CONT)
 }
 

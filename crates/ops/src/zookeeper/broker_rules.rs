@@ -99,6 +99,15 @@ pub(super) fn encrypted_passwords(it: &Observation<'_>, findings: &mut Findings)
         }
     }
     if encrypted.is_empty() {
+        let has_secret = it.settings().any(|(_, it)| it.get(SECRET).is_some_and(|it| it.in_file));
+        if let Some(file) = it.controller_file.filter(|it| has_secret && it.get(SECRET).is_none()) {
+            let text = format!(
+                "the brokers have {SECRET}, but {} does not. After a new password, no setting of that broker would reach \
+                 ZooKeeper. Copy the secret",
+                file.file()
+            );
+            findings.add(Warning, "the controllers", text);
+        }
         return;
     }
     let (severity, ending) = match it.controller_file {

@@ -196,7 +196,7 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 39] = [
+const RULES: [(Phase, Rule); 40] = [
     (Phase::Finished, access_rules::brokers_of_other_cluster),
     (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),
@@ -217,6 +217,7 @@ const RULES: [(Phase, Rule); 39] = [
     (Phase::WaitingForBrokers, quorum_rules::metadata_version), // R9
     (Phase::DualWrite, quorum_rules::metadata_without_place_in_zookeeper), // R12
     (Phase::DualWrite, quorum_rules::lost_changes),             // R24
+    (Phase::DualWrite, quorum_rules::settings_that_stop_brokers),
     (Phase::DualWrite, broker_rules::silent_brokers),
     (Phase::NotStarted, broker_rules::releases_and_protocol_versions), // R9
     (Phase::WaitingForBrokers, broker_rules::encrypted_passwords),     // R10

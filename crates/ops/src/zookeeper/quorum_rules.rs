@@ -5,7 +5,8 @@ use crate::findings::Severity::{Refusal, Wait, Warning};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
 use quorate_base::NodeId;
-use quorate_metadata::{ConfigResourceKind, Image, ZkMigration};
+use quorate_controller::TOPIC_SETTINGS_WITHOUT_ZOOKEEPER;
+use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, ZkMigration};
 use quorate_protocol::features::MetadataVersion;
 use quorate_zookeeper::Entry;
 use std::collections::BTreeSet;
@@ -155,14 +156,38 @@ pub(super) fn metadata_without_place_in_zookeeper(it: &Observation<'_>, findings
     }
 }
 
+/// Kafka's controller accepts these, and writes them to ZooKeeper.
+pub(super) fn settings_that_stop_brokers(it: &Observation<'_>, findings: &mut Findings) {
+    let Some(image) = it.image() else { return };
+    for name in TOPIC_SETTINGS_WITHOUT_ZOOKEEPER {
+        let is_set = |resource: &ConfigResource| {
+            image
+                .configs
+                .value(resource, name)
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+        };
+        let topics = image.configs.iter().map(|(resource, _)| resource).filter(|it| is_set(it));
+        let topics: Vec<String> = topics.map(|it| it.name.to_string()).collect();
+        if !topics.is_empty() {
+            let text = format!(
+                "topic(s) {} have {name}=true, with which no broker starts in ZooKeeper mode. Delete the setting until the \
+                 migration has ended",
+                listed(&topics)
+            );
+            findings.add(Refusal, QUORUM, text);
+        }
+    }
+}
+
 /// Kafka's controller drops the change in progress when its session with ZooKeeper ends.
 pub(super) fn lost_changes(it: &Observation<'_>, findings: &mut Findings) {
     let differences = &it.comparison.differences;
     // After a rollback, it is the quorum that is out of date.
     if !differences.is_empty() && it.kraft_controller().is_some() {
         let text = format!(
-            "it differs from the quorum in {} place(s): {}. The controllers have lost changes, which would be missing after a \
-             rollback. Restart the leading controller: the next leader compares everything, and writes what is missing",
+            "it differs from the quorum in {} place(s): {}. Either the controllers have lost changes, which would be missing after \
+             a rollback, or a tool has written to ZooKeeper. The next leader replaces all that by what the quorum has. So first \
+             repeat such a tool's changes with --bootstrap-server, and then restart the leading controller",
             differences.len(),
             listed(&Vec::from_iter(differences))
         );

@@ -152,6 +152,7 @@ impl Rollback {
         let has_copy = it.migration() == Some(ZkMigration::DualWrite);
         if has_copy && it.kraft_controller().is_some() {
             quorum_rules::lost_changes(it, findings);
+            quorum_rules::settings_that_stop_brokers(it, findings);
             znode_rules::unfinished_topics(it, findings);
             gates::zookeeper_that_does_not_follow(it, findings);
             znode_rules::leftover_copy(it, findings);

@@ -22,6 +22,12 @@ pub struct Broker {
     pub lost: Vec<(Uuid, i32)>,
     pub strays: usize,
     pub has_log_without_id: bool,
+    /// So many requests that create a log fail, because its session with ZooKeeper has expired.
+    pub failing_creations: u32,
+    /// The empty logs that have no state yet, with the ids of their topics.
+    pub created: BTreeMap<(Str, i32), Uuid>,
+    /// It has noted a leader epoch, but has not started to fetch.
+    pub is_stalled: bool,
 }
 
 pub fn partitions(image: &Image) -> Partitions {
@@ -38,7 +44,7 @@ pub fn live(image: &Image) -> BTreeSet<NodeId> {
 }
 
 impl Broker {
-    pub fn handle(&mut self, request: &BrokerRequest) -> ErrorCode {
+    pub fn handle(&mut self, me: NodeId, request: &BrokerRequest) -> ErrorCode {
         if request.broker_epoch < self.epoch {
             return ErrorCode::StaleBrokerEpoch;
         }
@@ -57,8 +63,27 @@ impl Broker {
             Instruction::Replicas { is_full: true, .. } if self.has_log_without_id => {
                 return ErrorCode::UnknownServerError;
             }
+            Instruction::CreateLogs(partitions) => {
+                let named = named(partitions);
+                let is_other = |(key, (id, _)): (&(Str, i32), &(Uuid, Partition))| {
+                    self.logs.get(key).is_some_and(|(had, _)| had != id)
+                };
+                if named.iter().any(is_other) || self.fails_to_create(&named) {
+                    return ErrorCode::UnknownServerError;
+                }
+                self.created.extend(named.into_iter().map(|(key, (id, _))| (key, id)));
+                return ErrorCode::None;
+            }
             Instruction::Replicas { partitions, is_full } => {
-                self.replicate(named(partitions), *is_full);
+                let named = named(partitions);
+                if self.fails_to_create(&named) {
+                    // It handles the partitions that it leads first.
+                    let lacks_led =
+                        named.iter().any(|it| !self.has_log(it) && it.1.1.leader() == Some(me));
+                    self.is_stalled |= !lacks_led;
+                    return ErrorCode::UnknownServerError;
+                }
+                self.replicate(named, *is_full);
                 return ErrorCode::None;
             }
             Instruction::Delete(replicas) => {
@@ -80,6 +105,16 @@ impl Broker {
         }
         self.live = live(&request.image);
         ErrorCode::None
+    }
+
+    fn has_log(&self, (key, (id, _)): (&(Str, i32), &(Uuid, Partition))) -> bool {
+        self.created.get(key) == Some(id) || self.logs.contains_key(key)
+    }
+
+    fn fails_to_create(&mut self, named: &Partitions) -> bool {
+        let fails = self.failing_creations > 0 && !named.iter().all(|it| self.has_log(it));
+        self.failing_creations -= u32::from(fails);
+        fails
     }
 
     fn replicate(&mut self, named: Partitions, is_full: bool) {

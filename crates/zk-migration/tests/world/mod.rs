@@ -415,7 +415,8 @@ impl World {
         };
         request.encode().unwrap();
         let broker = self.brokers.get_mut(&id).unwrap();
-        let error = matches!(fate, Fate::Done | Fate::Unanswered).then(|| broker.handle(&request));
+        let error =
+            matches!(fate, Fate::Done | Fate::Unanswered).then(|| broker.handle(id, &request));
         for (topic, index) in broker.lost.drain(..) {
             assert!(
                 self.removed.contains(&(id, topic, index)),
@@ -484,6 +485,7 @@ impl World {
             let mut own = all.clone();
             own.retain(|_, (_, state)| state.is_on(*id));
             assert_eq!((&broker.logs, &broker.metadata), (&own, &all), "broker {id}");
+            assert!(!broker.is_stalled, "broker {id} does not fetch");
             assert_eq!(broker.live, broker::live(&self.image));
         }
     }
