@@ -31,6 +31,7 @@ pub const FLAG: &str = "zookeeper.metadata.migration.enable";
 /// A cluster of two brokers, and a quorum of the controllers 3000 and 3001.
 pub struct World {
     pub zookeeper: ClusterState,
+    records: Vec<MetadataRecord>,
     pub rights: Rights,
     pub brokers: BTreeMap<NodeId, Result<BrokerSettings, String>>,
     pub reports: BrokerReports,
@@ -74,6 +75,7 @@ impl World {
             brokers: ids.map(|id| (id, Ok(BrokerSettings::new()))).into(),
             image: None,
             file: None,
+            records: Vec::new(),
             rights: Rights::default(),
             reports: BrokerReports { cluster_id: Some("c".to_owned()), ..BrokerReports::default() },
             responding: None,
@@ -179,6 +181,7 @@ impl World {
         decide(&Observation {
             connect: "zk:2181/kafka",
             zookeeper: &self.zookeeper,
+            records: &self.records,
             rights: &self.rights,
             brokers: &self.brokers,
             reports: &self.reports,
@@ -543,4 +546,28 @@ fn topic_setting_that_stops_brokers_is_refused() {
         }));
         world.reports(expected.as_slice());
     }
+}
+
+#[test]
+fn broker_that_starts_after_the_copy_must_join() {
+    let mut world = World::migrating(DUAL_WRITE);
+    world.restart_brokers_in_kraft_mode();
+    world.zookeeper.brokers.insert(NodeId(3), BrokerNode { endpoints: vec![], rack: None });
+    world.reports(&[("WAIT broker 3", "gets no metadata"), ("WARNING broker 3", "not checked")]);
+}
+
+#[test]
+fn value_that_only_kafka_3_accepts_is_named() {
+    let mut world = World::migrating(DUAL_WRITE);
+    world.restart_brokers_in_kraft_mode();
+    world.records.push(MetadataRecord::Config(ConfigRecord {
+        resource_type: 2,
+        resource_name: "t".into(),
+        name: "segment.bytes".into(),
+        value: Some("100000".into()),
+        ..Default::default()
+    }));
+    world.reports(&[]);
+    world.program = Program::Quorate;
+    world.reports(&[("WARNING topics", "segment.bytes of t")]);
 }

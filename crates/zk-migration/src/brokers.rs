@@ -19,8 +19,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_
 /// A broker always fails a full LeaderAndIsr if one of its logs has no topic id. It still needs its leaders, so after this many
 /// failures it gets the same partitions as changes.
 const FULL_LISTS_MAX: u32 = 5;
-/// After this many failures, logs are no longer created ahead. With the pauses, that is more than a broker needs for a new session.
-const CREATIONS_MAX: u32 = 10;
+/// After this many failures, logs are no longer created ahead. The pauses between them give a broker three seconds for a new session.
+const CREATIONS_MAX: u32 = 6;
 
 /// The links to all brokers, while this controller has control.
 pub(crate) struct Brokers {

@@ -106,6 +106,10 @@ fn run(seed: u64) -> bool {
         start_again(world, true, true);
         world.settle();
     }
+    // A broker with the log of a deleted topic fails several rounds, if a new topic has that name.
+    if world.status().failing_brokers > 0 {
+        world.settle();
+    }
     world.assert_in_step();
     if let Some(backup) = backup {
         start_old_copy(world, backup, prng);

@@ -10,6 +10,7 @@ use crate::quorum::leader::{ANSWER_MS, timeout_of};
 use quorate_config::Properties;
 use quorate_metadata::ZkMigration;
 use quorate_ops::zookeeper::{BrokerReports, Comparison, KraftQuorum, Observation};
+use quorate_protocol::MetadataRecord;
 use quorate_server::is_secret_of;
 use quorate_storage::read_properties;
 use quorate_zookeeper::{ClusterState, Rights, convert};
@@ -24,6 +25,7 @@ const LEADER_AGE: Duration = Duration::from_secs(60);
 pub struct ObservedCluster {
     pub zookeeper: ZooKeeper,
     state: ClusterState,
+    records: Vec<MetadataRecord>,
     rights: Rights,
     brokers: Settings,
     reports: BrokerReports,
@@ -62,7 +64,8 @@ impl ObservedCluster {
             _ => Comparison::default(),
         };
         let mut state = ClusterState::new(&znodes);
-        state.unreadable.extend(convert(&znodes, &state).unreadable);
+        let converted = convert(&znodes, &state);
+        state.unreadable.extend(converted.unreadable);
         let mut decrypted = BTreeMap::new();
         if let Some(file) = controller_file.as_ref().filter(|_| !is_rollback) {
             decrypted = try_secret(file, &state);
@@ -71,6 +74,7 @@ impl ObservedCluster {
         Ok(ObservedCluster {
             zookeeper,
             state,
+            records: converted.records,
             rights,
             brokers,
             reports,
@@ -104,6 +108,7 @@ impl ObservedCluster {
         Observation {
             connect: &self.zookeeper.connect,
             zookeeper: &self.state,
+            records: &self.records,
             rights: &self.rights,
             brokers: &self.brokers,
             reports: &self.reports,

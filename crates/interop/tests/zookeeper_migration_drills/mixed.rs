@@ -42,7 +42,7 @@ fn drill(kafka: KafkaVersion) -> TestResult<()> {
         it.add_prepared_broker(id, &[REPLICATED_OFFSETS])?;
     }
     it.cluster.await_brokers()?;
-    it.await_control()?;
+    it.await_check("in KRaft mode")?;
     let mut clients = it.start_clients()?;
 
     let leader = let_lead(&mut it, false)?;

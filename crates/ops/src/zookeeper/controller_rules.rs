@@ -3,6 +3,10 @@
 use super::{KraftQuorum, Observation, value};
 use crate::findings::Severity::{Refusal, Warning};
 use crate::findings::{Findings, listed};
+use quorate_config::table::{TOPIC, find_in};
+use quorate_metadata::ConfigResourceKind;
+use quorate_protocol::MetadataRecord;
+use quorate_protocol::records::ConfigRecord;
 use std::collections::BTreeSet;
 
 const AUTHORIZER: &str = "authorizer.class.name";
@@ -93,5 +97,29 @@ pub(super) fn other_zookeeper(it: &Observation<'_>, findings: &mut Findings) {
         );
         let severity = if parts(own).1 == parts(expected).1 { Warning } else { Refusal };
         findings.add(severity, CONTROLLERS, text);
+    }
+}
+
+/// Quorate checks topic settings as Kafka 4 does.
+pub(super) fn topic_settings_of_kafka_3(it: &Observation<'_>, findings: &mut Findings) {
+    let is_invalid = |it: &ConfigRecord| {
+        let value = it.value.as_deref().unwrap_or_default();
+        it.resource_type == ConfigResourceKind::Topic.number()
+            && find_in(TOPIC, &it.name).is_some_and(|setting| setting.check(value).is_err())
+    };
+    let invalid = it.records.iter().filter_map(|record| match record {
+        MetadataRecord::Config(it) if is_invalid(it) => {
+            Some(format!("{} of {}", it.name, it.resource_name))
+        }
+        _ => None,
+    });
+    let invalid: Vec<String> = invalid.collect();
+    if !invalid.is_empty() && !it.voters_with_quorate().is_empty() {
+        let text = format!(
+            "Quorate, like Kafka 4, does not accept the value of {}. It keeps such a value, but refuses other changes of that \
+             topic's settings. Change the value",
+            listed(&invalid)
+        );
+        findings.add(Warning, "topics", text);
     }
 }

@@ -5,6 +5,7 @@ use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM, value};
 use crate::findings::Severity::{Refusal, Wait, Warning};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
+use quorate_base::NodeId;
 use quorate_metadata::ZkMigration;
 
 /// The copy needs all voters, and the operator may restart the next node only when the last one is back.
@@ -80,6 +81,19 @@ pub(super) fn brokers_that_are_not_back(it: &Observation<'_>, findings: &mut Fin
             "it last ran in ZooKeeper mode, and is not back yet. Start it. If it is gone for good, move its replicas and run \
              `kafka-cluster.sh unregister --id {id}`"
         );
+        findings.add(Wait, &format!("broker {id}"), text);
+    }
+}
+
+/// After the copy, a broker that is only in ZooKeeper hears of no topic.
+pub(super) fn brokers_without_controller(it: &Observation<'_>, findings: &mut Findings) {
+    let is_copied =
+        it.migration() == Some(ZkMigration::DualWrite) && it.kraft_controller().is_some();
+    let Some(image) = it.image().filter(|_| is_copied) else { return };
+    let has_joined = |id: &&NodeId| image.cluster.broker(**id).is_some_and(|it| !it.fenced);
+    for id in it.zookeeper.brokers.keys().filter(|id| !has_joined(id)) {
+        let text = "it runs in ZooKeeper mode, but is not active in the quorum, so it gets no metadata. If that lasts, restart it \
+                    with the settings of the migration";
         findings.add(Wait, &format!("broker {id}"), text);
     }
 }

@@ -20,6 +20,7 @@ use crate::{ObservedQuorum, Program, Setting};
 use quorate_base::{NodeId, OffsetAndEpoch};
 use quorate_config::Properties;
 use quorate_metadata::{Image, ZkMigration};
+use quorate_protocol::MetadataRecord;
 use quorate_zookeeper::{ClusterState, MigrationNode, MigrationProgress, Rights};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,6 +37,8 @@ pub struct Observation<'a> {
     pub connect: &'a str,
     /// What ZooKeeper contains.
     pub zookeeper: &'a ClusterState,
+    /// The records that its metadata becomes.
+    pub records: &'a [MetadataRecord],
     /// Who may change it.
     pub rights: &'a Rights,
     /// What the brokers report besides their settings.
@@ -196,7 +199,7 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 40] = [
+const RULES: [(Phase, Rule); 42] = [
     (Phase::Finished, access_rules::brokers_of_other_cluster),
     (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),
@@ -228,6 +231,8 @@ const RULES: [(Phase, Rule); 40] = [
     (Phase::DualWrite, controller_rules::missing_authorizer),
     (Phase::DualWrite, controller_rules::other_defaults),
     (Phase::DualWrite, controller_rules::other_zookeeper),
+    (Phase::DualWrite, controller_rules::topic_settings_of_kafka_3),
+    (Phase::DualWrite, gates::brokers_without_controller),
     (Phase::DualWrite, access_rules::login_at_brokers), // R13
     (Phase::DualWrite, access_rules::login_at_zookeeper), // R14
     (Phase::DualWrite, znode_rules::slow_elections),    // R26
@@ -306,10 +311,14 @@ impl Observation<'_> {
             Phase::DualWrite if !in_zookeeper_mode.is_empty() => {
                 format!("restart broker(s) {} in KRaft mode, one after the other", list(&in_zookeeper_mode))
             }
-            Phase::DualWrite if !self.wants_to_finalize => {
+            Phase::DualWrite if !self.wants_to_finalize && self.voters_with_flag(false).is_empty() => {
                 "decide whether to end the migration. That cannot be undone, so ask for it: `quorate migrate-zk check --finalize`"
                     .to_owned()
             }
+            Phase::DualWrite if !self.wants_to_finalize => format!(
+                "end the migration (`quorate migrate-zk check --finalize`), or restart controller(s) {} with its settings",
+                list(&self.voters_with_flag(false))
+            ),
             Phase::DualWrite => {
                 "restart the controllers without the settings of the migration, one after the other. Then there is no way back"
                     .to_owned()
@@ -346,6 +355,12 @@ impl Observation<'_> {
             .copied()
             .filter(|id| observed.program(*id) == Program::Quorate)
             .collect()
+    }
+
+    /// Whether no voter can be one of Kafka's controllers.
+    fn has_only_quorate(&self) -> bool {
+        let KraftQuorum::Running { observed, .. } = &self.quorum else { return false };
+        self.voters_with_quorate().len() == observed.voters.len()
     }
 
     /// How far ZooKeeper has followed a quorum; `None` before a copy.

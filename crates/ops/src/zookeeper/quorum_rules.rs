@@ -40,9 +40,19 @@ pub(super) fn controllers_without_flag(it: &Observation<'_>, findings: &mut Find
     if without.is_empty() {
         return;
     }
+    let (end, danger) = match it.has_only_quorate() {
+        true => (
+            "The migration ends when no voter has it",
+            "They cannot serve ZooKeeper and its brokers",
+        ),
+        false => (
+            "The first of them that leads ends the migration",
+            "The first of them that leads ends the migration permanently, and brokers in ZooKeeper mode then serve old metadata",
+        ),
+    };
     if image.zk_migration == Some(ZkMigration::DualWrite) && in_zookeeper_mode.is_empty() {
         let text = format!(
-            "controller(s) {} run without {FLAG}. The first of them that leads ends the migration. If that is what you want, \
+            "controller(s) {} run without {FLAG}. {end}. If that is what you want, \
              restart the others without it too; there is no way back",
             list(&without)
         );
@@ -50,8 +60,7 @@ pub(super) fn controllers_without_flag(it: &Observation<'_>, findings: &mut Find
         return;
     }
     let text = format!(
-        "controller(s) {} run without {FLAG}. The first of them that leads ends the migration permanently, and brokers in \
-         ZooKeeper mode then serve old metadata. Restart them with {FLAG}=true, followers first",
+        "controller(s) {} run without {FLAG}. {danger}. Restart them with {FLAG}=true, followers first",
         list(&without)
     );
     findings.add(Refusal, QUORUM, text);
@@ -147,9 +156,15 @@ pub(super) fn metadata_without_place_in_zookeeper(it: &Observation<'_>, findings
     };
     let all = without_place_in_zookeeper(image);
     if !all.is_empty() {
+        let danger = match it.has_only_quorate() {
+            true => "Brokers in ZooKeeper mode do not get that, and a rollback loses it",
+            false => {
+                "From its next election on, Kafka's controller writes no settings, quotas and ACLs to ZooKeeper, and sends no \
+                 updates to brokers in ZooKeeper mode"
+            }
+        };
         let text = format!(
-            "ZooKeeper cannot store {}. From its next election on, the controller writes no settings, quotas and ACLs to \
-             ZooKeeper, and sends no updates to brokers in ZooKeeper mode. Delete them now, and create them again after the migration",
+            "ZooKeeper cannot store {}. {danger}. Delete them now, and create them again after the migration",
             listed(&all)
         );
         findings.add(Refusal, QUORUM, text);

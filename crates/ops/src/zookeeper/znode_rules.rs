@@ -253,9 +253,12 @@ pub(super) fn unfinished_topics(it: &Observation<'_>, findings: &mut Findings) {
     for topic in it.zookeeper.unfinished_topics() {
         let node = format!("{}/{topic}", path::TOPICS);
         let remedy = match it.kraft_controller() {
+            Some(_) if it.has_only_quorate() => {
+                "If that lasts, restart the leading controller: the next leader writes them".to_owned()
+            }
             Some(_) => format!(
-                "From its next election on, the controller writes nothing more to ZooKeeper. Delete the znode, and the \
-                 controller writes it again: `{}`",
+                "From its next election on, Kafka's controller writes nothing more to ZooKeeper. Delete the znode with `{}`, \
+                 and restart the leading controller: the next leader writes it again",
                 it.command(&format!("deleteall {node}"))
             ),
             None => "Its creation has not ended. Start a broker of its assignment, and the controller finishes it; or \
