@@ -31,7 +31,13 @@ fn cluster_survives_failures_and_returns_to_zookeeper() -> TestResult<()> {
     it.cluster.await_brokers()?;
     let mut clients = it.start_clients()?;
     add_many_acls(&it)?;
-    let settings = [MANY_SNAPSHOTS, AUTHORIZER, ("super.users", "User:ANONYMOUS")];
+    let settings = [
+        MANY_SNAPSHOTS,
+        AUTHORIZER,
+        ("super.users", "User:ANONYMOUS"),
+        // A new leader needs ZooKeeper, so a busy machine must not cause an election while that is paused.
+        ("controller.quorum.fetch.timeout.ms", "10000"),
+    ];
     for id in VOTERS {
         it.format_controller(id, Controller::Quorate, &settings)?.start()?;
     }
