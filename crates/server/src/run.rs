@@ -377,7 +377,7 @@ impl Server {
         if let Some(migration) = &config.zk_migration {
             let (core, views) = (queue.clone(), reads_seen.clone());
             let node = NodeAccess { clock, core, log: reader, telemetry: telemetry.clone(), views };
-            zk_migration::start(migration, &node_config.controller, authorizes, node)?;
+            zk_migration::start(migration, &node_config.controller, config, node)?;
         }
         let tools = CoreTools {
             clock,

@@ -18,7 +18,7 @@ use crate::{Action, CallId, Event, PasswordCipher, QuorumState, Status, Tree, Wr
 use quorate_base::{Epoch, LogLevel, NodeId, Now, Offset, Prng, Time};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
 use quorate_metadata::{Image, Str, ZkMigration};
-use quorate_zookeeper::{ClusterState, Write};
+use quorate_zookeeper::{ClusterState, Write, path};
 use std::time::Duration;
 
 /// The pause before the next attempt.
@@ -38,6 +38,8 @@ pub struct DriverConfig {
     pub listener: Str,
     /// Whether this controller checks ACLs.
     pub has_authorizer: bool,
+    /// Whether the log of an idle leader grows.
+    pub has_no_ops: bool,
     /// Converts the passwords in the settings of brokers.
     pub cipher: Box<dyn PasswordCipher + Send>,
 }
@@ -65,6 +67,8 @@ struct Term {
     has_claimed: bool,
     /// When it hands over the leadership if ZooKeeper stays unusable, and how often it has tried that.
     hand_over: Option<(Time, usize)>,
+    /// The version of `/controller_epoch` at the last read, and the end of the log when that version was first seen.
+    seen: Option<(i32, Offset)>,
     refused: Refusals,
     problem: Problem,
     /// The offsets and times. [`Driver::status`] adds the rest.
@@ -208,6 +212,7 @@ fn follow_quorum(term: &mut Option<Term>, quorum: QuorumState, step: &mut Step<'
                 brokers: None,
                 has_claimed: false,
                 hand_over: None,
+                seen: None,
                 refused: Refusals::default(),
                 problem: Problem::default(),
             })
@@ -314,8 +319,11 @@ impl Term {
         if self.is_copied() {
             return self.claim(step, &tree, &zookeeper);
         }
+        let is_current = self.has_led_since_last_claim(&tree) || !step.config.has_no_ops;
+        let has_kraft_controller = zookeeper.controller.is_some_and(|it| it.kraft_epoch.is_some());
         let copy = match copy::obstacle(&self.quorum, &zookeeper, &step.config.listener) {
             Some(why) => Err(why),
+            None if !is_current && !has_kraft_controller => return,
             None if matches!(stage, Stage::Survey) => return self.read(step, Stage::Rehearse),
             None => copy::prepare(&self.quorum, (&znodes, &zookeeper), step.config, step.prng),
         };
@@ -334,6 +342,15 @@ impl Term {
             }
             (Ok(_), _) => self.claim(step, &tree, &zookeeper),
         }
+    }
+
+    /// Whether this leader has committed a record since the last change of control. A deposed one may not know that the copy was
+    /// made and rolled back. Its claim would hide from the real leader that brokers were in control.
+    fn has_led_since_last_claim(&mut self, tree: &Tree) -> bool {
+        let version = tree.get(path::CONTROLLER_EPOCH).map_or(0, |it| it.version);
+        self.seen.take_if(|(seen, _)| *seen != version);
+        let (_, offset) = *self.seen.get_or_insert((version, self.quorum.offset));
+        offset < self.quorum.offset
     }
 
     /// No copy is on its way to the log. The cluster must not stay without a controller until the next attempt.

@@ -103,6 +103,10 @@ fn empty_migration_znode_is_replaced() {
 #[test]
 fn refused_copy_returns_control_to_the_brokers() {
     let mut world = World::new(BEFORE);
+    world.serve_zookeeper(0, Fate::Done);
+    world.end += 1;
+    world.publish(0);
+    world.wait(Duration::from_secs(1));
     while world.serve_zookeeper(0, Fate::Done) {}
     assert!(!world.zookeeper.has_broker_in_control());
     world.restart_broker(NodeId(2));
@@ -463,4 +467,27 @@ fn follower_fetches_although_its_session_had_expired() {
     world.settle();
     assert!(world.has_logged("it refuses LeaderAndIsr with UNKNOWN_SERVER_ERROR"));
     world.assert_in_step();
+}
+
+#[test]
+fn deposed_leader_does_not_hide_a_rollback() {
+    let mut world = World::new(BEFORE);
+    // Controller 0 hears nothing more, and still believes that it leads a quorum without a copy.
+    world.elect(1);
+    for _ in 0..3 {
+        world.end += 1;
+        world.wait(Duration::from_secs(1));
+        world.publish(1);
+        while world.serve_zookeeper(1, Fate::Done) || world.serve_copy(1) {
+            world.publish(1);
+        }
+    }
+    assert!(world.is_copied());
+    [path::CONTROLLER, path::MIGRATION].into_iter().for_each(|it| world.zookeeper.delete_all(it));
+    world.elect_broker();
+    for _ in 0..3 {
+        while world.serve_zookeeper(0, Fate::Done) {}
+        world.wait(Duration::from_secs(1));
+    }
+    assert!(world.zookeeper.has_broker_in_control());
 }

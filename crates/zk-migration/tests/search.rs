@@ -62,7 +62,11 @@ fn run(seed: u64) -> bool {
             50..110 => drop(world.serve_broker(at, id, fate)),
             110..130 => world.publish(at),
             130..140 => drop(world.serve_copy(at)),
-            140..155 => world.wait(Duration::from_millis(prng.below(1500))),
+            140..155 => {
+                // An empty record.
+                world.end += 1;
+                world.wait(Duration::from_millis(prng.below(1500)))
+            }
             155 if has_wrong_acls => {
                 let path = pick(prng, &PROTECTED).unwrap().to_owned();
                 if !world.zookeeper.protected.remove(&path) {

@@ -17,7 +17,7 @@ use crate::run::StartError;
 use crate::telemetry::Telemetry;
 use brokers::BrokerConnections;
 use quorate_base::{Epoch, LogLevel, Offset};
-use quorate_config::{ConfigError, Problem, ZkMigrationConfig};
+use quorate_config::{ConfigError, Problem, ServerConfig, ZkMigrationConfig};
 use quorate_controller::{ControllerConfig, ReadView};
 use quorate_security::outgoing::ClientSecurity;
 use quorate_storage::LogReader;
@@ -45,7 +45,7 @@ pub(crate) struct NodeAccess {
 pub(crate) fn start(
     config: &ZkMigrationConfig,
     controller: &ControllerConfig,
-    has_authorizer: bool,
+    server: &ServerConfig,
     node: NodeAccess,
 ) -> Result<(), StartError> {
     let wrong = |why: String| ConfigError::Problems(vec![Problem(why)]);
@@ -57,7 +57,8 @@ pub(crate) fn start(
         node_id: controller.node_id,
         cluster_id: controller.cluster_id.to_string(),
         listener: config.broker_listener.as_str().into(),
-        has_authorizer,
+        has_authorizer: server.authorizer.is_some(),
+        has_no_ops: server.log.idle_interval.is_some(),
         cipher: Box::new(passwords::KafkaCipher::new(config.password_secret.clone())),
     };
     let (results, inbox) = mpsc::unbounded_channel();

@@ -152,6 +152,7 @@ impl World {
             cluster_id: "1GVRmYuRTxGrsI3xbqr6tA".to_owned(),
             listener: "PLAINTEXT".into(),
             has_authorizer: self.has_authorizer,
+            has_no_ops: true,
             cipher: Box::new(Brackets),
         };
         Controller {
