@@ -208,7 +208,21 @@ impl Drill {
             }
         }
         restart(self.controller(leader))?;
+        self.restart_stuck_leaders()?;
         watch.await_line(DECIDE, "")
+    }
+
+    /// Kafka's next leader can get stuck with an old version of `/migration`. The remedy is the same again.
+    fn restart_stuck_leaders(&mut self) -> TestResult<()> {
+        wait_for("both sides are equal", DEADLINE, || {
+            let leader = self.leader()?;
+            let log = std::fs::read_to_string(self.controller(leader).log()).unwrap_or_default();
+            let since_last_state = log.rsplit(" transitioning from ").next().unwrap_or_default();
+            if since_last_state.matches("Check op on KRaft Migration ZNode failed").count() > 3 {
+                restart(self.controller(leader))?;
+            }
+            self.cluster.check(CHROOT, &[])?.ok().map(drop)
+        })
     }
 
     fn roll_back(&mut self) -> TestResult<()> {
