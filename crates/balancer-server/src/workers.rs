@@ -99,7 +99,7 @@ impl Workers {
                     plan(&mut observer, number, wanted, &settings, &load, &inputs);
                 }
                 ObserverJob::Inspect(number) => {
-                    let result = observer.observe(&BTreeSet::new(), &BTreeSet::new());
+                    let result = observer.observe_sizes();
                     let result = result.map_err(|error| Failure { why: error.to_string() });
                     tell(&inputs, Input::Event(Event::Inspected(number, result.map(|it| it.0))));
                 }
@@ -138,7 +138,7 @@ impl Workers {
                     tell(&inputs, Input::Done(number, Event::TakenOver(topic.take_over())));
                 }
                 OwnerJob::Write(number, records, timeout) => {
-                    let result = topic.write(&records, timeout);
+                    let result = topic.write(records, timeout);
                     tell(&inputs, Input::Done(number, Event::Written(Waiter::Executor, result)));
                 }
             })

@@ -86,6 +86,8 @@ pub struct ObservedCluster {
     pub cordoned: BTreeSet<NodeId>,
     /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`], and may have it.
     pub can_cordon: BTreeSet<NodeId>,
+    /// The ids of their metadata directories, as far as they are known. A new broker with an old id has another one.
+    pub metadata_directories: BTreeMap<NodeId, Uuid>,
 }
 
 /// A registered broker.
@@ -116,6 +118,8 @@ pub struct ObservedPartition {
     pub directories: BTreeMap<NodeId, String>,
     /// The directories to which replicas are being copied within their broker (`isFutureKey` in DescribeLogDirs).
     pub next_directories: BTreeMap<NodeId, String>,
+    /// The size of its largest replica, when the brokers last listed them.
+    pub bytes: u64,
     /// The bytes that its new replicas and its next directories lack, when their brokers last listed them.
     pub bytes_to_copy: u64,
 }
