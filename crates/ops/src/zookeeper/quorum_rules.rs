@@ -5,8 +5,10 @@ use crate::findings::Severity::{Refusal, Wait, Warning};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
 use quorate_base::NodeId;
-use quorate_metadata::{ConfigResourceKind, Image, ZkMigration};
+use quorate_controller::TOPIC_SETTINGS_WITHOUT_ZOOKEEPER;
+use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, ZkMigration};
 use quorate_protocol::features::MetadataVersion;
+use quorate_zookeeper::Entry;
 use std::collections::BTreeSet;
 
 const FORMAT_AGAIN: &str = "Stop all controllers, delete their directories, and format them again";
@@ -38,9 +40,19 @@ pub(super) fn controllers_without_flag(it: &Observation<'_>, findings: &mut Find
     if without.is_empty() {
         return;
     }
+    let (end, danger) = match it.has_only_quorate() {
+        true => (
+            "The migration ends when no voter has it",
+            "They cannot serve ZooKeeper and its brokers",
+        ),
+        false => (
+            "The first of them that leads ends the migration",
+            "The first of them that leads ends the migration permanently, and brokers in ZooKeeper mode then serve old metadata",
+        ),
+    };
     if image.zk_migration == Some(ZkMigration::DualWrite) && in_zookeeper_mode.is_empty() {
         let text = format!(
-            "controller(s) {} run without {FLAG}. The first of them that leads ends the migration. If that is what you want, \
+            "controller(s) {} run without {FLAG}. {end}. If that is what you want, \
              restart the others without it too; there is no way back",
             list(&without)
         );
@@ -48,8 +60,7 @@ pub(super) fn controllers_without_flag(it: &Observation<'_>, findings: &mut Find
         return;
     }
     let text = format!(
-        "controller(s) {} run without {FLAG}. The first of them that leads ends the migration permanently, and brokers in \
-         ZooKeeper mode then serve old metadata. Restart them with {FLAG}=true, followers first",
+        "controller(s) {} run without {FLAG}. {danger}. Restart them with {FLAG}=true, followers first",
         list(&without)
     );
     findings.add(Refusal, QUORUM, text);
@@ -106,7 +117,9 @@ pub(super) fn unregistered_brokers(it: &Observation<'_>, findings: &mut Findings
         findings.add(Wait, &format!("broker {id}"), text);
     }
     if without_flag.is_empty() {
-        findings.add(Wait, QUORUM, "it copies the metadata when all brokers have registered");
+        let text = "it copies the metadata when all brokers have registered, and all replicas are in sync. If that lasts, the log \
+                    of its leader says what it waits for";
+        findings.add(Wait, QUORUM, text);
     }
 }
 
@@ -143,12 +156,41 @@ pub(super) fn metadata_without_place_in_zookeeper(it: &Observation<'_>, findings
     };
     let all = without_place_in_zookeeper(image);
     if !all.is_empty() {
+        let danger = match it.has_only_quorate() {
+            true => "Brokers in ZooKeeper mode do not get that, and a rollback loses it",
+            false => {
+                "From its next election on, Kafka's controller writes no settings, quotas and ACLs to ZooKeeper, and sends no \
+                 updates to brokers in ZooKeeper mode"
+            }
+        };
         let text = format!(
-            "ZooKeeper cannot store {}. From its next election on, the controller writes no settings, quotas and ACLs to \
-             ZooKeeper, and sends no updates to brokers in ZooKeeper mode. Delete them now, and create them again after the migration",
+            "ZooKeeper cannot store {}. {danger}. Delete them now, and create them again after the migration",
             listed(&all)
         );
         findings.add(Refusal, QUORUM, text);
+    }
+}
+
+/// Kafka's controller accepts these, and writes them to ZooKeeper.
+pub(super) fn settings_that_stop_brokers(it: &Observation<'_>, findings: &mut Findings) {
+    let Some(image) = it.image() else { return };
+    for name in TOPIC_SETTINGS_WITHOUT_ZOOKEEPER {
+        let is_set = |resource: &ConfigResource| {
+            image
+                .configs
+                .value(resource, name)
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+        };
+        let topics = image.configs.iter().map(|(resource, _)| resource).filter(|it| is_set(it));
+        let topics: Vec<String> = topics.map(|it| it.name.to_string()).collect();
+        if !topics.is_empty() {
+            let text = format!(
+                "topic(s) {} have {name}=true, with which no broker starts in ZooKeeper mode. Delete the setting until the \
+                 migration has ended",
+                listed(&topics)
+            );
+            findings.add(Refusal, QUORUM, text);
+        }
     }
 }
 
@@ -158,10 +200,11 @@ pub(super) fn lost_changes(it: &Observation<'_>, findings: &mut Findings) {
     // After a rollback, it is the quorum that is out of date.
     if !differences.is_empty() && it.kraft_controller().is_some() {
         let text = format!(
-            "it differs from the quorum in {} place(s): {}. The controllers have lost changes, which would be missing after a \
-             rollback. Restart the leading controller: the next leader compares everything, and writes what is missing",
+            "it differs from the quorum in {} place(s): {}. Either the controllers have lost changes, which would be missing after \
+             a rollback, or a tool has written to ZooKeeper. The next leader replaces all that by what the quorum has. So first \
+             repeat such a tool's changes with --bootstrap-server, and then restart the leading controller",
             differences.len(),
-            listed(differences)
+            listed(&Vec::from_iter(differences))
         );
         findings.add(Refusal, "ZooKeeper", text);
     }
@@ -180,8 +223,7 @@ pub(super) fn without_place_in_zookeeper(image: &Image) -> Vec<String> {
         ConfigResourceKind::Group => format!("the settings of group {}", resource.name),
         _ => format!("client metrics subscription {}", resource.name),
     });
-    let acls = image.acls.iter().filter(|acl| acl.resource_name.as_str().contains('/'));
-    let acls: BTreeSet<String> =
-        acls.map(|it| format!("the ACLs of {}", it.resource_name)).collect();
-    configs.chain(acls).collect()
+    let unfit: BTreeSet<String> =
+        Entry::with_unfit_names(image).iter().map(Entry::to_string).collect();
+    configs.chain(unfit).collect()
 }

@@ -104,7 +104,7 @@ pub(super) fn controller_epoch_too_low(it: &Observation<'_>, findings: &mut Find
             );
             refuse(findings, path::CONTROLLER_EPOCH, text);
         }
-        Some((_, kraft_epoch)) if highest.max(kraft_epoch) >= epoch => {
+        Some((_, kraft_epoch)) if highest > epoch || kraft_epoch >= epoch => {
             let text = format!(
                 "it is {epoch}, and the quorum writes epochs into the partitions' states that are as high. `{ROLLBACK}` \
                  corrects that. In a rollback by hand, run `{}` when the controllers have stopped, and before you delete {}. Without it, partitions may stay without a leader",
@@ -253,9 +253,12 @@ pub(super) fn unfinished_topics(it: &Observation<'_>, findings: &mut Findings) {
     for topic in it.zookeeper.unfinished_topics() {
         let node = format!("{}/{topic}", path::TOPICS);
         let remedy = match it.kraft_controller() {
+            Some(_) if it.has_only_quorate() => {
+                "If that lasts, restart the leading controller: the next leader writes them".to_owned()
+            }
             Some(_) => format!(
-                "From its next election on, the controller writes nothing more to ZooKeeper. Delete the znode, and the \
-                 controller writes it again: `{}`",
+                "From its next election on, Kafka's controller writes nothing more to ZooKeeper. Delete the znode with `{}`, \
+                 and restart the leading controller: the next leader writes it again",
                 it.command(&format!("deleteall {node}"))
             ),
             None => "Its creation has not ended. Start a broker of its assignment, and the controller finishes it; or \
