@@ -401,7 +401,7 @@ fn avoid_full_brokers(
     let full = without_room(view, operation.proposal, goals);
     for (partition, broker) in &full {
         let reason =
-            format!("Broker {broker} may have no room: a replica that was to leave it stays.");
+            format!("Broker {broker} may have no room: a replica that should have left it is still there.");
         let Some(goal) = goals.get(partition).filter(|_| replacements.must_move) else {
             change(operation, partition, None, reason);
             continue;
@@ -423,7 +423,7 @@ fn avoid_full_brokers(
 
 fn too_few_brokers(partition: &TopicPartition) -> String {
     format!(
-        "{partition} cannot leave the removed brokers: too few others are alive, have room and may get it. Start brokers, then repeat the request."
+        "{partition} cannot leave the removed brokers: not enough other brokers can take it. Start brokers, then repeat the request."
     )
 }
 

@@ -38,7 +38,7 @@ const MOVES: &[Setting] = &[
     long("quorate.balancer.send.limit.ms").default("3000").at_least(1000).doc("The balancer kills itself if it cannot send a request within this time. Use the same value on all balancers of a cluster."),
     long("quorate.balancer.take.over.ms").default("10000").at_least(1000).doc("Another balancer continues an operation if its owner is silent for this time."),
     long("quorate.balancer.dead.broker.ms").default("180000").at_least(0).doc("If a reassignment's target broker is down for this long, the balancer picks another. For the same time, plans let a broker keep its replicas, because it may be restarting."),
-    long("quorate.balancer.stalled.ms").default("86400000").at_least(1000).doc("An operation fails if it completes no partition for this time, and has no less data to copy at its end."),
+    long("quorate.balancer.stalled.ms").default("86400000").at_least(1000).doc("An operation fails if, for this time, no partition completes and the data that is left to copy does not shrink."),
 ];
 
 #[rustfmt::skip]
