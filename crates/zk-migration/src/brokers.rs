@@ -40,8 +40,9 @@ struct Link {
     /// The broker can have logs only of these topics: those of the last round that began, or else of the image when this link
     /// was made. Before that, it may have heard of any topic, from another leader or in KRaft mode.
     offered: Image,
-    /// The image when this link was made, until the broker has confirmed a round.
-    first: Image,
+    /// Whether the broker's current process has confirmed a round. Its first LeaderAndIsr must name all its partitions: it then
+    /// replaces its file of high watermarks, with only those that it has heard of.
+    knows_its_partitions: bool,
     /// False if the broker may know more or less than `confirmed`. Then the next round sends everything.
     is_in_step: bool,
     round: Option<Round>,
@@ -111,7 +112,7 @@ impl Brokers {
         let gone = self.links.extract_if(.., is_gone);
         out.actions.extend(gone.map(|(broker, _)| Action::Disconnect { broker }));
         for broker in image.cluster.brokers().filter(|it| it.is_migrating_zk_broker) {
-            let new = || Link { offered: image.clone(), first: image.clone(), ..Link::default() };
+            let new = || Link { offered: image.clone(), ..Link::default() };
             let link = self.links.entry(broker.id).or_insert_with(new);
             link.follow_registration(broker, out);
             // Everything is sent only to a broker that is known to run.
@@ -193,7 +194,7 @@ impl Brokers {
         if round.rest.is_empty() {
             link.confirmed = link.round.take().map(|it| it.image);
             (link.is_in_step, link.pause, link.failed_full_lists) = (true, None, 0);
-            (link.first, link.failed_creations) = (Image::default(), 0);
+            (link.knows_its_partitions, link.failed_creations) = (true, 0);
             if link.problem.end() {
                 out.log(LogLevel::Info, format!("broker {broker} gets updates again"));
             }
@@ -206,6 +207,7 @@ impl Link {
     fn follow_registration(&mut self, broker: &Broker, out: &mut Out<'_>) {
         let (epoch, was_fenced) =
             std::mem::replace(&mut self.registration, (broker.epoch, broker.fenced));
+        self.knows_its_partitions &= epoch == broker.epoch;
         let has_returned = was_fenced && !broker.fenced;
         if epoch != broker.epoch || (has_returned && self.round.is_some()) {
             (self.round, self.is_in_step, self.failed_full_lists) = (None, false, 0);
@@ -233,7 +235,8 @@ impl Link {
                 everything(broker, known.as_ref().unwrap_or(&image), &image, is_full)
             }
         };
-        let mut new = new_followers(broker, self.confirmed.as_ref().unwrap_or(&self.first), &image);
+        let known = self.confirmed.as_ref().filter(|_| self.knows_its_partitions);
+        let mut new = known.map(|it| new_followers(broker, it, &image)).unwrap_or_default();
         new.sort_unstable();
         if let Some(at) = rest.iter().position(|it| matches!(it, Instruction::Replicas { .. }))
             && !new.is_empty()

@@ -491,3 +491,20 @@ fn deposed_leader_does_not_hide_a_rollback() {
     }
     assert!(world.zookeeper.has_broker_in_control());
 }
+
+#[test]
+fn restarted_broker_keeps_its_high_watermarks() {
+    for has_failover in [false, true] {
+        let mut world = copied();
+        world.restart_broker(NodeId(2));
+        if has_failover {
+            world.elect(1);
+        }
+        world.settle();
+        world.commit(topic("new", ID, &BROKERS));
+        world.settle();
+        world.unfence(NodeId(2));
+        world.settle();
+        world.assert_in_step();
+    }
+}

@@ -28,6 +28,8 @@ pub struct Broker {
     pub created: BTreeMap<(Str, i32), Uuid>,
     /// It has noted a leader epoch, but has not started to fetch.
     pub is_stalled: bool,
+    /// It has restarted, and has applied no LeaderAndIsr yet.
+    pub is_starting: bool,
 }
 
 pub fn partitions(image: &Image) -> Partitions {
@@ -71,6 +73,7 @@ impl Broker {
                 if named.iter().any(is_other) || self.fails_to_create(&named) {
                     return ErrorCode::UnknownServerError;
                 }
+                self.write_watermarks(me, request, &named);
                 self.created.extend(named.into_iter().map(|(key, (id, _))| (key, id)));
                 return ErrorCode::None;
             }
@@ -83,6 +86,7 @@ impl Broker {
                     self.is_stalled |= !lacks_led;
                     return ErrorCode::UnknownServerError;
                 }
+                self.write_watermarks(me, request, &named);
                 self.replicate(named, *is_full);
                 return ErrorCode::None;
             }
@@ -105,6 +109,17 @@ impl Broker {
         }
         self.live = live(&request.image);
         ErrorCode::None
+    }
+
+    /// After its first LeaderAndIsr it replaces the file of high watermarks, with only the partitions of that request.
+    fn write_watermarks(&mut self, me: NodeId, request: &BrokerRequest, named: &Partitions) {
+        if std::mem::take(&mut self.is_starting) {
+            let forgotten = self.logs.iter().find(|(key, (id, _))| {
+                let state = request.image.topics.partition(*id, key.1);
+                state.is_some_and(|it| it.is_on(me)) && !named.contains_key(*key)
+            });
+            assert_eq!(forgotten.map(|(key, _)| key), None, "broker {me} loses a high watermark");
+        }
     }
 
     fn has_log(&self, (key, (id, _)): (&(Str, i32), &(Uuid, Partition))) -> bool {

@@ -249,7 +249,7 @@ impl World {
         let broker = self.brokers.get_mut(&id).unwrap();
         let (logs, strays) = (std::mem::take(&mut broker.logs), broker.strays);
         // It does not remember the controller's epoch, but only a controller that knows its registration can reach it.
-        *broker = Broker { epoch: self.end, logs, strays, ..Broker::default() };
+        *broker = Broker { epoch: self.end, logs, strays, is_starting: true, ..Broker::default() };
         self.commit(changes::fence(&self.image, id, self.end));
     }
 
