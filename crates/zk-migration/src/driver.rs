@@ -292,8 +292,12 @@ impl Term {
         }
         let (now, me, voters) = (step.now.time, step.config.node_id, &self.quorum.voters);
         let (due, tries) = self.hand_over.get_or_insert((now + HAND_OVER_AFTER, 0));
+        // Without the flag, one of Kafka's controllers would end the migration, and one of Quorate's would hand back.
+        let cluster = &self.quorum.image.cluster;
+        let has_flag = |id: NodeId| cluster.controller(id).is_some_and(|it| it.zk_migration_ready);
+        let mut others: Vec<NodeId> =
+            voters.iter().copied().filter(|id| *id != me && has_flag(*id)).collect();
         // Each leader begins with the voter after it, so every voter gets its turn.
-        let mut others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != me).collect();
         others.sort_by_key(|id| (*id < me, *id));
         if let Some(to) = others.into_iter().cycle().nth(*tries).filter(|_| *due <= now) {
             (*due, *tries) = (now + HAND_OVER_AFTER, *tries + 1);

@@ -508,3 +508,17 @@ fn restarted_broker_keeps_its_high_watermarks() {
         world.assert_in_step();
     }
 }
+
+/// One of Kafka's controllers would end the migration. One of Quorate's would hand the leadership back.
+#[test]
+fn voter_without_the_flag_is_not_asked_to_lead() {
+    let mut world = copied();
+    let without_flag = RegisterControllerRecord { controller_id: 3002, ..Default::default() };
+    world.commit(vec![without_flag.into()]);
+    world.elect(1);
+    for _ in 0..20 {
+        world.serve_zookeeper(1, Fate::Lost);
+        world.wait(Duration::from_secs(1));
+    }
+    assert!(world.has_logged("hands over to 3000"));
+}

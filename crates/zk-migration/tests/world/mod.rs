@@ -287,6 +287,8 @@ impl World {
                 }
                 Action::HandOver { to } => {
                     assert!(controller.inherited.is_none(), "brokers would lose their controller");
+                    let successor = controller.image.cluster.controller(to);
+                    assert!(successor.is_some_and(|it| it.zk_migration_ready), "{to} has no flag");
                     self.log.push(format!("hands over to {to}"))
                 }
                 Action::Disconnect { broker } => drop(controller.to_brokers.remove(&broker)),
