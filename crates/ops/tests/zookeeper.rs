@@ -519,6 +519,10 @@ fn controllers_need_the_settings_that_they_take_over() {
     world.set(1, "password.encoder.secret", "", None);
     let secret = ("WARNING the controllers", "Copy the secret");
     world.reports(&[("REFUSED the controllers", "the same ZooKeeper and chroot"), secret]);
+    world.file = file(
+        "zookeeper.connect=${file:/etc/zk:connect}\nconfig.providers=file\nauthorizer.class.name=a\ndelete.topic.enable=false\n",
+    );
+    world.reports(&[("WARNING the controllers", "from a config provider"), secret]);
 }
 
 #[test]

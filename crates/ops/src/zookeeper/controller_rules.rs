@@ -92,6 +92,13 @@ pub(super) fn other_zookeeper(it: &Observation<'_>, findings: &mut Findings) {
     };
     for (name, own) in of_controllers(it, CONNECT) {
         let Some(own) = own.filter(|it| parts(it) != parts(expected)) else { continue };
+        if own.contains("${") {
+            let text = format!(
+                "{name} gets {CONNECT} from a config provider, which this command cannot ask. Make sure that it is {expected}"
+            );
+            findings.add(Warning, CONTROLLERS, text);
+            continue;
+        }
         let text = format!(
             "{name} has {CONNECT}={own}, but the brokers have {expected}. Both must name the same ZooKeeper and chroot"
         );
