@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// A change reaches ZooKeeper within this time, if nothing is wrong.
 const WRITE_LAG: Duration = Duration::from_secs(10);
 /// A quorum whose log has not grown for this time has stopped, or has nothing to write.
-const IDLE: Duration = Duration::from_secs(3);
+pub const IDLE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Finds what lasts for all of [`WRITE_LAG`]. `znodes` were read just before `live`, and are replaced by newer ones.
@@ -42,9 +42,8 @@ pub fn compare(
         }
         std::thread::sleep(PAUSE);
         let before = live.applied();
-        // While this waits for a quorum that was stopped for a rollback, nobody elects leaders.
-        let read = read_again(zookeeper, znodes, is_equal)
-            .and_then(|()| Ok(live.catch_up(timeout.min(IDLE))?));
+        let read =
+            read_again(zookeeper, znodes, is_equal).and_then(|()| Ok(live.catch_up(timeout)?));
         if live.applied() != before {
             grown = Instant::now();
         }

@@ -1,6 +1,6 @@
 //! A cluster that migrates from ZooKeeper, as it was at one moment.
 
-use super::compare::compare;
+use super::compare::{IDLE, compare};
 use super::control::control_faults;
 use super::observe::{SeenQuorum, Settings, brokers, options, quorum};
 use super::znodes::ZooKeeper;
@@ -59,6 +59,8 @@ impl ObservedCluster {
             SeenQuorum::Running { live, .. }
                 if live.image().zk_migration == Some(ZkMigration::DualWrite) =>
             {
+                // While a rollback waits for a quorum that was stopped, nobody elects leaders.
+                let timeout = if is_rollback { timeout.min(IDLE) } else { timeout };
                 compare(&zookeeper, &mut znodes, live, timeout)?
             }
             _ => Comparison::default(),
