@@ -2,7 +2,7 @@
 
 use crate::zookeeper::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, World};
 use quorate_base::NodeId;
-use quorate_ops::zookeeper::{Comparison, Rollback, RollbackStep, rollback_writes};
+use quorate_ops::zookeeper::{Comparison, Rollback, RollbackStep, reason_to_wait, rollback_writes};
 use quorate_zookeeper::{
     ControllerNode, MigrationNode, MigrationProgress, PartitionNode, PartitionState, TopicNode,
     Write, path,
@@ -81,9 +81,9 @@ fn rollback_from_kraft_mode_takes_each_step_in_order() {
     assert_eq!(says(12, &world, "no broker is the controller"), RollbackStep::Wait);
     world.zookeeper.controller = Some(ControllerNode { id: NodeId(1), kraft_epoch: None });
     world.reports.controller_is_starting = true;
-    assert_eq!(says(20, &world, "still hearing of their new controller"), RollbackStep::Wait);
+    assert_eq!(says(20, &world, "may not have reached all of them"), RollbackStep::Wait);
     world.reports.controller_is_starting = false;
-    assert_eq!(says(21, &world, "still hearing of their new controller"), RollbackStep::Wait);
+    assert_eq!(says(21, &world, "may not have reached all of them"), RollbackStep::Wait);
     says(23, &world, "restart broker(s) 1, 2 without the settings");
     [1, 2].into_iter().for_each(|id| world.set(id, FLAG, "false", None));
     assert_eq!(says(24, &world, ""), RollbackStep::Done);
@@ -186,6 +186,17 @@ fn changes_after_the_comparison_must_have_arrived() {
             Some(MigrationNode::Copied(MigrationProgress { epoch: written_in, ..COPIED }));
         assert_eq!(writes(&mut rollback, 1, &world), expected, "{awaited}, {claimed_in}");
     }
+}
+
+#[test]
+fn missing_comparison_is_named_as_the_reason_to_wait() {
+    let mut world = world(DUAL_WRITE);
+    stop_controllers(&mut world);
+    let (_, text) = step(&mut Rollback::new(false), 0, &world);
+    assert!(text.contains("it may lack changes, because this command has no recent comparison"));
+    let (findings, _) = world.observe(|it| Rollback::new(true).step(Duration::ZERO, it));
+    let reason = reason_to_wait(&findings);
+    assert!(reason.starts_with("the cluster is not ready for the next step yet"), "{reason}");
 }
 
 #[test]

@@ -166,7 +166,7 @@ impl Phase {
 pub enum Verdict {
     /// Take the next step.
     Ready,
-    /// Nothing has to be corrected, but something has to end first.
+    /// Nothing has to be corrected, but the cluster is not ready for the next step yet.
     Wait,
     /// Something has to be corrected first.
     Refused,
@@ -266,7 +266,9 @@ pub fn reason_to_wait(findings: &Findings) -> String {
         true => {
             format!("something must be corrected first. See the finding(s) above about {subjects}")
         }
-        false => format!("something has to end first. See the finding(s) above about {subjects}"),
+        false => format!(
+            "the cluster is not ready for the next step yet. See the finding(s) above about {subjects}"
+        ),
     }
 }
 

@@ -235,8 +235,8 @@ impl Rollback {
                 self.unchanged = None;
             }
             if (is_starting || step != RollbackStep::Done) && !self.is_quiet(now, it) {
-                let text = "they are still hearing of their new controller. A broker that stops before that waits five minutes \
-                            for the quorum";
+                let text = "their new controller may not have reached all of them yet. Do not restart a broker now: its shutdown \
+                            could wait five minutes for the stopped quorum";
                 findings.add(Wait, "the brokers", text);
             }
             return step;
@@ -294,7 +294,9 @@ impl Rollback {
             now.saturating_sub(it.at) <= COMPARISON_VALID && (it.has_copy || progress.is_none())
         });
         let why = match (compared, progress) {
-            (None, _) => "this command has not just found it equal to the running quorum",
+            (None, _) => {
+                "this command has no recent comparison in which it matched the running quorum"
+            }
             (Some(it), _) if it.awaited > progress.map(|it| it.offset) => {
                 "it differed from the quorum when this command last saw both"
             }
