@@ -92,6 +92,8 @@ pub struct Brokers {
     pub active: usize,
     pub fenced: usize,
     pub in_controlled_shutdown: usize,
+    /// Registered in ZooKeeper mode, fenced or not.
+    pub in_zookeeper_mode: usize,
 }
 
 impl Brokers {
@@ -105,6 +107,7 @@ impl Brokers {
                 brokers.active += 1;
             }
             brokers.in_controlled_shutdown += usize::from(broker.in_controlled_shutdown);
+            brokers.in_zookeeper_mode += usize::from(broker.is_migrating_zk_broker);
         }
         brokers
     }
@@ -181,5 +184,18 @@ mod tests {
         let brokers = Brokers::of(&image);
         let counts = (brokers.active, brokers.fenced, brokers.in_controlled_shutdown);
         assert_eq!(counts, (3, 2, 2));
+    }
+
+    #[test]
+    fn broker_counts_as_migrating_until_it_registers_in_kraft_mode() {
+        let mut image = Image::empty();
+        for (broker_id, is_migrating_zk_broker, expected) in
+            [(1, true, 1), (2, true, 2), (3, false, 2), (1, false, 1)]
+        {
+            let record =
+                RegisterBrokerRecord { broker_id, is_migrating_zk_broker, ..Default::default() };
+            image.apply(&record.into()).expect("applies");
+            assert_eq!(Brokers::of(&image).in_zookeeper_mode, expected);
+        }
     }
 }

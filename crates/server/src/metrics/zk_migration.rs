@@ -24,7 +24,7 @@ pub(super) fn state(s: &Sample) -> Values {
 }
 
 pub(super) fn brokers(s: &Sample) -> Values {
-    count(s.image.cluster.brokers().filter(|it| it.is_migrating_zk_broker).count())
+    count(s.brokers.in_zookeeper_mode)
 }
 
 pub(super) fn lag_records(s: &Sample) -> Values {
