@@ -117,16 +117,7 @@ fn run(
     if adapt(view, goals, &removed, &mut replacements, operation) {
         return;
     }
-    let full = without_room(view, operation.proposal, goals);
-    for (partition, broker) in &full {
-        let reason =
-            format!("Broker {broker} may have no room: a replica that was to leave it stays.");
-        match replacements.must_move {
-            true => give_up(operation, partition, reason),
-            false => change(operation, partition, None, reason),
-        }
-    }
-    if !full.is_empty() {
+    if avoid_full_brokers(view, goals, &removed, &mut replacements, operation) {
         return;
     }
     // A removal first frees the topics that the balancer itself needs, also if they came to the broker after the plan.
@@ -319,8 +310,8 @@ fn adapt(
                 .to
                 .iter()
                 .any(|id| replacements.is_cordoned(*id) && state.replicas.contains(id));
-        let for_cordon =
-            view.refused.last(&request).filter(|why| keeps_cordoned && why.contains("cordoned"));
+        let names_cordoned = view.cordon_refusal(&request);
+        let for_cordon = names_cordoned.filter(|_| keeps_cordoned);
         let leaves_cordoned = for_cordon.is_some() && replacements.must_move && !is_optional;
         if let Some(why) = for_cordon.or(view.refusal(&request)).filter(|_| !leaves_cordoned) {
             has_changed = true;
@@ -335,10 +326,12 @@ fn adapt(
         // A dead broker that only keeps its replica is no reason to copy more than the plan shows. But Kafka accepts no target
         // with an unregistered broker, and takes no replica away while one that stays is not in sync.
         let may_be_dead = |id: &NodeId| {
-            let is_registered = view.cluster.brokers.contains_key(id);
+            // A dead broker does not show its cordon. Only Kafka's refusal does.
+            let may_stay = view.cluster.brokers.contains_key(id)
+                && !(names_cordoned.is_some() && replacements.must_move);
             goal.planned.filter(|it| it.via.is_empty()).is_some_and(|it| {
                 is_same_set(&it.from, &goal.to)
-                    || (it.from.contains(id) && is_registered && goal.to.len() >= it.from.len())
+                    || (it.from.contains(id) && may_stay && goal.to.len() >= it.from.len())
             })
         };
         let is_cordoned = |id: &NodeId| {
@@ -395,6 +388,37 @@ fn adapt(
         }
     }
     has_changed || operation.changed.len() != before
+}
+
+/// Changes the moves to brokers on which no room is made any more. Returns whether there are any.
+fn avoid_full_brokers(
+    view: &View<'_>,
+    goals: &Goals<'_>,
+    removed: &BTreeSet<NodeId>,
+    replacements: &mut Replacements<'_>,
+    operation: &mut Operation,
+) -> bool {
+    let full = without_room(view, operation.proposal, goals);
+    for (partition, broker) in &full {
+        let reason =
+            format!("Broker {broker} may have no room: a replica that was to leave it stays.");
+        let Some(goal) = goals.get(partition).filter(|_| replacements.must_move) else {
+            change(operation, partition, None, reason);
+            continue;
+        };
+        let mut replicas = view.partition(partition).into_iter().flat_map(|it| &it.replicas);
+        match replacements.choose(partition, &goal.to, &[*broker], goal.planned) {
+            Ok(to) => change(operation, partition, Some(to), reason),
+            Err(NoTarget::NotYet) => {}
+            // Without its goal, the partition would get a target again, and perhaps the same one.
+            Err(NoTarget::TooFewBrokers) if replicas.any(|id| removed.contains(id)) => {
+                fail(operation, too_few_brokers(partition));
+                break;
+            }
+            Err(NoTarget::TooFewBrokers) => give_up(operation, partition, reason),
+        }
+    }
+    !full.is_empty()
 }
 
 fn too_few_brokers(partition: &TopicPartition) -> String {

@@ -5,20 +5,29 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod authority;
 mod balancer;
 mod cluster;
 mod conditions;
+mod entities;
 mod kafka_reader;
 mod kafka_requests;
 mod lease;
 mod manifests;
+mod metrics;
 mod objects;
 mod observe;
 mod pods;
 mod properties;
+mod secrets;
+mod security;
 mod services;
 mod specs;
 mod support;
+mod topics;
+mod user_requests;
+mod user_secrets;
+mod users;
 mod watch;
 
 pub use manifests::Images;

@@ -12,13 +12,13 @@ rules:
     resources: [kafkas]
     verbs: [get, list, watch]
   - apiGroups: [kafka.strimzi.io]
-    resources: [kafkanodepools]
+    resources: [kafkanodepools, kafkatopics, kafkausers]
     verbs: [list, watch, patch]
   - apiGroups: [kafka.strimzi.io]
     resources: [kafkarebalances]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [kafka.strimzi.io]
-    resources: [kafkas/status, kafkanodepools/status, kafkarebalances/status]
+    resources: [kafkas/status, kafkanodepools/status, kafkarebalances/status, kafkatopics/status, kafkausers/status]
     verbs: [patch]
   - apiGroups: [""]
     resources: [pods]
@@ -32,6 +32,12 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, list, watch, create, update, delete]
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies]
+    verbs: [list, create, patch]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, create, patch]
@@ -77,7 +83,12 @@ spec:
       containers:
         - name: operator
           image: {{ .Values.images.operator | quote }}
+          ports:
+            - name: metrics
+              containerPort: 8080
           env:
+            - name: QUORATE_METRICS
+              value: "0.0.0.0:8080"
             - name: POD_NAME
               valueFrom:
                 fieldRef:
