@@ -491,3 +491,34 @@ fn deposed_leader_does_not_hide_a_rollback() {
     }
     assert!(world.zookeeper.has_broker_in_control());
 }
+
+#[test]
+fn restarted_broker_keeps_its_high_watermarks() {
+    for has_failover in [false, true] {
+        let mut world = copied();
+        world.restart_broker(NodeId(2));
+        if has_failover {
+            world.elect(1);
+        }
+        world.settle();
+        world.commit(topic("new", ID, &BROKERS));
+        world.settle();
+        world.unfence(NodeId(2));
+        world.settle();
+        world.assert_in_step();
+    }
+}
+
+/// One of Kafka's controllers would end the migration. One of Quorate's would hand the leadership back.
+#[test]
+fn voter_without_the_flag_is_not_asked_to_lead() {
+    let mut world = copied();
+    let without_flag = RegisterControllerRecord { controller_id: 3002, ..Default::default() };
+    world.commit(vec![without_flag.into()]);
+    world.elect(1);
+    for _ in 0..20 {
+        world.serve_zookeeper(1, Fate::Lost);
+        world.wait(Duration::from_secs(1));
+    }
+    assert!(world.has_logged("hands over to 3000"));
+}
