@@ -45,7 +45,7 @@ const QUICK: [&str; 3] = [
     "quorum::a_dynamic_quorum_survives",
 ];
 
-/// Test files whose number of rounds can be set, or that CI has no time for.
+/// Test files whose number of rounds can be set, or that are too slow for CI.
 const DRILLS: [&str; 20] = [
     "balancer_cordoned::",
     "balancer_every_step::",

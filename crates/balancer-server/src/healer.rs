@@ -36,7 +36,7 @@ pub type Detections = watch::Receiver<Vec<Detected>>;
 #[derive(Debug)]
 pub struct Healer {
     rules: Arc<Rules>,
-    /// A broker that is dead for less than this time may be restarting.
+    /// A broker that has been dead for less than this time may be restarting.
     restart_time: Duration,
     controls: watch::Receiver<Controls>,
     operations: Channel,

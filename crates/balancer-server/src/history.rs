@@ -109,7 +109,7 @@ impl LoadHistory {
         known?.forecast.as_ref()?.peak(PEAK_WITHIN_HOURS)
     }
 
-    /// The sums of all partitions' errors, or else of all topics', in bytes per second; `None` before eight days are known.
+    /// The summed errors of all partitions, or of all topics if no partition has any, in bytes per second. `None` in the first eight days.
     pub fn errors(&self) -> Option<ForecastErrors> {
         self.partitions.errors().or_else(|| self.topics.errors())
     }
@@ -120,7 +120,7 @@ impl LoadHistory {
 struct Series(BTreeMap<String, History>);
 
 impl Series {
-    /// Adds present loads. New names are ignored if there are `max` already. Returns the forecasts to save.
+    /// Adds present loads. New names are ignored if there are already `max` histories. Returns the forecasts to save.
     fn add<'a>(
         &mut self,
         hour: u64,

@@ -92,7 +92,7 @@ impl Resized {
     }
 }
 
-/// Gives own topics the `min.insync.replicas` that fits their number of replicas. `now` has the present values.
+/// Gives the balancer's topics the `min.insync.replicas` that fits their number of replicas. `now` has the present values.
 pub(crate) fn adapt_min_in_sync(cluster: &mut LiveCluster, now: &BTreeMap<String, usize>) {
     for (topic, min) in now.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
         let partition = cluster.state().topics.get(topic).and_then(|it| it.partitions.first());

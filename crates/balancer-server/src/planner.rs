@@ -176,14 +176,14 @@ fn without_cordoned(plan: NewPlan, cordoned: &[NodeId]) -> Result<NewPlan, Strin
     }
 }
 
-/// Whether a request limits what may move, or why.
+/// Whether a request names goals, destination brokers or excluded topics.
 fn is_narrowed(parameters: &Parameters) -> bool {
     !parameters.goals.is_empty()
         || !parameters.destination_brokers.is_empty()
         || parameters.excluded_topics.is_some()
 }
 
-/// The request without log directories that an operation has emptied, and that are gone now. Also returns a note about them.
+/// Removes from the request the log directories that an operation has emptied and that no longer exist. Also returns a note about them.
 fn without_gone_disks(input: &PlanInput, request: &Request) -> (Request, Option<String>) {
     let Request::RemoveDisks(disks) = request else { return (request.clone(), None) };
     let (gone, rest): (Vec<_>, Vec<_>) = disks.iter().cloned().partition(|disk| {

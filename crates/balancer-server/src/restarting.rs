@@ -1,13 +1,13 @@
-//! Brokers that are not running, but may only be restarting. A plan that took them for dead would move all their data, and
-//! Strimzi executes plans that nobody has seen.
+//! Brokers that are not running, but may only be restarting. A plan that treated them as dead would move all their data, and
+//! Strimzi executes plans that nobody has reviewed.
 
 use crate::cluster::{ClusterState, DiskInfo, LoadMeter};
 use quorate_balancer::Request;
 use quorate_base::NodeId;
 use std::time::Duration;
 
-/// The registered brokers that are not running, unless this process has seen them dead for `limit`, or the request is
-/// about their replicas.
+/// The registered brokers that are not running. Leaves out those that this process has seen dead for `limit`, and those whose
+/// replicas the request is about.
 pub(crate) fn restarting_brokers(
     state: &ClusterState,
     load: &LoadMeter,
@@ -24,7 +24,7 @@ pub(crate) fn restarting_brokers(
     stopped.filter(|id| !named.contains(id) && load.stopped_for(*id) < limit).collect()
 }
 
-/// Those that a plan for this request would empty.
+/// The `restarting` brokers that a plan for this request would otherwise empty.
 pub(crate) fn keeping_replicas(
     state: &ClusterState,
     request: &Request,
@@ -41,7 +41,7 @@ pub(crate) fn keeping_replicas(
     restarting.iter().copied().filter(|id| !added.contains(id) && state.has_replicas(*id)).collect()
 }
 
-/// Lets these brokers count as running. If their disks are unknown, they are as large as those of an average broker.
+/// Treats these brokers as running. If their disks are unknown, assumes the size of an average broker's disks.
 pub(crate) fn assume_running(state: &mut ClusterState, brokers: &[NodeId]) {
     let of_broker = |disks: &Vec<DiskInfo>| disks.iter().map(|it| it.capacity).sum::<Option<u64>>();
     let known: Vec<u64> =

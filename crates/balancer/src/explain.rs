@@ -45,7 +45,7 @@ impl fmt::Display for Reason {
             Reason::OthersFull => "every broker that may take it would be outside its own limits",
             Reason::NotAsked => "the request does not allow to move it",
             Reason::Cordoned => "Kafka refuses moves that keep a replica on a cordoned broker",
-            Reason::NoPlace => "it has an offline replica, and no other broker can take that",
+            Reason::NoPlace => "it has an offline replica, and no other broker can take it",
         })
     }
 }

@@ -22,7 +22,7 @@ const ERROR: f64 = 0.006;
 const ABOVE_LAST_WEEK_MAX: f64 = 1.5;
 /// In the first week, a gap of up to this many hours counts as the load after it. A restart of the balancer causes one.
 const GAP_MAX: u64 = 12;
-/// Stands for a forecast that was not made.
+/// A placeholder for a forecast that was not made.
 const UNKNOWN: f32 = -1.0;
 
 /// The mean errors of two forecasts, a day ahead, in the unit of the load.
@@ -128,7 +128,7 @@ impl Forecast {
         }
     }
 
-    /// The load at a later hour; `None` before a week is known. It is that of last week while that has the smaller error.
+    /// The load at a later hour; `None` before a week is known. Returns last week's load as long as that predicts better.
     pub fn at(&self, hour: u64) -> Option<f64> {
         match self.errors {
             Some(errors) if errors.own > errors.last_week => {

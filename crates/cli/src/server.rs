@@ -65,7 +65,7 @@ fn flag_off() -> String {
     format!("{ZK_MIGRATION_FLAG}=false")
 }
 
-/// The settings without the flag of a migration from ZooKeeper, if it would stop the start of a node that does not migrate.
+/// Returns the settings without the migration flag, if that flag would keep a node that does not migrate from starting.
 /// Kafka 4 ignores the flag, so it can stay in a file for years.
 fn without_leftover_flag(properties: &Properties) -> Option<Properties> {
     properties.get(ZK_MIGRATION_FLAG).filter(|it| it.value.trim().eq_ignore_ascii_case("true"))?;

@@ -148,8 +148,8 @@ pub(crate) fn is_call_between_controllers(
     is_controller && (is_quorums || compares_quorums(request)) && context.envelope_sender.is_none()
 }
 
-/// Whether a controller asks who its leader is, before it takes a snapshot or gives up records. Only controllers add tagged
-/// fields to this request. They need no permission for it beyond that for fetching, which shows more.
+/// Whether this is the request with which a controller checks its leader, before it fetches a snapshot or drops records. Only
+/// controllers add tagged fields to it. The permission to fetch is enough, because a fetch reveals more.
 pub(crate) fn compares_quorums(request: &ControllerRequest) -> bool {
     let ControllerRequest::DescribeQuorum(request) = request else { return false };
     let mut partitions = request.topics.iter().flat_map(|it| &it.partitions);

@@ -72,7 +72,7 @@ impl MutationQuotas {
         MutationLimit { bucket: Some(bucket), strict, throttle_ms: 0 }
     }
 
-    /// Their owners get full buckets at their next request.
+    /// The owner of a dropped bucket gets a full one at its next request.
     fn forget_fuller_half(&mut self, now: Time) {
         let mut all: Vec<_> = std::mem::take(&mut self.buckets).into_iter().collect();
         all.iter_mut().for_each(|(_, it)| it.fill(it.rate, self.burst.as_secs_f64(), now));
@@ -136,7 +136,7 @@ fn rate_of(quotas: &ClientQuotas, context: &RequestContext) -> Option<(Owner, f6
     let part = |kind: &str, name: Option<&Str>| (Str::from(kind), name.cloned());
     let (named_user, any_user) = (part("user", Some(&user)), part("user", None));
     let (named_client, any_client) = (part("client-id", Some(&client)), part("client-id", None));
-    // Whether user and client id have a bucket each.
+    // Whether each user has its own bucket, and whether each client id has.
     let (both, only_user, only_client) = ((true, true), (true, false), (false, true));
     // KIP-55's order.
     let candidates = [

@@ -23,7 +23,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Whether it is one of these, however it has logged in.
+    /// Whether this principal is among `others`. The kind of login does not matter.
     pub(crate) fn is_among<'a>(&self, others: impl IntoIterator<Item = &'a Principal>) -> bool {
         others.into_iter().any(|it| (&it.kind, &it.name) == (&self.kind, &self.name))
     }

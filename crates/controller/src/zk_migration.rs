@@ -13,7 +13,7 @@ use quorate_protocol::{ControllerRequest, KStr, MetadataRecord};
 
 /// Kafka's name of the transaction.
 const COPY_TRANSACTION: &str = "ZK Migration";
-/// The leader must respond to fetches between two steps. Otherwise the voters elect another one, whose copy fails the same way.
+/// The leader must respond to fetches between two steps. Otherwise the voters elect a new leader, whose copy fails the same way.
 const COPY_RECORDS_PER_STEP: usize = 1_000;
 
 /// A broker in ZooKeeper mode does not start if one of these is true for any topic.
@@ -67,7 +67,7 @@ pub(crate) fn wrong_mode(image: &Image, is_in_zookeeper_mode: bool) -> Option<&'
     }
 }
 
-/// Begins the transaction of a copy, unless one of its brokers has left. That one would stay the leader of its partitions.
+/// Begins the transaction of a copy, unless one of its brokers has left. That broker would stay the leader of its partitions.
 pub(crate) fn begin_copy(draft: &mut Draft, brokers: &[(NodeId, i64)]) -> Result<(), String> {
     for (id, epoch) in brokers {
         let broker = draft.image().cluster.broker(*id);
@@ -106,7 +106,7 @@ pub(crate) enum WithoutFlag {
     Stuck(String),
 }
 
-/// Decides that. `voters` includes this node, `me`.
+/// Decides what a leader without the flag does. `voters` includes this node, `me`.
 pub(crate) fn without_flag(image: &Image, me: NodeId, voters: &[NodeId]) -> WithoutFlag {
     let others = || voters.iter().copied().filter(|it| *it != me);
     let flag_of = |id: NodeId| image.cluster.controller(id).map(|it| it.zk_migration_ready);

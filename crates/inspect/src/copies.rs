@@ -197,7 +197,7 @@ fn read_at(
         },
         Step::Diverged(common) => Found::CommonEnd(common.offset),
         Step::Idle => Found::End,
-        // Up to the same offset, the leader's log has a later epoch than this one. Epoch 0 is not known.
+        // Up to the same offset, the leader's log has a later epoch than this one. Epoch 0 means unknown.
         Step::Snapshot(id) if id.offset <= place.offset && (1..id.epoch).contains(&place.epoch) => {
             Found::CommonEnd(id.offset - 1)
         }

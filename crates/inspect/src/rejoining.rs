@@ -3,7 +3,7 @@
 use crate::{Inspection, Relation, voter_ids};
 use quorate_base::{Epoch, NodeId, RESTORE_EPOCH_MARGIN, ReplicaKey};
 
-/// A controller that is to be a voter again, and the quorum that it joins.
+/// A controller that will become a voter again, and the quorum that it joins.
 #[derive(Clone, Copy, Debug)]
 pub struct Rejoining {
     /// Its node id.

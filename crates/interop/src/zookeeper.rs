@@ -263,12 +263,12 @@ impl Drop for ZooKeeperCluster {
 /// A running `quorate migrate-zk watch`. Dropping it kills the process.
 pub struct Watch {
     process: Process,
-    /// The number of lines up to the last one that was awaited.
+    /// The number of lines up to the last match of a wait.
     seen: usize,
 }
 
 impl Watch {
-    /// Waits for a line with this beginning and this part, after the last line that was awaited.
+    /// Waits for a line that has this prefix and contains this text. The search starts after the previous match.
     pub fn await_line(&mut self, start: &str, part: &str) -> TestResult<()> {
         self.seen += wait_for(&format!("watch prints {start}...{part}"), DEADLINE, || {
             let printed = self.printed();

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::process::Command;
 
 const TEST: &str = "balancer_every_step::removal_survives_a_kill_at_every_step";
-/// Names the properties file in a process that is to be the balancer.
+/// Set in a child process that runs as the balancer. Holds the path of its properties file.
 const PROPERTIES: &str = "QUORATE_DYING_BALANCER";
 const SETTINGS: &str = "quorate.balancer.take.over.ms=5000\n";
 const REMOVE: &str = "POST remove_broker?json=true&replication_throttle=50000000&brokerid=4";
@@ -129,13 +129,13 @@ fn this_program(properties: &Path) -> TestResult<Command> {
     Ok(command)
 }
 
-/// Dies at the first step at which no earlier process has died. A file next to its properties lists those.
+/// Dies at the first step at which no earlier process has died. A file next to its properties lists those steps.
 fn be_the_balancer(properties: &Path) -> TestResult<()> {
     let settings = Settings::read(properties, &[]).map_err(Failure)?;
     let file = properties.with_extension("steps");
     let earlier = std::fs::read_to_string(&file).unwrap_or_default();
     let freezes = properties.ends_with("frozen.properties");
-    // The last action of the executor and of a client, until the next one shows that it has its result.
+    // The last action of the executor, and the last one for a client. Each counts as unfinished until the next action begins.
     let mut unfinished: [Option<String>; 2] = [None, None];
     let mut before = |action: &Action| {
         let of_client = matches!(

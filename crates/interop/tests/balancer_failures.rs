@@ -117,7 +117,7 @@ fn dead_broker_is_replaced(cluster: &mut Cluster) -> TestResult<()> {
     await_throttles(cluster, &[1, 2, 4], &[])
 }
 
-/// Broker 3 returns, and is to get the replicas of broker 4. Then it dies for good.
+/// Broker 3 returns, and should get the replicas of broker 4. Then it stops permanently.
 fn dead_target_is_replaced(cluster: &mut Cluster) -> TestResult<()> {
     cluster.start_all()?;
     wait_for("all brokers know that broker 3 runs", DEADLINE, || {

@@ -188,7 +188,7 @@ fn restarting_broker_keeps_its_replicas(
     Ok(())
 }
 
-/// B10: each data centre has twelve brokers. Three of the first one are Kafka's, and have only the balancer's topics.
+/// B10: each data centre has twelve brokers. Three brokers in the first are real, and have only the balancer's topics.
 #[test]
 fn data_centre_that_does_not_fit_is_not_removed() -> TestResult<()> {
     let cluster = Cluster::builder("balancer-centres")

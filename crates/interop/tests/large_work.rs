@@ -1,5 +1,4 @@
-//! Brokers with a replica of every partition are fenced in steps. Meanwhile another broker keeps its session, and the
-//! controller its leadership.
+//! Brokers with a replica of every partition are fenced in steps. Meanwhile another broker keeps its session, and the controller stays the leader.
 //!
 //! Which heartbeat arrives between two steps depends on the machine. `controller/tests/steps.rs` checks that order.
 

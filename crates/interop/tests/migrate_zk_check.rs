@@ -147,7 +147,7 @@ fn each_fault_is_reported_and_a_healthy_cluster_is_not() -> TestResult<()> {
     Ok(())
 }
 
-/// Uses the copies of the cases.
+/// Uses the copies of the znodes that the earlier cases have made.
 fn rollback_removes_what_an_earlier_one_has_left(
     cluster: &ZooKeeperCluster,
     client: &ZooKeeperClient,

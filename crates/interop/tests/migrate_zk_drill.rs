@@ -194,7 +194,7 @@ impl Drill {
         self.client = self.cluster.client()?;
         watch.await_line("REFUSED ZooKeeper: it differs from the quorum", "lost-")?;
 
-        // The outage may have left a topic half written, too. Whether it does is a matter of milliseconds.
+        // The outage may have left a topic half written, too. That depends on a few milliseconds.
         let topics = format!("{CHROOT}/brokers/topics");
         self.client.delete(&format!("{topics}/orders/partitions/0/state"))?;
         watch.await_line(

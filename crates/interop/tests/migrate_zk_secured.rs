@@ -161,7 +161,7 @@ impl Secured {
         self.check(&["--zk-jaas-file", &self.jaas, "--controllers", &file], &expected)
     }
 
-    /// Takes charge as a KRaft controller in epoch 51 does.
+    /// Takes control like a KRaft controller in epoch 51.
     fn claim(&self) -> TestResult<Session> {
         let settings = Properties::parse(b"zookeeper.set.acl=true", "settings").map_err(failed)?;
         let access = Access::read(&settings, Some(Path::new(&self.jaas))).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Migrations from ZooKeeper to Quorate that go wrong, turn back, or have security. CI has no time for them.
+//! Migrations from ZooKeeper to Quorate that go wrong, are rolled back, or use security. They are too slow for CI.
 
 mod kills;
 mod mixed;

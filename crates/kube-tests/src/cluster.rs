@@ -26,7 +26,7 @@ pub struct OperatedCluster {
     pub objects: Rc<Objects>,
     /// The operator's process.
     pub operator: Process,
-    /// While it is set, the operator is killed after its changes, and this counts.
+    /// While this is set, the operator is killed after its changes. Holds the number of kills.
     pub kills: Option<usize>,
     /// How many changes the log had when the operator started.
     changes_before: usize,

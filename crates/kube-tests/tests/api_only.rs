@@ -1,4 +1,4 @@
-//! What needs a real Kubernetes API, but no Kafka.
+//! Tests that need a real Kubernetes API, but no Kafka.
 
 use quorate_interop::{DEADLINE, Process, TestResult, WorkDir, ensure, wait_for};
 use quorate_kube_tests::{Kind, KubeApi, Objects, start_operator};
@@ -27,7 +27,7 @@ fn known_fields_are_those_of_strimzi() -> TestResult<()> {
         }
         println!("{kind} {path}: a warning for {defined:?}");
     }
-    // A rebalance has no warnings for fields, so the operator must know all.
+    // A rebalance has no warnings for fields, so the operator must know all of its fields.
     let (defined, own) =
         (fields(&objects.schema("KafkaRebalance")?, "spec"), json!(RebalanceSpec::default()));
     let own: BTreeSet<String> =
@@ -38,7 +38,7 @@ fn known_fields_are_those_of_strimzi() -> TestResult<()> {
     Ok(())
 }
 
-/// Waits until this process holds the lease, and the queue has the lease's epoch. Returns that.
+/// Waits until this process holds the lease, and the queue has the lease's epoch. Returns that epoch.
 fn await_owner(objects: &Objects, name: &str, process: &Process, above: u64) -> TestResult<u64> {
     wait_for(&format!("{name} owns the queue"), DEADLINE, || {
         let lease = &objects.get(Kind::Lease, "quorate-operator")?["spec"];

@@ -30,7 +30,7 @@ pub struct Image {
     pub scram: Scram,
     pub delegation_tokens: DelegationTokens,
     /// The last state of a migration from ZooKeeper in the log; `None` if there is none. Snapshots have it only while the
-    /// migration lasts, because Kafka 4 does not keep it. It is not part of differences.
+    /// migration lasts, because Kafka 4 does not keep it. Differences between images ignore it.
     pub zk_migration: Option<ZkMigration>,
 }
 

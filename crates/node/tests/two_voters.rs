@@ -316,7 +316,7 @@ fn controllers_elect_a_leader_before_acls_are_read() {
     assert!(!refusal(Principal::user("controller-2")));
 }
 
-/// A voter asks this before it takes a snapshot. Without a response it would never return.
+/// A voter sends this request before it fetches a snapshot. Without a response it could never rejoin.
 #[test]
 fn cluster_action_is_enough_to_compare_quorums() {
     let mut config = two_voters();

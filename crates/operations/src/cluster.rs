@@ -61,7 +61,7 @@ impl ConfigKey {
 pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
 /// Of a broker: bytes per second that its throttled replicas receive.
 pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-/// Of a broker: its log directories that get no new replicas. Kafka has it since 4.3.
+/// The broker setting that lists the log directories that get no new replicas. Kafka has it since 4.3.
 pub const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
 /// Of a topic: replicas that are throttled when they send.
 pub const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
@@ -84,9 +84,9 @@ pub struct ObservedCluster {
     pub disks: BTreeMap<NodeId, Vec<String>>,
     /// Brokers whose log directories were all cordoned when they last listed them.
     pub cordoned: BTreeSet<NodeId>,
-    /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`], and may have it.
+    /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`], so it may be set on them.
     pub can_cordon: BTreeSet<NodeId>,
-    /// The ids of their metadata directories, as far as they are known. A new broker with an old id has another one.
+    /// The ids of their metadata directories, as far as they are known. A new broker that reuses a broker id has a different directory id.
     pub metadata_directories: BTreeMap<NodeId, Uuid>,
 }
 
@@ -120,6 +120,6 @@ pub struct ObservedPartition {
     pub next_directories: BTreeMap<NodeId, String>,
     /// The size of its largest replica, when the brokers last listed them.
     pub bytes: u64,
-    /// The bytes that its new replicas and its next directories lack, when their brokers last listed them.
+    /// The bytes that its new replicas and its target directories lacked when their brokers last listed them.
     pub bytes_to_copy: u64,
 }

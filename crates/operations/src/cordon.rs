@@ -2,7 +2,7 @@
 //! name them.
 //!
 //! The cordon stays after a success. But Kafka keeps the entry after a broker has left, and a new broker with the same id would
-//! never get a replica. So the owner remembers which broker it has cordoned, and removes the entry from any later one.
+//! never get a replica. So the owner remembers which broker it has cordoned, and removes the entry from a later broker with that id.
 
 use crate::cluster::{CORDONED_DIRECTORIES, ConfigKey};
 use crate::contents::Contents;
@@ -33,7 +33,7 @@ pub fn own_cordons(owner: &Owner) -> impl Iterator<Item = NodeId> {
     })
 }
 
-/// Forgets the brokers that need their cordon no longer: the removal has not succeeded, a client has added them again, they
+/// Forgets the brokers that no longer need their cordon: the removal has not succeeded, a client has added them again, they
 /// were unregistered, or they have another disk. Their entries are then removed like throttles.
 pub(crate) fn review_cordons(view: &View<'_>, owner: &mut Owner) {
     if owner.cordoned.is_empty() {
@@ -54,7 +54,7 @@ pub(crate) fn review_cordons(view: &View<'_>, owner: &mut Owner) {
 }
 
 /// Adds requests that cordon the removed brokers, unless another administrator has set that entry. Other brokers lose a cordon
-/// that they need no longer. No move waits for these requests, and their failure fails nothing.
+/// that they need no longer. No move waits for these requests, and the operation continues if they fail.
 pub(crate) fn update_cordons(view: &View<'_>, id: TaskId, owner: &mut Owner) {
     let removed = view.removed_brokers(id);
     for broker in removed.iter().filter(|it| view.cluster.can_cordon.contains(it)) {

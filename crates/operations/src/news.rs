@@ -7,7 +7,7 @@ use crate::event::{Action, Level};
 use crate::record::{Operation, OperationPhase};
 use crate::task::TaskId;
 
-/// How the note of a task begins that does not follow its plan exactly.
+/// The first words of the note that a task gets if it differs from its plan.
 pub const ADAPTED: &str = "The plan was adapted";
 
 /// Names the partitions that have another target than in the plan. `None`: there are none.

@@ -87,8 +87,8 @@ pub(crate) fn stopped_broker(
     cluster: &ObservedCluster,
 ) -> Option<NodeId> {
     let (_, it) = contents.proposals.get(&proposal)?;
-    // Plans for other requests leave a broker alone that may be restarting. Self-healing has its own delay. And if the client has
-    // seen that there was nothing to repair, its request is about what has failed since.
+    // Plans for other requests do not empty a broker that may be restarting. Self-healing has its own delay. If the client's plan
+    // had nothing to repair, its request is about the failures since then.
     if it.call.parameters.request != Request::FixOffline
         || it.call.client == Call::SELF_HEALING
         || it.parts == 0

@@ -99,13 +99,13 @@ fn first_steps(steps: impl Iterator<Item = (usize, Vec<NodeId>)>) -> BTreeMap<No
     first
 }
 
-/// Whether a move needs room on a broker, and one of these steps comes before it.
+/// Whether a move needs room on a broker, and an earlier step in `leaving` must make that room.
 fn lacks_room(goal: &Goal<'_>, broker: NodeId, leaving: &BTreeMap<NodeId, usize>) -> bool {
     goal.planned.is_some_and(|it| it.needs_room.contains(&broker))
         && leaving.get(&broker).is_some_and(|step| *step < goal.step)
 }
 
-/// The moves that must never begin, each with its full broker: a replica that was to make room stays there.
+/// The moves that must never begin, each with its full broker: a replica that should have left that broker stays there.
 pub(crate) fn without_room<'a>(
     view: &View<'_>,
     proposal: TaskId,

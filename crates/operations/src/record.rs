@@ -228,7 +228,7 @@ pub struct Operation {
     pub epoch: i16,
     /// The plan that it executes.
     pub proposal: TaskId,
-    /// The [`Proposal::digest`] of that plan when the operation began. It executes no moves with another digest.
+    /// The [`Proposal::digest`] of that plan when the operation began. The operation executes only moves with this digest.
     #[serde(default)]
     pub digest: Option<u64>,
     /// How far it is.
@@ -255,7 +255,7 @@ pub struct Operation {
     /// Partitions whose move was cancelled, because a client stopped the operation.
     #[serde(default)]
     pub partitions_cancelled: u64,
-    /// What was left to copy at the last check, while no partition is completed.
+    /// What was left to copy at the last check. Only set while the operation completes no partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall: Option<Stall>,
     /// Fields of later versions.
@@ -336,7 +336,7 @@ pub struct Owner {
     /// Other administrators' lists of throttled replicas, as they were before it added its own.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub extended: ConfigEntries,
-    /// Dead brokers with entries in `configs`. Nothing is to do for them until they return.
+    /// Dead brokers with entries in `configs`. They cause no work until they return.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub absent: BTreeSet<NodeId>,
     /// Brokers whose cordon in `configs` stays. Each has the id of its metadata directory, once that is known.

@@ -90,8 +90,8 @@ impl<'a> Replacements<'a> {
             && own_cordons(self.view.owner).all(|it| it != broker)
     }
 
-    /// New replicas instead of these. `leaving` are those that must be replaced, besides dead and removed ones. A broker that
-    /// the plan takes the partition from may keep it, if there is no other.
+    /// Returns a new list for `replicas`. It replaces dead brokers, removed brokers and those in `leaving`. If no other broker is
+    /// available, the partition may stay on a broker that the plan moves it from.
     pub fn choose(
         &mut self,
         partition: &TopicPartition,
@@ -144,7 +144,7 @@ impl<'a> Replacements<'a> {
         if is_repair {
             return Ok(to);
         }
-        // Where it was is no target: the operation would count it as done.
+        // The old broker is not a valid target: the operation would count the move as done.
         if planned.is_some_and(|it| is_same_set(&it.from, &to)) {
             return Err(NoTarget::TooFewBrokers);
         }

@@ -32,7 +32,7 @@ pub(crate) struct Restricted {
 }
 
 impl Restricted {
-    /// The newest operation that names a broker counts. Those that cannot succeed any more do not.
+    /// The newest operation that names a broker counts. Operations that can no longer succeed are ignored.
     pub fn new(contents: &Contents) -> Restricted {
         let own_cordons = contents.owner.iter().flat_map(|(_, it)| own_cordons(it)).collect();
         let mut restricted = Restricted { own_cordons, ..Restricted::default() };

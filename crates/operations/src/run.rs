@@ -323,8 +323,9 @@ fn adapt(
             return true;
         }
         let is_new = |id: &NodeId| goal.planned.is_none_or(|it| !it.from.contains(id));
-        // A dead broker that only keeps its replica is no reason to copy more than the plan shows. But Kafka accepts no target
-        // with an unregistered broker, and takes no replica away while one that stays is not in sync.
+        // A dead broker that only keeps its replica is not replaced, because that would copy more than the plan shows. There are
+        // two exceptions: Kafka refuses a target with an unregistered broker, and removes no replica while a remaining one is out
+        // of sync.
         let may_be_dead = |id: &NodeId| {
             // A dead broker does not show its cordon. Only Kafka's refusal does.
             let may_stay = view.cluster.brokers.contains_key(id)
@@ -400,8 +401,9 @@ fn avoid_full_brokers(
 ) -> bool {
     let full = without_room(view, operation.proposal, goals);
     for (partition, broker) in &full {
-        let reason =
-            format!("Broker {broker} may have no room: a replica that should have left it is still there.");
+        let reason = format!(
+            "Broker {broker} may have no room: a replica that should have left it is still there."
+        );
         let Some(goal) = goals.get(partition).filter(|_| replacements.must_move) else {
             change(operation, partition, None, reason);
             continue;

@@ -19,7 +19,7 @@ pub struct Settings {
     /// A broker that is dead for this time gets no replicas: its moves get another target. Shorter outages, such as restarts,
     /// change nothing.
     pub dead_broker_after: Duration,
-    /// An operation fails if it completes no partition for this time, and has no less to copy at its end.
+    /// An operation fails if it completes no partition for this time, and the amount left to copy has not shrunk.
     pub stalled_after: Duration,
     /// After a take-over or a missing response, requested moves are remembered for this time. Kafka closes idle connections
     /// after `connections.max.idle.ms`, 10 minutes; a request that was delayed longer is lost.

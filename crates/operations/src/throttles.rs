@@ -146,13 +146,13 @@ pub(crate) fn remove_throttles(view: &View<'_>, decision: &mut Decision) {
     owner.next = keys.map(request).take(REQUESTS_MAX).collect();
 }
 
-/// The brokers with entries of the balancer that are dead for so long that they may never return.
+/// The brokers that have entries of the balancer, and have been dead for so long that they may never return.
 pub(crate) fn absent_brokers(view: &View<'_>, owner: &Owner) -> BTreeSet<NodeId> {
     let brokers = owner.configs.iter().filter_map(|(key, _)| match key {
         ConfigKey::Broker(broker, _) => Some(*broker),
         ConfigKey::Topic(..) => None,
     });
-    // A new owner does not know for how long a broker is dead.
+    // A new owner does not know how long a broker has been dead.
     brokers
         .filter(|id| view.is_lost(*id) || (owner.absent.contains(id) && !view.is_alive(*id)))
         .collect()

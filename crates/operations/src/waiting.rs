@@ -15,11 +15,11 @@ use quorate_base::{NodeId, utc_text};
 
 /// After this time without a completed partition, an operation says what it waits for.
 const EXPLAIN_AFTER_MS: i64 = 60_000;
-/// After this time, it measures what is left to copy. A measurement waits as long for brokers that do not list their replicas.
+/// After this time, it measures what is left to copy. A measurement waits for the same time for brokers that do not list their replicas.
 const MEASURE_AFTER_MS: i64 = 600_000;
 const OTHERS_MOVE: &str = "another administrator's reassignment";
 
-/// A partition that keeps the operation from going on, and why.
+/// A partition that blocks the operation, and why.
 type Awaited<'a> = (&'a TopicPartition, &'a ObservedPartition, String);
 
 fn last_progress_ms(operation: &Operation) -> i64 {
@@ -41,7 +41,7 @@ pub(crate) fn needs_sizes(contents: &Contents, settings: &Settings, wall_ms: i64
     operations.any(|(_, it)| it.phase == OperationPhase::Running && wall_ms >= due_ms(it, settings))
 }
 
-/// Gives a running operation a reason if it has completed nothing for a while. The next progress takes it away.
+/// Gives a running operation a reason if it has completed nothing for a while. The next progress clears the reason.
 pub(crate) fn note_waiting(
     view: &View<'_>,
     id: TaskId,

@@ -142,8 +142,8 @@ pub async fn apply(
     }
 }
 
-/// Publishes the events of a change. Those of a rebalance also appear at the `Kafka` resource, which has the warnings of its pools
-/// anyway. An event is lost if that fails, because the status has the same text.
+/// Publishes the events of a change. Events of a rebalance also go to the `Kafka` resource. Events of a pool do not, because that
+/// resource already has the pool's warnings. A failed event is not sent again: the status has the same text.
 pub async fn publish(place: &Place, snapshot: &Snapshot, change: &Change, events: &[Event]) {
     let kafka = (Kind::Kafka, Some(&snapshot.kafka));
     let subjects = match change {

@@ -33,7 +33,7 @@ pub struct Balancer {
     pub fence: u64,
 }
 
-/// The epoch of the lease because of which the balancer refused a request with this message.
+/// The newer epoch of the lease, if this message says that the balancer refused a request for its old epoch.
 pub fn refusing_epoch(why: &str) -> Option<u32> {
     let (_, rest) = why.split_once("operator_epoch")?.1.split_once(" is older than ")?;
     let fence: u64 = rest.split(':').next()?.parse().ok()?;

@@ -40,7 +40,7 @@ pub struct Memory {
     last_plan: Vec<Change>,
     /// Why an independent change of the last plan failed.
     failure: Option<String>,
-    /// The `spec.replicas` of each pool, and since when this process sees that value.
+    /// The `spec.replicas` of each pool, and when this process first saw that value.
     replicas: BTreeMap<String, (usize, Instant)>,
     /// Follows Kafka's metadata.
     pub reader: KafkaReader,
@@ -249,7 +249,7 @@ async fn renew_certificates(place: &Place, snapshot: &Snapshot, now: Now) -> Res
     Ok(has_any)
 }
 
-/// The epoch because of which the queue or the balancer refuses this process.
+/// The newer epoch, if the queue or the balancer refuses this process.
 fn newer_epoch(seen: &Observed) -> Option<u32> {
     match &seen.balancer {
         _ if seen.queue.epoch > seen.epoch => Some(seen.queue.epoch),

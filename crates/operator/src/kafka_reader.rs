@@ -15,7 +15,7 @@ use quorate_reconciler::{Broker, Metadata, Quorum, Voter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How long one look may take. The metadata of a large cluster is read in several.
+/// How long one look may take. The metadata of a large cluster takes several looks.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// How many reassignments a status names.
 const REASSIGNMENTS_MAX: usize = 10;
@@ -103,7 +103,7 @@ impl KafkaReader {
 }
 
 impl RunningKafka {
-    /// Whether these brokers may stop together and each voter among them alone, or why not.
+    /// Checks that these brokers may stop together, and that each voter among them may stop alone. The error says why not.
     pub fn may_stop(
         &self,
         nodes: &BTreeSet<NodeId>,

@@ -167,7 +167,7 @@ fn to_controller(kafka: &RunningKafka, change: &Change) -> Result<(), ClientErro
         }
         _ => {
             return Err(ClientError::Unexpected(
-                "this change is no request to a controller".to_owned(),
+                "this change is not a controller request".to_owned(),
             ));
         }
     };

@@ -269,7 +269,7 @@ impl ClusterSpec<'_> {
         self.uuid(u64::MAX)
     }
 
-    /// An id that follows from the uid and the number.
+    /// An id that is derived from the uid and the number.
     pub fn uuid(&self, number: u64) -> Uuid {
         Uuid::random(&mut Prng::new(hash(self.uid) ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
     }

@@ -108,7 +108,7 @@ impl ClusterSpec<'_> {
         [self.configuration(&name, "balancer.properties", &text), pod]
     }
 
-    /// Kubernetes evicts one node at a time. A budget for pods without a controller must name the number that stays.
+    /// Kubernetes evicts one node at a time. For pods that no Kubernetes controller manages, a budget must name the number that stays.
     fn disruption_budget(&self) -> Value {
         json!({
             "apiVersion": "policy/v1",
@@ -131,7 +131,7 @@ impl ClusterSpec<'_> {
     pub fn voters(&self) -> Value {
         let argument = match &self.seen.queue.founding {
             Founding::Voters(ids) => {
-                // The directory ids follow from the uid, so that every node gets the same list.
+                // The directory ids are derived from the uid, so that every node gets the same list.
                 let voters = ids.iter().filter_map(|id| {
                     let directory = self.uuid(u64::from(id.0.unsigned_abs()));
                     Some(format!(

@@ -137,7 +137,7 @@ pub fn rebalance_spec(object: &DynamicObject) -> RebalanceSpec {
     serde_json::from_value(object.data["spec"].clone()).unwrap_or_default()
 }
 
-/// Whether a `KafkaRebalance` only has settings for others.
+/// Whether a `KafkaRebalance` is only a template for other rebalances.
 pub fn is_template(object: &DynamicObject) -> bool {
     is_set(object, "strimzi.io/rebalance-template")
 }

@@ -67,7 +67,7 @@ pub fn auto_drain(kafka: &Value) -> Option<&Value> {
     automatic(kafka).find(|it| it["mode"] == REMOVE_BROKERS)
 }
 
-/// The label of Kubernetes' nodes that names a broker's rack. Kubernetes copies only these two to pods.
+/// The label of Kubernetes' nodes that names a broker's rack. Kubernetes copies only the labels of the zone and the region to pods.
 pub fn rack_label(kafka: &Value) -> Option<&str> {
     let label = kafka["kafka"]["rack"]["topologyKey"].as_str();
     label.filter(|it| ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"].contains(it))

@@ -4,7 +4,7 @@ use quorate_config::connection::OutgoingSettings;
 use quorate_controller::OwnLogin;
 use quorate_metadata::{Image, ScramCredential, ScramMechanism};
 
-/// As whom a controller logs in and why `image` refuses that, if it does. `is_password` checks a password against a credential.
+/// If `image` refuses a controller's login: the user, and the reason. `is_password` checks a password against a credential.
 pub fn refused_login(
     login: &OwnLogin,
     outgoing: &OutgoingSettings,

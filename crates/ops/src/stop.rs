@@ -39,7 +39,7 @@ pub struct StopController {
     pub caught_up: Vec<NodeId>,
     /// The other voters that do not.
     pub behind: Vec<NodeId>,
-    /// Why none of them could be elected after this leader, because they are configured with other voters.
+    /// Set if no other voter could be elected after this leader, because their lists of voters differ. Holds the details.
     pub other_lists: Option<String>,
 }
 

@@ -419,7 +419,7 @@ fn end_is_refused_until_all_brokers_ran_in_kraft_mode() {
 fn voter_that_is_not_back_is_waited_for() {
     let mut world = World::migrating(DUAL_WRITE);
     world.restart_brokers_in_kraft_mode();
-    // It is no voter.
+    // It is not a voter.
     world.register_controller(2999, false);
     world.reports(&[]);
     world.behind = Some(3001);

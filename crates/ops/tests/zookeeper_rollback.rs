@@ -147,7 +147,7 @@ fn only_the_last_comparison_counts() {
     }
 }
 
-/// Each series of three looks at two changes, which the quorum's stop may interrupt. ZooKeeper gets nothing after that.
+/// Tries every series of three looks, with two changes. The quorum may stop during a series, and ZooKeeper gets nothing after that.
 #[test]
 fn difference_that_was_seen_last_is_never_dropped() {
     let found = |bits: u32| -> BTreeSet<String> {

@@ -190,7 +190,7 @@ impl AsLeader<'_> {
     }
 
     /// A leader sends records before it has synced them, except for the one that adds a second voter. After a power cut it
-    /// would lead alone again, and refuse that voter as a stranger forever.
+    /// would lead alone again, and reject that voter as unknown indefinitely.
     pub(crate) fn end_for_fetches(&self) -> Offset {
         let synced = self.log.persisted();
         let is_growing = self.voters().len() > 1 && self.voters_at(synced).len() == 1;

@@ -85,8 +85,7 @@ impl Raft {
         theirs.offset.saturating_sub(end) >= RESTORE_OFFSET_MARGIN / 2
     }
 
-    /// Whether this replica keeps its log instead of a restored one. A voter may have acknowledged its records, even if it does
-    /// not know that.
+    /// Whether this replica keeps its log instead of a restored one. A voter may have acknowledged its records without knowing it.
     fn refuses_as_backup(&self, theirs: OffsetAndEpoch) -> bool {
         self.is_voter() && self.has_records_to_lose() && self.was_restored_since(theirs)
     }

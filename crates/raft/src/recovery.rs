@@ -41,7 +41,7 @@ use std::time::Duration;
 
 /// The end of a log that never held a record.
 const NOTHING: OffsetAndEpoch = OffsetAndEpoch { offset: 0, epoch: 0 };
-/// What a voter whose log was deleted reports as its end. That is less than any log with records, but not new.
+/// The log end that a voter reports if its log was deleted. It is below that of any log with records, but differs from that of a new log.
 const DELETED: OffsetAndEpoch = OffsetAndEpoch { offset: 0, epoch: 1 };
 /// How often the log repeats why this voter does not vote.
 const REPORT: Duration = Duration::from_secs(30);
@@ -252,7 +252,7 @@ impl Raft {
         }
     }
 
-    /// Tells the other voters where this log ends. They may be recovering too, and only a request shows that to them.
+    /// Tells the other voters where this log ends. They may be recovering too, and they learn the log end only from a request.
     fn announce_log(&mut self, cx: &mut Cx) {
         let Some(recovery) = &mut self.recovery else { return };
         let mut waiting = std::mem::take(&mut recovery.to_announce);

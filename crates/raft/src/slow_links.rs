@@ -54,7 +54,7 @@ impl AsFollower<'_> {
 }
 
 impl AsLeader<'_> {
-    /// A voter gets large batches. The leader cannot see how far it is with them, so it counts as present for a while.
+    /// The leader sends large batches to a voter. It cannot see the progress of the transfer, so the voter counts as present for a while.
     pub(crate) fn allow_time_for_response(&mut self, now: Time, voter: NodeId, extra: Duration) {
         let until = now + self.config.fetch_timeout + extra;
         if let Some(progress) = self.state_mut().and_then(|it| it.voters.get_mut(&voter)) {

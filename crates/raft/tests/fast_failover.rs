@@ -246,7 +246,7 @@ fn leader_waits_for_followers_after_a_large_batch() {
     }
 }
 
-/// Each large batch gave the leader more time, so a user could keep a leader without followers in office.
+/// Each large batch gave the leader more time, so a user could keep a leader without followers from resigning.
 #[test]
 fn large_batches_that_nobody_fetches_give_no_time() {
     let mut leader = replica(epoch(4));

@@ -60,7 +60,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Whether the rest of the plan is executed although this change fails. So a node that exceeds a quota, or a setting that Kafka
+    /// Whether the rest of the plan is executed even if this change fails. So a node that exceeds a quota, or a setting that Kafka
     /// refuses, blocks nothing else.
     pub fn is_independent(&self) -> bool {
         matches!(

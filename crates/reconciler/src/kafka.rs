@@ -107,7 +107,7 @@ fn state(seen: &Observed) -> (Reason, String) {
     let alive = join(missing.iter().filter(|id| !restarts::may_start(seen, **id)));
     if !alive.is_empty() {
         let message = format!(
-            "Nodes [{alive}] have no pod, but Kafka lists them as alive. They get one when it does not any more."
+            "Nodes [{alive}] have no pod, but Kafka lists them as alive. They get one when Kafka notices that they have stopped."
         );
         return (Reason::WaitingForBroker, message);
     }

@@ -1,6 +1,6 @@
 //! Which of several operator processes works, and with which epoch.
 //!
-//! The lease only keeps them out of each other's way. Safety comes from the epoch: the queue and the balancer refuse an older one.
+//! The lease only avoids conflicts between them. Safety comes from the epoch: the queue and the balancer refuse an older one.
 
 use quorate_base::Time;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Elector {
 
     /// The lease to write in place of this version of the stored one. `None`: another process holds it.
     ///
-    /// `refused_by` is the highest epoch that was in this process's way. That happens to the holder if the lease was deleted, or
+    /// `refused_by` is the highest epoch that has blocked this process. That happens to the holder if the lease was deleted, or
     /// restored from a backup.
     pub fn next(
         &mut self,
@@ -50,7 +50,7 @@ impl Elector {
             Some((lease, version)) => {
                 self.seen.take_if(|(known, _)| known != version);
                 let (_, since) = self.seen.get_or_insert_with(|| (version.to_owned(), now));
-                // A pod has one process at a time, so the one before it has ended.
+                // A pod runs one process at a time, so the previous process has ended.
                 let is_predecessor = lease.holder == self.identity && self.held.is_none();
                 if !is_predecessor && now.since(*since) < LEASE_DURATION {
                     return None;

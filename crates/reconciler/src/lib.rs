@@ -7,8 +7,9 @@
 //! # How to drive it
 //!
 //! A driver reads everything that [`Observed`] contains, calls [`plan`], and executes the [`Change`]s in their order.
-//! After a failure it skips the remaining changes, unless the failed change [is independent](Change::is_independent). Then it begins
-//! again. It begins again even if an object changes, and after a pause. It plans only while its [`Elector`] holds the lease.
+//! After a failure it skips the remaining changes, unless the failed change [is independent](Change::is_independent). Then it
+//! begins again. It also begins again when an object changes, and after a pause. It plans only while its [`Elector`] holds the
+//! lease.
 //!
 //! Two rules make this safe, whenever the driver crashes:
 //!

@@ -20,7 +20,7 @@ pub(crate) fn awaited(seen: &Observed, entry: &QueuedRebalance) -> Vec<NodeId> {
     entry.filled_brokers().iter().copied().filter(is_down).collect()
 }
 
-/// Drops a proposal for other brokers, and ends a rebalance that needs none.
+/// Drops a proposal that was made for other brokers, and ends a rebalance that needs no proposal.
 pub(crate) fn check(
     seen: &Observed,
     entry: &mut QueuedRebalance,
@@ -30,7 +30,7 @@ pub(crate) fn check(
     let Some(brokers) = registered(seen) else { return };
     let is_present =
         |id: &NodeId| brokers.contains(id) || seen.roles(*id).is_some_and(|it| it.is_broker);
-    // A claim outlives the queue, for example in a backup.
+    // A volume claim can outlive the queue, for example in a backup.
     let is_removed = |id: &NodeId| {
         !is_present(id) && (seen.queue.removed.contains(id) || seen.claims.contains(id))
     };

@@ -41,8 +41,8 @@ pub struct Observed {
     pub lacks_services: bool,
     /// What the active controller says. `None`: none responds.
     pub metadata: Option<Metadata>,
-    /// Whether these brokers may stop together and each voter among them alone, or why not: the answers to
-    /// [`stop_questions`](crate::stop_questions).
+    /// The results for [`stop_questions`](crate::stop_questions): whether these brokers may stop together, and each voter among
+    /// them may stop alone. An error says why not.
     pub may_stop: BTreeMap<BTreeSet<NodeId>, Result<(), String>>,
     /// What the balancer says.
     pub balancer: BalancerState,

@@ -37,7 +37,7 @@ pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
     vec![Change::StoreQueue(queue)]
 }
 
-/// The queue after the first part that changes it. Each part relies on what the earlier ones have stored.
+/// The next queue. Stops at the first part that changes it. Each part relies on what the earlier ones have stored.
 fn next_queue(seen: &Observed, now_ms: i64) -> Queue {
     let mut queue = seen.queue.clone();
     queue.version = VERSION;
@@ -118,7 +118,7 @@ fn changes(seen: &Observed) -> Vec<Change> {
         );
         changes.extend(restarts::changes(seen));
         changes.extend(seen.small_claims.iter().copied().map(Change::GrowClaims));
-        // These may wait for Kafka, so no decision that depends on a fresh look comes after them.
+        // These may wait for Kafka, so every decision that needs a fresh observation comes before them.
         changes.extend(voters::change(seen));
         changes.extend(settings::changes(seen));
         changes.extend(versions::change(seen));

@@ -32,7 +32,7 @@ pub(crate) fn statuses(seen: &Observed) -> BTreeMap<&str, PoolStatus> {
 fn node_ids(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let mut ids = pool.status.node_ids.clone();
     ids.retain(|id| !seen.is_leaving(*id) || !removal::is_gone(seen, *id));
-    // A new node would get a broker that the scale-down does not know.
+    // A new node would run a broker that the scale-down does not include.
     if ids.iter().any(|id| seen.only_loses_broker(*id)) {
         return ids;
     }

@@ -25,7 +25,7 @@ pub struct Queue {
     pub version: u32,
     /// The epoch of the last operator that worked on it. An operator with an older one does nothing.
     pub epoch: u32,
-    /// Increases whenever a rebalance begins or ends to move replicas.
+    /// Increases whenever a rebalance starts or stops moving replicas.
     pub turn: u32,
     /// The scale-down, if there is one.
     pub removal: Option<Removal>,
@@ -114,7 +114,7 @@ impl Queue {
         self.rebalances.iter().find(|it| it.phase.is_running())
     }
 
-    /// What an operator with this epoch sends with each request to the balancer, which refuses a lower number than it has seen.
+    /// The number that an operator with this epoch sends with each request. The balancer refuses a lower number than it has seen.
     /// So it refuses an operator that lost the lease, and a request that arrives after its rebalance has ended.
     pub fn fence(&self, epoch: u32) -> u64 {
         (u64::from(epoch) << 32) | u64::from(self.turn)
@@ -244,7 +244,7 @@ pub enum AfterStop {
     Propose,
     /// The resource is gone.
     Forget,
-    /// It gives way to a scale-down.
+    /// A scale-down takes priority over it.
     Supersede,
     /// Its scale-down was cancelled.
     Cancel,

@@ -49,7 +49,7 @@ impl QueuedRebalance {
         }
     }
 
-    /// Drops its proposal, because it was made for another cluster.
+    /// Drops its proposal, because the cluster has changed since it was made.
     pub(crate) fn drop_proposal(&mut self, why: String, now_ms: i64) {
         if matches!(self.phase, Phase::Proposed(_) | Phase::Approved(_)) {
             self.stale = Some(why);
@@ -60,7 +60,7 @@ impl QueuedRebalance {
         }
     }
 
-    /// Ends it for a reason of the operator. A running execution is stopped first.
+    /// Ends it because the operator has decided so. A running execution is stopped first.
     pub(crate) fn interrupt(&mut self, then: AfterStop, now_ms: i64) {
         match &self.phase {
             Phase::Running(task) => self.enter(Phase::Stopping(task.clone(), then), now_ms),

@@ -16,7 +16,7 @@ pub(crate) fn is_empty(seen: &Observed, broker: NodeId) -> bool {
     seen.metadata.is_some() && seen.broker(broker).is_none_or(|it| it.replicas == 0)
 }
 
-/// Whether the replicas of a broker do not prevent its deletion.
+/// Whether a broker may be deleted: it is empty, or the user skips that check.
 fn may_go(seen: &Observed, broker: NodeId) -> bool {
     is_empty(seen, broker) || seen.spec.skips_check
 }
@@ -39,7 +39,7 @@ fn left(seen: &Observed, id: NodeId) -> Left {
     let can_unregister =
         versions::current(seen).is_some_and(|it| it.supports_controller_unregistration());
     match seen.pods.get(&id) {
-        // A restart takes its broker away.
+        // A restart removes its broker role.
         Some(pod) if stays && pod.is_broker => Left::Waiting,
         Some(pod) if !stays && pod.is_ending => Left::Waiting,
         Some(_) if !stays => Left::Next(Box::new(Change::DeletePod(id))),

@@ -19,7 +19,7 @@ type Nodes = BTreeSet<NodeId>;
 /// How many single brokers are tried if the first ones may not stop. Each question looks at all partitions.
 const ALTERNATIVES_MAX: usize = 4;
 
-/// The sets of nodes about which the next plan needs to know whether they may stop together.
+/// The sets of nodes that must be checked for the next plan: may they stop together?
 pub fn stop_questions(seen: &Observed) -> BTreeSet<Nodes> {
     let mut questions: BTreeSet<Nodes> = candidates(seen).into_iter().collect();
     questions.extend(stale(seen).filter(|id| is_down(seen, *id)).map(|id| [id].into()));
@@ -34,7 +34,7 @@ pub fn stop_questions(seen: &Observed) -> BTreeSet<Nodes> {
 }
 
 fn may_stop(seen: &Observed, nodes: &Nodes) -> bool {
-    // The answer is about each voter alone. Two are in the queue if one was down, and it may be back.
+    // The result only says that each voter may stop alone. The queue can have two voters if one was down, and that one may be back.
     let voters = seen.metadata.iter().flat_map(|it| &it.quorum.voters);
     let working = voters.filter(|(id, it)| nodes.contains(id) && it.is_caught_up).count();
     (working == 0 || (working == 1 && !voters_change(seen)))
@@ -50,7 +50,7 @@ fn voters_change(seen: &Observed) -> bool {
     quorum.voters.keys().any(|id| seen.is_leaving(*id)) || !voters::joining(seen).is_empty()
 }
 
-/// Whether a node serves nobody. Without a controller, only Kubernetes can tell.
+/// Whether a node is down. Without an active controller, the readiness of its pod decides.
 fn is_down(seen: &Observed, id: NodeId) -> bool {
     let Some(metadata) = &seen.metadata else {
         return seen.pods.get(&id).is_none_or(|it| !it.is_ready);
@@ -93,7 +93,7 @@ pub(crate) fn is_complete(seen: &Observed) -> bool {
             .all(|id| seen.pods.get(&id).is_some_and(|it| it.is_current && !it.is_ending))
 }
 
-/// Nodes whose pod is gone or not ready, and which Kafka still lists as alive. Its view of the partitions is too good then.
+/// Nodes whose pod is gone or not ready, and which Kafka still lists as alive. Kafka then shows the partitions as healthier than they are.
 fn unnoticed(seen: &Observed) -> Vec<NodeId> {
     let is_unnoticed = |id: &NodeId| !seen.has_ready_pod(*id) && !is_down(seen, *id);
     seen.nodes().filter(is_unnoticed).collect()
@@ -127,8 +127,9 @@ fn is_back(seen: &Observed, id: NodeId, before: &Restart) -> bool {
         && (has_controller || !roles.is_controller)
 }
 
-/// Whether a node without a pod may get one. Kafka lists a dead process as alive for a while, and that would then pass for the new
-/// one. If the old process really runs, for example on a machine that Kubernetes has lost, there must be no second one.
+/// Whether a node without a pod may get one. Kafka lists a dead process as alive for a while, and the operator would mistake it
+/// for the new one. If the old process really runs, for example on a machine that Kubernetes has lost, there must be no second
+/// one.
 pub(crate) fn may_start(seen: &Observed, id: NodeId) -> bool {
     is_down(seen, id) || mutated!(seen, CreatesPodEarly)
 }

@@ -1,4 +1,4 @@
-//! The roles and volumes of a pool's nodes. The queue takes from the spec only what loses no data.
+//! The roles and volumes of a pool's nodes. The queue accepts only those changes of the spec that lose no data.
 
 use crate::observed::{NodePool, Observed};
 use crate::queue::Queue;
@@ -69,7 +69,7 @@ impl Observed {
     }
 }
 
-/// Whether a pool with both roles shall keep only its controllers. That is a scale-down of its brokers.
+/// Whether a pool with both roles should keep only its controllers. That is a scale-down of its brokers.
 pub(crate) fn drops_brokers(accepted: Roles, wanted: Roles) -> bool {
     accepted.is_broker && accepted.is_controller && !wanted.is_broker && wanted.is_controller
 }

@@ -1,4 +1,4 @@
-//! Whose turn it is: one rebalance moves replicas at a time, and a scale-down comes first.
+//! Decides which rebalance waits. One rebalance moves replicas at a time, and a scale-down comes first.
 
 use crate::mutant::mutated;
 use crate::observed::Observed;
@@ -48,7 +48,7 @@ fn may_fill_any(entry: &QueuedRebalance) -> bool {
     entry.request.as_ref().is_some_and(|it| it.emptied_brokers.is_empty() && !it.is_within_brokers)
 }
 
-/// Stops what is in the way of the scale-down, and resumes it afterwards.
+/// Stops the rebalances that block the scale-down, and resumes them afterwards.
 pub(crate) fn give_way(seen: &Observed, queue: &mut Queue, now_ms: i64) {
     let leaving = queue.leaving_brokers().clone();
     for entry in &mut queue.rebalances {

@@ -27,7 +27,7 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
     }
 }
 
-/// The metadata version that the cluster shall get, or why the spec is impossible.
+/// The metadata version that the cluster should get, or why the spec is impossible.
 fn wanted(seen: &Observed) -> Result<MetadataVersion, Warning> {
     let invalid = |message| Warning { reason: Reason::InvalidSpec, message };
     let release = &seen.spec.version;
@@ -63,7 +63,7 @@ pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
     wanted(seen).err()
 }
 
-/// Changes the metadata version when its time has come.
+/// Changes the metadata version when that is due.
 pub(crate) fn change(seen: &Observed) -> Option<Change> {
     let (current, wanted) = (current(seen)?, wanted(seen).ok()?);
     let is_upgraded = || {

@@ -48,7 +48,7 @@ fn is_staying_up(seen: &Observed, id: NodeId) -> bool {
     seen.has_ready_pod(id) && !restarts::changes(seen).contains(&Change::RestartPod(id))
 }
 
-/// Whether the voters without these have a majority that works.
+/// Whether the remaining voters have a working majority without these nodes.
 fn works_without(seen: &Observed, quorum: &Quorum, gone: &BTreeSet<NodeId>) -> bool {
     let rest = || quorum.voters.keys().filter(|it| !gone.contains(it));
     let working = rest().filter(|it| counts(seen, quorum, **it)).count();

@@ -21,7 +21,7 @@ fn the_first_seeds_are_clean() {
     }
 }
 
-/// A second voter that the first one had forgotten, a voter that never got its turn, and an observer whose vote was ignored.
+/// A second voter that the first one had forgotten, a voter that could never start an election, and an observer whose vote was ignored.
 #[test]
 fn seeds_that_once_failed_are_clean() {
     for seed in [2764, 4797, 9204, 3257, 7213] {

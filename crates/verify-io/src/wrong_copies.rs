@@ -1,4 +1,4 @@
-//! Decides which copies of a partition a repair may destroy and make again.
+//! Decides which copies of a partition a repair may delete and rebuild.
 
 use crate::report::{brokers, offsets};
 use crate::{Checked, Target};

@@ -19,7 +19,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_
 /// A broker always fails a full LeaderAndIsr if one of its logs has no topic id. It still needs its leaders, so after this many
 /// failures it gets the same partitions as changes.
 const FULL_LISTS_MAX: u32 = 5;
-/// After this many failures, logs are no longer created ahead. The pauses between them give a broker three seconds for a new session.
+/// After this many failures, logs are no longer created in advance. The pauses between the failures give a broker three seconds for a new session.
 const CREATIONS_MAX: u32 = 6;
 
 /// The links to all brokers, while this controller has control.
@@ -37,8 +37,9 @@ struct Link {
     registration: (i64, bool),
     /// The image of the last round that the broker has confirmed.
     confirmed: Option<Image>,
-    /// The broker can have logs only of these topics: those of the last round that began, or else of the image when this link
-    /// was made. Before that, it may have heard of any topic, from another leader or in KRaft mode.
+    /// The only topics of which the broker can have logs: those of the last round that began. Before the first round, they are
+    /// all topics of the image when this link was made, because the broker may have heard of any of them, from another leader or
+    /// in KRaft mode.
     offered: Image,
     /// Whether the broker's current process has confirmed a round. Its first LeaderAndIsr must name all its partitions: it then
     /// replaces its file of high watermarks, with only those that it has heard of.
@@ -50,7 +51,8 @@ struct Link {
     pause: Option<(Time, Duration)>,
     /// How often it has failed to handle a full LeaderAndIsr since the last round that it confirmed.
     failed_full_lists: u32,
-    /// The same for the creation of logs. A log of an earlier topic with the same name makes that fail until the full list.
+    /// The same for the creation of logs. If the broker has the log of an earlier topic with the same name, creation fails until
+    /// it gets the full list.
     failed_creations: u32,
     problem: Problem,
 }
@@ -115,7 +117,7 @@ impl Brokers {
             let new = || Link { offered: image.clone(), ..Link::default() };
             let link = self.links.entry(broker.id).or_insert_with(new);
             link.follow_registration(broker, out);
-            // Everything is sent only to a broker that is known to run.
+            // Only a broker that is known to run gets the full state.
             let may_begin = link.is_in_step || !broker.fenced;
             if link.round.is_none() && may_begin && link.pause.is_none_or(|(end, _)| end <= now) {
                 link.begin_round(broker.id, image, &self.stored);
@@ -251,7 +253,7 @@ impl Link {
     }
 }
 
-/// A broker reads the settings of a new topic from ZooKeeper. If it came too early, it would use the defaults. If ZooKeeper is
+/// A broker reads the settings of a new topic from ZooKeeper. If it read too early, it would use the defaults. If ZooKeeper is
 /// down, it would wait, and handle no change of a leader in that time. So a new topic waits until ZooKeeper has it.
 ///
 /// An `offered` topic stays: a full list without it would make the broker set its log aside.
@@ -272,8 +274,8 @@ fn without_topics(image: &Image, ids: impl Iterator<Item = Uuid>) -> Image {
 
 /// The partitions that the broker follows in `new`, and does not have in `old`.
 ///
-/// It reads ZooKeeper when it creates a log. If that fails, it has already noted the leader epochs of the partitions that it
-/// follows in the request, but starts no fetchers. It ignores a repeat with the same epochs. So these logs are created first.
+/// The broker reads ZooKeeper when it creates a log. If that fails, it starts no fetchers, although it has already stored the
+/// leader epochs from the request. It ignores a repeat with the same epochs. So these logs are created first.
 fn new_followers(broker: NodeId, old: &Image, new: &Image) -> Vec<(Uuid, i32)> {
     let added = old.diff(new).partitions().filter(|it| {
         it.new.is_some_and(|it| it.is_on(broker) && it.leader() != Some(broker))

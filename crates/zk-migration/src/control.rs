@@ -1,4 +1,4 @@
-//! Who may control the cluster in ZooKeeper, and how control changes hands.
+//! Decides which controller may control the cluster in ZooKeeper, and transfers that control.
 //!
 //! Each write checks the version of `/controller_epoch`, and each claim raises that version. So after a claim no earlier write
 //! can arrive: neither one of another controller, nor a late one of this controller.
@@ -61,7 +61,7 @@ fn progress_data(offset: Offset, epoch: Epoch) -> Value {
     json!({"version": 0, "kraft_metadata_offset": offset, "kraft_metadata_epoch": epoch})
 }
 
-/// Adds who has control to the data of `/migration`.
+/// Adds the keys that show who has control to the data of `/migration`.
 fn signed(mut data: Value, me: NodeId, epoch: Epoch, controller_epoch: i32) -> Vec<u8> {
     data["kraft_controller_id"] = me.0.into();
     data[CLAIMED_IN] = epoch.into();
@@ -145,7 +145,8 @@ pub(crate) fn forbidden(
         // The brokers may have changed anything since then. This quorum would undo that, and they would set logs aside.
         (None, _) if is_copied && !is_no_rollback => Some(format!(
             "control has returned to the brokers in ZooKeeper mode, so the metadata of this quorum is outdated. Finish the \
-             rollback: stop the controllers, and delete their directories and /migration. {WAY_BACK}"
+             rollback: stop the controllers, and delete their directories and /migration. If you began no rollback, keep the \
+             directories: they may have changes that ZooKeeper lacks. {WAY_BACK}"
         )),
         // The offset alone says nothing: every log passes it after some time, even without a change.
         (_, Some((offset, epoch))) if !is_in_log(offset, epoch) => Some(format!(

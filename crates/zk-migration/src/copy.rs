@@ -44,7 +44,7 @@ pub(crate) fn obstacle(
             "broker(s) {ids} have no listener {listener}. Set inter.broker.listener.name on the controllers as on the brokers"
         ));
     }
-    // The copy of a cluster for a rehearsal has the same cluster id and broker ids. Only its addresses differ.
+    // A cluster that was cloned for a rehearsal has the same cluster id and broker ids. Only its addresses differ.
     let strangers = zookeeper.brokers.iter().filter(|(id, node)| {
         let registered = cluster.broker(**id).and_then(|it| it.listener(listener));
         registered.map(|it| (it.host.as_str(), it.port)) != node.listener(listener)
@@ -64,8 +64,8 @@ fn brokers(zookeeper: &ClusterState) -> BTreeSet<NodeId> {
     zookeeper.brokers.keys().chain(replicas).copied().collect()
 }
 
-/// What ZooKeeper's controller has not finished. A broker also loses an ISR change that is on its way when control changes
-/// hands, and sends no more of them. With full ISRs there is none.
+/// What ZooKeeper's controller has not finished. Also, if an ISR change is in flight when control is transferred, the broker
+/// loses it and sends no more. With full ISRs, no such change is in flight.
 fn unsettled(zookeeper: &ClusterState) -> Option<String> {
     let without_id = zookeeper.topics.iter().filter(|(_, it)| it.id.is_none());
     if let Some(names) = some_of(without_id.map(|(name, _)| name)) {

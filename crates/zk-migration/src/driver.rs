@@ -5,7 +5,7 @@
 //! after the copy:   pause ─▶ survey ─────────────▶ claim ─▶ read ─────────▶ mirror
 //! ```
 //!
-//! Each failure leads back to the pause. After the copy, brokers get updates from the claim on, whatever ZooKeeper does.
+//! Each failure leads back to the pause. After the copy, brokers get updates once the claim has succeeded, even if ZooKeeper fails.
 
 use crate::brokers::Brokers;
 use crate::control::{self, Claim};
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// The pause before the next attempt.
 const PAUSE: Duration = Duration::from_millis(500);
-/// After a rehearsal that failed, the pause is so many times as long as its reads took. ZooKeeper has other work.
+/// After a rehearsal that failed, the pause is the duration of its reads times this factor. ZooKeeper has other work.
 const PAUSE_PER_READ: u32 = 4;
 /// A leader that cannot use ZooKeeper for this long lets another voter try.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(15);
@@ -61,11 +61,11 @@ struct Term {
     stage: Stage,
     /// The call to ZooKeeper that the stage waits for, and since when.
     call: Option<(CallId, Time)>,
-    /// Set from the claim on, once the metadata is copied.
+    /// Set after the claim, once the metadata is copied.
     brokers: Option<Brokers>,
     /// Whether it has sent a claim. Before that, nothing in ZooKeeper can be from this term.
     has_claimed: bool,
-    /// When it hands over the leadership if ZooKeeper stays unusable, and how often it has tried that.
+    /// The time at which it transfers the leadership if ZooKeeper stays unusable, and the number of attempts so far.
     hand_over: Option<(Time, usize)>,
     /// The version of `/controller_epoch` at the last read, and the end of the log when that version was first seen.
     seen: Option<(i32, Offset)>,
@@ -102,7 +102,7 @@ struct Mirroring {
     mirror: Mirror,
     /// The image of the current plan, the end of its records, and when it was made.
     target: Option<(Image, Offset, Time)>,
-    /// Whether ZooKeeper has had one whole image since it was read.
+    /// Whether ZooKeeper has caught up with an image at least once since it was read.
     is_complete: bool,
 }
 
@@ -225,7 +225,7 @@ impl Term {
         self.quorum.image.zk_migration == Some(ZkMigration::DualWrite)
     }
 
-    /// Begins what does not wait for a result.
+    /// Starts the work that does not wait for a result.
     fn advance(&mut self, step: &mut Step<'_>) {
         if self.is_copied() {
             let is_idle = matches!(self.stage, Stage::Mirror(_)) && self.call.is_none();
@@ -253,7 +253,7 @@ impl Term {
         self.write_changes(step);
     }
 
-    /// Leaves a pause in place of the stage. That is right after a failure.
+    /// Returns the stage, and replaces it by a pause. A pause is the correct stage after a failure.
     fn take_stage(&mut self, step: &Step<'_>) -> Stage {
         std::mem::replace(&mut self.stage, Stage::Pause(step.now.time + PAUSE))
     }
@@ -284,8 +284,8 @@ impl Term {
         }
     }
 
-    /// The cause may be this node's network, login or `zookeeper.connect`. A leader that instructs brokers stays in office: its
-    /// successor would need ZooKeeper to begin with that.
+    /// The cause may be this node's network, login or `zookeeper.connect`. A leader that already instructs brokers does not
+    /// resign: its successor would need ZooKeeper before it could instruct them.
     fn on_unusable(&mut self, step: &mut Step<'_>) {
         if !self.is_copied() || self.brokers.is_some() {
             return;
@@ -307,7 +307,7 @@ impl Term {
         }
     }
 
-    /// Decides whether to go on, after a read of the stage.
+    /// Decides whether to continue, after the stage has read ZooKeeper.
     fn judge(&mut self, step: &mut Step<'_>, stage: Stage, tree: Tree, pause: Duration) {
         let znodes = to_znodes(&tree);
         let zookeeper = ClusterState::new(&znodes);
@@ -348,7 +348,7 @@ impl Term {
         }
     }
 
-    /// Whether this leader has committed a record since the last change of control. A deposed one may not know that the copy was
+    /// Whether this leader has committed a record since the last change of control. A deposed leader may not know that the copy was
     /// made and rolled back. Its claim would hide from the real leader that brokers were in control.
     fn has_led_since_last_claim(&mut self, tree: &Tree) -> bool {
         let version = tree.get(path::CONTROLLER_EPOCH).map_or(0, |it| it.version);

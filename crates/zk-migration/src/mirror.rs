@@ -25,7 +25,7 @@ pub(crate) struct Mirror {
     tree: Tree,
     /// The image of the last plan; `None` before the first.
     planned: Option<Image>,
-    /// The writes of one group belong into one transaction: a change and its notification.
+    /// The writes of one group belong in one transaction: a change and its notification.
     groups: VecDeque<Vec<Write>>,
     /// The states that are written again after all groups, each with the versions that it must still pass.
     repeats: Vec<(String, Range<i32>)>,
@@ -363,7 +363,7 @@ fn meaning(kind: Kind<'_>, data: &[u8], cipher: &dyn PasswordCipher) -> Value {
     normalized(value)
 }
 
-/// Removes who has written the data, and the order of ACLs.
+/// Normalizes the data: removes its writer, and the order of ACLs.
 fn normalized(mut data: Value) -> Value {
     if let Some(all) = data.as_object_mut() {
         all.remove("controller_epoch");

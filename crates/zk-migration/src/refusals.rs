@@ -1,6 +1,6 @@
 //! The znodes on which ZooKeeper has refused an operation. Plans leave them out, until an operator has repaired their ACLs.
 //!
-//! Each refusal costs a new comparison. So only one znode is tried at a time, and all others only after its success.
+//! Each refusal costs a new comparison. So only one znode is tried at a time. If that succeeds, all others are tried too.
 
 use quorate_base::Time;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ pub(crate) struct Refusals {
     pub(crate) paths: BTreeSet<String>,
     /// The znode that was tried last.
     tried: String,
-    /// Whether the result of that is still open.
+    /// Whether that attempt has no result yet.
     is_trying: bool,
     next_try: Option<Time>,
 }

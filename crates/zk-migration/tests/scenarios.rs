@@ -472,7 +472,7 @@ fn follower_fetches_although_its_session_had_expired() {
 #[test]
 fn deposed_leader_does_not_hide_a_rollback() {
     let mut world = World::new(BEFORE);
-    // Controller 0 hears nothing more, and still believes that it leads a quorum without a copy.
+    // Controller 0 hears nothing more, and still acts as the leader of a quorum without a copy.
     world.elect(1);
     for _ in 0..3 {
         world.end += 1;

@@ -91,7 +91,7 @@ fn run(seed: u64) -> bool {
             197..199 if has_mistakes => mistake(world, prng),
             199 if !has_mistakes && world.is_copied() => {
                 backup = Some(world.backup());
-                // The quorum runs on.
+                // The quorum keeps running.
                 world.end += 1;
             }
             _ => {}
@@ -136,7 +136,7 @@ fn start_old_copy(world: &mut World, backup: Backup, prng: &mut Prng) {
     assert!(world.zookeeper.tree == before, "an old copy has taken control");
 }
 
-/// Whoever controls the cluster changes something.
+/// The current controller changes something.
 fn change(world: &mut World, prng: &mut Prng) {
     let live: Vec<NodeId> = broker::live(&world.image).into_iter().collect();
     if world.zookeeper.has_broker_in_control() {

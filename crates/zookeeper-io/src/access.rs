@@ -62,7 +62,7 @@ fn tls(properties: &Properties) -> Result<ClientSecurity, String> {
     let get = |key: &str| match key {
         // ZooKeeper has one password for the store and its key.
         "ssl.key.password" => own("ssl.keystore.password"),
-        // Without a type, ZooKeeper goes by the file's name. The default type reads PKCS#12 too.
+        // Without a type, ZooKeeper derives it from the file's name. The default type reads PKCS#12 too.
         "ssl.keystore.type" | "ssl.truststore.type" => own(key).or_else(|| {
             let location = own(&key.replace("type", "location"))?;
             location.to_ascii_lowercase().ends_with(".pem").then(|| "PEM".to_owned())

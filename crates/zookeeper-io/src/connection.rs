@@ -9,14 +9,14 @@ use ring::rand::{SecureRandom, SystemRandom};
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::time::Duration;
 
-/// Far above ZooKeeper's limit for a znode, because a list of children has none.
+/// Far above ZooKeeper's limit for a znode, because a list of children has no limit.
 const RESPONSE_MAX_BYTES: u64 = 128 << 20;
 /// The id of every ping.
 const PING_ID: i32 = -2;
 const SESSION_EXPIRED: i32 = -112;
 const LOGIN_FAILED: i32 = -115;
 const LOGIN_REQUIRED: i32 = -124;
-/// Errors from this code on are the server's own. After them, the result of a write is not known.
+/// Errors from this code on are internal errors of the server. After them, the result of a write is not known.
 const FIRST_SYSTEM_ERROR: i32 = -7;
 /// How long the end of a session may take. Otherwise the server ends it after its timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

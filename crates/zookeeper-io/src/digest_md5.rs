@@ -9,7 +9,7 @@ pub(crate) const ZOOKEEPER_URI: &str = "zookeeper/zk-sasl-md5";
 pub(crate) struct Answer {
     /// For the server.
     pub(crate) token: Vec<u8>,
-    /// What a server that knows the password responds.
+    /// The response of a server that knows the password.
     pub(crate) expected: Vec<u8>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn answer(
     Some(Answer { token: token.into(), expected: format!("rspauth={}", proof("")).into() })
 }
 
-/// The RFC hashes a text in ISO 8859-1 if that has all its characters.
+/// The RFC hashes a text as ISO 8859-1 if that encoding has all its characters.
 fn latin_1(text: &str) -> Vec<u8> {
     let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
     bytes.unwrap_or_else(|_| text.into())

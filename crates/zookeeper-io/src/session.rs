@@ -111,8 +111,8 @@ impl Session {
         self.found(path, response, wire::grants)
     }
 
-    /// What the server knows this client as; `None` if it does not say. This ends the session, because servers before
-    /// ZooKeeper 3.7 do that in response to the question.
+    /// This client's identities on the server; `None` if the server does not report them. This call ends the session, because
+    /// servers before ZooKeeper 3.7 close it when they get this request.
     pub fn into_identities(mut self) -> Option<Vec<Identity>> {
         let body = self.connection.call(op::WHO_AM_I, Vec::new()).ok()?.ok()?;
         wire::identities(&mut &body[..])

@@ -29,7 +29,7 @@ const NO_OPERATION: i32 = -1;
 /// The error of the operations after the one that failed.
 const NOT_TRIED: i32 = -2;
 
-/// A text or data with its length. A length that ZooKeeper cannot take is left for it to reject.
+/// A text or data with its length. The length is not checked: ZooKeeper rejects one that is too large.
 pub(crate) fn sized(bytes: &[u8]) -> Vec<u8> {
     [&i32::try_from(bytes.len()).unwrap_or(i32::MAX).to_be_bytes(), bytes].concat()
 }

@@ -21,7 +21,7 @@ pub fn comparable_zookeeper(converted: &ConvertedMetadata) -> Result<Image, Appl
     comparable(converted.records.iter().cloned())
 }
 
-/// A comparable image without what a secured ZooKeeper shows only to Kafka's login.
+/// A comparable image without the secrets, which a secured ZooKeeper shows only to Kafka's login.
 pub fn without_secrets(image: &Image) -> Result<Image, ApplyError> {
     use MetadataRecord as R;
     comparable(image.to_records().map(|(record, _)| record).filter(|record| match record {

@@ -4,7 +4,7 @@ use crate::znodes::path;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What ZooKeeper knows a client as, for example `sasl:kafka`.
+/// A client's identity in ZooKeeper, for example `sasl:kafka`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The kind of proof: `sasl`, `x509`, `ip`; or `world` for everybody.
@@ -45,11 +45,11 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Znodes that every controller changes. They stand for all others.
+    /// Znodes that every controller changes. Their ACLs are assumed for all other znodes.
     pub const PATHS: [&str; 3] = ["/", path::CONTROLLER_EPOCH, path::TOPICS];
 
-    /// The first znode that the client may not change, with those who may. Without its identities, only what everybody may do
-    /// counts.
+    /// The first znode that the client may not change, and the identities that may. If the client's identities are unknown, only
+    /// the rights of everybody count.
     pub fn first_forbidden(&self) -> Option<(&str, Vec<&Identity>)> {
         let own = self.identities.as_deref().unwrap_or_default();
         if own.iter().any(|it| it.scheme == "super") {

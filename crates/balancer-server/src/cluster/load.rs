@@ -73,7 +73,7 @@ pub struct LoadMeter {
     rates: BTreeMap<String, BTreeMap<i32, Rates>>,
     /// The measured CPU usage of brokers.
     cpu: BTreeMap<NodeId, CpuUsage>,
-    /// The brokers that were not running at the last sample, and the first sample that showed it.
+    /// The brokers that were not running at the last sample, each with the time of the first sample that showed this.
     stopped: BTreeMap<NodeId, Time>,
 }
 
@@ -82,7 +82,7 @@ impl LoadMeter {
     pub fn add(&mut self, sample: Sample) {
         let passed = sample.time.since(self.last.time).as_secs_f64();
         if let Some(first) = self.first.filter(|_| passed > 0.0) {
-            // At first, all seconds count equally. Otherwise the first interval would decide for minutes.
+            // At first, all seconds count equally. Otherwise the first interval would dominate the average for minutes.
             let of_all = passed / sample.time.since(first).as_secs_f64();
             let weight = of_all.max(1.0 - (-passed / MEMORY.as_secs_f64()).exp());
             for (topic, partitions) in &sample.partitions {
@@ -108,7 +108,7 @@ impl LoadMeter {
         self.stopped = brokers.map(|id| (id, since(id))).collect();
     }
 
-    /// Call this when a sample is left out. A stopped broker may return and stop again meanwhile.
+    /// Call this when a sample is skipped. Until the next sample, a stopped broker may start and stop again unnoticed.
     pub fn forget_stopped(&mut self) {
         self.stopped.clear();
     }
@@ -158,7 +158,7 @@ impl LoadMeter {
                 let share = if written > 0.0 { rates.written / written } else { 1.0 / count };
                 let own = peak(topic, Some(*index)).or(of_topic.map(|it| it * share));
                 let Some(own) = own.filter(|it| *it > rates.written) else { continue };
-                // A partition that is quiet now says little about its consumers.
+                // If a partition is quiet now, its present load is a poor estimate for its consumers.
                 if written > 0.0 {
                     rates.consumed += (own - rates.written) * consumed / written;
                 }

@@ -177,8 +177,8 @@ impl Observer {
         Ok((observed, state))
     }
 
-    /// Only the quorum shows the id of a directory: each broker names it when it fetches metadata. Empty if this broker does
-    /// not respond.
+    /// The id of each broker's metadata directory. Only DescribeQuorum shows it, because each broker sends it when it fetches
+    /// metadata. Empty if this broker does not respond.
     fn metadata_directories(&mut self, broker: NodeId) -> BTreeMap<NodeId, Uuid> {
         let response = self.links.call(broker, quorum_request(), i16::MAX, OBSERVE_TIMEOUT);
         let partitions = response.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions);
@@ -190,7 +190,7 @@ impl Observer {
         known.map(|it| (NodeId(it.replica_id), it.replica_directory_id)).collect()
     }
 
-    /// Whether this broker shows a `metadata.version` with which Kafka refuses cordons.
+    /// Whether this broker reports a `metadata.version` that does not support cordons.
     fn is_too_old_for_cordons(&mut self, broker: NodeId) -> bool {
         let request = ApiVersionsRequest {
             client_software_name: "quorate".into(),

@@ -60,7 +60,7 @@ pub fn calls(requests: &[KafkaRequest], any: Option<NodeId>) -> Vec<KafkaCall> {
     for (number, request) in requests.iter().enumerate() {
         let (group, broker) = match request {
             KafkaRequest::SetConfig(key, _) | KafkaRequest::RemoveConfig(key) => {
-                // Kafka accepts or refuses all entries of a broker together. A refused cordon must not cost the throttle.
+                // Kafka accepts or refuses all entries of a broker together. A refused cordon must not make the throttle fail too.
                 (if key.is_cordon() { &mut cordons } else { &mut configs }, config_target(key, any))
             }
             KafkaRequest::MoveDirectory(_, broker, _) => (&mut directories, *broker),

@@ -32,7 +32,7 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// Three replicas are enough to lose any one broker.
 pub(crate) const REPLICAS_MAX: usize = 3;
 
-/// `min.insync.replicas` of an own topic with this many replicas. It stays writable while one broker is away.
+/// `min.insync.replicas` for a topic of the balancer with this many replicas. The topic stays writable while one broker is offline.
 pub(crate) fn min_in_sync_of(replicas: usize) -> usize {
     if replicas >= REPLICAS_MAX { 2 } else { 1 }
 }

@@ -73,7 +73,7 @@ impl Watch {
         })
     }
 
-    /// Whether a broker is dead for less than this time. A repair of offline replicas would empty it too.
+    /// Whether some broker has been dead for less than `time`. A repair of offline replicas would empty it too.
     pub fn has_new_dead_broker(&self, now: Time, time: Duration) -> bool {
         self.known
             .iter()

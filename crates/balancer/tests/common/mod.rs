@@ -106,7 +106,7 @@ pub fn check_steps(cluster: &Cluster, plan: &Plan, settings: &Settings) {
             figures[Figure::NetworkOut as usize] += times * leads * f64::from(load.out_kb);
         }
     };
-    // The disks if no move away from a broker ends before it has to.
+    // The disk usage if each move away from a broker ends as late as possible.
     let mut fullest: Vec<f64> = usage.iter().map(|it| it[Figure::Disk as usize]).collect();
     let mut seen = std::collections::BTreeSet::new();
     for partition in &plan.steps {

@@ -13,8 +13,7 @@ use std::time::{Duration, Instant};
 
 const MEASURE_SECONDS: u32 = 10;
 
-/// Reads the cluster of these brokers twice, and measures its load in between. The plan that is `wanted` gets the
-/// exclusions that the cluster needs.
+/// Reads the cluster of these brokers twice, and measures its load in between. Adds the exclusions that the cluster needs to `wanted`.
 pub fn read_cluster(
     parsed: &Parsed,
     bootstrap: &str,

@@ -13,7 +13,7 @@ const BROKERS_MAX: usize = 20;
 pub struct Moved {
     /// What it does at this moment.
     pub activity: String,
-    /// What it waits for, if it has completed no partition for a while.
+    /// What the operation waits for, if it has completed no partition for a while.
     pub waiting: String,
     pub finished_mb: f64,
     pub total_mb: f64,
@@ -22,7 +22,7 @@ pub struct Moved {
 }
 
 impl Moved {
-    /// Prints how far it is, and what it waits for.
+    /// Prints the operation's progress, and what it waits for.
     pub fn print(&self) {
         outln!("{}", self.line(None));
         if !self.waiting.is_empty() {

@@ -20,7 +20,7 @@ const WRITE_LAG: Duration = Duration::from_secs(10);
 pub const IDLE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Finds what lasts for all of [`WRITE_LAG`]. `znodes` were read just before `live`, and are replaced by newer ones.
+/// Finds the differences that last for all of [`WRITE_LAG`]. `znodes` were read just before `live`, and are replaced by newer ones.
 pub fn compare(
     zookeeper: &ZooKeeper,
     znodes: &mut Znodes,
@@ -82,7 +82,7 @@ fn read_again(
 fn differences_now(znodes: &Znodes, image: &Image) -> Result<BTreeSet<String>, Failure> {
     let state = ClusterState::new(znodes);
     let converted = convert(znodes, &state);
-    // What this command may not read is not known to be missing.
+    // A znode that this command may not read does not count as missing.
     let readable = |side: Result<Image, ApplyError>| match state.denied.is_empty() {
         true => side,
         false => without_secrets(&side?),

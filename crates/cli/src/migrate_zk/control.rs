@@ -1,4 +1,4 @@
-//! Tries whether the controllers could control the brokers in ZooKeeper mode. Nothing is changed.
+//! Tests whether the controllers could control the brokers in ZooKeeper mode. Nothing is changed.
 
 use crate::command_config::node_options;
 use crate::quorum::questions::{TIMEOUT, at_once};

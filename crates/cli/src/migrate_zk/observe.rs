@@ -40,7 +40,7 @@ pub fn options() -> Options {
     Options { client_id: "quorate-migrate-zk".to_owned(), ..Options::default() }
 }
 
-/// The settings of all running brokers, and what else they report. `rollback` has the state of ZooKeeper, if this is one.
+/// The settings of all running brokers, and what else they report. During a rollback, `rollback` has the state of ZooKeeper.
 pub fn brokers(
     args: &Parsed,
     rollback: Option<&ClusterState>,
@@ -82,8 +82,8 @@ pub fn brokers(
     Ok((settings.collect(), reports))
 }
 
-/// The quorum that the controller's file names, or else the brokers' settings. With `known`, it tries all addresses from any
-/// source, and keeps them there.
+/// The quorum that the controller's file names, or else the brokers' settings. With `known`, it tries the addresses from all
+/// sources, and stores them in `known`.
 pub fn quorum(
     args: &Parsed,
     controller_file: Option<&Properties>,

@@ -1,4 +1,4 @@
-//! `quorate migrate-zk watch --rollback`: leads the operator back to ZooKeeper, and changes the znodes for it.
+//! `quorate migrate-zk watch --rollback`: guides the operator through a rollback to ZooKeeper, and changes the znodes.
 
 use super::check::NOT_YET;
 use super::observed_cluster::ObservedCluster;
@@ -63,7 +63,7 @@ fn preview(writes: &[Write]) {
     );
 }
 
-/// Returns the line to print. The next check shows what became of a write without a response.
+/// Returns the line to print. If a write gets no response, the next check shows whether it happened.
 fn write(cluster: &ObservedCluster, writes: &[Write]) -> Result<String, Failure> {
     use Rejection::{BadVersion, NoNode};
     match cluster.zookeeper.open().and_then(|mut session| session.write(writes)) {

@@ -96,7 +96,7 @@ fn rights(mut session: Session) -> Result<Rights, Error> {
         };
         rights.acls.insert(path.to_owned(), acl);
     }
-    // An old server logs a warning about this question, so it is only asked if it matters.
+    // An old server logs a warning for this request, so it is sent only when needed.
     if rights.first_forbidden().is_some() {
         rights.identities = session.into_identities();
     }

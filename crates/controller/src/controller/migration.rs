@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// How often a leader without the flag looks at an unfinished migration.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// It repeats its log line after so many checks.
+/// The leader repeats its log line after this many checks.
 const CHECKS_PER_LINE: usize = 60;
 
 /// What the active controller remembers about a migration.
@@ -54,7 +54,7 @@ impl Controller {
         self.migration.copying.is_some()
     }
 
-    /// Each step of the copy waits until the one before is committed.
+    /// Each step of the copy waits until the previous step is committed.
     pub(super) fn is_copy_due(&self) -> bool {
         self.timeline.committed_offset() >= self.timeline.end_offset()
     }
@@ -111,7 +111,7 @@ impl Controller {
                 return step.log(LogLevel::Info, line.to_owned());
             }
             WithoutFlag::HandOver(voters) => {
-                // Raft keeps the leadership if that voter does not fetch. Then it is the next one's turn.
+                // This node stays the leader if that voter does not fetch. Then it tries the next voter.
                 let to = voters[turn % voters.len()];
                 step.actions.push(Action::HandOver { to });
                 let line = format!(

@@ -1,4 +1,4 @@
-//! Compares the logs that a recovery gives up with the one that it keeps.
+//! Compares the logs that a recovery discards with the log that it keeps.
 
 use super::plan::{Candidate, Plan, Refusal};
 use crate::copies::{Relation, compare_logs};
@@ -21,7 +21,7 @@ pub(super) fn compare(plan: &mut Plan) {
                 continue;
             }
             Relation::Diverged(at) => Some(at),
-            // The higher offsets of such a log do not mean that it has the lower ones.
+            // A recovered log has higher offsets, but may still lack the earlier records.
             Relation::Incomparable if was_recovered => None,
             Relation::Copies | Relation::Incomparable => Some(plan.end.offset),
         };
@@ -72,7 +72,7 @@ fn was_recovered_since(kept: OffsetAndEpoch, other: OffsetAndEpoch) -> bool {
         || kept.offset.saturating_sub(other.offset) >= RESTORE_OFFSET_MARGIN / 2
 }
 
-/// Whether the kept log is that of the recovered quorum which this node has refused. A later recovery has higher epochs.
+/// Whether the kept log belongs to the recovered quorum that this node has refused. A later recovery has higher epochs.
 fn has_refused(it: &Candidate, kept: &LogState) -> bool {
     let Some(refused) = it.inspection.refused_recovery else { return false };
     let first = it.inspection.log_end().epoch.saturating_add(RECOVERY_EPOCH_GAP);

@@ -1,5 +1,5 @@
-//! The active controller is killed in every stage of its driver, while records flow. A proxy in front of ZooKeeper keeps it in
-//! the stage: ZooKeeper carries out the request, and the controller gets no response.
+//! The active controller is killed in every stage of its driver, while records flow. A proxy in front of ZooKeeper holds the
+//! controller in that stage: ZooKeeper carries out the request, and the controller gets no response.
 
 use super::{VOTERS, finish, zookeeper_pauses};
 use crate::migrate_zk_quorum::{LEDGER, MANY_SNAPSHOTS, REPLICATED_OFFSETS};
@@ -69,7 +69,7 @@ impl Drill {
                 MANY_SNAPSHOTS,
                 ("zookeeper.connect", &format!("{address}{CHROOT}")),
                 ("quorate.http.listener", &http[&id]),
-                // The leader must stay in office while its followers are paused.
+                // The leader must not resign while its followers are paused.
                 ("controller.quorum.fetch.timeout.ms", "10000"),
             ];
             it.format_controller(id, Controller::Quorate, &settings)?.start()?;
@@ -135,7 +135,7 @@ impl Drill {
         self.it.await_topic(LEDGER, |it| it.isr_is(2))
     }
 
-    /// A leader pauses after a rehearsal that fails. If this misses the pause, the trap holds it in the survey after it.
+    /// A leader pauses after a rehearsal that fails. If the test misses the pause, the trap holds the leader in the next survey.
     fn await_pause(&mut self) -> TestResult<i32> {
         wait_for("the leader pauses", DEADLINE, || {
             self.trap.set(Some("rehearse"));
@@ -184,7 +184,7 @@ impl Trap {
         *self.wanted.lock().unwrap() = stage;
     }
 
-    /// Whether it takes the controller with these metrics. It takes only one.
+    /// Whether the trap catches the controller with these metrics. It catches only one.
     fn catches(&self, http: &str) -> bool {
         self.wanted.lock().unwrap().take_if(|stage| is_in(http, stage).is_ok()).is_some()
     }
@@ -213,7 +213,7 @@ impl Trap {
     }
 }
 
-/// The way of one controller to ZooKeeper. Its threads end with the test's process.
+/// The proxy between one controller and ZooKeeper. Its threads end with the test's process.
 #[derive(Clone)]
 struct Proxy {
     id: i32,

@@ -69,7 +69,7 @@ fn drill(kafka: KafkaVersion) -> TestResult<()> {
     finish(it, clients, "mixed")
 }
 
-/// Restarts leaders until one of this program has control. Returns its id.
+/// Restarts leaders until a controller that runs this program has control. Returns its id.
 fn let_lead(it: &mut ZooKeeperMigration, wants_java: bool) -> TestResult<i32> {
     let leader = wait_for("the other program leads", DEADLINE, || {
         let leader = it.leader()?;
@@ -87,7 +87,7 @@ fn let_lead(it: &mut ZooKeeperMigration, wants_java: bool) -> TestResult<i32> {
     })
 }
 
-/// ZooKeeper hangs until the leader has logged this text so many more times.
+/// ZooKeeper hangs until the leader has logged this text the given number of times more.
 fn create_during_outage(
     it: &mut ZooKeeperMigration,
     prefix: &str,

@@ -1,4 +1,4 @@
-//! `watch --rollback` leads back from every phase but the last. Then the cluster migrates to the end. Records flow all the time.
+//! `watch --rollback` rolls back from every phase except the last. Then the cluster migrates to the end. Records flow all the time.
 
 use super::{VOTERS, finish};
 use crate::migrate_zk_quorum::{LEDGER, REPLICATED_OFFSETS, admin, await_setting, start_quorum};

@@ -1,4 +1,4 @@
-//! What the balancer sets on brokers, and what becomes of it when they die.
+//! The settings that the balancer puts on brokers, and what happens to them when a broker dies.
 
 use crate::driver::{Driver, call, partition};
 use crate::obstacles::throttled_removal;

@@ -142,7 +142,8 @@ fn equal_request_runs_again_after_another_operation() {
     );
 }
 
-/// It ends with a stop, with an addition, and for a new broker, whether a process has seen the old one leave or not.
+/// The cordon ends after a stop, after an addition, and when a new broker gets the id. The last case works even if no process has
+/// seen the old broker leave.
 #[test]
 fn cordon_stays_until_its_broker_is_wanted_or_replaced() {
     let faults = Faults { crashes: 1, stops: 1, ..Faults::default() };
@@ -161,7 +162,7 @@ fn cordon_of_another_administrator_stays() {
     is_correct(&Scenario { partitions: 1, processes: 1, ..scenario }, &[]);
 }
 
-/// It may return just before the operation's last record. Then only the good end shows that the throttle is removed.
+/// The broker may return just before the operation's last record. Then only the final state shows that the throttle is removed.
 #[test]
 fn returning_broker_loses_its_throttle() {
     let faults = Faults { brokers: 2, crashes: 1, ..Faults::default() };

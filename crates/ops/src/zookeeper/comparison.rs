@@ -1,4 +1,4 @@
-//! Compares ZooKeeper with a quorum that writes to it. A change needs some time to arrive, so that takes several looks.
+//! Compares ZooKeeper with a quorum that writes to it. A change needs some time to arrive, so the comparison takes several looks.
 
 use quorate_base::Offset;
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ impl Comparison {
         self.awaited = (!differences.is_empty()).then_some(offset);
     }
 
-    /// The result if one side stops responding. A difference that was seen must not be forgotten; without one, there is none.
+    /// The result if one side stops responding. A difference that was seen must not be forgotten. If none was seen, there is no result.
     pub fn interrupted(self) -> Option<Comparison> {
         self.awaited?;
         Some(Comparison { differences: BTreeSet::new(), is_behind: true, ..self })

@@ -81,7 +81,7 @@ pub(super) fn other_defaults(it: &Observation<'_>, findings: &mut Findings) {
     }
 }
 
-/// The copy of a cluster for a rehearsal has the same cluster id. Servers can have several names, but a chroot has only one.
+/// A cluster that was cloned for a rehearsal has the same cluster id. Servers can have several names, but a chroot has only one.
 pub(super) fn other_zookeeper(it: &Observation<'_>, findings: &mut Findings) {
     let mut of_brokers = it.settings().map(|(_, it)| value(it, CONNECT));
     let Some(expected) = of_brokers.find(|it| !it.is_empty()) else { return };

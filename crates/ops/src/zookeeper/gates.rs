@@ -1,4 +1,4 @@
-//! Rules that say whether the last step of the operator is complete, and whether the step without a way back is safe.
+//! Rules that say whether the last step of the operator is complete, and whether the irreversible step is safe.
 
 use super::rollback::brokers_in_kraft_mode;
 use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM, value};
@@ -98,7 +98,7 @@ pub(super) fn brokers_without_controller(it: &Observation<'_>, findings: &mut Fi
     }
 }
 
-/// After the copy, the quorum's leader must be in charge in ZooKeeper, and write to it.
+/// After the copy, the quorum's leader must have control in ZooKeeper, and write to it.
 pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mut Findings) {
     let KraftQuorum::Running { observed, .. } = &it.quorum else { return };
     if it.migration() != Some(ZkMigration::DualWrite) {

@@ -28,7 +28,7 @@ use std::time::Duration;
 /// The setting of brokers and controllers that take part in the migration.
 const FLAG: &str = "zookeeper.metadata.migration.enable";
 const QUORUM: &str = "the quorum";
-/// The command that performs the way back.
+/// The command that performs the rollback.
 const ROLLBACK: &str = "quorate migrate-zk watch --rollback";
 
 /// A cluster and its quorum, as they were seen at one moment.
@@ -37,7 +37,7 @@ pub struct Observation<'a> {
     pub connect: &'a str,
     /// What ZooKeeper contains.
     pub zookeeper: &'a ClusterState,
-    /// The records that its metadata becomes.
+    /// Its metadata, converted to records.
     pub records: &'a [MetadataRecord],
     /// Who may change it.
     pub rights: &'a Rights,
@@ -51,12 +51,12 @@ pub struct Observation<'a> {
     pub quorum: KraftQuorum<'a>,
     /// How ZooKeeper differs from the quorum.
     pub comparison: &'a Comparison,
-    /// Whether the secret in the controller's file decrypts a password in ZooKeeper, by its stored value. Those that could
-    /// not be tried are missing.
+    /// Whether the secret in the controller's file decrypts a password in ZooKeeper, by its stored value. Passwords that could
+    /// not be tried are left out.
     pub decrypted: &'a BTreeMap<String, bool>,
     /// How long the quorum has had its leader. Only read before the copy.
     pub leader_age: Option<Duration>,
-    /// How long that must be, before the first broker joins.
+    /// How long the quorum must have had its leader before the first broker joins.
     pub leader_age_min: Duration,
     /// The operator asks about the last step, which cannot be undone.
     pub wants_to_finalize: bool,
@@ -359,7 +359,7 @@ impl Observation<'_> {
             .collect()
     }
 
-    /// Whether no voter can be one of Kafka's controllers.
+    /// Whether all voters are known to run Quorate.
     fn has_only_quorate(&self) -> bool {
         let KraftQuorum::Running { observed, .. } = &self.quorum else { return false };
         self.voters_with_quorate().len() == observed.voters.len()

@@ -1,7 +1,7 @@
-//! The way back to ZooKeeper. The operator restarts and stops processes; this decides what to ask of them, and when one
-//! transaction in ZooKeeper may hand the cluster back to its brokers.
+//! The rollback to ZooKeeper. The operator restarts and stops processes. This module decides the operator's next step, and when
+//! one transaction in ZooKeeper may return control to the brokers.
 //!
-//! Each decision follows from the observation, so an interrupted rollback can be started again. The only memory is the
+//! Each decision follows from the observation, so an interrupted rollback can be started again. The command remembers only the
 //! evidence that a stopped quorum can no longer give.
 
 use super::{
@@ -17,9 +17,9 @@ use quorate_zookeeper::{ClusterState, Write, path};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A leader writes `/migration` twice a second. After this time without a write, there is none.
+/// A leader writes `/migration` twice a second. After this time without a write, there is no leader.
 const QUIET: Duration = Duration::from_secs(3);
-/// How long a comparison counts after the quorum was last seen. It may have run on where this command does not reach it.
+/// How long a comparison counts after the quorum was last seen. The quorum may have kept running where this command cannot reach it.
 const COMPARISON_VALID: Duration = Duration::from_secs(600);
 /// Only `restore` and `recover` raise a partition's epoch this high. The version of its znode cannot follow.
 const RAISED_EPOCH: i32 = 10_000_000;
@@ -45,7 +45,7 @@ pub enum RollbackStep {
 pub struct Rollback {
     /// The operator continues without evidence that ZooKeeper has everything.
     accepts_loss: bool,
-    /// The last comparison, if it found nothing that ZooKeeper lacks for long.
+    /// The last comparison, if it found no lasting difference.
     compared: Option<Compared>,
     /// Since when the znodes have these versions.
     unchanged: Option<(Duration, BTreeMap<&'static str, i32>)>,
@@ -89,7 +89,7 @@ impl Rollback {
         (findings, if is_ready { step } else { RollbackStep::Wait })
     }
 
-    /// Finds what the operator must hear before they stop anything.
+    /// Finds the problems that the operator must know before stopping anything.
     fn impossible(&self, it: &Observation<'_>, writes: &[Write], findings: &mut Findings) {
         let state = it.zookeeper;
         access_rules::brokers_of_other_cluster(it, findings);
@@ -252,7 +252,7 @@ impl Rollback {
             }
             None => {}
         }
-        // The transaction has these versions as its condition, so it fails if the quiet has ended meanwhile.
+        // The transaction has these versions as its condition, so it fails if a controller has written meanwhile.
         if is_claimed(it) && !self.is_quiet(now, it) {
             let text = format!(
                 "none responds. ZooKeeper must see no write from them for {} s. If this lasts, one runs where this command \
@@ -314,7 +314,7 @@ fn is_claimed(it: &Observation<'_>) -> bool {
     it.kraft_controller().is_some() || it.zookeeper.migration.is_some()
 }
 
-/// The running brokers that would not hear of a controller in ZooKeeper mode, and go on leading their partitions.
+/// The running brokers that would not learn of a controller in ZooKeeper mode, and would keep leading their partitions.
 pub(super) fn brokers_in_kraft_mode(it: &Observation<'_>) -> BTreeSet<NodeId> {
     let registered = it.image().into_iter().flat_map(|image| image.cluster.brokers());
     let registered =

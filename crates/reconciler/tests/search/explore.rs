@@ -113,7 +113,7 @@ fn first_without_good_end(states: usize, mut edges: Vec<(u32, u32)>, good: &[u32
     has_good_end.iter().position(|it| !it).and_then(|it| u32::try_from(it).ok())
 }
 
-/// The steps that lead to a state, one more if there is one, and the state.
+/// Describes the steps that lead to a state, an optional further step, and the state itself.
 fn replay(
     scenario: &Scenario,
     parents: &[(u32, usize)],

@@ -190,7 +190,7 @@ fn kafka(steps: &mut Steps<'_>) {
         if !all_work || !world.truth.pods.contains_key(&id) {
             continue;
         }
-        // The cluster survives this failure, so the operator is to blame if it breaks.
+        // The cluster survives this failure, so any outage is caused by the operator.
         let survives = || {
             let mut after = world.clone();
             after.fail(id);

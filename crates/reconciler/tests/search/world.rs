@@ -84,7 +84,7 @@ pub struct Scenario {
     pub is_combined: bool,
     /// The racks of the brokers. There are at least three brokers.
     pub racks: Vec<&'static str>,
-    /// Nodes stop and start in steps of their own.
+    /// Each stop and start of a node is a separate step.
     pub has_slow_nodes: bool,
     pub mutant: Option<Mutant>,
 }

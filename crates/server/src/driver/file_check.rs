@@ -51,7 +51,7 @@ impl FileCheck<'_> {
                 self.telemetry.missing_file.send_replace(Some(error.to_string()));
                 interval = INTERVAL_AFTER_FAILURE;
             }
-            // Nothing shows a loss, for example if there are too many open files.
+            // This error does not mean that a file is lost. For example, there may be too many open files.
             Err(error) => {
                 tracing::debug!("the files of the metadata log could not be checked: {error}")
             }

@@ -80,7 +80,7 @@ mod tests {
         let mark = |offset| CommittedMark::from(OffsetAndEpoch { offset, epoch: 1 });
         let ((disk, turns), (done, saved)) = (channel(), channel());
         let save = move |mark: CommittedMark| {
-            // Each save takes a turn, until the disk is dropped.
+            // Each save waits for a message from `disk`, until `disk` is dropped.
             let _ = turns.recv_timeout(Duration::from_secs(60));
             done.send(mark).unwrap();
         };

@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 const NAMES_MAX: usize = 256;
 
 /// Which address of each name to try first. An old address may accept connections and never respond, like a proxy or a frozen
-/// process. It would win every time.
+/// process. Otherwise that address would be chosen every time.
 #[derive(Default)]
 pub(super) struct AddressOrder(Mutex<BTreeMap<String, (SocketAddr, bool)>>);
 
 impl AddressOrder {
-    /// Begins with the address that accepted the last connection if it responded, and with the next one if not.
+    /// Begins with the address that accepted the last connection. If that address did not respond, begins with the next one.
     pub(super) fn sort(&self, name: &str, addresses: &mut [SocketAddr]) {
         if let Some((last, responded)) = self.lock().get(name)
             && let Some(index) = addresses.iter().position(|it| it == last)
@@ -26,7 +26,7 @@ impl AddressOrder {
         }
     }
 
-    /// This address has accepted a connection, and has `responded` on it or not yet.
+    /// Records that this address has accepted a connection, and whether it has `responded` on it yet.
     pub(super) fn note(&self, name: &str, address: SocketAddr, responded: bool) {
         let mut names = self.lock();
         if names.len() >= NAMES_MAX {

@@ -125,7 +125,7 @@ impl Edge {
 
     fn quorum(&mut self) -> Option<Event> {
         let view = self.node.views.borrow_and_update().clone()?;
-        // A leader's log gets no further epoch, so the disk thread is asked once in each.
+        // No new epoch begins in the log while this node leads, so one query of the disk thread per epoch is enough.
         if view.is_active && self.epoch_starts.last().is_none_or(|(_, it)| *it != view.raft.epoch) {
             let epochs = self.node.log.epochs();
             self.epoch_starts =

@@ -36,7 +36,7 @@ impl KafkaCipher {
         KafkaCipher(secret)
     }
 
-    /// A shorter key is the beginning of a longer one.
+    /// Derives the longest key. A shorter key is a prefix of it.
     fn key(&self, salt: &[u8], iterations: u32) -> Result<[u8; 32], String> {
         let secret = self
             .0

@@ -57,7 +57,7 @@ impl Connection {
             let result = match inbox.recv_timeout(idle_max) {
                 Ok((call, Call::Read(parts))) => Event::Read { call, result: self.read(&parts) },
                 Ok((call, Call::Write(all))) => Event::Written { call, result: self.write(&all) },
-                // It would expire.
+                // Close the idle session before it expires.
                 Err(RecvTimeoutError::Timeout) => {
                     self.open = None;
                     continue;

@@ -33,7 +33,8 @@ impl LogWriter {
     ///
     /// | error | cause | afterwards |
     /// |---|---|---|
-    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has that of a segment | the files are written again, and the log is [`StorageError::Poisoned`] |
+    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files
+    /// are written again, and the log is [`StorageError::Poisoned`] |
     /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten | only [`LogWriter::replace_damaged`] works |
     /// | [`StorageError::FileMissing`] | a deleted file could not be written again | the log works, and the next call tries again |
     pub fn check_in_place(&mut self) -> Result<Vec<PathBuf>, StorageError> {
@@ -84,8 +85,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// A log that starts after offset 0 is useless without a snapshot. So the open one is only given up for a newer one
-    /// of the same log.
+    /// A log that starts after offset 0 is useless without a snapshot. So the open snapshot is closed only when the same log has a newer one.
     pub(crate) fn keep_newest_snapshot_open(&mut self) -> Result<(), StorageError> {
         let ids = self.snapshots().list()?;
         let newest = {
@@ -130,7 +130,7 @@ impl LogWriter {
         let Some(open) = open.filter(|it| !it.file.has_name(&it.path)) else { return Ok(None) };
         let is_taken = self.is_taken(&open.path)?;
         if is_taken {
-            // Two whole snapshots with one id are the same.
+            // Two complete snapshots with the same id are equal.
             match SnapshotReader::verify(self.disk.as_ref(), &open.path) {
                 Err(StorageError::Corrupt { why, .. }) => return Err(self.damaged(&open.path, why)),
                 result => result?,

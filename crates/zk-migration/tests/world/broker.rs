@@ -22,7 +22,7 @@ pub struct Broker {
     pub lost: Vec<(Uuid, i32)>,
     pub strays: usize,
     pub has_log_without_id: bool,
-    /// So many requests that create a log fail, because its session with ZooKeeper has expired.
+    /// How many more requests that create a log will fail, because its session with ZooKeeper has expired.
     pub failing_creations: u32,
     /// The empty logs that have no state yet, with the ids of their topics.
     pub created: BTreeMap<(Str, i32), Uuid>,

@@ -59,7 +59,7 @@ pub struct Controller {
     /// The state that it has seen last. It may have lost its leadership since.
     state: Option<ZkMigration>,
     image: Image,
-    /// The epoch in which it believes to lead.
+    /// The epoch in which it acts as the leader.
     active: Option<Epoch>,
     /// Reads and writes, in order.
     pub to_zookeeper: VecDeque<Action>,
