@@ -38,7 +38,7 @@ fn replacement_follows_the_request() {
     assert_eq!(replacement(add(&[1, 2]), |_| {}), Ok(1));
     assert_eq!(replacement(call(Request::Rebalance), |_| {}), Ok(0));
     for (call, why) in [
-        (only_to(removal(), &[2]), "too few"),
+        (only_to(removal(), &[2]), "not enough other brokers"),
         (only_to(call(Request::Rebalance), &[2]), "Brokers [2] are dead"),
         (add(&[2]), "Brokers [2] are dead"),
     ] {

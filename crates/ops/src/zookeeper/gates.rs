@@ -114,7 +114,8 @@ pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mu
             return findings.add(Refusal, "ZooKeeper", text);
         }
         let text = "it has copied the metadata, but ZooKeeper no longer names it as the controller. It is left from an attempt \
-                    that was rolled back, and its metadata is old. Stop all controllers, and delete their directories";
+                    that was rolled back, and its metadata is old. Stop all controllers, and delete their directories. If you \
+                    began no rollback, keep them: they may have changes that ZooKeeper lacks";
         return findings.add(Refusal, QUORUM, text);
     };
     let why = if epoch < observed.leader_epoch {
