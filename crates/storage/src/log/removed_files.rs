@@ -33,8 +33,7 @@ impl LogWriter {
     ///
     /// | error | cause | afterwards |
     /// |---|---|---|
-    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files
-    /// are written again, and the log is [`StorageError::Poisoned`] |
+    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files are written again, and the log is [`StorageError::Poisoned`] |
     /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten | only [`LogWriter::replace_damaged`] works |
     /// | [`StorageError::FileMissing`] | a deleted file could not be written again | the log works, and the next call tries again |
     pub fn check_in_place(&mut self) -> Result<Vec<PathBuf>, StorageError> {
