@@ -50,11 +50,9 @@ pub async fn apply(
         }
         Change::HoldPool(name, is_held) => {
             let object = snapshot.pools.get_mut(name).ok_or("the pool is gone")?;
-            let others =
-                object.finalizers().iter().map(String::as_str).filter(|it| *it != FINALIZER);
-            let finalizers: Vec<&str> = others.chain(is_held.then_some(FINALIZER)).collect();
-            let metadata = json!({ "finalizers": finalizers });
-            write_metadata(place, Kind::KafkaNodePool, object, metadata).await.map_err(text)
+            write_finalizer(place, Kind::KafkaNodePool, object, FINALIZER, *is_held)
+                .await
+                .map_err(text)
         }
         Change::ApplyDrain(name, spec) => {
             let mut spec = json!(spec);
@@ -229,8 +227,22 @@ async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Resu
     Ok(())
 }
 
+/// Adds or removes a finalizer, and keeps all others.
+pub async fn write_finalizer(
+    place: &Place,
+    kind: Kind,
+    object: &mut DynamicObject,
+    finalizer: &str,
+    is_held: bool,
+) -> Result<(), kube::Error> {
+    let others = object.finalizers().iter().map(String::as_str).filter(|it| *it != finalizer);
+    let all: Vec<&str> = others.chain(is_held.then_some(finalizer)).collect();
+    let metadata = json!({ "finalizers": all });
+    write_metadata(place, kind, object, metadata).await
+}
+
 /// Changes metadata if the object is still as it was read. Later changes of the same plan use the new version.
-pub async fn write_metadata(
+async fn write_metadata(
     place: &Place,
     kind: Kind,
     object: &mut DynamicObject,

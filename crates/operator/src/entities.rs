@@ -1,6 +1,6 @@
 //! The task that manages the topics and users of one cluster. It is separate, so that many topics delay no restart.
 
-use crate::apply::{text, write_metadata, write_status};
+use crate::apply::{text, write_finalizer, write_status};
 use crate::conditions::entity_json;
 use crate::kafka_reader::{KafkaReader, options};
 use crate::metrics::Metric;
@@ -214,12 +214,7 @@ impl Pass<'_> {
             }
             write_status(self.place, kind, object, json).await
         } else {
-            let others =
-                object.finalizers().iter().map(String::as_str).filter(|it| *it != finalizer);
-            let all: Vec<&str> =
-                others.chain(matches!(step, Step::Hold).then_some(finalizer)).collect();
-            let metadata = json!({ "finalizers": all });
-            write_metadata(self.place, kind, object, metadata).await
+            write_finalizer(self.place, kind, object, finalizer, matches!(step, Step::Hold)).await
         };
         // The watch begins the next pass. One resource that cannot be written delays no other.
         if let Err(error) = written {
