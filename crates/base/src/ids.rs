@@ -1,5 +1,6 @@
 use crate::Uuid;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// The id of a controller or broker, `node.id` in the configuration. Kafka's protocol and files write -1 for "no node". Inside
@@ -149,6 +150,8 @@ pub struct CommittedMark {
     /// The log was not recovered (`quorate recover`) in any epoch after this one. `None` if a release without this
     /// field wrote the file.
     pub last_recovery: Option<Epoch>,
+    /// Each of these voters has acknowledged the committed records below this offset, and may have acknowledged more.
+    pub acknowledged: BTreeMap<NodeId, Offset>,
 }
 
 impl CommittedMark {

@@ -229,8 +229,13 @@ fn old_copy_of_a_disk_is_put_back() -> TestResult<()> {
     site.change(&ALL, 1)?;
     site.await_all_changes(&ALL)?;
 
-    // The whole disk is old, and nothing on it shows that. The last copy of the lost changes must be kept.
+    // The whole disk is old, and nothing on it shows that. But the other voter knows what it has acknowledged.
+    await_committed_mark(&mut site, other)?;
     site.quorum.controller(other).kill();
+    let recent = site.quorum.path().join("recent");
+    site.quorum.controller(wrong).stop(DEADLINE)?;
+    copy(&dir, &recent)?;
+    site.quorum.controller(wrong).start()?;
     site.change(&[leader, wrong], 2)?;
     site.await_all_changes(&[leader, wrong])?;
     site.quorum.controller(leader).stop(DEADLINE)?;
@@ -239,6 +244,13 @@ fn old_copy_of_a_disk_is_put_back() -> TestResult<()> {
     for id in [wrong, other] {
         site.quorum.controller(id).start()?;
     }
+    site.await_log(other, &format!("voter {wrong} has lost records"))?;
+    site.await_log(other, "has known no leader")?;
+
+    // No voter knows that this copy is old. The last copy of the lost changes must be kept.
+    site.kill_and_remove(wrong, &[""])?;
+    copy(&recent, &dir)?;
+    site.quorum.controller(wrong).start()?;
     site.await_leader_of(&[wrong, other])?;
     let last_copy = log_of(&site, leader)?;
     site.quorum.controller(leader).start()?;

@@ -70,6 +70,7 @@ impl Raft {
         };
         self.mark.end = end;
         self.mark.held = held;
+        self.mark.acknowledged = self.acknowledged_by_voters();
         self.mark.voters = self.known_voter_keys();
         self.save_committed_at = cx.now.time + SAVE_INTERVAL;
         cx.push(Action::SaveCommitted(self.mark.clone()));
@@ -86,6 +87,8 @@ impl Raft {
         let held = if is_shorter { self.mark.held().min(end) } else { 0 };
         if self.mark.held != Some(held) {
             self.mark.held = Some(held);
+            // If the quorum has lost these records too, their offsets will be used again.
+            self.mark.acknowledged.values_mut().for_each(|offset| *offset = held.min(*offset));
             cx.push(Action::SaveCommitted(self.mark.clone()));
         }
         self.report_lost_records(cx);

@@ -232,6 +232,10 @@ impl AsLeader<'_> {
             unknown_tags: self.passes.recognize(requested.replica.map(|it| it.id), requested.pass),
             ..Default::default()
         };
+        if !partition.unknown_tags.is_empty() {
+            // Only a Quorate voter shows a pass.
+            self.add_acknowledged(&mut partition.unknown_tags);
+        }
         let mut read = None;
         match decision {
             Decision::Refuse(error) => {

@@ -442,6 +442,7 @@ impl AsFollower<'_> {
         if reached >= 0 && self.high_watermark.is_none_or(|hw| reached > hw) {
             self.commit(cx, reached);
         }
+        self.note_acknowledged(&partition.unknown_tags);
         ok.map(|()| true)
     }
 

@@ -65,7 +65,7 @@ pub(crate) struct Progress {
     /// Until then, a voter may be receiving a large response instead of fetching (`slow_links.rs`).
     pub receives_until: Time,
     /// The highest offset that it has acknowledged in this leader's term.
-    acknowledged: Offset,
+    pub acknowledged: Offset,
     /// When the log last reported that it had fallen back below that.
     fell_back: Option<Time>,
     /// Unconfirmed directories that fetch as this voter (`identity.rs`), and which of them is being checked.

@@ -30,6 +30,7 @@ mod missing_vote;
 mod mutant;
 mod observers;
 mod outcome;
+mod outdated_voters;
 mod pass;
 mod peers;
 mod quorum;

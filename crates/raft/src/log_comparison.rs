@@ -424,7 +424,7 @@ impl AsFollower<'_> {
             // If a leader lacks records, it lacks them for its whole epoch. The next leaders of its quorum lack them too, even
             // after a snapshot hides that.
             let why = format!(
-                "its quorum's log was compared before and is not a copy of this node's log, and a snapshot has replaced those records since. \
+                "this node has refused its quorum's log before, and a snapshot has replaced the records to compare. \
                  Records up to {} are committed here. This node keeps its log and does not follow. {AFTER_RECOVERY}",
                 self.committed_floor()
             );

@@ -49,6 +49,8 @@ pub enum Mutant {
     SimilarListDecidesAlone,
     /// Where a leader offers a snapshot, its records are appended to those of another quorum.
     ContinuesOtherLog,
+    /// A candidate counts the vote of a voter that is known to have lost acknowledged records.
+    CountsOutdatedVoters,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.
     StaleImageAfterResigning,
 }

@@ -42,6 +42,8 @@ pub(crate) struct Unattached {
 pub(crate) struct Election {
     pub granted: BTreeSet<NodeId>,
     pub rejected: BTreeSet<NodeId>,
+    /// Voters that granted their votes, but have lost records (`outdated_voters.rs`).
+    pub outdated: BTreeSet<NodeId>,
     /// Voters that refused or closed the connection, until they respond.
     pub unreachable: BTreeSet<NodeId>,
     /// When this attempt ends: at the election timeout, or sooner if it cannot be won.
@@ -61,12 +63,18 @@ impl Election {
         Election {
             granted: BTreeSet::from([me]),
             rejected: BTreeSet::new(),
+            outdated: BTreeSet::new(),
             unreachable: BTreeSet::new(),
             deadline,
             leader: None,
             only_suspicion: false,
             fetch_deadline: None,
         }
+    }
+
+    /// Whether this voter has granted or refused its vote.
+    pub fn has_answer_of(&self, id: NodeId) -> bool {
+        [&self.granted, &self.rejected, &self.outdated].iter().any(|it| it.contains(&id))
     }
 }
 

@@ -12,7 +12,7 @@ use crate::voter_set::{known_directory, same_replica};
 use crate::{Action, Endpoint, PeerAddress, PeerRequest, PeerResponse, RequestId, RpcFailure};
 use quorate_base::{NodeId, OffsetAndEpoch, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::{VoteRequest, VoteResponse, vote_request, vote_response};
-use quorate_protocol::{AnyResponse, ErrorCode};
+use quorate_protocol::{AnyResponse, ErrorCode, UnknownTags};
 
 impl Raft {
     pub(crate) fn handle_vote(
@@ -53,7 +53,10 @@ impl Raft {
             leader_id: NodeId::or_minus_one(leader.id),
             leader_epoch: leader.epoch,
             vote_granted: result == Ok(true),
-            ..Default::default()
+            unknown_tags: match result {
+                Ok(true) => self.log_end_for_vote(),
+                _ => UnknownTags::default(),
+            },
         };
         let node_endpoints = leader.endpoint.filter(|_| version >= 1).map(|(host, port)| {
             vote_response::NodeEndpoint {
@@ -296,11 +299,8 @@ impl AsCandidate<'_> {
             self.election_over(cx);
             return self.poll(cx);
         }
-        let open: Vec<ReplicaKey> = self
-            .other_voters()
-            .into_iter()
-            .filter(|k| !election.granted.contains(&k.id) && !election.rejected.contains(&k.id))
-            .collect();
+        let open: Vec<ReplicaKey> =
+            self.other_voters().into_iter().filter(|k| !election.has_answer_of(k.id)).collect();
         for voter in open {
             if let Some(to) = self.voter_address(voter.id)
                 && self.peers.is_ready(&to, now)
@@ -379,12 +379,18 @@ impl AsCandidate<'_> {
             // For example INVALID_VOTER_KEY: another disk has that voter's id now.
             return self.handle_error_code(cx, call, partition.error_code);
         }
+        let is_outdated = self.is_outdated(cx, call, &partition.unknown_tags);
+        let voters = self.voters().ids();
         let Some(election) = self.election(pre_vote) else { return };
         election.unreachable.remove(&voter);
-        if partition.vote_granted {
-            election.granted.insert(voter);
-        } else {
-            election.rejected.insert(voter);
+        match partition.vote_granted {
+            true if is_outdated => election.outdated.insert(voter),
+            true => election.granted.insert(voter),
+            false => election.rejected.insert(voter),
+        };
+        if election.rejected.is_empty() && voters.iter().all(|id| election.has_answer_of(*id)) {
+            // No voter has a longer log.
+            election.granted.append(&mut election.outdated);
         }
         self.shorten_refused_election(cx, pre_vote);
         self.check_tally(cx);
@@ -459,8 +465,7 @@ impl AsCandidate<'_> {
     /// True if a voter has rejected, and all missing votes are those of unreachable voters and of the suspected leader.
     fn cannot_win(&self, election: &Election) -> bool {
         let responses = |id: &NodeId| {
-            !election.rejected.contains(id)
-                && !election.granted.contains(id)
+            !election.has_answer_of(*id)
                 && !election.unreachable.contains(id)
                 && self.suspected_leader != Some(*id)
         };

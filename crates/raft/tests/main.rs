@@ -29,6 +29,7 @@ mod lost_disk_responses;
 mod missing_vote;
 mod new_quorum_with_old_id;
 mod old_copy_alone;
+mod outdated_voters;
 mod pass;
 mod random;
 mod recovered_quorum;

@@ -86,6 +86,13 @@ impl Mutant {
             Some(Mistake::PutsOldDiskBack),
         ),
         #[cfg(feature = "mutants")]
+        (
+            "counts-outdated-voters",
+            Mutant::Raft(Raft::CountsOutdatedVoters),
+            0..300,
+            Some(Mistake::PutsOldDiskBack),
+        ),
+        #[cfg(feature = "mutants")]
         ("forgets-votes", Mutant::Raft(Raft::ForgetsVotes), 0..3000, Some(Mistake::RemovesVotes)),
         #[cfg(feature = "mutants")]
         (

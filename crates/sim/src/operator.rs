@@ -153,6 +153,8 @@ pub struct Operator {
     prng: Prng,
     /// An older copy of that machine's disk.
     copy: Option<(NodeId, MemDisk)>,
+    /// The voter that is down, and has the only copy of records that an older disk lacks.
+    awaited: Option<NodeId>,
     /// The voter that is down and about to be recovered alone.
     down: Option<NodeId>,
     /// The voter that was recovered alone.
@@ -170,6 +172,7 @@ impl Operator {
         Operator {
             prng,
             copy: None,
+            awaited: None,
             down: None,
             recovered: None,
             lists: Vec::new(),

@@ -147,6 +147,9 @@ fn settle(world: &mut World) {
             Some(_) if world.now >= deadline && needs_recovery(world) => {
                 return world.note("--", "NEEDS `quorate recover`");
             }
+            Some(_) if world.now >= deadline && world.replace_voter_that_never_met_leader() => {
+                return settle(world);
+            }
             Some(why) => assert!(world.now < deadline, "LIVENESS: after {SETTLE:?}: {why}"),
         }
     }

@@ -56,7 +56,14 @@ impl CommittedStore {
 
 fn committed_text(mark: &CommittedMark) -> String {
     let fields = committed_fields(mark);
-    format!("{{{fields},\"crc\":{}}}\n", crc32c::crc32c(fields.as_bytes()))
+    let crc = crc32c::crc32c(fields.as_bytes());
+    if mark.acknowledged.is_empty() {
+        return format!("{{{fields},\"crc\":{crc}}}\n");
+    }
+    // Earlier releases would reject a checksum that covers this field. A wrong number in it can only delay an election.
+    let offsets = mark.acknowledged.iter().map(|(id, offset)| format!("\"{id}\":{offset}"));
+    let offsets = offsets.collect::<Vec<_>>().join(",");
+    format!("{{{fields},\"crc\":{crc},\"acknowledged\":{{{offsets}}}}}\n")
 }
 
 fn committed_fields(mark: &CommittedMark) -> String {
@@ -104,6 +111,7 @@ pub fn parse_committed(text: &str) -> Result<CommittedMark, String> {
     let voters: Option<Vec<ReplicaKey>> = listed.iter().map(parse_voter).collect();
     let voters = voters.ok_or_else(|| missing("voters"))?;
     let epoch_of = |name: &str| number(name).and_then(|epoch| i32::try_from(epoch).ok());
+    let acknowledged = json.get("acknowledged").and_then(Value::as_object).into_iter().flatten();
     let mark = CommittedMark {
         end,
         held: number("heldOffset"),
@@ -111,6 +119,9 @@ pub fn parse_committed(text: &str) -> Result<CommittedMark, String> {
         refused_recovery: epoch_of("refusedRecovery"),
         refused_epoch: epoch_of("refusedEpoch"),
         last_recovery: epoch_of("lastRecovery"),
+        acknowledged: acknowledged
+            .filter_map(|(id, offset)| Some((NodeId(id.parse().ok()?), offset.as_i64()?)))
+            .collect(),
     };
     let crc = crc32c::crc32c(committed_fields(&mark).as_bytes());
     if json.get("crc").and_then(Value::as_u64) != Some(u64::from(crc)) {
@@ -165,6 +176,10 @@ mod tests {
                 refused_recovery,
                 refused_epoch: held.map(|_| 43),
                 last_recovery: held.map(|_| 20_042),
+                acknowledged: held
+                    .iter()
+                    .flat_map(|it| [(NodeId(1), *it), (NodeId(20), 7)])
+                    .collect(),
             };
             store.save(mark.clone()).unwrap();
             assert_eq!(store.load().unwrap(), Some(mark));

@@ -6,7 +6,7 @@ use quorate_raft::{BatchId, ElectionState, LogBatch, LogSummary, RecoveredState,
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A disk that loses unsynced data.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Disk {
     pub election: Option<ElectionState>,
     pub committed: Option<CommittedMark>,

@@ -44,10 +44,12 @@ impl MarkThread {
         Ok(MarkThread { jobs, last: None })
     }
 
-    /// Saves a mark. The offset may lag, but any other change must be durable before the next append, so this waits for it.
+    /// Saves a mark. The offsets may lag, but any other change must be durable before the next append, so this waits for it.
     pub(super) fn save(&mut self, mark: CommittedMark) {
         let only_advances = self.last.replace(mark.clone()).is_some_and(|last| {
-            last.end.offset < mark.end.offset && CommittedMark { end: mark.end, ..last } == mark
+            let acknowledged = mark.acknowledged.clone();
+            last.end.offset < mark.end.offset
+                && CommittedMark { end: mark.end, acknowledged, ..last } == mark
         });
         let _ = self.jobs.send(Job::Save(mark));
         if !only_advances {

@@ -1,9 +1,12 @@
 //! Mistakes with one machine's disk.
 
 use crate::world::{ROOT, Setup, World, voter};
-use quorate_base::{NodeId, OffsetAndEpoch, ReplicaKey, Uuid};
-use quorate_storage::{Disk, InitialVoters, METADATA_DIR, QUORUM_STATE, VOTE};
+use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, ReplicaKey, Uuid};
+use quorate_storage::{
+    CommittedStore, Disk, InitialVoters, METADATA_DIR, MemDisk, QUORUM_STATE, VOTE,
+};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How far `quorate restore` goes beyond the backup's end.
@@ -92,7 +95,7 @@ impl World {
 
     /// Copies a disk, and later puts the copy back. In half of the runs, that happens only when all other voters have
     /// the records that the copy lacks, so nothing may be lost. In the other runs records may be lost, because no rule
-    /// of Raft could prevent it.
+    /// of Raft could prevent it. But while the only node that has them is down, a voter that knows the copy to be old must wait.
     pub(super) fn put_old_disk_back(&mut self) -> Option<Duration> {
         let Some((id, copy)) = self.operator.copy.take() else {
             let id = self.any_voter();
@@ -105,7 +108,10 @@ impl World {
         let others: Vec<NodeId> = self.options.voter_ids().filter(|other| *other != id).collect();
         let cluster = self.invariants.cluster();
         let harms = !cluster.all_have(&others, id);
-        if !cluster.none_is_behind(&others, id) || (harms && self.options.seed.is_multiple_of(2)) {
+        let is_awaited = harms && self.options.seed % 4 == 2;
+        let awaited = is_awaited.then(|| self.voter_to_wait_for(id, &copy, &others)).flatten();
+        let is_too_early = harms && self.options.seed.is_multiple_of(2) && awaited.is_none();
+        if !cluster.none_is_behind(&others, id) || is_too_early {
             self.operator.copy = Some((id, copy));
             return Some(Duration::from_millis(50));
         }
@@ -120,10 +126,56 @@ impl World {
         let cluster = self.invariants.of(id);
         cluster.log_lost(id);
         cluster.votes_lost(id);
-        if harms {
+        if let Some(awaited) = awaited {
+            self.take_down(awaited, "is down for a while");
+            self.hosts.get_mut(&awaited).expect("it exists").off_until = Some(now + OFF * 2);
+            self.schedule_in(OFF * 2, crate::world::SimEvent::Boot { node: awaited });
+            self.operator.awaited = Some(awaited);
+        } else if harms {
             cluster.harmed();
         }
         None
+    }
+
+    /// Of the two other voters, the one that has all records of `id`. The second must have saved that `id` had more than the copy.
+    fn voter_to_wait_for(&self, id: NodeId, copy: &MemDisk, others: &[NodeId]) -> Option<NodeId> {
+        let [first, second] = *others else { return None };
+        let has_all = |other| self.invariants.cluster().all_have(&[other], id);
+        let (ahead, behind) = if has_all(first) { (first, second) } else { (second, first) };
+        let mark = self.saved_mark(behind)?;
+        let had = mark.held().min(*mark.acknowledged.get(&id)?);
+        (has_all(ahead) && self.log_end_on(id, copy)? < had).then_some(ahead)
+    }
+
+    fn saved_mark(&self, id: NodeId) -> Option<CommittedMark> {
+        let disk = Arc::new(self.hosts[&id].disk.fork());
+        CommittedStore::new(disk, Path::new(ROOT)).load().ok()?
+    }
+
+    /// A voter and its leader may never have met, and the only disk that knew both may be lost. If the voter then needs a snapshot, it
+    /// cannot tell its quorum from another one (docs/decisions/0007-logs-are-compared.md). The operator follows its advice, and gives
+    /// it an empty directory. True if there was such a voter.
+    pub fn replace_voter_that_never_met_leader(&mut self) -> bool {
+        let Some(leader) = self.active().and_then(|id| Some((id, self.saved_mark(id)?))) else {
+            return false;
+        };
+        let is_stranger = |id: &NodeId| {
+            let Some(mark) = self.saved_mark(*id) else { return false };
+            let is_known = |it: &ReplicaKey| it.id == leader.0 || leader.1.voters.contains(it);
+            self.told_to_replace.contains(id) && !mark.voters.iter().any(is_known)
+        };
+        let Some(id) = self.options.voter_ids().find(is_stranger) else { return false };
+        self.take_down(id, "quorate quorum replace-controller");
+        self.hosts.get_mut(&id).expect("it exists").is_mistaken = false;
+        self.replace_disk(id);
+        true
+    }
+
+    /// The process of a machine starts. With the awaited voter, an old disk can catch up in part, and then nobody knows it as old.
+    pub fn note_start(&mut self, id: NodeId) {
+        if self.operator.awaited.take_if(|it| *it == id).is_some() {
+            self.invariants.cluster_mut().harmed();
+        }
     }
 
     /// Another machine starts with a copy of a voter's directory, and with its own address.

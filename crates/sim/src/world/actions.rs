@@ -114,6 +114,9 @@ impl World {
             Action::RoleChanged { .. } | Action::Explain { .. } | Action::Resume { .. } => {}
             Action::Log { level, message } => {
                 self.told_to_recover |= self.healed && message.contains("`quorate recover`");
+                if self.healed && message.contains("names no voter with a metadata directory") {
+                    self.told_to_replace.insert(id);
+                }
                 if !matches!(
                     level,
                     LogLevel::Debug | LogLevel::Info | LogLevel::Incident(Incident::Election)

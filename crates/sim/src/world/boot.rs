@@ -229,6 +229,13 @@ impl World {
         records
     }
 
+    /// Where the log would end if the machine started with this disk.
+    pub fn log_end_on(&self, id: NodeId, disk: &quorate_storage::MemDisk) -> Option<i64> {
+        let (disk, config) = (Arc::new(disk.fork()), self.dir_config(id));
+        let dir = open_node_dir(disk, &config, &mut Prng::new(0), self.wall_ms()).ok()?;
+        Some(recover(&dir).ok()?.raft.log.end.offset)
+    }
+
     /// Starts the process of a machine. It may die while it starts.
     pub(super) fn boot(&mut self, id: NodeId) {
         let host = &self.hosts[&id];
@@ -236,6 +243,7 @@ impl World {
         if host.process.is_some() || is_off {
             return;
         }
+        self.note_start(id);
         let host = self.hosts.get_mut(&id).expect("it exists");
         host.life += 1;
         host.frozen_until = None;

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use quorate_base::{NodeId, Now, Prng, Time};
 use quorate_node::{Event, RequestId, RpcFailure};
 use quorate_protocol::{AnyResponse, ApiKey};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The cluster's id.
@@ -110,6 +110,8 @@ pub struct World {
     pub healed: bool,
     /// Since then, a controller has named `quorate recover`.
     pub told_to_recover: bool,
+    /// Since then, these controllers have not recognized a leader's quorum.
+    pub told_to_replace: BTreeSet<NodeId>,
 }
 
 impl World {
@@ -133,6 +135,7 @@ impl World {
             trace,
             healed: false,
             told_to_recover: false,
+            told_to_replace: BTreeSet::new(),
             options,
         };
         for id in world.options.node_ids() {

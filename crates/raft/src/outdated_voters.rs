@@ -1,0 +1,110 @@
+//! Recognizes a voter whose whole disk is old: a replaced disk that was mounted again, or a restored copy.
+//!
+//! Nothing on such a disk shows that it lacks acknowledged records, so the other voters remember. A leader tells its voters how
+//! many committed records each of them has acknowledged, and they save that with the committed offset. A voter sends the end of its
+//! log with its vote. If the log ends too early, the candidate counts that vote only together with those of all other voters. That is
+//! the rule for an empty disk (`recovery.rs`), which is the oldest possible copy.
+//!
+//! This misses a copy that is newer than the candidate's last contact with a leader. Kafka's voters take no part.
+
+use crate::handler::{AsCandidate, AsFollower};
+use crate::mutant::mutated;
+use crate::peers::Outstanding;
+use crate::raft::{Cx, Raft};
+use crate::role::RoleState;
+use bytes::{BufMut, Bytes, BytesMut};
+use quorate_base::{NodeId, Offset};
+use quorate_protocol::UnknownTags;
+use std::collections::BTreeMap;
+
+/// In a fetch response for a voter: each voter's id and acknowledged offset. In a vote response: the end of the voter's log. Kafka numbers its
+/// tagged fields from 0.
+const ACKNOWLEDGED: u32 = 20_484;
+
+impl Raft {
+    /// For each voter, the offset below which it has acknowledged records that are committed in this log.
+    pub(crate) fn acknowledged_by_voters(&self) -> BTreeMap<NodeId, Offset> {
+        let in_this_term = |id: NodeId| match &self.role {
+            RoleState::Leader(_) if id == self.config.node_id => self.log.persisted(),
+            RoleState::Leader(state) => state.voters.get(&id).map_or(0, |it| it.acknowledged),
+            _ => 0,
+        };
+        let committed = self.committed_floor();
+        let ids = self.voters().iter().map(|voter| voter.key.id);
+        ids.map(|id| (id, self.known_acknowledged(id).max(in_this_term(id)).min(committed)))
+            .filter(|(_, offset)| *offset > 0)
+            .collect()
+    }
+
+    fn known_acknowledged(&self, id: NodeId) -> Offset {
+        self.mark.acknowledged.get(&id).copied().unwrap_or(0)
+    }
+
+    /// Adds the acknowledged offsets to the tagged fields of a fetch response.
+    pub(crate) fn add_acknowledged(&self, tags: &mut UnknownTags) {
+        let mut bytes = BytesMut::new();
+        for (id, offset) in self.acknowledged_by_voters() {
+            bytes.put_i32(id.0);
+            bytes.put_i64(offset);
+        }
+        tags.insert(ACKNOWLEDGED, bytes.freeze());
+    }
+
+    /// The tagged fields of a granted vote. A recovering voter knows that it lacks records, and has checked the candidate itself.
+    pub(crate) fn log_end_for_vote(&self) -> UnknownTags {
+        let mut tags = UnknownTags::default();
+        if self.recovery.is_none() {
+            tags.insert(ACKNOWLEDGED, Bytes::copy_from_slice(&self.log.end().offset.to_be_bytes()));
+        }
+        tags
+    }
+}
+
+impl AsFollower<'_> {
+    /// Remembers the offsets in the response of a leader that has the same log.
+    pub(crate) fn note_acknowledged(&mut self, response: &UnknownTags) {
+        let committed = self.committed_floor();
+        for entry in field(response).unwrap_or_default().chunks_exact(12) {
+            let (id, offset) = entry.split_at(4);
+            let (Ok(id), Ok(offset)) = (id.try_into(), offset.try_into()) else { continue };
+            // Later records may still be replaced, and then the offset would mean other records.
+            let offset = Offset::from_be_bytes(offset).min(committed);
+            let id = NodeId(i32::from_be_bytes(id));
+            if offset > self.known_acknowledged(id) && self.voters().get(id).is_some() {
+                self.mark_mut().acknowledged.insert(id, offset);
+            }
+        }
+    }
+}
+
+impl AsCandidate<'_> {
+    /// Whether the voter that has granted its vote lacks records that it acknowledged. Logs a warning if so.
+    pub(crate) fn is_outdated(
+        &mut self,
+        cx: &mut Cx,
+        call: &Outstanding,
+        vote: &UnknownTags,
+    ) -> bool {
+        let end = field(vote).and_then(|it| it.try_into().ok()).map(Offset::from_be_bytes);
+        let (Some(end), Some(id)) = (end, call.to.node) else { return false };
+        let had = self.known_acknowledged(id).min(self.committed_floor());
+        // This rule would hide the second bug from the simulator.
+        if end >= had || mutated!(self, CountsOutdatedVoters) || mutated!(self, EmptyDiskVotes) {
+            return false;
+        }
+        let why = format!(
+            "voter {id} has lost records: it acknowledged them up to offset {had}, but its log ends at {end}. An old copy of its disk \
+             was put back, or a replaced disk was mounted again. Until it has caught up, its vote counts only together with the votes \
+             of all other voters, because one of them may have the last copy of a change. Start all controllers, or give node {id} \
+             its newest disk. If neither is possible, see \"Old copies of disks were put back\" in docs/guide/recover.md"
+        );
+        if self.peers_mut().should_log_failure(&call.to, &why, cx.now.time) {
+            self.warn(cx, why);
+        }
+        true
+    }
+}
+
+fn field(tags: &UnknownTags) -> Option<&[u8]> {
+    tags.iter().find(|(tag, _)| *tag == ACKNOWLEDGED).map(|(_, bytes)| Bytes::as_ref(bytes))
+}
