@@ -88,8 +88,9 @@ impl AsCandidate<'_> {
         let end = field(vote).and_then(|it| it.try_into().ok()).map(Offset::from_be_bytes);
         let (Some(end), Some(id)) = (end, call.to.node) else { return false };
         let had = self.known_acknowledged(id).min(self.committed_floor());
-        // This rule would hide the second bug from the simulator.
-        if end >= had || mutated!(self, CountsOutdatedVoters) || mutated!(self, EmptyDiskVotes) {
+        // This rule would hide these two bugs from the simulator.
+        let is_off = mutated!(self, EmptyDiskVotes) || mutated!(self, ForgetsLostRecords);
+        if end >= had || is_off || mutated!(self, CountsOutdatedVoters) {
             return false;
         }
         let why = format!(
