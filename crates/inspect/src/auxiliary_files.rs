@@ -125,7 +125,11 @@ pub(crate) fn check_epochs(dir: &Path, log: &LogState, findings: &mut Vec<Findin
     // The file is only updated from time to time, so it may lack the last epochs.
     for (epoch, start) in &starts {
         let of_log = log.epochs.iter().find(|it| it.epoch == *epoch).map(|it| it.start_offset);
-        let cut_at_start = *start <= log.start && of_log.is_none_or(|it| it == log.start);
+        // Retention moves the start of the log to the end of a snapshot, which may be inside the first segment.
+        let is_start = *start <= log.start || log.snapshots.iter().any(|it| it.id.offset == *start);
+        let is_first = starts.first() == Some(&(*epoch, *start)) && is_start;
+        let cut_at_start = *start <= log.start && of_log.is_none_or(|it| it == log.start)
+            || is_first && of_log.is_some_and(|it| it < *start);
         if *start > log_end || (*start == log_end && of_log.is_none() && has_records) {
             return note(Kind::EpochCheckpointBeyondLog { epoch: *epoch, start: *start, log_end });
         }
@@ -140,11 +144,14 @@ pub(crate) fn check_epochs(dir: &Path, log: &LogState, findings: &mut Vec<Findin
         }
     }
     let newest = starts.last().map(|(epoch, _)| *epoch);
+    let oldest = starts.first().map_or(0, |(_, start)| *start);
+    let is_retained = log.snapshots.iter().any(|it| it.id.offset == oldest);
+    let log_start = if is_retained { log.start.max(oldest) } else { log.start };
     let missing = log.epochs.iter().find(|it| {
         newest.is_some_and(|newest| it.epoch < newest)
             && starts.iter().all(|(epoch, _)| *epoch != it.epoch)
     });
-    if let Some(missing) = missing.filter(|it| it.start_offset > log.start) {
+    if let Some(missing) = missing.filter(|it| it.start_offset > log_start) {
         let (epoch, of_log) = (missing.epoch, Some(missing.start_offset));
         note(Kind::EpochCheckpointDisagrees { epoch, file: None, log: of_log });
     }

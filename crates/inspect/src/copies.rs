@@ -77,7 +77,7 @@ impl Iterator for Marks<'_> {
                 return Some(Mark::of(&batch.header));
             }
             let segment = self.segments.next()?;
-            let reader = BatchReader::open(&segment.path).ok()?;
+            let reader = BatchReader::open_at(&segment.path, segment.skipped_bytes).ok()?;
             self.current = Some((reader, segment.whole_bytes));
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_base::Offset;
 use quorate_protocol::batch::{Batch, BatchErrorKind, BatchHeader, HEADER_LEN};
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -91,10 +91,16 @@ pub(crate) struct BatchReader {
 
 impl BatchReader {
     pub fn open(path: &Path) -> io::Result<BatchReader> {
-        let file = File::open(path)?;
+        BatchReader::open_at(path, 0)
+    }
+
+    /// A reader whose first batch is at this position.
+    pub fn open_at(path: &Path, position: u64) -> io::Result<BatchReader> {
+        let mut file = File::open(path)?;
         let size = file.metadata()?.len();
+        let position = file.seek(SeekFrom::Start(position.min(size)))?;
         let file = BufReader::with_capacity(CHUNK_BYTES as usize, file);
-        Ok(BatchReader { file, size, position: 0 })
+        Ok(BatchReader { file, size, position })
     }
 
     pub fn next(&mut self) -> Next {

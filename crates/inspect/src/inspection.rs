@@ -1,6 +1,7 @@
 //! Inspects all directories of one node.
 
 use crate::auxiliary_files::{self, LogFiles};
+use crate::behind_damage;
 use crate::files;
 use crate::finding::{Finding, Kind, Location, Severity};
 use crate::log::{self, LogState};
@@ -8,9 +9,10 @@ use crate::snapshots::{self, SnapshotState};
 use crate::vote::{self, VoteState};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};
 use quorate_storage::{
-    BOOTSTRAP_CHECKPOINT, COPY_MANIFEST, CommittedStore, DiskSpace, FileDisk, LOCK,
+    BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, CommittedStore, DiskSpace, FileDisk, LOCK,
     META_PROPERTIES, METADATA_DIR, MetaProperties, StorageError, lock_holder,
 };
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -66,6 +68,8 @@ pub struct Inspection {
     /// The epoch of a recovered quorum whose log this node refused to follow. The node has not taken part in elections
     /// since then.
     pub refused_recovery: Option<Epoch>,
+    /// For each voter, the offset below which this node knows that it has acknowledged committed records.
+    pub acknowledged: BTreeMap<NodeId, Offset>,
     /// The segments, the snapshots and the image.
     pub log: LogState,
     /// `bootstrap.checkpoint`.
@@ -122,6 +126,11 @@ impl Inspection {
         self.committed.map_or(snapshot, |it| it.offset.max(snapshot))
     }
 
+    /// Whether `quorate.committed` was deleted or damaged. Quorate saves it before its first vote.
+    fn has_lost_mark(&self) -> bool {
+        self.committed.is_none() && self.vote.own.as_ref().is_some_and(|vote| vote.epoch > 0)
+    }
+
     /// The highest epoch in any file.
     pub fn epoch(&self) -> i32 {
         self.log.end.epoch.max(self.vote.epoch())
@@ -157,7 +166,8 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
     match committed.load() {
         Ok(mark) => {
             inspection.refused_recovery = mark.as_ref().and_then(|mark| mark.refused_recovery);
-            inspection.committed = mark.map(|mark| mark.end);
+            inspection.committed = mark.as_ref().map(|mark| mark.end);
+            inspection.acknowledged = mark.map(|mark| mark.acknowledged).unwrap_or_default();
         }
         Err(error) => {
             let kind = Kind::BadCommitted { why: error.to_string() };
@@ -175,7 +185,16 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
     for other in holders.iter().skip(1) {
         read_second_log(&mut inspection, other, options.stop_at, &mut findings);
     }
-    if inspection.root().is_some_and(|it| it.backup_of.is_some()) {
+    if let Some(cluster_id) = inspection.root().and_then(|it| it.backup_of.as_ref()) {
+        let lacks_mark = inspection.committed.is_none() && inspection.log.end.offset > 0;
+        for (is_bad, name) in [(cluster_id == UNKNOWN, COPY_MANIFEST), (lacks_mark, COMMITTED)] {
+            if is_bad {
+                findings.push(Finding {
+                    place: Location::of(root.join(name)),
+                    kind: Kind::IncompleteBackup,
+                });
+            }
+        }
         // Only nodes need these files.
         findings.retain(|it| !matches!(it.kind, Kind::NoQuorumState | Kind::NoPartitionMetadata));
     }
@@ -350,16 +369,26 @@ fn read_log(
     };
     auxiliary_files::check_partition_metadata(dir, findings);
     let sorted: LogFiles = auxiliary_files::sort(dir, &entries, findings);
-    if sorted.segments.is_empty() {
+    let has_snapshot = sorted.snapshots.iter().any(|(id, _)| id.offset > 0);
+    let is_deleted = inspection.has_lost_mark() && !has_snapshot;
+    if sorted.segments.is_empty() && !is_deleted {
         let newest = sorted.snapshots.last().map(|(id, _)| *id).filter(|id| id.offset > 0);
         let kind = Kind::NoSegments { snapshot: newest };
         findings.push(Finding { place: Location::of(dir), kind });
     }
     let committed = inspection.committed;
-    inspection.log = log::scan(&sorted.segments, &sorted.snapshots, stop_at, committed, findings);
+    inspection.log =
+        log::scan(&sorted.segments, 0, &sorted.snapshots, stop_at, committed, findings);
     if let Some(committed) = inspection.committed.filter(|it| it.offset > inspection.log.end.offset)
     {
         let kind = Kind::EndsBelowCommitted { committed, log_end: inspection.log.end };
+        findings.push(Finding { place: Location::of(dir), kind });
+    }
+    if is_deleted && inspection.log.end.offset == 0 {
+        findings.push(Finding { place: Location::of(dir), kind: Kind::LogDeleted });
+    }
+    if let Some(rest) = behind_damage::find(&inspection.log) {
+        let kind = Kind::SnapshotCoversDamage { snapshot: rest.snapshot };
         findings.push(Finding { place: Location::of(dir), kind });
     }
     auxiliary_files::check_epochs(dir, &inspection.log, findings);

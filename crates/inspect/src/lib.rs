@@ -4,6 +4,7 @@
 
 mod advice;
 mod auxiliary_files;
+mod behind_damage;
 mod compare;
 mod copies;
 mod files;

@@ -20,7 +20,9 @@ pub struct SegmentState {
     pub path: PathBuf,
     /// Its size.
     pub bytes: u64,
-    /// The size of the complete batches that continue the log.
+    /// The bytes before its first batch that is read. Only `recover` skips any: it continues after a damaged part.
+    pub skipped_bytes: u64,
+    /// The end of the complete batches that continue the log.
     pub whole_bytes: u64,
     /// The number of these batches.
     pub batches: u64,
@@ -84,9 +86,10 @@ pub struct LogState {
 
 /// Reads segments (base offset and path, ascending) and snapshots (id and path, ascending). `stop_at` is the offset for
 /// the image; the rest of the log is still read. `committed` is the offset that the node has saved as committed, if
-/// any.
+/// any. The first segment is read from byte `skipped_bytes` on.
 pub(crate) fn scan(
     segments: &[(Offset, PathBuf)],
+    skipped_bytes: u64,
     snapshots: &[(OffsetAndEpoch, PathBuf)],
     stop_at: Option<Offset>,
     committed: Option<OffsetAndEpoch>,
@@ -103,7 +106,7 @@ pub(crate) fn scan(
         batch_ends: OffsetAndEpoch::default(),
         findings,
     };
-    scan.run(segments);
+    scan.run(segments, skipped_bytes);
     scan.state
 }
 
@@ -135,7 +138,7 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    fn run(&mut self, segments: &[(Offset, PathBuf)]) {
+    fn run(&mut self, segments: &[(Offset, PathBuf)], skipped_bytes: u64) {
         let start = self.state.start;
         self.batch_ends.offset = start;
         // Snapshots that end before the log are only needed for the first voter set.
@@ -158,7 +161,7 @@ impl Scan<'_> {
                 break;
             }
             let is_last = i + 1 == segments.len();
-            let whole = self.segment(*base, path, is_last);
+            let whole = self.segment(*base, path, if i == 0 { skipped_bytes } else { 0 }, is_last);
             due = self.batch_ends.offset.max(*base);
             if !whole {
                 self.give_up(&segments[i + 1..]);
@@ -183,16 +186,17 @@ impl Scan<'_> {
     }
 
     /// Returns false if the log cannot be read any further.
-    fn segment(&mut self, base: Offset, path: &PathBuf, is_last: bool) -> bool {
+    fn segment(&mut self, base: Offset, path: &PathBuf, skipped_bytes: u64, is_last: bool) -> bool {
         let mut state = SegmentState {
             base_offset: base,
             path: path.clone(),
             bytes: 0,
+            skipped_bytes,
             whole_bytes: 0,
             batches: 0,
             end_offset: base,
         };
-        let mut reader = match BatchReader::open(path) {
+        let mut reader = match BatchReader::open_at(path, skipped_bytes) {
             Ok(reader) => reader,
             Err(error) => {
                 self.note(Location::of(path), Kind::Unreadable { why: error.to_string() });
@@ -406,8 +410,14 @@ impl Scan<'_> {
             self.note(place.clone(), Kind::SnapshotDisagrees { records, first });
         }
         let Some(of_snapshot) = &state.voters else { return };
+        // A voter change does not repeat the version, and the record that has it may have been deleted.
+        self.state.kraft_version = state.kraft_version.unwrap_or(0);
+        // The first voters of the quorum say nothing about a log whose start was deleted.
+        let start = self.state.start;
+        let mut snapshots = self.state.snapshots.iter().filter(|it| it.is_whole);
+        let has_base = start == 0 || snapshots.any(|it| (start..id.offset).contains(&it.id.offset));
         match &self.state.voters {
-            Some(of_log) if id.offset > self.state.start || of_log.offset.is_some() => {
+            Some(of_log) if has_base || of_log.offset.is_some() => {
                 let (snapshot, log) = (voter_ids(of_snapshot), voter_ids(&of_log.voters));
                 if snapshot != log {
                     self.note(place, Kind::SnapshotOtherVoters { snapshot, log });
@@ -456,6 +466,7 @@ impl Scan<'_> {
                 base_offset: *base_offset,
                 path: path.clone(),
                 bytes: size,
+                skipped_bytes: 0,
                 whole_bytes: 0,
                 batches: 0,
                 end_offset: *base_offset,

@@ -318,6 +318,11 @@ const OTHER_DAMAGES: &[Damage] = &[
         let manifest = format!("{{\"cluster_id\":\"{cluster_id}\"}}");
         fs::write(c.golden.root.join("mirror.json"), manifest).expect("can be");
         fs::remove_file(c.golden.root.join("meta.properties")).expect("can be");
+        c.committed(1);
+    }),
+    ("incomplete-backup", PROBLEM, |c| {
+        fs::write(c.golden.root.join("mirror.json"), "").expect("can be");
+        fs::remove_file(c.golden.root.join("meta.properties")).expect("can be");
     }),
     ("backup-with-properties", PROBLEM, |c| fs::write(c.golden.root.join("mirror.json"), "{}").expect("can be")),
     ("bad-meta-properties", PROBLEM, |c| c.meta(|text| text.replace("node.id", "node.ident"))),
@@ -497,4 +502,22 @@ fn random_damage_is_survived() {
         assert!(!found.to_text().is_empty() && found.to_json().is_object());
         case.write(name, before);
     }
+}
+
+#[test]
+fn epochs_may_start_at_a_snapshot() {
+    let case = Case { golden: Golden::new("4.3.0/controller-1") };
+    case.text("leader-epoch-checkpoint", "0\n1\n2 474\n");
+    assert_eq!(inspect(&InspectOptions::of(&case.golden.root)).findings, []);
+}
+
+#[test]
+fn deleted_log_is_not_called_new() {
+    let case = Case { golden: Golden::new("4.3.0/controller-1") };
+    case.votes(&ElectionState { epoch: EPOCH, ..ElectionState::default() });
+    fs::remove_dir_all(&case.golden.dir).expect("can be removed");
+    fs::create_dir(&case.golden.dir).expect("can be made");
+    let found = inspect(&InspectOptions::of(&case.golden.root));
+    let codes: Vec<_> = found.findings.iter().map(|it| it.kind.text().code).collect();
+    assert!(codes.contains(&"log-deleted") && !codes.contains(&"no-segments"), "{codes:?}");
 }

@@ -7,3 +7,4 @@ mod compare;
 mod damage;
 mod golden_directories;
 mod recovery;
+mod recovery_of_bad_disks;

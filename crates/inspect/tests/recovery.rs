@@ -285,18 +285,18 @@ fn damage_at_the_end_is_cut_and_told() {
     let after = look(&golden);
     assert!(after.is_clean(), "{}", after.to_text());
     assert_eq!(after.log_end().offset, 44 + raising(&found));
-    // After damage in the middle, the rest of the log is lost, but a snapshot may contain more.
+    // After damage in the middle, the log continues at the end of a later snapshot.
     let golden = Golden::new("4.3.0/controller-1");
     let path = golden.dir.join(LOG);
     let mut bytes = fs::read(&path).expect("readable");
     bytes[20_000] ^= 1;
     fs::write(&path, &bytes).expect("can be written");
     let found = plan(&request(&[&golden])).expect("a plan");
-    assert_eq!(found.end, OffsetAndEpoch { offset: 474, epoch: 2 });
+    assert_eq!(found.end, OffsetAndEpoch { offset: 534, epoch: 2 });
     run(&found);
     let after = look(&golden);
     assert!(after.is_clean(), "{}", after.to_text());
-    assert_eq!((after.log.start, after.log_end().offset), (474, 477 + raising(&found)));
+    assert_eq!((after.log.start, after.log_end().offset), (474, 537 + raising(&found)));
 }
 
 #[test]

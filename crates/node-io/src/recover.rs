@@ -20,9 +20,15 @@ pub fn recover(dir: &NodeDir) -> Result<quorate_node::Recovered, StorageError> {
     let mut found = Found::default();
     let mut recovered = quorate_node::Recovered::nothing();
     if ids.contains(&BOOTSTRAP_SNAPSHOT_ID) {
-        let reader = dir.snapshots.open(BOOTSTRAP_SNAPSHOT_ID)?;
-        let version = reader.kraft_version().and_then(|version| u16::try_from(version).ok());
-        found.note(None, version, reader.voters());
+        match dir.snapshots.open(BOOTSTRAP_SNAPSHOT_ID) {
+            Ok(reader) => {
+                let version = reader.kraft_version().and_then(|it| u16::try_from(it).ok());
+                found.note(None, version, reader.voters());
+            }
+            // A newer snapshot has the voters too.
+            Err(StorageError::Corrupt { .. }) if newest.is_some() => {}
+            Err(error) => return Err(error),
+        }
     }
     if let Some(id) = newest {
         let loaded = load_snapshot(&dir.snapshots, id)?;

@@ -7,8 +7,8 @@ use quorate_node_io::{append, recover, sync};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_raft::{Config, Raft};
 use quorate_storage::{
-    Disk, FormatSpec, LogConfig, MemDisk, NodeDir, NodeDirConfig, SnapshotVoters, StorageError,
-    format, open_node_dir,
+    BOOTSTRAP_SNAPSHOT_ID, Disk, ElectionState, FormatSpec, LogConfig, MemDisk, NodeDir,
+    NodeDirConfig, QuorumStateVersion, SnapshotVoters, StorageError, format, open_node_dir,
 };
 use std::sync::Arc;
 
@@ -89,4 +89,47 @@ fn node_restarts_after_out_of_order_writes() {
     file.sync().expect("a healthy disk");
     let dir = open(&disk).map_err(|error| error.to_string()).expect("it starts");
     assert_eq!(dir.reader.log_end(), 3);
+}
+
+/// A clean-up job has emptied the mark, and perhaps the segment. The vote files show that the node is not new.
+#[test]
+fn voter_without_its_mark_does_not_trust_its_log() {
+    for empties_log in [false, true] {
+        let disk = formatted();
+        let mut dir = open(&disk).expect("just formatted");
+        let state = ElectionState { epoch: 1, ..ElectionState::default() };
+        dir.votes.save(&state, QuorumStateVersion::V0).expect("there is room");
+        let end = write(&mut dir, 1, 3);
+        sync(&mut dir.log, end).expect("a healthy disk");
+        let mark = dir.committed_store.path().to_owned();
+        drop(dir);
+        assert!(!open(&disk).expect("intact").election.recovering);
+        disk.create(&mark).expect("can be emptied");
+        if empties_log {
+            let log = "/data/__cluster_metadata-0/00000000000000000000.log";
+            disk.create(log.as_ref()).expect("can be emptied");
+        }
+        // The second start finds a mark again.
+        for _ in 0..2 {
+            let dir = open(&disk).expect("it starts");
+            assert!(dir.election.recovering);
+            assert_eq!(dir.committed.is_some_and(|it| !it.voters.is_empty()), empties_log);
+        }
+    }
+}
+
+#[test]
+fn first_voters_are_needed_only_without_a_snapshot() {
+    let disk = formatted();
+    let mut dir = open(&disk).expect("just formatted");
+    disk.create(&dir.snapshots.path(BOOTSTRAP_SNAPSHOT_ID)).expect("an empty file");
+    assert!(matches!(recover(&dir), Err(StorageError::Corrupt { .. })));
+    // The log still starts at 0, so the first snapshot is not deleted.
+    let id = write(&mut dir, 3, 80);
+    sync(&mut dir.log, id).expect("a healthy disk");
+    let voters = SnapshotVoters::Static;
+    let writer = dir.snapshots.create(id, NOW_MS, NOW_MS, &voters, &mut Prng::new(2));
+    writer.and_then(|writer| writer.finish()).expect("there is room");
+    drop(dir);
+    assert_eq!(recover(&open(&disk).expect("it opens")).expect("readable").image_id, id);
 }

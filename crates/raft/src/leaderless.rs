@@ -38,6 +38,8 @@ pub(crate) struct Leaderless {
     responses: BTreeMap<PeerAddress, LastResponse>,
     /// When a peer last named a leader with this node's id and another address, and that address.
     namesake: Option<(Time, Endpoint)>,
+    /// Why the vote of a voter did not count (`outdated_voters.rs`).
+    outdated_voter: Option<String>,
 }
 
 impl Raft {
@@ -66,6 +68,11 @@ impl Raft {
             },
         };
         self.leaderless.responses.insert(call.to.clone(), response);
+    }
+
+    /// Records why a vote did not count. A majority responds, so nothing else explains that there is no leader.
+    pub(crate) fn note_outdated_voter(&mut self, why: String) {
+        self.leaderless.outdated_voter = Some(why);
     }
 
     /// Warns when there has been no leader for a while, and again every minute.
@@ -155,6 +162,9 @@ impl Raft {
     }
 
     fn advice(&self, now: Time, heard: &[(PeerAddress, Option<LastResponse>)]) -> String {
+        if let Some(why) = &self.leaderless.outdated_voter {
+            return format!("But {why}");
+        }
         let ids = |wanted: &[Option<LastResponse>]| -> Vec<NodeId> {
             let found = heard.iter().filter(|(_, response)| wanted.contains(response));
             found.filter_map(|(place, _)| place.node).collect()

@@ -5,20 +5,22 @@
 //! log with its vote. If the log ends too early, the candidate counts that vote only together with those of all other voters. That is
 //! the rule for an empty disk (`recovery.rs`), which is the oldest possible copy.
 //!
+//! "All voters" includes those that were removed from `controller.quorum.voters` since the last commit: they may have the last copy.
+//!
 //! This misses a copy that is newer than the candidate's last contact with a leader. Kafka's voters take no part.
 
 use crate::handler::{AsCandidate, AsFollower};
 use crate::mutant::mutated;
 use crate::peers::Outstanding;
 use crate::raft::{Cx, Raft};
-use crate::role::RoleState;
-use bytes::{BufMut, Bytes, BytesMut};
-use quorate_base::{NodeId, Offset};
+use crate::role::{Election, RoleState};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use quorate_base::{NodeId, Offset, OffsetAndEpoch};
 use quorate_protocol::UnknownTags;
 use std::collections::BTreeMap;
 
-/// In a fetch response for a voter: each voter's id and acknowledged offset. In a vote response: the end of the voter's log. Kafka numbers its
-/// tagged fields from 0.
+/// In a fetch response for a voter: each voter's id and acknowledged offset. In a vote response: the offset and epoch at the end of the
+/// voter's log, and the ids of the voters whose logs it has checked. Kafka numbers its tagged fields from 0.
 const ACKNOWLEDGED: u32 = 20_484;
 
 impl Raft {
@@ -50,13 +52,29 @@ impl Raft {
         tags.insert(ACKNOWLEDGED, bytes.freeze());
     }
 
-    /// The tagged fields of a granted vote. A recovering voter knows that it lacks records, and has checked the candidate itself.
+    /// The tagged fields of a granted vote. A recovering voter knows that it lacks records. It votes only for a log that is as long as
+    /// those of all voters in its own list, and names them.
     pub(crate) fn log_end_for_vote(&self) -> UnknownTags {
-        let mut tags = UnknownTags::default();
-        if self.recovery.is_none() {
-            tags.insert(ACKNOWLEDGED, Bytes::copy_from_slice(&self.log.end().offset.to_be_bytes()));
+        let mut bytes = BytesMut::new();
+        bytes.put_i64(self.log.end().offset);
+        bytes.put_i32(self.log.end().epoch);
+        if self.recovery.is_some() {
+            self.voters().iter().for_each(|voter| bytes.put_i32(voter.key.id.0));
         }
+        let mut tags = UnknownTags::default();
+        tags.insert(ACKNOWLEDGED, bytes.freeze());
         tags
+    }
+
+    /// The voters that may have the last copy of a committed record.
+    fn voters_of_all_lists(&self) -> impl Iterator<Item = NodeId> {
+        self.voters().ids().into_iter().chain(self.other_lists().into_iter().flatten().copied())
+    }
+
+    /// Whether no voter has a longer log than this candidate, so that the votes of outdated voters count.
+    pub(crate) fn all_voters_agree(&self, election: &Election) -> bool {
+        election.rejected.is_empty()
+            && self.voters_of_all_lists().all(|id| election.has_answer_of(id))
     }
 }
 
@@ -85,24 +103,40 @@ impl AsCandidate<'_> {
         call: &Outstanding,
         vote: &UnknownTags,
     ) -> bool {
-        let end = field(vote).and_then(|it| it.try_into().ok()).map(Offset::from_be_bytes);
-        let (Some(end), Some(id)) = (end, call.to.node) else { return false };
+        let (Some((end, checked)), Some(id)) = (read_vote(vote), call.to.node) else {
+            return false;
+        };
         let had = self.known_acknowledged(id).min(self.committed_floor());
+        // An old log may be long enough, with records that were never committed.
+        let epoch = self.log.epoch_before(had).unwrap_or(0);
+        let counts = end.offset >= had && end.epoch >= epoch
+            || self.voters_of_all_lists().all(|id| checked.contains(&id));
         // This rule would hide the second bug from the simulator.
-        if end >= had || mutated!(self, CountsOutdatedVoters) || mutated!(self, EmptyDiskVotes) {
+        if counts || mutated!(self, CountsOutdatedVoters) || mutated!(self, EmptyDiskVotes) {
             return false;
         }
+        let unlisted = self.voters_of_all_lists().any(|id| self.voters().get(id).is_none());
+        let list = if unlisted { " with the former controller.quorum.voters" } else { "" };
         let why = format!(
-            "voter {id} has lost records: it acknowledged them up to offset {had}, but its log ends at {end}. An old copy of its disk \
-             was put back, or a replaced disk was mounted again. Until it has caught up, its vote counts only together with the votes \
-             of all other voters, because one of them may have the last copy of a change. Start all controllers, or give node {id} \
-             its newest disk. If neither is possible, see \"Old copies of disks were put back\" in docs/guide/recover.md"
+            "voter {id} has lost records: it acknowledged them up to offset {had}, but its log ends at {end}. Its disk is new, or an old \
+             one was put back. Until it has caught up, its vote counts only together with the votes of all other voters, because one of \
+             them may have the last copy of a change. Start all controllers{list}, or give node {id} its newest disk. If neither is \
+             possible, see \"Old copies of disks were put back\" in docs/guide/recover.md"
         );
+        self.note_outdated_voter(why.clone());
         if self.peers_mut().should_log_failure(&call.to, &why, cx.now.time) {
             self.warn(cx, why);
         }
         true
     }
+}
+
+/// The end of the voter's log, and the voters whose logs it has checked.
+fn read_vote(vote: &UnknownTags) -> Option<(OffsetAndEpoch, Vec<NodeId>)> {
+    let mut bytes = field(vote)?;
+    let end =
+        OffsetAndEpoch { offset: bytes.try_get_i64().ok()?, epoch: bytes.try_get_i32().ok()? };
+    Some((end, std::iter::from_fn(|| bytes.try_get_i32().ok().map(NodeId)).collect()))
 }
 
 fn field(tags: &UnknownTags) -> Option<&[u8]> {

@@ -133,7 +133,7 @@ impl Raft {
             config.kraft_version_range,
         );
         let log = LogView::new(&recovered);
-        let static_lists = crate::static_lists::StaticLists::new(&recovered);
+        let static_lists = crate::static_lists::StaticLists::new(&recovered, &config);
         let mut history = VoterHistory::new(static_voters);
         for (offset, set) in recovered.voters {
             history.put_voters(offset, set);

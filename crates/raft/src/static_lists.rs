@@ -11,7 +11,7 @@ use crate::mutant::mutated;
 use crate::quorum::{Tally, majority_offset};
 use crate::raft::{Cx, Raft};
 use crate::role::Election;
-use crate::{Action, LogLevel, RecoveredState};
+use crate::{Action, Config, LogLevel, RecoveredState};
 use quorate_base::{NodeId, Offset};
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(crate) struct StaticLists {
 }
 
 impl StaticLists {
-    pub fn new(recovered: &RecoveredState) -> StaticLists {
+    pub fn new(recovered: &RecoveredState, config: &Config) -> StaticLists {
         let mut lists = StaticLists::default();
         let state = recovered.quorum_state.as_ref().filter(|state| !state.voters.is_empty());
         let last_recovery = recovered.committed.as_ref().and_then(|mark| mark.last_recovery);
@@ -36,7 +36,12 @@ impl StaticLists {
                 lists.put(*offset, ids.clone());
             }
         }
-        let Some(saved) = state.map(|state| &state.voters) else { return lists };
+        let Some(saved) = state.map(|state| &state.voters) else {
+            if lists.by_offset.is_empty() {
+                lists.by_offset.extend(list_before_edit(recovered, config).map(|ids| (None, ids)));
+            }
+            return lists;
+        };
         match lists.by_offset.iter().find(|(_, ids)| *ids == saved) {
             // The saved list was the current one, so older lists do not count.
             Some((&from, _)) => lists.by_offset.retain(|offset, _| *offset >= from),
@@ -85,6 +90,14 @@ impl StaticLists {
     fn current(&self) -> Option<&Vec<NodeId>> {
         self.by_offset.first_key_value().map(|(_, ids)| ids)
     }
+}
+
+/// The voters in the committed mark, if the configuration no longer lists one of them. Nothing else shows the former list if the vote
+/// files were deleted, and retention has removed the last LeaderChange record.
+fn list_before_edit(recovered: &RecoveredState, config: &Config) -> Option<Vec<NodeId>> {
+    let (mark, listed) = (recovered.committed.as_ref()?, config.static_voters.as_ref()?);
+    let ids: Vec<NodeId> = mark.acknowledged.keys().copied().collect();
+    ids.iter().any(|id| listed.iter().all(|(listed, ..)| listed != id)).then_some(ids)
 }
 
 /// Whether every majority of one list shares a voter with every majority of the other: the lists differ by one voter at

@@ -380,7 +380,6 @@ impl AsCandidate<'_> {
             return self.handle_error_code(cx, call, partition.error_code);
         }
         let is_outdated = self.is_outdated(cx, call, &partition.unknown_tags);
-        let voters = self.voters().ids();
         let Some(election) = self.election(pre_vote) else { return };
         election.unreachable.remove(&voter);
         match partition.vote_granted {
@@ -388,8 +387,10 @@ impl AsCandidate<'_> {
             true => election.granted.insert(voter),
             false => election.rejected.insert(voter),
         };
-        if election.rejected.is_empty() && voters.iter().all(|id| election.has_answer_of(*id)) {
-            // No voter has a longer log.
+        if let RoleState::Prospective(election) | RoleState::Candidate(election) = &self.role
+            && self.all_voters_agree(election)
+            && let Some(election) = self.state_mut()
+        {
             election.granted.append(&mut election.outdated);
         }
         self.shorten_refused_election(cx, pre_vote);

@@ -2,7 +2,8 @@
 //! leader has all committed records.
 
 use crate::support::{Kind, World, settled};
-use quorate_base::{NodeId, Uuid};
+use quorate_base::{NodeId, Now, Uuid};
+use quorate_raft::Raft;
 use std::time::Duration;
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -100,4 +101,75 @@ fn voter_that_was_only_offline_still_elects() {
     world.start(offline);
     assert!(world.run_until(LONG, |it| it.leader() == Some(other)));
     assert!(!world.trace.iter().any(|(_, line)| line.contains("has lost records")));
+}
+
+/// The leader is down, so the operator removes it from the lists of the others. It has the last copy.
+#[test]
+fn shorter_list_does_not_hide_the_last_copy() {
+    // The second value: whether the voter with the intact disk gets the short list too.
+    for (is_empty, in_both) in [(false, true), (true, true), (true, false)] {
+        let (mut world, [leader, old, behind]) = three(Kind::Static);
+        let disk = world.nodes[&old].disk.clone();
+        work(&mut world);
+        world.crash(behind);
+        work(&mut world);
+        world.crash(leader);
+        world.crash(old);
+        if is_empty {
+            world.add_node(old, Uuid::from_u128(0xf000));
+            world.nodes.get_mut(&old).expect("a node").disk.replaced = true;
+        } else {
+            world.nodes.get_mut(&old).expect("a node").disk = disk;
+        }
+        for id in [old, behind] {
+            let list = &mut world.nodes.get_mut(&id).expect("a node").config.static_voters;
+            if in_both || id == old {
+                list.as_mut().expect("static").retain(|(id, ..)| *id != leader);
+            }
+            world.start(id);
+        }
+        assert!(!world.run_until(LONG, |it| it.leader().is_some()), "{is_empty} {in_both}");
+        let explains = |line: &str| {
+            line.contains("known no leader") && line.contains(&format!("voter {old} has lost"))
+        };
+        assert!(world.trace.iter().any(|(_, line)| explains(line)), "{:#?}", world.last_lines());
+        world.start(leader);
+        assert!(world.run_until(LONG, |it| it.leader() == Some(leader)));
+    }
+}
+
+/// The copy is that of a leader without followers. Its log is long, but the end was never committed.
+#[test]
+fn uncommitted_records_do_not_hide_an_old_disk() {
+    let (mut world, [old, one, other]) = three(Kind::Static);
+    world.partition(&[vec![old], vec![one, other]]);
+    assert!(world.append(old, 200));
+    world.run(Duration::from_millis(100));
+    world.crash(old);
+    let disk = world.nodes[&old].disk.clone();
+    world.heal();
+    assert!(world.run_until(LONG, |it| it.leader().is_some()));
+    world.start(old);
+    work(&mut world);
+    let leader = world.leader().expect("a leader");
+    let behind = if leader == one { other } else { one };
+    waits_for_last_copy(world, [leader, old, behind], |world| {
+        world.nodes.get_mut(&old).expect("a node").disk = disk;
+    });
+}
+
+/// No record names the voters any more, and the vote files were deleted. Then a template writes only this node into its list.
+#[test]
+fn mark_shows_that_the_list_was_edited() {
+    let (mut world, [leader, alone, other]) = three(Kind::Static);
+    [leader, alone, other].into_iter().for_each(|id| world.crash(id));
+    let node = world.nodes.get_mut(&alone).expect("a node");
+    node.config.static_voters.as_mut().expect("static").retain(|(id, ..)| *id == alone);
+    let mut recovered = node.disk.recover(&Default::default());
+    recovered.leader_voters.clear();
+    recovered.quorum_state.as_mut().expect("it has voted").voters.clear();
+    let (now, mut actions) = (Now { time: world.now, wall_ms: 0 }, Vec::new());
+    let raft = Raft::new(node.config.clone(), recovered, now, &mut actions);
+    assert!(format!("{actions:?}").contains("elected by [1, 2, 3]"), "{actions:?}");
+    assert!(!raft.is_leader());
 }

@@ -200,7 +200,7 @@ fn log_recovery(dir: &NodeDir) {
     }
     if let Some(why) = &dir.recovery.damaged_mark {
         tracing::warn!(
-            "{why}. This node does not remember which of its records are committed, until a leader tells it"
+            "{why}. Records may be missing too. This node votes only after it has caught up, or when all voters run"
         );
     }
 }

@@ -23,8 +23,8 @@ pub enum StorageError {
     #[error(
         "{} is corrupt at byte {position}: {why}. Nothing was changed. If other voters hold the \
          metadata, take this node out of the quorum, move the directory aside, format it and add \
-         the node again; if this is the only copy, restore the file. `quorate dump` prints what \
-         is readable before that byte", file.display()
+         the node again; if this is the only copy, keep the directory: `quorate fsck` says how to \
+         repair it. `quorate dump` prints what is readable before that byte", file.display()
     )]
     Corrupt {
         /// The damaged file.
@@ -37,7 +37,7 @@ pub enum StorageError {
     /// Files that contradict each other.
     #[error(
         "inconsistent files in {}: {why}. Nothing was changed. Restore the missing file, or replace this node's \
-         directory if other voters hold the metadata", dir.display()
+         directory if other voters hold the metadata. Otherwise `quorate fsck` says how to repair it", dir.display()
     )]
     Inconsistent {
         /// The directory.

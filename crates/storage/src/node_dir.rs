@@ -10,7 +10,7 @@ use crate::meta_properties::{MetaProperties, new_directory_id};
 use crate::recovery::{LogRecovery, ensure_partition_metadata, open_log, remove_leftovers};
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VoteStore};
-use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, Uuid};
+use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey, Uuid};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -112,7 +112,7 @@ pub fn open_node_dir(
     let snapshots = Snapshots::new(disk.clone(), &dir);
     let newest_snapshot = snapshots.newest()?;
     let committed_store = CommittedStore::new(disk.clone(), root);
-    let (mark, damaged_mark) = match committed_store.load() {
+    let (mut mark, damaged_mark) = match committed_store.load() {
         Ok(mark) => (mark, None),
         Err(error @ StorageError::BadFile { .. }) => (None, Some(error.to_string())),
         Err(error) => return Err(error),
@@ -124,7 +124,19 @@ pub fn open_node_dir(
     recovery.damaged_mark = damaged_mark;
     if mark.is_none() {
         // From now on, a log that a power cut left broken can be distinguished from a damaged one.
-        committed_store.save(newest_snapshot.unwrap_or_default())?;
+        let mut first = CommittedMark::from(newest_snapshot.unwrap_or_default());
+        if votes.has_run_quorate(&election)? {
+            // Quorate saves a mark before its first vote. Whatever removed the mark may have removed records too.
+            election.recovering = true;
+            votes.save_own(&election)?;
+            if log.log_end() == 0 {
+                // A mark with voters says that this log was deleted, and is not new.
+                first.voters =
+                    vec![ReplicaKey { id: meta.node_id, directory_id: Some(directory_id) }];
+                mark = Some(first.clone());
+            }
+        }
+        committed_store.save(first)?;
     }
     let reader = log.reader();
     snapshots.remove_below(reader.log_start())?;

@@ -6,7 +6,7 @@
 //! (epoch, vote) counts. Both files are synced before a response is sent.
 
 use crate::disk::{Disk, read_text, replace_file};
-use crate::error::StorageError;
+use crate::error::{At, StorageError};
 use quorate_base::{Epoch, NodeId, ReplicaKey, Uuid};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -119,13 +119,24 @@ impl VoteStore {
         })
     }
 
+    /// Whether Quorate has saved this state, which [`VoteStore::load`] has returned, in an election.
+    pub(crate) fn has_run_quorate(&self, state: &ElectionState) -> Result<bool, StorageError> {
+        Ok(state.epoch > 0
+            && (state.recovering || self.disk.len(&self.vote).at("look at", &self.vote)?.is_some()))
+    }
+
+    /// Writes and syncs `quorate.vote` alone. That is enough for the fields that only this file has.
+    pub(crate) fn save_own(&self, state: &ElectionState) -> Result<(), StorageError> {
+        replace_file(self.disk.as_ref(), &self.vote, vote_text(state, self.node_id).as_bytes())
+    }
+
     /// Writes and syncs both files. A response that depends on the state may be sent only after this.
     pub fn save(
         &self,
         state: &ElectionState,
         version: QuorumStateVersion,
     ) -> Result<(), StorageError> {
-        replace_file(self.disk.as_ref(), &self.vote, vote_text(state, self.node_id).as_bytes())?;
+        self.save_own(state)?;
         let text = quorum_state_text(state, version);
         // Kafka ignores fields that it does not know, and removes them when it writes the file.
         let text = text.replacen('{', &format!("{{{WRITTEN_BY},"), 1);

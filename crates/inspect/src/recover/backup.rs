@@ -6,10 +6,13 @@ use quorate_storage::{COMMITTED, METADATA_DIR, VOTE};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+/// All bytes of a file.
+pub(super) const WHOLE: Range<u64> = 0..u64::MAX;
 /// The files in the directory's root that are copied in addition to the metadata log.
 const ROOT_FILES: [&str; 4] = ["meta.properties", VOTE, COMMITTED, "bootstrap.checkpoint"];
 
@@ -29,14 +32,19 @@ pub(super) fn back_up(
     );
     let to = parent.join(format!("{name}.before-recover-{stamp}"));
     let fail = ExecuteError::io;
-    // Never write into an existing copy, because it belongs to an earlier recovery.
     fs::create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
+    let real = fs::canonicalize(&parent).map_err(|e| fail("open", &parent, e))?;
+    if real.iter().any(|name| name == METADATA_DIR) {
+        let why = format!("the recovery replaces {METADATA_DIR}; name another --backup-dir");
+        return Err(fail("keep a copy in", &parent, io::Error::other(why)));
+    }
+    // Never write into an existing copy, because it belongs to an earlier recovery.
     fs::create_dir(&to).map_err(|e| fail("create", &to, e))?;
     fs::create_dir(to.join(METADATA_DIR)).map_err(|e| fail("create", &to, e))?;
     let mut files = Vec::new();
     let mut one = |from: PathBuf, name: String| -> Result<(), ExecuteError> {
         let (bytes, sha256) =
-            copy(&from, &to.join(&name), u64::MAX).map_err(|e| fail("copy", &from, e))?;
+            copy(&from, &to.join(&name), WHOLE).map_err(|e| fail("copy", &from, e))?;
         files.push(json!({ "file": name, "bytes": bytes, "sha256": sha256 }));
         Ok(())
     };
@@ -85,9 +93,11 @@ fn manifest(it: &Candidate, plan: &Plan, stamp: &str, files: &[Value]) -> Value 
     })
 }
 
-/// Copies the first `max_bytes` of a file and syncs the copy. Returns the number of bytes and their SHA-256.
-pub(super) fn copy(from: &Path, to: &Path, max_bytes: u64) -> io::Result<(u64, String)> {
-    let mut source = File::open(from)?.take(max_bytes);
+/// Copies a part of a file and syncs the copy. Returns the number of bytes and their SHA-256.
+pub(super) fn copy(from: &Path, to: &Path, bytes: Range<u64>) -> io::Result<(u64, String)> {
+    let mut source = File::open(from)?;
+    source.seek(SeekFrom::Start(bytes.start))?;
+    let mut source = source.take(bytes.end - bytes.start);
     let target = File::create(to)?;
     let (mut buffer, mut at, mut hash) = (vec![0; 1024 * 1024], 0, Sha256::new());
     loop {

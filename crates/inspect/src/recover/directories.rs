@@ -1,6 +1,7 @@
 //! Reads the directories that a recovery is given.
 
 use super::plan::{Candidate, PlanError, Request};
+use crate::behind_damage;
 use crate::finding::Kind;
 use crate::inspection::{InspectOptions, Inspection, inspect};
 use quorate_base::ReplicaKey;
@@ -14,7 +15,7 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
     let mut directories: Vec<&PathBuf> = request.directories.iter().collect();
     directories.extend(request.target.iter().filter(|it| !request.directories.contains(it)));
     for directory in directories {
-        let found = inspect(&InspectOptions::of(directory));
+        let found = read(directory);
         let Some(meta) = found.meta().filter(|_| !hides_log(&found)) else {
             useless.push(why_useless(directory, &found));
             continue;
@@ -47,7 +48,12 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
             inspection: found,
             key,
             is_voter: false,
+            had: None,
         });
+    }
+    for i in 0..candidates.len() {
+        candidates[i].had =
+            candidates.iter().filter_map(|it| it.knows_more_of(&candidates[i])).max();
     }
     let has_log = candidates.iter().any(|it| it.inspection.log_end().offset > 0);
     match (has_log, useless.join("\n")) {
@@ -57,6 +63,13 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
             "these directories cannot be used, and may have records that the others lack. Repair each one, or leave it out:\n{useless}"
         ))),
     }
+}
+
+/// Inspects a directory, and keeps as much of its log as possible.
+pub(super) fn read(directory: &Path) -> Inspection {
+    let mut found = inspect(&InspectOptions::of(directory));
+    behind_damage::continue_log(&mut found);
+    found
 }
 
 /// Whether no record was found because files could not be read.

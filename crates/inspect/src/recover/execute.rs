@@ -3,11 +3,11 @@
 
 use super::backup::back_up;
 use super::bump::raise;
+use super::directories::read;
 use super::new_log::NewLog;
 use super::owner::Owner;
-use super::plan::{Candidate, NewVoters, Plan};
+use super::plan::{Candidate, NewVoters, Plan, is_whole};
 use crate::finding::Kind;
-use crate::inspection::{InspectOptions, inspect};
 use bytes::Bytes;
 use quorate_base::{CommittedMark, Epoch, Offset, OffsetAndEpoch};
 use quorate_metadata::Image;
@@ -93,7 +93,7 @@ pub fn execute(
     let mut locks = Vec::new();
     for it in &plan.candidates {
         locks.push(disk.lock(&it.directory.join(LOCK))?);
-        let now = inspect(&InspectOptions::of(&it.directory)).log_end();
+        let now = read(&it.directory).log_end();
         let planned = it.inspection.log_end();
         if now != planned {
             let directory = it.directory.clone();
@@ -111,9 +111,10 @@ pub fn execute(
     let new = NewLog::write(&disk, plan, &Continuation::new(plan, now_ms), now_ms)
         .map_err(|error| error.with_backup(&done.backups[0]))?;
     // Save the votes first. From here on, none of these voters votes in an epoch below the new one.
-    save_vote(&disk, target, new.dir(), plan)?;
+    save_vote(&disk, target, new.dir(), plan, false)?;
     for it in &others {
-        save_vote(&disk, &it.directory, &it.directory.join(METADATA_DIR), plan)?;
+        // The marks that show a voter's lost records are replaced below. It still must not vote before it has caught up.
+        save_vote(&disk, &it.directory, &it.directory.join(METADATA_DIR), plan, !is_whole(it))?;
     }
     let nothing = OffsetAndEpoch { offset: 0, epoch: 0 };
     if plan.target().inspection.committed_end() > plan.end.offset {
@@ -140,12 +141,13 @@ fn save_vote(
     root: &Path,
     dir: &Path,
     plan: &Plan,
+    recovering: bool,
 ) -> Result<(), ExecuteError> {
     let (version, voters) = match &plan.new_voters {
         NewVoters::Static(ids) => (QuorumStateVersion::V0, ids.clone()),
         NewVoters::Dynamic { .. } => (QuorumStateVersion::V1, Vec::new()),
     };
-    let state = ElectionState { epoch: plan.epoch, voters, ..ElectionState::default() };
+    let state = ElectionState { epoch: plan.epoch, voters, recovering, ..ElectionState::default() };
     fs::create_dir_all(dir).map_err(|error| ExecuteError::io("create", dir, error))?;
     VoteStore::new(disk.clone(), root, dir).save(&state, version)?;
     Ok(())

@@ -1,11 +1,11 @@
 //! The new metadata directory of a recovery. It is written next to the old one, and then replaces it as a whole.
 
-use super::backup::copy;
+use super::backup::{WHOLE, copy};
 use super::execute::{Continuation, ExecuteError};
 use super::owner::Owner;
 use super::plan::{NewVoters, Plan, kept_snapshots};
 use bytes::Bytes;
-use quorate_base::{OffsetAndEpoch, Prng};
+use quorate_base::{Offset, OffsetAndEpoch, Prng};
 use quorate_metadata::Image;
 use quorate_protocol::MetadataRecord;
 use quorate_storage::{
@@ -42,7 +42,7 @@ impl NewLog {
         new.remove()?;
         at("create", &new.dir, fs::create_dir(&new.dir))?;
         new.copy_kept(plan)?;
-        let path = new.dir.join(format!("{:020}.log", plan.end.offset));
+        let path = new.segment(plan.end.offset);
         let write = || {
             // Use a new segment, so that the earlier ones stay unchanged.
             let mut file = File::create(&path)?;
@@ -72,6 +72,10 @@ impl NewLog {
         self.remove()
     }
 
+    fn segment(&self, base_offset: Offset) -> PathBuf {
+        self.dir.join(format!("{base_offset:020}.log"))
+    }
+
     fn remove(&self) -> Result<(), ExecuteError> {
         match fs::remove_dir_all(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -85,13 +89,15 @@ impl NewLog {
         let log_end = kept.log.segments.iter().rfind(|it| it.batches > 0).map(|it| it.end_offset);
         let restarts = log_end.unwrap_or(kept.log.start) < plan.end.offset;
         let segments = kept.log.segments.iter().filter(|it| it.whole_bytes > 0 && !restarts);
-        let segments = segments.map(|it| (it.path.clone(), it.whole_bytes));
-        let snapshots = kept_snapshots(kept).into_iter().map(|(_, path)| (path, u64::MAX));
+        for it in segments {
+            let to = self.segment(it.base_offset);
+            at("copy", &it.path, copy(&it.path, &to, it.skipped_bytes..it.whole_bytes))?;
+        }
+        let snapshots = kept_snapshots(kept).into_iter().map(|(_, path)| path);
         let topic = plan.target().directory.join(METADATA_DIR).join(PARTITION_METADATA);
-        let topic = topic.is_file().then_some((topic, u64::MAX));
-        for (from, bytes) in segments.chain(snapshots).chain(topic) {
+        for from in snapshots.chain(topic.is_file().then_some(topic)) {
             let to = self.dir.join(from.file_name().unwrap_or_default());
-            at("copy", &from, copy(&from, &to, bytes))?;
+            at("copy", &from, copy(&from, &to, WHOLE))?;
         }
         Ok(())
     }

@@ -7,7 +7,8 @@ use crate::finding::{Kind, Severity};
 use crate::inspection::Inspection;
 use crate::vote::same_replica;
 use quorate_base::{
-    Attempt, Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RECOVERY_EPOCH_MARGIN, ReplicaKey,
+    Attempt, Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RECOVERY_EPOCH_MARGIN,
+    ReplicaKey,
 };
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_storage::BOOTSTRAP_SNAPSHOT_ID;
@@ -57,6 +58,8 @@ pub struct Candidate {
     pub key: ReplicaKey,
     /// Whether the node is a voter, according to the best log.
     pub is_voter: bool,
+    /// If the directory is older than the node's last one: the offset up to which other directories know that it had records.
+    pub(super) had: Option<Offset>,
     /// The process that uses the directory, if any.
     pub(super) holder: Option<String>,
     /// Whether it is [`Request::target`].
@@ -66,6 +69,15 @@ pub struct Candidate {
 impl Candidate {
     fn is_empty(&self) -> bool {
         self.inspection.log_end().offset == 0
+    }
+
+    /// The offset up to which this node saw the other one acknowledge records, if the other's log lacks some of them. A candidate
+    /// in an election applies the same rule.
+    pub(super) fn knows_more_of(&self, other: &Candidate) -> Option<Offset> {
+        let had = *self.inspection.acknowledged.get(&other.key.id)?;
+        let epoch = self.inspection.log.epochs.iter().rfind(|it| it.start_offset < had);
+        let end = other.inspection.log_end();
+        (end.offset < had || epoch.is_some_and(|it| end.epoch < it.epoch)).then_some(had)
     }
 
     /// The epoch of a recovered quorum that this voter refused to follow, because the quorum lacked committed records.
@@ -160,7 +172,9 @@ pub enum PlanError {
     #[error("{0}")]
     Wrong(String),
     /// There is no log to recover from.
-    #[error("none of the directories holds a log that can be recovered:\n{0}")]
+    #[error(
+        "none of the directories holds a log that can be recovered. Add those of the brokers, which have the metadata log too, or use `quorate restore` with a backup.\n{0}"
+    )]
     NothingThere(String),
 }
 
@@ -262,8 +276,9 @@ fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     }
     let ids = best.vote.static_voters().map(<[NodeId]>::to_vec);
     let ids = ids.or_else(|| best.log.leader.as_ref().map(|it| it.voters.clone()));
+    let ids = ids.unwrap_or_else(|| best.acknowledged.keys().copied().collect());
     let key = |id| ReplicaKey { id, directory_id: None };
-    ids.unwrap_or_default().into_iter().map(key).collect()
+    ids.into_iter().map(key).collect()
 }
 
 fn pick_target(request: &Request, candidates: &[Candidate]) -> Result<usize, PlanError> {
@@ -438,10 +453,13 @@ fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
     whole.map(|it| it.key.id).collect()
 }
 
-/// Whether the directory has everything that the node ever acknowledged, as far as its files show. Another directory
+/// Whether the directory has everything that the node ever acknowledged, as far as all the files show. Another directory
 /// has a log with records, so an empty one is a new disk.
-fn is_whole(it: &Candidate) -> bool {
-    if it.is_empty() || it.inspection.log_end().offset < it.inspection.committed_end() {
+pub(super) fn is_whole(it: &Candidate) -> bool {
+    if it.is_empty()
+        || it.had.is_some()
+        || it.inspection.log_end().offset < it.inspection.committed_end()
+    {
         return false;
     }
     // Its disk was replaced, and it has not caught up since.
@@ -468,6 +486,16 @@ fn losses(plan: &Plan, here: &BTreeSet<NodeId>) -> Vec<String> {
         plan.end.offset - 1,
         gone.join(", ")
     ));
+    for it in plan.candidates.iter().filter(|it| it.is_voter && !here.contains(&it.key.id)) {
+        out.extend(it.had.map(|had| {
+            format!(
+                "{} counts as missing: node {} acknowledged records up to offset {had}, and this directory lacks some of them. If \
+                 the node has a newer disk, give that one",
+                it.directory.display(),
+                it.key.id
+            )
+        }));
+    }
     let by_end: BTreeMap<Epoch, &Candidate> =
         plan.candidates.iter().map(|it| (it.inspection.epoch(), it)).collect();
     if let Some((epoch, it)) = by_end.last_key_value()

@@ -1,0 +1,136 @@
+//! Runs `recover` on directories that are old or damaged.
+
+use crate::golden::Golden;
+use bytes::Bytes;
+use quorate_base::{Attempt, CommittedMark, NodeId, OffsetAndEpoch, Prng};
+use quorate_inspect::recover::{EndpointChange, NewVoters, Refusal, Request, execute, plan};
+use quorate_inspect::{InspectOptions, Inspection, inspect};
+use quorate_protocol::batch::{Batch, batches, encode_control_batch};
+use quorate_protocol::control::ControlRecord;
+use quorate_storage::{CommittedStore, FileDisk, SnapshotVoters, Snapshots};
+use std::fs;
+use std::sync::Arc;
+
+const LOG: &str = "00000000000000000000.log";
+
+fn three() -> [Golden; 3] {
+    ["c1", "c2", "c3"].map(|it| Golden::new(&format!("4.3.0-3controllers-killed9/{it}")))
+}
+
+fn request(directories: &[Golden]) -> Request {
+    let directories = directories.iter().map(|it| it.root.clone()).collect();
+    Request { directories, attempt: Attempt::from_number(1_800_000_000), ..Request::default() }
+}
+
+fn look(golden: &Golden) -> Inspection {
+    inspect(&InspectOptions::of(&golden.root))
+}
+
+fn read_log(golden: &Golden) -> Vec<Batch> {
+    let bytes = Bytes::from(fs::read(golden.dir.join(LOG)).expect("readable"));
+    batches(bytes).map(|it| it.expect("whole")).collect()
+}
+
+fn write_segment(golden: &Golden, batches: &[Batch]) {
+    let bytes: Vec<u8> = batches.iter().flat_map(|it| it.bytes.to_vec()).collect();
+    let name = format!("{:020}.log", batches[0].base_offset());
+    fs::write(golden.dir.join(name), bytes).expect("can be written");
+}
+
+/// Node 2 gets an old copy of its disk. Only node 1 knows that it had more.
+fn three_with_old_disk() -> [Golden; 3] {
+    let golden = three();
+    let end = look(&golden[0]).log_end().min(look(&golden[1]).log_end());
+    let mark = CommittedMark { acknowledged: [(NodeId(2), end.offset)].into(), ..end.into() };
+    CommittedStore::new(Arc::new(FileDisk), &golden[0].root).save(mark).expect("can be written");
+    assert_eq!(plan(&request(&golden[..2])).expect("a plan").may_lose, [""; 0]);
+    write_segment(&golden[1], &read_log(&golden[1])[..5]);
+    golden
+}
+
+#[test]
+fn old_disk_makes_no_majority() {
+    let golden = three_with_old_disk();
+    let found = plan(&request(&golden[..2])).expect("a plan");
+    assert_eq!(found.refusals, [Refusal::DataLossNotAccepted { here: 1, needed: 2 }]);
+    assert!(found.may_lose.iter().any(|it| it.contains("node 2 acknowledged records")));
+}
+
+#[test]
+fn old_disk_must_catch_up_after_new_addresses() {
+    let golden = three_with_old_disk();
+    let moved = EndpointChange { id: NodeId(1), name: None, host: "new".into(), port: 9093 };
+    let found = plan(&Request { endpoints: vec![moved], ..request(&golden) }).expect("a plan");
+    execute(&found, None, "T", 1000).expect("can be written");
+    let is_recovering = |it: &Golden| look(it).vote.own.expect("written").recovering;
+    assert_eq!(golden.each_ref().map(is_recovering), [false, true, false]);
+}
+
+#[test]
+fn log_after_covered_damage_is_kept() {
+    let flipped_bit = |golden: &Golden| {
+        let mut bytes = fs::read(golden.dir.join(LOG)).expect("readable");
+        bytes[1000] ^= 1;
+        fs::write(golden.dir.join(LOG), bytes).expect("can be written");
+    };
+    let emptied_segment = |golden: &Golden| {
+        read_log(golden).chunks(10).for_each(|part| write_segment(golden, part));
+        fs::write(golden.dir.join(LOG), "").expect("can be written");
+    };
+    for damage in [flipped_bit, emptied_segment] {
+        let golden = [Golden::new("4.3.0/controller-1")];
+        let intact = look(&golden[0]);
+        damage(&golden[0]);
+        let damaged = look(&golden[0]);
+        assert!(damaged.log_end() < intact.log_end());
+        assert!(damaged.findings.iter().any(|it| it.kind.text().code == "snapshot-covers-damage"));
+
+        let found = plan(&request(&golden)).expect("a plan");
+        assert_eq!(found.end, intact.log_end());
+        let hash = |it: &Inspection| it.log.image.as_ref().map(|it| it.image.content_hash());
+        assert_eq!(hash(&found.source().inspection), hash(&intact));
+        execute(&found, None, "T", 1000).expect("can be written");
+        let after = look(&golden[0]);
+        assert!(after.is_clean() && after.log.start < found.end.offset, "{}", after.to_text());
+    }
+}
+
+/// The recovery replaces that folder, and would delete the copy with it.
+#[test]
+fn copy_is_not_made_inside_the_log() {
+    let golden = three();
+    let found = plan(&request(&golden[..1])).expect("a plan");
+    let before = look(&golden[0]).log_end();
+    assert!(execute(&found, Some(&golden[0].dir.join("copy")), "T", 1000).is_err());
+    assert_eq!(look(&golden[0]).log_end(), before);
+}
+
+/// The log starts inside the history of the voters, and its only snapshot ends later.
+#[test]
+fn voters_are_known_after_retention() {
+    for change_is_in_log in [true, false] {
+        let golden = three();
+        let mut voters = look(&golden[0]).log.voters.expect("dynamic").voters;
+        voters.pop();
+        fs::remove_file(golden[0].dir.join(LOG)).expect("can be removed");
+        let record = if change_is_in_log {
+            let first_voters = golden[0].dir.join("00000000000000000000-0000000000.checkpoint");
+            fs::remove_file(first_voters).expect("can be removed");
+            ControlRecord::Voters(voters.clone())
+        } else {
+            let leader_id = NodeId(1);
+            ControlRecord::LeaderChange { leader_id, voters: vec![], granting_voters: vec![] }
+        };
+        let batch = encode_control_batch(100, 1, 1000, &[record]);
+        fs::write(golden[0].dir.join(format!("{:020}.log", 100)), batch).expect("can be written");
+        let id = OffsetAndEpoch { offset: 101, epoch: 1 };
+        let voters = SnapshotVoters::Dynamic { kraft_version: 1, voters };
+        let snapshots = Snapshots::new(Arc::new(FileDisk), &golden[0].dir);
+        let writer = snapshots.create(id, 1000, 1000, &voters, &mut Prng::new(1));
+        writer.and_then(|it| it.finish()).expect("can be written");
+
+        let found = plan(&request(&golden[..1])).expect("a plan");
+        assert!(matches!(found.new_voters, NewVoters::Dynamic { kraft_version: 1, .. }));
+        assert_eq!(found.old_voters.len(), 2);
+    }
+}
