@@ -1,13 +1,14 @@
 use crate::session::Session;
-use crate::stream::Stream;
+use crate::stream::{Stream, addresses_of};
 use crate::tls::tls_fault;
-use crate::{ClientError, diagnosis};
+use crate::{ClientError, diagnosis, first_of_name};
 use bytes::Bytes;
 use quorate_protocol::messages::ApiVersionsResponse;
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, Request};
 use quorate_security::outgoing::ClientSecurity;
 use std::fmt;
 use std::io::{ErrorKind, Read};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,8 @@ impl Default for Options {
 /// A blocking connection to a broker or controller, for one thread.
 pub struct Connection {
     stream: Stream,
+    /// The address of the name at which it was opened.
+    at: SocketAddr,
     session: Session,
     /// Whether a response other than those about versions and logins was received.
     is_served: bool,
@@ -49,14 +52,39 @@ pub struct Connection {
 impl Connection {
     /// Connects to `host:port`, secures the connection, negotiates versions and authenticates.
     pub fn connect(address: &str, options: Options) -> Result<Connection, ClientError> {
-        let mut connection = Connection::open(address, options)?;
+        Connection::connect_to_any(address, &addresses_of(address, &options)?, options)
+    }
+
+    fn connect_to_any(
+        address: &str,
+        all: &[SocketAddr],
+        options: Options,
+    ) -> Result<Connection, ClientError> {
+        let address = address.to_owned();
+        let says_more = |error: &ClientError| match error {
+            ClientError::Connect { .. } => 0,
+            error => 1 + u8::from(error.is_configuration_error()),
+        };
+        first_of_name(
+            all,
+            move |at| Connection::connect_at(&address, at, options.clone()),
+            says_more,
+        )
+    }
+
+    fn connect_at(
+        address: &str,
+        at: SocketAddr,
+        options: Options,
+    ) -> Result<Connection, ClientError> {
+        let mut connection = Connection::open(address, at, options)?;
         match connection.greet() {
             Err(error)
                 if error.closed_without_response()
                     && !connection.session.has_versions()
                     && connection.options().security.tls.is_none() =>
             {
-                Err(diagnosis::before_any_response(address, connection.options(), error))
+                Err(diagnosis::before_any_response(address, at, connection.options(), error))
             }
             greeted => greeted.map(|()| connection),
         }
@@ -79,8 +107,12 @@ impl Connection {
         Ok(connection)
     }
 
-    pub(crate) fn open(address: &str, options: Options) -> Result<Connection, ClientError> {
-        let socket = Stream::dial(address, &options)?;
+    pub(crate) fn open(
+        address: &str,
+        at: SocketAddr,
+        options: Options,
+    ) -> Result<Connection, ClientError> {
+        let socket = Stream::dial(address, at, &options)?;
         let stream = match &options.security.tls {
             None => Stream::Plain(socket),
             Some(tls) => Stream::secure(socket, address, tls.current()).map_err(|source| {
@@ -92,13 +124,13 @@ impl Connection {
                     }
                     None => {
                         let error = ClientError::Io { address: address.clone(), source };
-                        diagnosis::within_handshake(&address, &options, error)
+                        diagnosis::within_handshake(&address, at, &options, error)
                     }
                 }
             })?,
         };
         let session = Session::new(address, options, ClientSecurity::begin_login, Instant::now())?;
-        Ok(Connection { stream, session, is_served: false })
+        Ok(Connection { stream, at, session, is_served: false })
     }
 
     /// Negotiates versions and authenticates.
@@ -200,7 +232,12 @@ impl Connection {
             }
             match self.receive() {
                 Err(error) if error.closed_without_response() && self.may_need_login() => {
-                    return Err(diagnosis::before_login(self.address(), self.options(), error));
+                    return Err(diagnosis::before_login(
+                        self.address(),
+                        self.at,
+                        self.options(),
+                        error,
+                    ));
                 }
                 received => received?,
             }
@@ -275,4 +312,52 @@ impl fmt::Debug for Connection {
 /// Whether a server responds to this API before a login.
 fn is_preliminary(api: ApiKey) -> bool {
     matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_protocol::header::{RequestFrame, encode_response};
+    use std::io::Write;
+    use std::net::TcpListener;
+
+    fn listen() -> (SocketAddr, TcpListener) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        (listener.local_addr().unwrap(), listener)
+    }
+
+    /// The system accepts connections for a frozen process, and so does a proxy.
+    #[test]
+    fn address_that_only_accepts_does_not_hide_the_next() {
+        let ((silent, _frozen), (responds, listener)) = (listen(), listen());
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut length = [0; 4];
+            stream.read_exact(&mut length).unwrap();
+            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+            stream.read_exact(&mut frame).unwrap();
+            let request = RequestFrame::decode(frame.into()).unwrap();
+            let response = ApiVersionsResponse::default().into();
+            let frame =
+                encode_response(&response, request.version, request.correlation_id).unwrap();
+            stream.write_all(&(frame.len() as u32).to_be_bytes()).unwrap();
+            stream.write_all(&frame).unwrap();
+            stream
+        });
+        let connection =
+            Connection::connect_to_any("name:1", &[silent, responds], Options::default()).unwrap();
+        assert_eq!((connection.address(), connection.at), ("name:1", responds));
+        server.join().unwrap();
+    }
+
+    /// Callers take a refused connection for a process that does not run.
+    #[test]
+    fn refusal_at_one_address_does_not_hide_a_frozen_process_at_another() {
+        let ((silent, _frozen), closed) = (listen(), listen().0);
+        let options = Options { request_timeout: Duration::from_millis(50), ..Options::default() };
+        for all in [[silent, closed], [closed, silent]] {
+            let error = Connection::connect_to_any("name:1", &all, options.clone()).unwrap_err();
+            assert!(matches!(error, ClientError::Timeout { .. }), "{error}");
+        }
+    }
 }

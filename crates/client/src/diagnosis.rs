@@ -9,6 +9,7 @@ use quorate_security::outgoing::ClientSecurity;
 use quorate_security::sasl::Mechanism;
 use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,10 +23,11 @@ fn brief(options: &Options) -> Options {
 /// Explains why a connection without TLS ended before the first response.
 pub(crate) fn before_any_response(
     address: &str,
+    at: SocketAddr,
     options: &Options,
     error: ClientError,
 ) -> ClientError {
-    if !speaks_tls(address, options) {
+    if !speaks_tls(address, at, options) {
         return error;
     }
     let why = "it only accepts TLS: set security.protocol to SSL or SASL_SSL, and ssl.truststore.location to the \
@@ -34,14 +36,14 @@ pub(crate) fn before_any_response(
 }
 
 /// A client that trusts no certificate gets a TLS error from a server with TLS, and another error from one without.
-fn speaks_tls(address: &str, options: &Options) -> bool {
+fn speaks_tls(address: &str, at: SocketAddr, options: &Options) -> bool {
     let provider = Arc::new(ring::default_provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let Ok(builder) = builder else { return false };
     let trusts_nobody =
         builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-    let Ok(socket) = Stream::dial(address, &brief(options)) else { return false };
+    let Ok(socket) = Stream::dial(address, at, &brief(options)) else { return false };
     match Stream::secure(socket, address, Arc::new(trusts_nobody)) {
         Ok(_) => true,
         Err(error) => error
@@ -54,11 +56,12 @@ fn speaks_tls(address: &str, options: &Options) -> bool {
 /// Explains why a TLS handshake ended without a TLS error.
 pub(crate) fn within_handshake(
     address: &str,
+    at: SocketAddr,
     options: &Options,
     error: ClientError,
 ) -> ClientError {
     let options = Options { security: ClientSecurity::plaintext(), ..brief(options) };
-    if Connection::open(address, options).and_then(|mut it| it.greet()).is_err() {
+    if Connection::open(address, at, options).and_then(|mut it| it.greet()).is_err() {
         return error;
     }
     let why = "it does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT";
@@ -66,8 +69,13 @@ pub(crate) fn within_handshake(
 }
 
 /// Explains why a connection without a login got the server's versions, and was closed at the first other request.
-pub(crate) fn before_login(address: &str, options: &Options, error: ClientError) -> ClientError {
-    let response = Connection::open(address, brief(options)).and_then(|mut it| {
+pub(crate) fn before_login(
+    address: &str,
+    at: SocketAddr,
+    options: &Options,
+    error: ClientError,
+) -> ClientError {
+    let response = Connection::open(address, at, brief(options)).and_then(|mut it| {
         it.greet()?;
         let mechanism = Mechanism::Plain.name().into();
         it.call(SaslHandshakeRequest { mechanism, ..Default::default() })

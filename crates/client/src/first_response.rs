@@ -1,3 +1,4 @@
+use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -10,6 +11,32 @@ pub fn first_response<T: Send + 'static, E: Send + 'static>(
     addresses: &[String],
     request: impl Fn(&str) -> Result<T, E> + Clone + Send + 'static,
 ) -> Result<T, Vec<(String, E)>> {
+    first_of(addresses, move |address: &String| request(address))
+}
+
+/// Like [`first_response`], for the addresses of one name. An address that accepts a connection and never responds does not hide
+/// the others. If none responds, returns the last of the errors that `says_more` rates highest.
+///
+/// # Panics
+/// Without any address.
+pub fn first_of_name<T: Send + 'static, E: Send + 'static>(
+    addresses: &[SocketAddr],
+    open: impl Fn(SocketAddr) -> Result<T, E> + Clone + Send + 'static,
+    says_more: impl Fn(&E) -> u8,
+) -> Result<T, E> {
+    if let [only] = addresses {
+        return open(*only);
+    }
+    first_of(addresses, move |at: &SocketAddr| open(*at)).map_err(|errors| {
+        let errors = errors.into_iter().map(|(_, error)| error);
+        errors.max_by_key(says_more).expect("a name has an address")
+    })
+}
+
+fn first_of<A: Clone + Send + 'static, T: Send + 'static, E: Send + 'static>(
+    addresses: &[A],
+    request: impl Fn(&A) -> Result<T, E> + Clone + Send + 'static,
+) -> Result<T, Vec<(A, E)>> {
     let (sender, responses) = channel();
     let mut failed: Vec<(usize, E)> = Vec::new();
     let mut started = 0;

@@ -18,13 +18,16 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// Tries each current address of the name. Until other timeouts are set, each read and write may take as long as
+    /// Connects to one address of a name. Until other timeouts are set, each read and write may take as long as
     /// `GREETING_TIMEOUT`.
-    pub fn dial(address: &str, options: &Options) -> Result<TcpStream, ClientError> {
+    pub fn dial(
+        address: &str,
+        at: SocketAddr,
+        options: &Options,
+    ) -> Result<TcpStream, ClientError> {
         let fault = |source| ClientError::Connect { address: address.to_owned(), source };
         let greeting = options.request_timeout.min(GREETING_TIMEOUT);
-        let addresses = look_up(address, greeting).map_err(fault)?;
-        let socket = connect_to_any(&addresses, options.connect_timeout).map_err(fault)?;
+        let socket = TcpStream::connect_timeout(&at, options.connect_timeout).map_err(fault)?;
         socket.set_nodelay(true).map_err(fault)?;
         socket.set_read_timeout(Some(greeting)).map_err(fault)?;
         socket.set_write_timeout(Some(greeting)).map_err(fault)?;
@@ -97,37 +100,17 @@ impl Read for Stream {
     }
 }
 
-/// How long a host's address may be silent before the next one is tried as well.
-pub const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-
-/// The first connection that is accepted. An address that drops all packets must not use up the caller's time.
-fn connect_to_any(addresses: &[SocketAddr], timeout: Duration) -> io::Result<TcpStream> {
-    if let [only] = addresses {
-        return TcpStream::connect_timeout(only, timeout);
-    }
-    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
-    let (ended, results) = channel();
-    for &address in addresses {
-        let ended = ended.clone();
-        std::thread::Builder::new()
-            .spawn(move || ended.send(TcpStream::connect_timeout(&address, timeout)).is_ok())?;
-        match results.recv_timeout(NEXT_ADDRESS_AFTER) {
-            Ok(Ok(socket)) => return Ok(socket),
-            Ok(Err(error)) => last = error,
-            Err(_) => {}
-        }
-    }
-    drop(ended);
-    for result in results {
-        match result {
-            Ok(socket) => return Ok(socket),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+/// The current addresses of `host:port`, at least one.
+pub fn addresses_of(address: &str, options: &Options) -> Result<Vec<SocketAddr>, ClientError> {
+    let found = look_up(address, options.request_timeout.min(GREETING_TIMEOUT));
+    let found = found.and_then(|all| match all.is_empty() {
+        true => Err(io::Error::new(ErrorKind::NotFound, "the name has no address")),
+        false => Ok(all),
+    });
+    found.map_err(|source| ClientError::Connect { address: address.to_owned(), source })
 }
 
-/// The addresses of `host:port`. A DNS lookup cannot be canceled, so it runs on a separate thread, which may be
+/// A DNS lookup cannot be canceled, so it runs on a separate thread, which may be
 /// abandoned.
 fn look_up(address: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
     let (found, wait) = channel();

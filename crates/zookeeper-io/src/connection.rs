@@ -4,9 +4,10 @@ use crate::access::with_zookeepers_names;
 use crate::wire::{self, op};
 use crate::{Access, Error, digest_md5};
 use bytes::Buf;
-use quorate_client::{Options, Stream, tls_fault};
+use quorate_client::{Options, Stream, addresses_of, first_of_name, tls_fault};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::io::{self, BufReader, ErrorKind, Read};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Far above ZooKeeper's limit for a znode, because a list of children has no limit.
@@ -41,7 +42,21 @@ impl Connection {
         let defaults = Options::default();
         let connect_timeout = defaults.connect_timeout.min(timeout);
         let options = Options { connect_timeout, request_timeout: timeout, ..defaults };
-        let socket = Stream::dial(address, &options);
+        let all =
+            addresses_of(address, &options).map_err(|why| Error::Connection(why.to_string()))?;
+        let (address, access) = (address.to_owned(), access.clone());
+        let open = move |at| Connection::open_at(&address, at, &access, &options);
+        first_of_name(&all, open, |error| u8::from(matches!(error, Error::Access(_))))
+    }
+
+    fn open_at(
+        address: &str,
+        at: SocketAddr,
+        access: &Access,
+        options: &Options,
+    ) -> Result<Self, Error> {
+        let timeout = options.request_timeout;
+        let socket = Stream::dial(address, at, options);
         let socket = socket.map_err(|why| Error::Connection(why.to_string()))?;
         let tls = access.security.tls.as_ref();
         // A server closes the connection in all these cases, and does not say why.

@@ -1,13 +1,15 @@
 //! Connects to a host with several addresses. One of them may drop all packets: a filtered IPv6 address, or an old record.
 
-use quorate_client::NEXT_ADDRESS_AFTER;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
+/// How long a host's address may be silent before the next one is tried as well.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// Peers can name any number of hosts.
 const NAMES_MAX: usize = 256;
 
@@ -76,7 +78,6 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     /// Each address responds after this many milliseconds, and accepts or refuses.
     async fn winner(addresses: &[(u64, bool)]) -> io::Result<u64> {
