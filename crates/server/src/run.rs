@@ -311,6 +311,9 @@ impl Server {
         // The HTTP listener opens before the snapshot is loaded, because that can take long. Health checks must see
         // that the node is starting.
         if let Some((bound, tls)) = http {
+            if let Some(tls) = tls.clone() {
+                reload_regularly(move || drop(tls.current()))?;
+            }
             runtimes.http.spawn(state.clone().follow_leaders());
             runtimes.http.spawn(state.clone().keep_hashing());
             runtimes.http.spawn(http::serve(bound, tls, state.clone(), HttpLimits::default()));
@@ -543,10 +546,17 @@ fn watch_certificates(security: Arc<Security>, telemetry: Arc<Telemetry>) -> std
         telemetry.certificates.unusable_file.send_replace(security.unusable_file());
     };
     record(&security);
-    let look = move || loop {
-        std::thread::sleep(quorate_security::RELOAD_INTERVAL);
+    reload_regularly(move || {
         security.reload_stores();
         record(&security);
+    })
+}
+
+/// Calls `reload` on a thread of its own, until the process ends.
+fn reload_regularly(reload: impl Fn() + Send + 'static) -> std::io::Result<()> {
+    let look = move || loop {
+        std::thread::sleep(quorate_security::RELOAD_INTERVAL);
+        reload();
     };
     std::thread::Builder::new().name("quorate-stores".to_owned()).spawn(look).map(drop)
 }

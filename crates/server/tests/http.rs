@@ -253,7 +253,7 @@ struct TestHttp {
     board: Arc<HttpState>,
     views: watch::Sender<Option<Arc<CoreView>>>,
     _published: watch::Sender<PublishedImage>,
-    _runtime: Runtime,
+    runtime: Runtime,
 }
 
 impl TestHttp {
@@ -264,6 +264,7 @@ impl TestHttp {
     fn start_with(tls: HttpTls, limits: HttpLimits, dialects: &[Dialect]) -> TestHttp {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
+            .max_blocking_threads(1)
             .enable_all()
             .build()
             .expect("a runtime");
@@ -286,7 +287,14 @@ impl TestHttp {
         let bound = runtime.block_on(http::bind(&listener)).expect("a port");
         let address = bound.address;
         runtime.spawn(http::serve(bound, tls, board.clone(), limits));
-        TestHttp { address, board, views, _published: published, _runtime: runtime }
+        TestHttp { address, board, views, _published: published, runtime }
+    }
+
+    /// Keeps the only thread for slow work busy, until the result is dropped.
+    fn occupy_blocking_thread(&self) -> std::sync::mpsc::Sender<()> {
+        let (release, released) = std::sync::mpsc::channel();
+        self.runtime.spawn_blocking(move || released.recv());
+        release
     }
 
     fn connect(&self) -> TcpStream {
@@ -645,5 +653,38 @@ fn port_with_tls_responds_only_to_clients_with_certificate() {
     };
     assert!(ask(true).starts_with("HTTP/1.1 200 OK"), "{}", ask(true));
     assert_eq!(ask(false), "");
+    let _busy = http.occupy_blocking_thread();
+    assert!(ask(true).starts_with("HTTP/1.1 200 OK"), "a handshake needs no other thread");
     assert_eq!(http.raw(b"GET /livez HTTP/1.1\r\n\r\n").find("200"), None);
+}
+
+/// Each client that left at once started another calculation, and no result was kept.
+#[test]
+fn hash_of_a_client_that_left_is_kept() {
+    let http = TestHttp::start(HttpLimits::default(), &[]);
+    let busy = http.occupy_blocking_thread();
+    http.runtime.block_on(async {
+        assert!(tokio::time::timeout(Duration::ZERO, http.board.hash()).await.is_err());
+        drop(busy);
+        // The one thread does its work in order.
+        tokio::task::spawn_blocking(|| ()).await.expect("it runs");
+    });
+    assert_eq!(http.board.sample().hash, Some((9, Image::empty().content_hash())));
+}
+
+/// With a thousand brokers, a few hundred requests for it delayed `/livez` by seconds.
+#[test]
+fn status_is_not_built_on_the_thread_of_health_checks() {
+    let http = TestHttp::start(HttpLimits::default(), &[]);
+    let busy = http.occupy_blocking_thread();
+    http.runtime.block_on(async {
+        let (status, livez) = (http::Request::new("/status"), http::Request::new("/livez"));
+        let mut page = std::pin::pin!(http::answer(&http.board, &status));
+        assert!(tokio::time::timeout(Duration::ZERO, &mut page).await.is_err());
+        assert!(
+            tokio::time::timeout(Duration::ZERO, http::answer(&http.board, &livez)).await.is_ok()
+        );
+        drop(busy);
+        assert_eq!(page.await.status, 200);
+    });
 }

@@ -49,6 +49,9 @@ const INDEX: &str = "\
 /console    a page to look at
 ";
 
+/// Permits to build a page of metrics or of the console.
+static PAGES: Semaphore = Semaphore::const_new(2);
+
 /// Responds to a GET.
 pub async fn answer(state: &Arc<HttpState>, request: &Request) -> Answer {
     let now = state.now();
@@ -62,7 +65,10 @@ pub async fn answer(state: &Arc<HttpState>, request: &Request) -> Answer {
                 true => state.hash().await,
                 false => None,
             };
-            json(&status::status(state, hash))
+            // It lists every broker that fetches. It does not wait for the other pages, which take longer.
+            static STATUS: Semaphore = Semaphore::const_new(1);
+            let page = move |state: &HttpState, _: &Request| json(&status::status(state, hash));
+            make_page(&STATUS, state, request, page).await
         }
         "/metrics" => {
             // A page may take long to build. It may also hold the last reference to an image, which then has to be
@@ -71,10 +77,12 @@ pub async fn answer(state: &Arc<HttpState>, request: &Request) -> Answer {
                 let body = state.metrics_page(&state.sample());
                 Answer { status: 200, content_type: PROMETHEUS, body }
             };
-            make_page(state, request, page).await
+            make_page(&PAGES, state, request, page).await
         }
         "/console" => Answer { status: 200, content_type: HTML, body: console::PAGE.to_owned() },
-        path if path.starts_with("/console/") => make_page(state, request, console_data).await,
+        path if path.starts_with("/console/") => {
+            make_page(&PAGES, state, request, console_data).await
+        }
         "/" => Answer { status: 200, content_type: TEXT, body: INDEX.to_owned() },
         _ => not_found(),
     }
@@ -83,13 +91,13 @@ pub async fn answer(state: &Arc<HttpState>, request: &Request) -> Answer {
 /// Builds a page on another thread, so that `/livez` still responds. Only a few pages are built at a time, to leave
 /// room for the other work on those threads.
 async fn make_page(
+    places: &'static Semaphore,
     state: &Arc<HttpState>,
     request: &Request,
-    make: fn(&HttpState, &Request) -> Answer,
+    make: impl FnOnce(&HttpState, &Request) -> Answer + Send + 'static,
 ) -> Answer {
-    static PAGES: Semaphore = Semaphore::const_new(2);
     let (state, request) = (state.clone(), request.clone());
-    let place = PAGES.acquire().await;
+    let place = places.acquire().await;
     let work = tokio::task::spawn_blocking(move || {
         let page = make(&state, &request);
         drop(place);

@@ -21,7 +21,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
@@ -65,7 +64,7 @@ pub async fn bind(listener: &Listener) -> io::Result<BoundListener> {
     accept::bind(listener, 64).await
 }
 
-/// Serves until its task is dropped.
+/// Serves until its task is dropped. The caller reloads `tls`.
 pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, limits: HttpLimits) {
     let crowd = Arc::new(Crowd::default());
     loop {
@@ -113,9 +112,8 @@ async fn shake_hands(
     tls: Arc<ReloadingTlsConfig<ServerConfig>>,
     due: Instant,
 ) -> io::Result<TlsStream<TcpStream>> {
-    // This may read changed files.
-    let config = spawn_blocking(move || tls.current()).await?;
-    timeout_at(due, TlsAcceptor::from(config).accept(stream)).await?
+    // Another thread reads changed stores. A health check waits neither for a disk nor for a free thread.
+    timeout_at(due, TlsAcceptor::from(tls.held()).accept(stream)).await?
 }
 
 async fn converse(

@@ -73,7 +73,7 @@ pub struct HttpState {
     published: watch::Receiver<PublishedImage>,
     waiting: WaitingRequests,
     started_ms: i64,
-    hash: Mutex<Option<CachedHash>>,
+    hash: Arc<Mutex<Option<CachedHash>>>,
     /// Offset of the newest snapshot seen, and when it was seen, in milliseconds since 1970.
     snapshot_seen: (AtomicI64, AtomicI64),
     metric_hash: (AtomicI64, AtomicU64),
@@ -123,7 +123,7 @@ impl HttpState {
             published,
             waiting,
             started_ms: wall_ms(),
-            hash: Mutex::new(None),
+            hash: Arc::default(),
             snapshot_seen: (AtomicI64::new(0), AtomicI64::new(0)),
             metric_hash: (AtomicI64::new(-1), AtomicU64::new(0)),
             files: watch::Sender::new(DiskStatus::default()),
@@ -274,7 +274,7 @@ impl HttpState {
     }
 
     async fn hash_at_most_every(self: &Arc<HttpState>, pause: Duration) -> Option<CachedHash> {
-        let mut cached = self.hash.lock().await;
+        let mut cached = self.hash.clone().lock_owned().await;
         let PublishedImage { image, offset } = self.published.borrow().clone();
         let clock = self.telemetry.clock;
         if let Some(hashed) = *cached
@@ -282,15 +282,17 @@ impl HttpState {
         {
             return Some(hashed);
         }
-        let before = clock.time();
-        let work = tokio::task::spawn_blocking(move || image.content_hash());
-        let hash = work.await.ok()?;
-        let at = clock.time();
-        let hashed = CachedHash { offset, hash, at, took: at.since(before) };
-        *cached = Some(hashed);
-        self.metric_hash.1.store(hash, Relaxed);
-        self.metric_hash.0.store(offset, Relaxed);
-        Some(hashed)
+        // The caller may be dropped with its connection. So the work itself holds the lock, and stores the result.
+        let state = self.clone();
+        let work = tokio::task::spawn_blocking(move || {
+            let before = clock.time();
+            let hash = image.content_hash();
+            let at = clock.time();
+            state.metric_hash.1.store(hash, Relaxed);
+            state.metric_hash.0.store(offset, Relaxed);
+            *cached.insert(CachedHash { offset, hash, at, took: at.since(before) })
+        });
+        work.await.ok()
     }
 
     /// Keeps the hash for the metric up to date, until the process ends.
