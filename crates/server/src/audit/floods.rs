@@ -2,7 +2,7 @@
 
 use super::tests::{create_topics, created, desk};
 use super::*;
-use quorate_controller::Principal;
+use quorate_controller::{EnvelopeSender, Principal};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::create_topics_response::CreatableTopicResult;
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -98,4 +98,21 @@ fn one_users_changes_push_no_others_out_of_the_files() {
     let last =
         text.lines().rfind(|it| it.contains("changesSuppressed")).expect("the others are counted");
     assert!(last.contains("User:bob") && last.contains("\"last\":19999"), "{last}");
+}
+
+/// Each made-up address was another kind of refusal, until no more kinds were logged.
+#[test]
+fn addresses_in_refused_envelopes_hide_no_other_denial() {
+    let desk = desk();
+    let (principal, address) = (Principal::user("eve"), [10, 0, 0, 1].into());
+    let sender = EnvelopeSender { principal, address, node_id: None };
+    for n in 0..300u32 {
+        let (client_address, envelope_sender) = (n.to_be_bytes().into(), Some(sender.clone()));
+        let context = RequestContext { client_address, envelope_sender, ..alice() };
+        let denied = crate::net::envelope::refusal(ErrorCode::ClusterAuthorizationFailed);
+        desk.note_from(context, create_topics("t"), denied.into(), None);
+    }
+    let bob = RequestContext { principal: Principal::user("bob"), ..alice() };
+    desk.note_from(bob, look(), denied_look(1), None);
+    assert!(desk.lines().iter().any(|it| it["principal"] == "User:bob"));
 }

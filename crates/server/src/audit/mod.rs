@@ -295,9 +295,11 @@ impl Inner {
 }
 
 fn alike(pending: &PendingEntry, of_envelope: bool) -> DenialKey {
+    // A sender that may not forward has made up the address in the envelope.
+    let sender = pending.context.envelope_sender.as_ref().filter(|_| of_envelope);
     DenialKey {
         principal: denied_principal(pending, of_envelope),
-        address: pending.context.client_address.to_string(),
+        address: sender.map_or(pending.context.client_address, |it| it.address).to_string(),
         api: pending.api,
     }
 }
