@@ -40,7 +40,7 @@ impl Access<'_> {
         {
             return Some(response);
         }
-        if let Some(why) = excess(request) {
+        if let Some(why) = excess(request, context.body_bytes) {
             let (version, error) = (context.api_version, ErrorCode::PolicyViolation);
             return too_early.or_else(|| Some(error_response(request, version, error, &why)));
         }

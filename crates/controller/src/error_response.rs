@@ -4,7 +4,6 @@
 use quorate_protocol::messages::*;
 use quorate_protocol::{ErrorCode, ErrorResponse, KStr, Request};
 use std::cell::Cell;
-use std::collections::BTreeSet;
 
 /// Only this many items get a message in addition to the code. A request may contain 250,000, and a person reads one.
 const MESSAGES_MAX: usize = 1_000;
@@ -192,8 +191,13 @@ pub(crate) fn alter_user_scram_credentials(
     error: &RequestError,
 ) -> AlterUserScramCredentialsResponse {
     let deleted = request.deletions.iter().map(|it| &it.name);
-    let users: BTreeSet<&KStr> =
+    let mut users: Vec<&KStr> =
         deleted.chain(request.upsertions.iter().map(|it| &it.name)).collect();
+    // Each user has one result. But anybody can send 250,000 names, and sorting those would delay the quorum.
+    if users.len() <= MESSAGES_MAX {
+        users.sort_unstable();
+        users.dedup();
+    }
     let result =
         |user: &KStr| alter_user_scram_credentials_response::AlterUserScramCredentialsResult {
             user: user.clone(),

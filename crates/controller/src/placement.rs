@@ -8,20 +8,31 @@ use quorate_base::{NodeId, Prng};
 use quorate_metadata::Image;
 use quorate_placement::{Broker, PlacementError};
 use quorate_protocol::ErrorCode;
+use std::collections::BTreeSet;
 
 /// The brokers that can hold new replicas: all except those with only cordoned directories (KIP-1066). Brokers in
 /// controlled shutdown are included, so a topic with as many replicas as brokers can be created while a broker
 /// restarts.
 pub fn usable_brokers(image: &Image) -> Vec<Broker<'_>> {
-    let brokers = image.cluster.brokers().filter(|it| it.id.0 >= 0 && !is_cordoned(it));
+    let brokers = image.cluster.brokers().filter(|it| it.id.0 >= 0 && !it.is_cordoned());
     brokers
         .map(|it| Broker { id: it.id, rack: it.rack.as_deref(), is_fenced: !it.is_active() })
         .collect()
 }
 
-fn is_cordoned(broker: &quorate_metadata::Broker) -> bool {
-    let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
-    !broker.directories.is_empty() && broker.directories.iter().all(|it| cordoned.contains(it))
+/// For the error of a request that [`is_too_much_work`].
+pub(crate) const TOO_MUCH_WORK: &str = "topics or partitions for this number of brokers and racks";
+
+/// The work that one request may cause by placing replicas: about a tenth of a second.
+const WORK_MAX: i64 = 1_000_000;
+
+/// Whether it takes too long to place topics with these numbers of new partitions. Each topic looks at all brokers, and each
+/// partition at all racks.
+pub(crate) fn is_too_much_work(image: &Image, partitions: impl Iterator<Item = i64>) -> bool {
+    let racks: BTreeSet<_> = image.cluster.brokers().map(|it| &it.rack).collect();
+    let (brokers, racks) = (image.cluster.broker_count() as i64, racks.len() as i64);
+    let of_topic = |partitions: i64| brokers + partitions.max(0) * racks;
+    partitions.map(of_topic).fold(0, i64::saturating_add) > WORK_MAX
 }
 
 /// Chooses the replicas of new partitions. The first replica of each is its preferred leader.
@@ -85,7 +96,7 @@ pub fn validate_manual(
                  registered."
             ));
         };
-        if is_cordoned(registered) {
+        if registered.is_cordoned() {
             return refuse(format!(
                 "The manual partition assignment includes broker {broker}, but all its log directories \
                  are cordoned."

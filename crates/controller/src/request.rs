@@ -75,6 +75,8 @@ pub struct RequestContext {
     pub envelope_sender: Option<EnvelopeSender>,
     /// The names from [`hosts_to_look_up`](crate::hosts_to_look_up) that cannot be resolved.
     pub unknown_hosts: Vec<Str>,
+    /// The size of the request as it was received, without its header.
+    pub body_bytes: usize,
     /// When the whole request had arrived.
     pub received_at: Time,
 }
@@ -91,6 +93,7 @@ impl RequestContext {
             forwarded: false,
             envelope_sender: None,
             unknown_hosts: Vec::new(),
+            body_bytes: 0,
             received_at: Time::ZERO,
         }
     }

@@ -4,12 +4,16 @@
 use crate::apis::cluster_operation;
 use crate::{MAX_RECORDS_PER_USER_OP, Operation};
 use quorate_protocol::ControllerRequest;
+use quorate_protocol::batch::MAX_BATCH_BYTES;
 
 /// The maximum number of topics, resources, ACLs, filters, users and so on. Kafka also rejects requests that change
 /// more.
 const ELEMENTS_MAX: usize = MAX_RECORDS_PER_USER_OP;
 /// The maximum number of parts of these elements: partitions, replicas, settings.
 const PARTS_MAX: usize = 10 * MAX_RECORDS_PER_USER_OP;
+/// The maximum size. Names are compared and copied, and passwords are hashed. The records of a larger request would not fit
+/// into one batch anyway.
+const BYTES_MAX: usize = MAX_BATCH_BYTES;
 
 /// The maximum number of topics, partitions and directories of a broker's report that one decision handles. The others are
 /// not in the response, so brokers send them again. Kafka's brokers assign 2,250 partitions at a time to directories. They
@@ -18,7 +22,7 @@ pub(crate) const REPORTED_MAX: usize = MAX_RECORDS_PER_USER_OP;
 
 /// Why the request is too large, if it is. Brokers and controllers have no such limit: they report on all their
 /// partitions.
-pub(crate) fn excess(request: &ControllerRequest) -> Option<String> {
+pub(crate) fn excess(request: &ControllerRequest, bytes: usize) -> Option<String> {
     if cluster_operation(request) == Some(Operation::ClusterAction) {
         return None;
     }
@@ -30,6 +34,9 @@ pub(crate) fn excess(request: &ControllerRequest) -> Option<String> {
     };
     if elements > ELEMENTS_MAX {
         return Some(too_many("resources", elements, ELEMENTS_MAX));
+    }
+    if bytes > BYTES_MAX {
+        return Some(too_many("bytes", bytes, BYTES_MAX));
     }
     (parts > PARTS_MAX).then(|| too_many("partitions, replicas or settings", parts, PARTS_MAX))
 }

@@ -3,7 +3,7 @@
 use crate::desk::{Desk, name};
 use crate::world;
 use crate::world::World;
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use quorate_config::Secret;
 use quorate_controller::decide::acls::{create_acls, delete_acls};
 use quorate_controller::decide::describe_configs::describe_configs;
@@ -471,4 +471,94 @@ fn long_unknown_name_is_not_repeated_for_each_partition() {
         let length = message.as_ref().map_or(0, |it| it.len());
         assert!((250..300).contains(&length), "{message:?}");
     }
+}
+
+/// A password of 45 MB was hashed on the core thread, and the followers replaced the leader.
+#[test]
+fn bytes_of_a_users_request_are_limited() {
+    for (body_bytes, error) in
+        [(8 << 20, ErrorCode::None), ((8 << 20) + 1, ErrorCode::PolicyViolation)]
+    {
+        let mut world = World::active(30);
+        let request = configure_groups(std::iter::once("group".to_owned()), 1);
+        let context = RequestContext { body_bytes, ..RequestContext::internal(1) };
+        world.step(Event::Request { token: 1_000, context, request });
+        world.commit();
+        assert_eq!(world.answers[&1_000].error_codes(), [error.code()]);
+    }
+}
+
+fn validate_topics(desk: &mut Desk, count: usize, num_partitions: i32) -> &'static str {
+    let topic = |at| CreatableTopic {
+        name: format!("t{at}").into(),
+        num_partitions,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let topics = (0..count).map(topic).collect();
+    let request = CreateTopicsRequest { topics, validate_only: true, ..Default::default() };
+    let (response, _) =
+        desk.decide(|env, draft, context| create_topics(env, draft, context, &request));
+    name(response.topics[0].error_code)
+}
+
+/// Each topic was placed among all brokers, and each partition among all racks, whatever their numbers were.
+#[test]
+fn work_of_placement_is_limited() {
+    let mut desk = Desk::at(30);
+    for broker_id in 100..600 {
+        let rack = Some(format!("rack{}", broker_id % 250).into());
+        desk.apply(RegisterBrokerRecord { broker_id, rack, fenced: false, ..Default::default() });
+    }
+    assert_eq!(validate_topics(&mut desk, 100, 1), "NONE");
+    assert_eq!(validate_topics(&mut desk, 2_000, 1), "POLICY_VIOLATION");
+    assert_eq!(validate_topics(&mut desk, 1, 5_000), "POLICY_VIOLATION");
+    let topics = vec![CreatePartitionsTopic {
+        name: "foo".into(),
+        count: 5_000,
+        assignments: None,
+        ..Default::default()
+    }];
+    let request = CreatePartitionsRequest { topics, ..Default::default() };
+    let (response, _) =
+        desk.decide(|env, draft, context| create_partitions(env, draft, context, &request));
+    assert_eq!(name(response.results[0].error_code), "POLICY_VIOLATION");
+}
+
+/// For each topic, each directory of each broker was compared with all cordoned ones. This test took minutes.
+#[test]
+fn cordoned_directories_do_not_slow_down_placement() {
+    let mut desk = Desk::at(30);
+    for broker_id in 100..150 {
+        let log_dirs: Vec<Uuid> =
+            (0..1_024).map(|it| Uuid::from_u128(broker_id as u128 * 10_000 + it)).collect();
+        let cordoned_log_dirs = Some(log_dirs[..1_023].to_vec());
+        desk.apply(RegisterBrokerRecord {
+            broker_id,
+            fenced: false,
+            log_dirs,
+            cordoned_log_dirs,
+            ..Default::default()
+        });
+    }
+    let began = std::time::Instant::now();
+    assert_eq!(validate_topics(&mut desk, 500, 1), "NONE");
+    assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
+}
+
+/// Sorting them took longer than everything else that a user without permissions could cause.
+#[test]
+fn names_of_an_oversized_request_are_not_sorted() {
+    let deletion = |it| alter_user_scram_credentials_request::ScramCredentialDeletion {
+        name: format!("user{it}").into(),
+        ..Default::default()
+    };
+    let deletions = (0..=10_000).rev().map(deletion).collect();
+    let request = AlterUserScramCredentialsRequest { deletions, ..Default::default() };
+    let AnyResponse::AlterUserScramCredentials(response) = World::active(30).ask(request.into())
+    else {
+        panic!("another response")
+    };
+    let first = &response.results[0];
+    assert_eq!((first.user.as_str(), name(first.error_code)), ("user10000", "POLICY_VIOLATION"));
 }

@@ -260,6 +260,24 @@ fn of_users(count: i32) -> Vec<(&'static str, AnyRequest)> {
         upgrade_type: 1,
         ..Default::default()
     };
+    // Together they are far more records than one request may write.
+    let valid = [
+        ("consumer.session.timeout.ms", "50000"),
+        ("consumer.heartbeat.interval.ms", "6000"),
+        ("share.session.timeout.ms", "50000"),
+        ("share.heartbeat.interval.ms", "6000"),
+        ("streams.session.timeout.ms", "50000"),
+        ("streams.heartbeat.interval.ms", "6000"),
+        ("share.record.lock.duration.ms", "30000"),
+        ("streams.num.standby.replicas", "1"),
+        ("share.auto.offset.reset", "latest"),
+        ("share.isolation.level", "read_committed"),
+    ]
+    .map(|(name, value)| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+        ..Default::default()
+    });
     // It is in the request once, and must not be copied for each element.
     let long = "x".repeat(32_000);
     vec![
@@ -269,6 +287,10 @@ fn of_users(count: i32) -> Vec<(&'static str, AnyRequest)> {
         (
             "resources with configs",
             configure(many(count / 2, |it| resource(32, name("group", it), vec![config(it)]))),
+        ),
+        (
+            "resources with valid configs",
+            configure(many(count, |it| resource(32, name("group", it), valid.to_vec()))),
         ),
         (
             "resources described",

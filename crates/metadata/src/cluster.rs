@@ -11,7 +11,7 @@ use quorate_protocol::records::{
     UnregisterBrokerRecord, UnregisterControllerRecord,
 };
 use quorate_protocol::{KStr, MetadataRecord};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The address of a listener.
@@ -49,6 +49,8 @@ pub struct Broker {
     pub directories: Vec<Uuid>,
     /// Directories that get no new replicas (KIP-1066); `None` if the broker never reported them.
     pub cordoned_directories: Option<Vec<Uuid>>,
+    /// See [`Broker::is_cordoned`]. It is stored, because it is needed for each new replica.
+    is_cordoned: bool,
     /// Only in logs of Kafka 3.x.
     pub is_migrating_zk_broker: bool,
     /// Tagged fields of another vendor.
@@ -128,6 +130,7 @@ impl Cluster {
             in_controlled_shutdown: record.in_controlled_shutdown,
             directories: in_kafkas_order(record.log_dirs.clone()),
             cordoned_directories: record.cordoned_log_dirs.clone(),
+            is_cordoned: are_all_cordoned(&record.log_dirs, record.cordoned_log_dirs.as_deref()),
             is_migrating_zk_broker: record.is_migrating_zk_broker,
             tags: KeptTags::from(&record.unknown_tags),
         };
@@ -179,6 +182,8 @@ impl Cluster {
         if let Some(cordoned) = &record.cordoned_log_dirs {
             broker.cordoned_directories = Some(cordoned.clone());
         }
+        broker.is_cordoned =
+            are_all_cordoned(&broker.directories, broker.cordoned_directories.as_deref());
         Ok(())
     }
 
@@ -253,11 +258,21 @@ fn in_kafkas_order(mut directories: Vec<Uuid>) -> Vec<Uuid> {
     directories
 }
 
+fn are_all_cordoned(directories: &[Uuid], cordoned: Option<&[Uuid]>) -> bool {
+    let cordoned: BTreeSet<&Uuid> = cordoned.into_iter().flatten().collect();
+    !directories.is_empty() && directories.iter().all(|it| cordoned.contains(it))
+}
+
 fn meaningless(field: &'static str, value: i8) -> ApplyErrorKind {
     ApplyErrorKind::MeaninglessValue { field, value: i64::from(value) }
 }
 
 impl Broker {
+    /// True if all its directories are cordoned, so that it gets no new replicas (KIP-1066).
+    pub fn is_cordoned(&self) -> bool {
+        self.is_cordoned
+    }
+
     /// True if it may lead partitions and be in ISRs.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown

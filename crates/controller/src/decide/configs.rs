@@ -187,6 +187,11 @@ fn alter<'a>(
     let mut touched = Vec::new();
     let mut bytes = 0;
     for (named, resource, requested) in allowed {
+        if draft.len() > limit {
+            // All are refused below, so this one is not worth its records.
+            responses.push((named, Ok(())));
+            continue;
+        }
         // The first one may be larger, or its values could never be removed.
         let is_first = bytes == 0;
         let names = requested.name_bytes(draft.image(), &resource);

@@ -88,17 +88,24 @@ pub fn create_partitions_within(
 /// Which limit the request exceeds. New partitions have as many replicas as the first one.
 fn excess(image: &Image, topics: &[&CreatePartitionsTopic]) -> Option<&'static str> {
     let (mut partitions, mut replicas) = (0, 0i64);
+    let mut to_place = Vec::new();
     for requested in topics {
         let Some(topic) = image.topics.by_name(&requested.name) else { continue };
         let additional = i64::from(requested.count) - i64::from(topic.partition_count);
         let factor = image.topics.partition(topic.id, 0).map_or(0, |it| it.replicas().len());
         partitions += additional.max(0);
+        if additional > 0 && requested.assignments.is_none() {
+            to_place.push(additional);
+        }
         replicas = replicas.saturating_add(additional.max(0).saturating_mul(factor as i64));
     }
     if partitions > MAX_PARTITIONS_PER_REQUEST {
         return Some("additional partitions");
     }
-    (replicas > MAX_REPLICAS_PER_REQUEST).then_some("additional replicas")
+    if replicas > MAX_REPLICAS_PER_REQUEST {
+        return Some("additional replicas");
+    }
+    placement::is_too_much_work(image, to_place.into_iter()).then_some(placement::TOO_MUCH_WORK)
 }
 
 fn create(

@@ -66,6 +66,10 @@ pub fn create_topics_within(
     if replicas > MAX_REPLICAS_PER_REQUEST {
         return refuse_all(request, &new_partitions::too_many("replicas"));
     }
+    let to_place = wanted.iter().filter(|it| it.assignments.is_empty());
+    if placement::is_too_much_work(draft.image(), to_place.map(|it| size_of(env, it).0.into())) {
+        return refuse_all(request, &new_partitions::too_many(placement::TOO_MUCH_WORK));
+    }
     let settings = wanted.iter().flat_map(|it| &it.configs);
     let bytes: usize =
         settings.map(|it| it.name.len() + it.value.as_deref().map_or(0, str::len)).sum();

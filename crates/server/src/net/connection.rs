@@ -444,6 +444,7 @@ impl Connection {
             forwarded: false,
             envelope_sender: None,
             unknown_hosts: Vec::new(),
+            body_bytes: frame.body.len(),
             received_at: self.context.clock.time(),
         };
         match request {
@@ -491,7 +492,11 @@ impl Connection {
         request: ControllerRequest,
     ) -> Result<AnyResponse, CloseReason> {
         let bytes = frame.body.len();
-        if let Some((names, rehearsal)) = host_names::dry_run(&request) {
+        let (shared, client) = (self.context.clone(), self.client());
+        if matches!(request, ControllerRequest::AlterClientQuotas(_))
+            && let Some((names, rehearsal)) =
+                Box::pin(shared.large.run(client, bytes, || host_names::dry_run(&request))).await
+        {
             let rehearsed = Box::pin(self.request_core(context.clone(), rehearsal, bytes)).await?;
             let unknown = host_names::unknown(&self.context.names, names, &rehearsed.response);
             context.unknown_hosts = Box::pin(unknown).await;

@@ -57,6 +57,7 @@ pub fn unwrap(
             node_id: outer.client_id.as_deref().and_then(|id| id.parse().ok()),
         }),
         unknown_hosts: Vec::new(),
+        body_bytes: frame.body.len(),
         received_at: outer.received_at,
     };
     Ok(ForwardedRequest { frame, context, request, memory })
