@@ -47,6 +47,8 @@ impl KubeApi {
         server.args(["--service-cluster-ip-range", "10.96.0.0/16"]);
         server.args(["--endpoint-reconciler-type", "none", "--allow-privileged"]);
         server.args(["--service-account-issuer", "https://kubernetes.default.svc"]);
+        // Pods get the zone of their node. Before Kubernetes 1.35 that is off by default.
+        server.args(["--feature-gates", "PodTopologyLabelsAdmission=true"]);
         // No controller creates service accounts here.
         server.args(["--disable-admission-plugins", "ServiceAccount"]);
         server.arg("--cert-dir").arg(&certificates);

@@ -19,6 +19,8 @@ const DOMAIN: &str = ".default.svc";
 pub struct PodProcesses {
     objects: Rc<Objects>,
     folder: PathBuf,
+    /// The first three numbers of each address. Pods have fixed ports, so no other test may use this network.
+    network: String,
     /// The address of each pod. It stays the same if the pod is created again.
     addresses: BTreeMap<String, String>,
     running: BTreeMap<String, Process>,
@@ -34,9 +36,12 @@ impl PodProcesses {
     /// Keeps volumes and logs in the folder.
     pub fn new(objects: Rc<Objects>, folder: &Path) -> PodProcesses {
         let folder = folder.join("pods");
+        // No other test gets this port.
+        let [high, low] = quorate_interop::free_port().to_be_bytes();
         PodProcesses {
             objects,
             folder,
+            network: format!("127.{high}.{low}"),
             addresses: BTreeMap::new(),
             running: BTreeMap::new(),
             losses: BTreeMap::new(),
@@ -62,8 +67,8 @@ impl PodProcesses {
 
     /// The address of a pod.
     pub fn address(&mut self, pod: &str) -> String {
-        let next = self.addresses.len() + 1;
-        self.addresses.entry(pod.to_owned()).or_insert_with(|| format!("127.0.77.{next}")).clone()
+        let next = format!("{}.{}", self.network, self.addresses.len() + 1);
+        self.addresses.entry(pod.to_owned()).or_insert(next).clone()
     }
 
     /// Replaces names with addresses.
