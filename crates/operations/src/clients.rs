@@ -68,6 +68,8 @@ enum Step {
     Confirm(TaskId),
     /// Its record for this running operation is being written.
     WriteChange(TaskId),
+    /// An operator's epoch is being written.
+    WriteFence,
 }
 
 /// What all functions here need.
@@ -161,6 +163,15 @@ impl Clients {
             }
             (ClientRequest::State, _) => {
                 respond(number, Ok(ClientResponse::State(cx.contents.executor_state())), cx);
+            }
+            (ClientRequest::Fence(epoch), _) => {
+                let records = cx.contents.raise_fence(*epoch);
+                if records.is_empty() {
+                    let highest = cx.contents.fences.last().copied().unwrap_or_default();
+                    return respond(number, Ok(ClientResponse::Fence(highest)), cx);
+                }
+                cx.actions.push(Action::Write(number, records));
+                self.requests.insert(number, Pending { step: Step::WriteFence, ..pending });
             }
             (ClientRequest::Stop, _) => self.change_running(number, pending, None, cx),
             (ClientRequest::Limit(limits), _) => {
@@ -417,6 +428,11 @@ impl Clients {
                     _ => ClientResponse::Stopping(Some(*task)),
                 };
                 respond(number, Ok(response), cx);
+            }
+            // Another process may have written a higher one.
+            (WriteResult::Written, Step::WriteFence) => {
+                cx.actions.push(Action::ReadTopic(Waiter::Client(number)));
+                self.requests.insert(number, Pending { step: Step::Read, ..pending });
             }
             (WriteResult::Written, Step::Write(id)) => {
                 cx.actions.push(Action::ReadTopic(Waiter::Client(number)));

@@ -30,6 +30,8 @@ pub(crate) struct Contents {
     pub owner: Option<(Offset, Arc<Owner>)>,
     /// Brokers that are or were in the cluster.
     pub brokers: BTreeSet<NodeId>,
+    /// Epochs that operators have sent. Only the highest one counts.
+    pub fences: BTreeSet<u64>,
 }
 
 /// Whether an approval has an effect.
@@ -90,6 +92,9 @@ impl Contents {
             Record::Broker(id, _) => {
                 self.brokers.insert(id);
             }
+            Record::Fence(epoch) => {
+                self.fences.insert(epoch);
+            }
             Record::Deleted(key) => self.delete(key),
             Record::Damaged { .. } => {}
         }
@@ -119,7 +124,20 @@ impl Contents {
             Key::Broker(id) => {
                 self.brokers.remove(&id);
             }
+            Key::Fence(epoch) => {
+                self.fences.remove(&epoch);
+            }
         }
+    }
+
+    /// The records that make this epoch the highest one. There are none before the first plan: until then nothing can be started
+    /// or stopped, and the cluster may still have too few brokers for the topic.
+    pub fn raise_fence(&self, epoch: u64) -> Vec<Record> {
+        if self.end == 0 || self.fences.last().is_some_and(|it| *it >= epoch) {
+            return Vec::new();
+        }
+        let older = self.fences.iter().map(|it| Record::Deleted(Key::Fence(*it)));
+        [Record::Fence(epoch)].into_iter().chain(older).collect()
     }
 
     /// Approvals in the order of the topic.

@@ -40,6 +40,9 @@ pub enum Record {
     /// Any process writes it when it sees a new broker, so that a broker that is gone can be distinguished from one that never
     /// existed.
     Broker(NodeId, Broker),
+    /// Any process writes it when an operator sends a higher epoch than the topic has. The epoch is part of the key, so
+    /// compaction cannot replace it with a lower one that was written later.
+    Fence(u64),
     /// Deletes the record of a key.
     Deleted(Key),
     /// A record that cannot be read. It is reported and has no effect.
@@ -70,6 +73,8 @@ pub enum Key {
     Owner,
     /// `broker/ID`
     Broker(NodeId),
+    /// `fence/EPOCH`
+    Fence(u64),
 }
 
 /// A plan that a client has seen, or that was made for a client who wanted it executed at once.
@@ -420,6 +425,7 @@ impl Record {
             Record::Operation(id, _) => Key::Operation(*id),
             Record::Owner(_) => Key::Owner,
             Record::Broker(id, _) => Key::Broker(*id),
+            Record::Fence(epoch) => Key::Fence(*epoch),
             Record::Deleted(key) => *key,
             Record::Damaged { .. } => return None,
         })
@@ -436,6 +442,7 @@ impl Record {
             Record::Operation(_, value) => serde_json::to_string(&**value),
             Record::Owner(value) => serde_json::to_string(&**value),
             Record::Broker(_, value) => serde_json::to_string(value),
+            Record::Fence(_) => Ok(format!("{{\"version\":{VERSION}}}")),
             Record::Deleted(key) => return Some((key.to_string(), None)),
             Record::Damaged { .. } => return None,
         };
@@ -480,6 +487,7 @@ impl Record {
                 Record::Owner(Arc::new(owner))
             }),
             Key::Broker(id) => serde_json::from_slice(value).map(|it| Record::Broker(id, it)),
+            Key::Fence(epoch) => Ok(Record::Fence(epoch)),
         };
         record.unwrap_or_else(|error| damaged(error.to_string()))
     }
@@ -496,6 +504,7 @@ impl fmt::Display for Key {
             Key::Operation(id) => write!(f, "operation/{id}"),
             Key::Owner => f.write_str("owner"),
             Key::Broker(id) => write!(f, "broker/{id}"),
+            Key::Fence(epoch) => write!(f, "fence/{epoch}"),
         }
     }
 }
@@ -516,6 +525,7 @@ impl FromStr for Key {
             "operation" => Key::Operation(id()?),
             "owner" => Key::Owner,
             "broker" => Key::Broker(number(words.next())?),
+            "fence" => Key::Fence(number(words.next())?),
             _ => return Err(()),
         };
         if words.next().is_some() { Err(()) } else { Ok(key) }

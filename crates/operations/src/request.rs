@@ -88,4 +88,6 @@ pub enum ClientRequest {
     Stop,
     /// Change limits of the operation that runs.
     Limit(MoveLimits),
+    /// Store this epoch of an operator, unless a higher one is stored.
+    Fence(u64),
 }

@@ -278,4 +278,6 @@ pub enum ClientResponse {
     Stopping(Option<TaskId>),
     /// To `Limit`: the operation that has new limits, if one runs.
     Limited(Option<TaskId>),
+    /// To `Fence`: the highest stored epoch, or 0.
+    Fence(u64),
 }

@@ -117,7 +117,14 @@ impl Api {
         request.request.query.check(endpoint)?;
         // Somebody who may only read must not be able to lock the operator out.
         if request.role.is_none_or(|it| it == Role::Admin) {
-            self.fence.check(&request.request.query)?;
+            let deadline = Instant::now() + self.settings.wait_max;
+            let store = |epoch| async move {
+                match self.channel.ask_until(ClientRequest::Fence(epoch), deadline).await? {
+                    ClientResponse::Fence(highest) => Ok(highest),
+                    _ => Err(unexpected().into()),
+                }
+            };
+            self.fence.check(&request.request.query, store).await?;
         }
         let review: Option<u64> = request.request.query.parsed("review_id")?;
         match (&self.reviews, review) {

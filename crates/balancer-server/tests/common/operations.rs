@@ -126,6 +126,7 @@ impl World {
             ClientRequest::Limit(_) => {
                 Ok(ClientResponse::Limited(self.running().map(|task| task.id)))
             }
+            ClientRequest::Fence(epoch) => Ok(ClientResponse::Fence(epoch)),
             ClientRequest::Stop => {
                 let stopped = self.running().map(|task| task.id);
                 self.fail_moves("A client stopped the operation.");

@@ -156,6 +156,17 @@ fn stop_cancels_own_moves_only() {
 }
 
 #[test]
+fn highest_fence_survives_a_restart() {
+    let mut driver = cluster_to_drain();
+    driver.task(ClientRequest::Propose(removal()));
+    for (epoch, highest) in [(7, 7), (9, 9), (8, 9)] {
+        let response = driver.respond(ClientRequest::Fence(epoch));
+        assert_eq!(response, Ok(ClientResponse::Fence(highest)));
+        driver.restart(Settings::default());
+    }
+}
+
+#[test]
 fn moves_per_broker_are_limited() {
     let mut driver = cluster_to_drain();
     driver.holds_moves = true;

@@ -24,7 +24,7 @@ pub struct Balancer {
     pub cluster_version: u8,
     /// By request: the version for which the newest proposal was made, and the task that used it.
     pub newest: BTreeMap<String, (u8, Option<TaskId>)>,
-    /// The highest `operator_epoch` since its start.
+    /// The highest `operator_epoch`. It is stored with the tasks.
     pub fence: u64,
     /// Its response to all requests for plans.
     pub refusal: Option<(bool, &'static str)>,
@@ -56,8 +56,9 @@ impl Balancer {
     }
 
     pub fn kill(&mut self) {
-        (self.is_down, self.fence) = (true, 0);
+        self.is_down = true;
         if self.is_forgetful {
+            self.fence = 0;
             self.tasks.clear();
         }
     }
