@@ -6,7 +6,7 @@ use crate::objects::{
     AUTO_APPROVAL, CLUSTER, COMMAND, FINALIZER, Kind, MANAGER, QUEUE, queue_name,
 };
 use crate::observe::{Place, Snapshot};
-use crate::{balancer, kafka_requests};
+use crate::{balancer, kafka_requests, ownership};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{
@@ -212,6 +212,8 @@ async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Resu
     for mut object in objects {
         let kind = object["kind"].as_str().unwrap_or_default().to_owned();
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+        let is_own = ownership::check(&api_of(place, &object), &name, &place.cluster).await;
+        is_own.map_err(|why| format!("{kind} {name}: {why}"))?;
         if kind != "PersistentVolumeClaim" {
             object["metadata"]["ownerReferences"] = json!([owner]);
         }

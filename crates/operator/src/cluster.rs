@@ -24,6 +24,8 @@ use tracing::{info, warn};
 const BUSY: Duration = Duration::from_secs(1);
 /// The pause while nothing is expected to happen.
 const IDLE: Duration = Duration::from_secs(30);
+/// How long a plan is fresh.
+const FRESH: Duration = Duration::from_secs(15);
 
 /// The balancer's response to a request, with the summary of the proposal.
 type Reply = (RequestKey, Response, Option<Value>);
@@ -165,6 +167,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
 async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<Duration>, String> {
     memory.take_replies();
     let mut snapshot = observe(place, epoch, memory).await?;
+    let observed = Instant::now();
     if let Some(newer) = newer_epoch(&snapshot.seen) {
         place.tenure.refused_by(newer);
         return Err(format!(
@@ -185,6 +188,9 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
             return Err(format!(
                 "StaleOperatorFenced: epoch {epoch} has ended, so the rest of its plan is dropped"
             ));
+        }
+        if change.needs_fresh_plan() && observed.elapsed() > FRESH {
+            return Err(format!("the plan has become too old to {}", describe(change)));
         }
         if let Err(why) = apply(place, &mut snapshot, memory, change).await {
             let why = format!("cannot {}: {why}", describe(change));

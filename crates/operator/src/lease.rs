@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::{Api, PostParams};
 use quorate_base::Time;
-use quorate_reconciler::{Elector, LEASE_DURATION, Lease};
+use quorate_reconciler::{EPOCH_MAX, Elector, LEASE_DURATION, Lease};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -52,7 +52,9 @@ impl Tenure {
 
     /// A cluster has seen this epoch. If the lease still belongs to this process, its next renewal takes a higher one.
     pub fn refused_by(&self, epoch: u32) {
-        self.refused_by.fetch_max(epoch, Ordering::SeqCst);
+        if epoch <= EPOCH_MAX {
+            self.refused_by.fetch_max(epoch, Ordering::SeqCst);
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 mod apply;
 mod authority;
 mod balancer;
+mod client;
 mod cluster;
 mod conditions;
 mod entities;
@@ -17,6 +18,7 @@ mod manifests;
 mod metrics;
 mod objects;
 mod observe;
+mod ownership;
 mod pods;
 mod properties;
 mod secrets;
@@ -27,9 +29,11 @@ mod support;
 mod topics;
 mod user_requests;
 mod user_secrets;
+mod user_settings;
 mod users;
 mod watch;
 
+pub use client::connect;
 pub use manifests::Images;
 pub use support::KNOWN_FIELDS;
 pub use watch::run;

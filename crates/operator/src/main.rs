@@ -31,7 +31,7 @@ async fn main() -> ExitCode {
         }
     };
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
-    let client = match kube::Client::try_default().await {
+    let client = match quorate_operator::connect().await {
         Ok(client) => client,
         Err(error) => {
             eprintln!("no access to Kubernetes: {error}; run in a pod, or set KUBECONFIG");

@@ -346,7 +346,7 @@ mod tests {
             "kafka": {
                 "listeners": [{ "name": "plain", "port": 9092, "type": "internal", "tls": false }],
                 "rack": { "topologyKey": "topology.kubernetes.io/zone" },
-                "config": { "min.insync.replicas": 2, "node.id": 99, "a\nlog.dirs": "x\ny=1" },
+                "config": { "min.insync.replicas": 2, "node.id": 99, "a": "x\ny=1" },
             },
             "cruiseControl": {},
         });
@@ -395,7 +395,7 @@ mod tests {
                 for line in [
                     "node.id=0",
                     "min.insync.replicas=2",
-                    "alog.dirs=x y=1",
+                    "a=x\\u000ay=1",
                     "log.dirs=/var/lib/kafka/data-0/kafka-log0",
                     "advertised.listeners=REPLICATION://my-b-0.my-kafka-brokers.ns.svc:9091,\
                  PLAIN://my-b-0.my-kafka-brokers.ns.svc:9092",

@@ -3,6 +3,7 @@
 use crate::manifests::{CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT, mount_path};
 use crate::specs::settings;
 use crate::support::rack_label;
+use crate::user_settings::escape;
 use quorate_base::NodeId;
 use quorate_config::table::{is_ignored, row};
 use quorate_reconciler::{Roles, Volume};
@@ -23,6 +24,7 @@ impl ClusterSpec<'_> {
         volumes: &[Volume],
     ) -> BTreeMap<String, String> {
         let mut all = settings(self.kafka);
+        all.values_mut().for_each(|it| *it = escape(it));
         // A change that only brokers notice restarts no controller.
         all.retain(|name, _| roles.is_broker || !is_ignored(name));
         let host = self.host(name);

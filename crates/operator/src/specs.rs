@@ -2,6 +2,7 @@
 
 use crate::conditions::{pool_status, rebalance_status};
 use crate::objects::{AUTO_APPROVAL, COMMAND, FINALIZER, PAUSE, annotation, is_set, node_ids};
+use crate::user_settings::is_allowed;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_config::table::{find_in_kafka, row};
@@ -44,11 +45,10 @@ pub fn kafka_spec(object: &DynamicObject, queue: &Queue) -> KafkaSpec {
 /// `spec.kafka.config` as text. `kafka` is the `spec` of a `Kafka` resource.
 pub fn settings(kafka: &Value) -> BTreeMap<String, String> {
     let setting = |(key, value): (&String, &Value)| {
-        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        // A line break would begin another setting.
-        (key.replace(['\n', '\r', '='], ""), text.replace(['\n', '\r'], " "))
+        (key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     };
-    kafka["kafka"]["config"].as_object().into_iter().flatten().map(setting).collect()
+    let all = kafka["kafka"]["config"].as_object().into_iter().flatten();
+    all.filter(|(name, it)| is_allowed(name) && !it.is_null()).map(setting).collect()
 }
 
 /// The `min.insync.replicas` in the nodes' files.

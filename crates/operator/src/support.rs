@@ -139,6 +139,7 @@ pub fn unsupported<'a>(
     {
         found.required.push(format!("spec.{field}.generateCertificateAuthority"));
     }
+    found.ignored.extend(crate::user_settings::ignored(kafka));
     let ignored = &mut found.ignored;
     let mut ignore = |place: &str, object: &Value, known: &[&str]| {
         ignored.extend(unknown(place, object, known));

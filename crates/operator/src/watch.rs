@@ -1,5 +1,6 @@
 //! Watches Kubernetes and wakes the tasks of the clusters.
 
+use crate::client::WATCH_SECONDS;
 use crate::cluster;
 use crate::entities;
 use crate::lease;
@@ -96,7 +97,7 @@ where
     K: Resource + Clone + std::fmt::Debug + Send + serde::de::DeserializeOwned + 'static,
 {
     let selection = if is_kafka { Config::default() } else { Config::default().labels(CLUSTER) };
-    let events = watcher(api, selection).default_backoff();
+    let events = watcher(api, selection.timeout(WATCH_SECONDS)).default_backoff();
     let cluster = move |event: Result<Event<K>, Error>| {
         let object = match event {
             Ok(Event::Apply(object) | Event::InitApply(object) | Event::Delete(object)) => object,
@@ -106,7 +107,7 @@ where
                 return None;
             }
         };
-        let label = || object.labels().get(CLUSTER).cloned();
+        let label = || object.labels().get(CLUSTER).filter(|it| !it.is_empty()).cloned();
         if is_kafka { Some(object.name_any()) } else { label() }
     };
     let tasks = move |name: String| futures::stream::iter(work).map(move |it| (name.clone(), *it));

@@ -60,6 +60,18 @@ pub enum Change {
 }
 
 impl Change {
+    /// Whether it stops a node or takes something from it. The driver drops such a change if its plan is no longer fresh: another
+    /// node may have failed since.
+    pub fn needs_fresh_plan(&self) -> bool {
+        matches!(
+            self,
+            Change::DeletePod(_)
+                | Change::RestartPod(_)
+                | Change::Unregister(_)
+                | Change::RemoveVoter(..)
+        )
+    }
+
     /// Whether the rest of the plan is executed even if this change fails. So a node that exceeds a quota, or a setting that Kafka
     /// refuses, blocks nothing else.
     pub fn is_independent(&self) -> bool {

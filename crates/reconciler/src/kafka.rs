@@ -4,7 +4,7 @@ use crate::observed::{BalancerState, Observed};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, unavailable};
-use crate::{pools, restarts, settings, versions, voters};
+use crate::{limits, pools, restarts, settings, versions, voters};
 use quorate_base::NodeId;
 
 /// The status of a `Kafka` resource.
@@ -68,6 +68,9 @@ fn state(seen: &Observed) -> (Reason, String) {
     if let Some(why) = &seen.unreadable_queue {
         return (Reason::UnreadableQueue, format!("The operator changes nothing, because {why}."));
     }
+    if let Some(why) = limits::shared_node(seen) {
+        return (Reason::InvalidSpec, why);
+    }
     if seen.spec.is_paused {
         let message = "The operator changes nothing. Remove the annotation strimzi.io/pause-reconciliation to resume.";
         return (Reason::PausedByUser, message.to_owned());
@@ -124,6 +127,10 @@ fn state(seen: &Observed) -> (Reason, String) {
     };
     let joining = join(&voters::joining(seen));
     let down = join(brokers.iter().filter(|id| seen.broker(**id).is_none_or(|it| it.is_fenced)));
+    // The pod decides too: a voter that is behind for a moment must not change the status.
+    let voters = metadata.quorum.voters.iter();
+    let voters = voters.filter(|(id, it)| !it.is_caught_up && seen.pods.contains_key(id));
+    let silent = join(voters.map(|(id, _)| id).filter(|id| !seen.has_ready_pod(**id)));
     if !joining.is_empty() {
         let message = match metadata.quorum.is_static {
             true => format!(
@@ -134,6 +141,11 @@ fn state(seen: &Observed) -> (Reason, String) {
         (Reason::WaitingForQuorum, message)
     } else if !down.is_empty() {
         (Reason::WaitingForBroker, format!("Brokers [{down}] do not work yet."))
+    } else if !silent.is_empty() {
+        let message = format!(
+            "Controllers [{silent}] are down, and the quorum works without them. Look at their pods."
+        );
+        (Reason::WaitingForQuorum, message)
     } else if settings::changes(seen).next().is_some() || versions::change(seen).is_some() {
         (
             Reason::Reconfiguring,
@@ -146,6 +158,7 @@ fn state(seen: &Observed) -> (Reason, String) {
 
 fn own_warnings(seen: &Observed) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = versions::warning(seen).into_iter().collect();
+    warnings.extend(limits::full_queue(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     if let Some(why) = &seen.failure {
         warn(Reason::ChangeFailed, format!("The operator {why}. It keeps trying."));

@@ -8,6 +8,10 @@ use std::time::Duration;
 /// Another process takes the lease if it has not changed for this long.
 pub const LEASE_DURATION: Duration = Duration::from_secs(15);
 
+/// No operator gets this far. A process does not overtake a higher epoch: the lease could not hold the result, and one cluster's
+/// mistake would stop all clusters.
+pub const EPOCH_MAX: u32 = 1 << 30;
+
 /// The stored lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lease {

@@ -28,6 +28,7 @@ mod entity;
 mod events;
 mod kafka;
 mod lease;
+mod limits;
 mod metadata;
 mod mutant;
 mod named_brokers;
@@ -53,7 +54,7 @@ pub use change::{BalancerRequest, Change};
 pub use entity::{Entity, EntityStatus, NoMetadata, Step};
 pub use events::{Event, events};
 pub use kafka::{KafkaStatus, UnsupportedFields};
-pub use lease::{Elector, LEASE_DURATION, Lease};
+pub use lease::{EPOCH_MAX, Elector, LEASE_DURATION, Lease};
 pub use metadata::{Broker, Metadata, Quorum, Voter};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;

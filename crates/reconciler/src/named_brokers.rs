@@ -14,9 +14,11 @@ pub(crate) fn registered(seen: &Observed) -> Option<BTreeSet<NodeId>> {
     Some(seen.metadata.as_ref()?.brokers.keys().copied().collect())
 }
 
-/// The brokers that a rebalance fills and that do not work yet.
+/// The brokers that a rebalance fills and that do not work yet. A new broker may have the cordon of an earlier one with its id.
 pub(crate) fn awaited(seen: &Observed, entry: &QueuedRebalance) -> Vec<NodeId> {
-    let is_down = |id: &NodeId| seen.broker(*id).is_none_or(|it| it.is_fenced);
+    let is_down = |id: &NodeId| {
+        seen.broker(*id).is_none_or(|it| it.is_fenced) || seen.queue.cordoned.contains(id)
+    };
     entry.filled_brokers().iter().copied().filter(is_down).collect()
 }
 

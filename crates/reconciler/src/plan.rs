@@ -5,8 +5,8 @@ use crate::mutant::mutated;
 use crate::observed::{BalancerState, Observed, Response, TaskStatus};
 use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
 use crate::{
-    auto_drain, kafka, named_brokers, pools, rebalances, removal, restarts, settings, shape,
-    status, turns, versions, voters,
+    auto_drain, kafka, limits, named_brokers, pools, rebalances, removal, restarts, settings,
+    shape, status, turns, versions, voters,
 };
 use quorate_base::Now;
 
@@ -19,7 +19,8 @@ pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
     if seen.spec.is_deleted {
         return pools::finalizers(seen).collect();
     }
-    if seen.unreadable_queue.is_some() || seen.spec.is_paused {
+    let is_confused = seen.unreadable_queue.is_some() || limits::shared_node(seen).is_some();
+    if is_confused || seen.spec.is_paused {
         let mut changes = rebalance_statuses(seen);
         changes.extend(kafka_status(seen, seen.pools.values().map(|it| &it.status)));
         return changes;

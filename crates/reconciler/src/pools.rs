@@ -6,7 +6,7 @@ use crate::queue::{Founding, Removal};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, offline};
-use crate::{removal, shape, voters};
+use crate::{limits, removal, shape, voters};
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,8 @@ fn node_ids(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> BT
     let mut ids = pool.status.node_ids.clone();
     ids.retain(|id| !seen.is_leaving(*id) || !removal::is_gone(seen, *id));
     // A new node would run a broker that the scale-down does not include.
-    if ids.iter().any(|id| seen.only_loses_broker(*id)) {
+    if ids.iter().any(|id| seen.only_loses_broker(*id)) || limits::too_many_replicas(pool).is_some()
+    {
         return ids;
     }
     while ids.len() < pool.wanted() {
@@ -48,7 +49,7 @@ fn node_ids(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> BT
 }
 
 fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(limits::too_many_replicas(pool));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     let (shape, refused) = shape::merge(seen, name, pool);
     if !refused.is_empty() {

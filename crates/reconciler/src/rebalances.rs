@@ -7,7 +7,7 @@ use crate::queue::{AfterStop, Outcome, Phase, Queue, QueuedRebalance, TaskId};
 use crate::reason::Reason;
 use crate::request::join;
 use crate::status::RebalanceState;
-use crate::{named_brokers, removal};
+use crate::{limits, named_brokers, removal};
 use std::collections::BTreeSet;
 
 impl QueuedRebalance {
@@ -37,7 +37,7 @@ impl QueuedRebalance {
         self.generation = resource.generation;
         self.attempt = self.attempt.wrapping_add(1);
         self.ignored.clear();
-        match resource.spec.request() {
+        match resource.spec.request().and_then(limits::check_request) {
             Ok(request) => {
                 self.request = Some(request);
                 self.enter(Phase::Proposing(None), now_ms);
@@ -80,8 +80,14 @@ const UNKNOWN_TASK: &str = "The balancer does not know the task of this rebalanc
 
 /// Applies the actions of users and of the balancer.
 pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
+    let mut is_full = false;
     for (uid, resource) in &seen.rebalances {
-        if queue.rebalances.iter().all(|it| it.uid != *uid) {
+        if queue.rebalances.iter().any(|it| it.uid == *uid) {
+            continue;
+        }
+        is_full = is_full || limits::is_full(queue);
+        // A scale-down does not wait for room.
+        if !is_full || seen.spec.auto_drain.as_ref().is_some_and(|it| it.name == resource.name) {
             queue.rebalances.extend(adopt(seen, uid, resource, now_ms));
         }
     }

@@ -7,6 +7,7 @@ mod balancer;
 mod execute;
 mod explore;
 mod faults;
+mod hostile;
 mod node_changes;
 mod nodes;
 mod rows_of_commands;
@@ -102,6 +103,8 @@ fn late_changes_do_no_harm() {
 #[test]
 fn frozen_operator_does_no_harm() {
     is_correct(drain(TAKEOVER));
+    let restart = Mishaps { balancer_restarts: 1, ..TAKEOVER };
+    is_correct(with(&[FULL], &[Refresh(FULL)], restart));
     is_correct(manual(with(&[FULL], &[Approve(FULL), Refresh(FULL)], TAKEOVER)));
 }
 

@@ -1,0 +1,68 @@
+//! Keeps the settings in `spec.kafka.config` from changing or hiding the operator's own.
+
+use quorate_config::Properties;
+use serde_json::Value;
+
+/// Settings that the operator chooses, or that would move a node's identity or data.
+const RESERVED: [&str; 15] = [
+    "advertised.listeners",
+    "broker.id",
+    "controller.listener.names",
+    "controller.quorum.auto.join.enable",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "cordoned.log.dirs",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
+    "log.dir",
+    "log.dirs",
+    "metadata.log.dir",
+    "node.id",
+    "process.roles",
+];
+
+/// Whether users may have a setting with this name. In a file, other characters can end the name or hide one.
+pub fn is_allowed(name: &str) -> bool {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
+    !name.is_empty() && name.chars().all(is_plain) && !RESERVED.contains(&name)
+}
+
+/// The settings that have no effect, with their place. `kafka` is the `spec` of a `Kafka` resource.
+pub fn ignored(kafka: &Value) -> impl Iterator<Item = String> {
+    let names = kafka["kafka"]["config"].as_object().into_iter().flatten().map(|(name, _)| name);
+    names.filter(|it| !is_allowed(it)).map(|it| format!("spec.kafka.config.{}", it.escape_debug()))
+}
+
+/// A value as a file must have it. A backslash at its end would swallow the next line, and Java reads the file as Latin-1.
+pub fn escape(value: &str) -> String {
+    let mut file = Properties::default();
+    // It fails only without an equals sign.
+    let _ = file.override_with(&format!("={value}"));
+    file.text().trim_end_matches('\n').strip_prefix('=').unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::specs::settings;
+    use serde_json::json;
+
+    #[test]
+    fn settings_cannot_change_other_settings() {
+        let config = json!({
+            "a": "x\\",
+            "b": "x\nsuper.users=User:ü",
+            "metadata.log.dir": "/",
+            "super.users User:x": "",
+            "super\\u002eusers": "User:x",
+        });
+        let kafka = json!({ "kafka": { "config": config } });
+        assert_eq!(ignored(&kafka).count(), 3);
+        let lines =
+            settings(&kafka).into_iter().map(|(key, it)| format!("{key}={}\n", escape(&it)));
+        let file = Properties::parse(lines.collect::<String>().as_bytes(), "file").unwrap();
+        let read: Vec<_> = file.iter().map(|it| (it.key.as_str(), it.value.as_str())).collect();
+        assert_eq!(read, [("a", "x\\"), ("b", "x\nsuper.users=User:ü")]);
+    }
+}

@@ -1,0 +1,67 @@
+//! What a mistaken or hostile resource may cost. It must stop neither its cluster nor the operator.
+
+use crate::observed::{NodePool, Observed};
+use crate::queue::Queue;
+use crate::reason::{Reason, Warning};
+use crate::request::RebalanceRequest;
+use std::collections::BTreeMap;
+
+/// The most nodes of a pool.
+const REPLICAS_MAX: usize = 1000;
+/// The longest request to the balancer. The queue stores it.
+const REQUEST_BYTES_MAX: usize = 16 * 1024;
+/// A larger queue takes no new rebalance. Kubernetes refuses a ConfigMap of 1 MiB, and then nothing could be stored any more.
+const QUEUE_BYTES_MAX: usize = 512 * 1024;
+
+/// Why a pool gets no new nodes.
+pub(crate) fn too_many_replicas(pool: &NodePool) -> Option<Warning> {
+    (pool.wanted() > REPLICAS_MAX).then(|| Warning {
+        reason: Reason::InvalidSpec,
+        message: format!(
+            "The pool gets no new nodes, because spec.replicas is {}. Set it to {REPLICAS_MAX} or less.",
+            pool.replicas
+        ),
+    })
+}
+
+/// Refuses a request that is too long for the queue.
+pub(crate) fn check_request(request: RebalanceRequest) -> Result<RebalanceRequest, String> {
+    match request.path.len() > REQUEST_BYTES_MAX {
+        true => Err(format!("the spec is longer than {REQUEST_BYTES_MAX} bytes; shorten it")),
+        false => Ok(request),
+    }
+}
+
+/// Whether the queue has no room for another rebalance.
+pub(crate) fn is_full(queue: &Queue) -> bool {
+    // An entry has its request, and its brokers in a set and in a message. Few entries need no measuring.
+    queue.rebalances.len() * 4 * REQUEST_BYTES_MAX > QUEUE_BYTES_MAX
+        && queue.to_json().len() > QUEUE_BYTES_MAX
+}
+
+/// Says that rebalances wait for room in the queue.
+pub(crate) fn full_queue(seen: &Observed) -> Option<Warning> {
+    let waiting = seen.rebalances.len().saturating_sub(seen.queue.rebalances.len());
+    (waiting > 0 && is_full(&seen.queue)).then(|| Warning {
+        reason: Reason::QueuedBehind,
+        message: format!(
+            "{waiting} KafkaRebalance resources are not looked at, because the queue is full. Delete those that have ended."
+        ),
+    })
+}
+
+/// Why nothing may change: two pools list one node. Its pod would get the name and the empty volumes of the wrong pool.
+pub(crate) fn shared_node(seen: &Observed) -> Option<String> {
+    let mut owners = BTreeMap::new();
+    let mut nodes = seen
+        .pools
+        .iter()
+        .flat_map(|(name, it)| it.status.node_ids.iter().map(move |id| (id, name)));
+    nodes.find_map(|(id, pool)| {
+        let other = owners.insert(id, pool)?;
+        Some(format!(
+            "The operator changes nothing, because the pools {other} and {pool} both list node {id}. A pool cannot move to \
+             another cluster: set its label strimzi.io/cluster back."
+        ))
+    })
+}
