@@ -278,9 +278,14 @@ pub fn with_cordon(throttles: &[String], broker: i32) -> Vec<String> {
 
 /// Dynamic replication throttles and cordons of the brokers and topics, as `RESOURCE NAME=VALUE`.
 pub fn throttles(cluster: &Cluster, brokers: &[i32]) -> TestResult<Vec<String>> {
+    throttles_at(brokers.iter().map(|id| (*id, cluster.brokers[id].address())))
+}
+
+/// The same for the brokers with these ids and addresses.
+pub fn throttles_at(brokers: impl IntoIterator<Item = (i32, String)>) -> TestResult<Vec<String>> {
     let mut found = Vec::new();
-    for broker in brokers {
-        let mut admin = Admin::connect(&cluster.brokers[broker].address())?;
+    for (broker, address) in brokers {
+        let mut admin = Admin::connect(&address)?;
         let topics = admin.metadata(None)?.topics;
         let names = topics.iter().filter_map(|it| it.name.as_ref()).map(|it| (2, it.to_string()));
         let resources = names.chain([(4, broker.to_string())]).map(|(resource_type, name)| {
@@ -347,10 +352,21 @@ impl Traffic {
         partitions: i32,
         bytes: usize,
     ) -> TestResult<Traffic> {
+        let addresses = cluster.bootstrap().split(',').map(str::to_owned).collect();
+        Ok(Traffic::to(addresses, topic, partitions, bytes, Duration::from_millis(2)))
+    }
+
+    /// The same for the cluster with these brokers, with a pause after each record.
+    pub fn to(
+        addresses: Vec<String>,
+        topic: &str,
+        partitions: i32,
+        bytes: usize,
+        pause: Duration,
+    ) -> Traffic {
         let ends = Arc::new(AtomicBool::new(false));
         let (stop, name) = (ends.clone(), topic.to_owned());
         let options = Options { request_timeout: Duration::from_secs(10), ..Default::default() };
-        let addresses: Vec<String> = cluster.bootstrap().split(',').map(str::to_owned).collect();
         let writer = std::thread::spawn(move || {
             let open = || {
                 wait_for("the producer has an id", DEADLINE, || {
@@ -372,19 +388,24 @@ impl Traffic {
                     Ok(producer.send(&partition, std::slice::from_ref(&record))?)
                 })?;
                 written.entry(partition.1).or_default().push(number);
-                std::thread::sleep(Duration::from_millis(2));
+                std::thread::sleep(pause);
             }
             Ok(written)
         });
-        Ok(Traffic { ends, writer, topic: topic.to_owned() })
+        Traffic { ends, writer, topic: topic.to_owned() }
     }
 
     /// Stops writing. Checks that each acknowledged record exists once and in order, and returns their number.
     pub fn finish(self, cluster: &Cluster) -> TestResult<usize> {
+        self.finish_with(|| brokers(cluster))
+    }
+
+    /// The same with a function that connects to the brokers.
+    pub fn finish_with(self, connect: impl FnOnce() -> TestResult<Brokers>) -> TestResult<usize> {
         self.ends.store(true, Ordering::Relaxed);
         let written =
             self.writer.join().map_err(|_| Failure("the writer panicked".to_owned()))??;
-        let mut brokers = brokers(cluster)?;
+        let mut brokers = connect()?;
         for (partition, numbers) in &written {
             let partition: TopicPartition = (self.topic.clone(), *partition);
             let options = FetchOptions::default();

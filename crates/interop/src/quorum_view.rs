@@ -89,6 +89,23 @@ pub struct CommonLog {
 }
 
 impl CommonLog {
+    /// The records before `end` in one node's `__cluster_metadata-0`.
+    pub fn of_directory(dir: &Path, end: i64) -> TestResult<CommonLog> {
+        Ok(CommonLog { batches: read_log(dir, end)? })
+    }
+
+    /// The size of each new ISR from this offset on.
+    pub fn isr_sizes(mut self, from: i64) -> TestResult<Vec<usize>> {
+        self.batches.retain(|offset, _| *offset >= from);
+        let mut sizes = Vec::new();
+        self.each_record(|_, record| {
+            if let MetadataRecord::PartitionChange(change) = record {
+                sizes.extend(change.isr.map(|it| it.len()));
+            }
+        })?;
+        Ok(sizes)
+    }
+
     /// How often each topic was created, by name.
     pub fn topics(&self) -> TestResult<BTreeMap<String, usize>> {
         let mut topics = BTreeMap::new();

@@ -8,6 +8,8 @@ use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
+const POLL_PAUSE: Duration = Duration::from_millis(400);
+
 /// Starts the operator with its own rights, as if it ran in the pod with this name.
 pub fn start_operator(server: &KubeApi, pod: &str) -> TestResult<Process> {
     let program = std::env::var_os("QUORATE_OPERATOR_BIN");
@@ -118,7 +120,8 @@ impl OperatedCluster {
                 self.kill_operator()?;
             }
             self.kubelet.sync(&self.objects)?;
-            check(&mut self.kubelet.runner)
+            // Each round lists all pods, and the JVMs need the CPU more.
+            check(&mut self.kubelet.runner).inspect_err(|_| std::thread::sleep(POLL_PAUSE))
         });
         result.map_err(|it| Failure(format!("{it}\n{}", self.operator.log_tail())))
     }

@@ -19,18 +19,34 @@ pub struct Kubelet<R> {
     /// Runs the processes.
     pub runner: R,
     running: BTreeSet<String>,
+    /// The pods that it neither starts nor ends.
+    stalled: BTreeSet<String>,
 }
 
 impl<R: PodRunner> Kubelet<R> {
     /// A kubelet without pods.
     pub fn new(runner: R) -> Kubelet<R> {
-        Kubelet { runner, running: BTreeSet::new() }
+        Kubelet { runner, running: BTreeSet::new(), stalled: BTreeSet::new() }
+    }
+
+    /// Leaves the pod with this name alone, like the kubelet of a lost machine. The pod need not exist yet.
+    pub fn stall(&mut self, pod: &str) {
+        self.running.remove(pod);
+        self.stalled.insert(pod.to_owned());
+    }
+
+    /// The next [`Kubelet::sync`] starts a stalled pod, or ends it if it was deleted.
+    pub fn resume(&mut self, pod: &str) {
+        self.stalled.remove(pod);
     }
 
     /// Starts new pods and ends deleted ones.
     pub fn sync(&mut self, objects: &Objects) -> TestResult<()> {
         for pod in objects.list(Kind::Pod)? {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+            if self.stalled.contains(name) {
+                continue;
+            }
             if !pod["metadata"]["deletionTimestamp"].is_null() {
                 if self.running.remove(name) {
                     self.runner.stop(&pod)?;

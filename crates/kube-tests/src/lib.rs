@@ -2,13 +2,19 @@
 #![forbid(unsafe_code)]
 
 mod api;
+mod clients;
 mod cluster;
 mod kubelet;
 mod objects;
 mod processes;
+mod proxy;
+mod scenario;
 
 pub use api::KubeApi;
+pub use clients::{BALLAST, Clients, ORDERS};
 pub use cluster::{OperatedCluster, start_operator};
 pub use kubelet::{Kubelet, PodRunner};
 pub use objects::{Kind, Objects};
 pub use processes::PodProcesses;
+pub use proxy::{ApiFault, ApiProxy, ApiRequest, Moment};
+pub use scenario::{BALANCER, conditions, small_moves};

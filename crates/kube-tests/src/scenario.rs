@@ -1,0 +1,134 @@
+//! What users and accidents do to an [`OperatedCluster`].
+
+use crate::clients::FETCH_BYTES;
+use crate::{ApiProxy, Clients, Kind, Objects, OperatedCluster, start_operator};
+use quorate_interop::{Failure, TestResult, ensure};
+use serde_json::{Value, json};
+
+/// The balancer's pod.
+pub const BALANCER: &str = "my-cruise-control";
+
+/// `spec.kafka.config` for a cluster whose moves last as long as their throttle says: Kafka lets one fetch pass every few seconds,
+/// whatever its size. No node is given up just because the machine is busy.
+pub fn small_moves() -> Value {
+    json!({
+        "min.insync.replicas": 2,
+        "replica.fetch.max.bytes": FETCH_BYTES,
+        "broker.session.timeout.ms": 20_000,
+        "controller.quorum.fetch.timeout.ms": 6000,
+    })
+}
+
+/// The conditions in a status, one in each line: `TYPE REASON: MESSAGE`.
+pub fn conditions(status: &Value) -> String {
+    let line = |it: &Value| {
+        let [kind, reason, message] =
+            ["type", "reason", "message"].map(|key| it[key].as_str().unwrap_or_default());
+        format!("{kind} {reason}: {message}\n")
+    };
+    status["conditions"].as_array().into_iter().flatten().map(line).collect()
+}
+
+impl Objects {
+    /// Sets an annotation, or removes it.
+    pub fn annotate(&self, kind: Kind, name: &str, key: &str, to: Option<&str>) -> TestResult<()> {
+        self.merge(kind, name, json!({ "metadata": { "annotations": { key: to } } }))
+    }
+
+    /// Creates a rebalance of the cluster `my` that needs no approval.
+    pub fn rebalance(&self, name: &str, spec: Value) -> TestResult<()> {
+        let annotations = json!({ "strimzi.io/rebalance-auto-approval": "true" });
+        self.apply_rebalance(name, annotations, spec)
+    }
+
+    /// Creates a template for the operator's own rebalances.
+    pub fn template(&self, name: &str, spec: Value) -> TestResult<()> {
+        self.apply_rebalance(name, json!({ "strimzi.io/rebalance-template": "true" }), spec)
+    }
+
+    fn apply_rebalance(&self, name: &str, annotations: Value, spec: Value) -> TestResult<()> {
+        let labels = json!({ "strimzi.io/cluster": "my" });
+        let metadata = json!({ "name": name, "labels": labels, "annotations": annotations });
+        self.apply(Kind::KafkaRebalance, json!({ "metadata": metadata, "spec": spec }))
+    }
+
+    /// Changes `spec.replicas` of a pool.
+    pub fn set_replicas(&self, pool: &str, replicas: usize) -> TestResult<()> {
+        self.merge(Kind::KafkaNodePool, pool, json!({ "spec": { "replicas": replicas } }))
+    }
+
+    /// The stored queue of a cluster; `null` if there is none.
+    pub fn queue(&self, cluster: &str) -> TestResult<Value> {
+        let map = self.get(Kind::ConfigMap, &format!("{cluster}-quorate-queue"))?;
+        Ok(serde_json::from_str(map["data"]["queue"].as_str().unwrap_or_default())
+            .unwrap_or_default())
+    }
+
+    /// Fails unless a pod exists and is not being deleted.
+    pub fn has_pod(&self, name: &str) -> TestResult<()> {
+        let pod = self.get(Kind::Pod, name)?;
+        ensure!(
+            !pod.is_null() && pod["metadata"]["deletionTimestamp"].is_null(),
+            "{name} is deleted"
+        );
+        Ok(())
+    }
+}
+
+impl OperatedCluster {
+    /// Clients that begin at these brokers of the pool `brokers`. They use port 9092.
+    pub fn clients(&mut self, brokers: &[i32]) -> Clients {
+        let address =
+            |id| format!("{}:9092", self.kubelet.runner.address(&format!("my-brokers-{id}")));
+        Clients { addresses: brokers.iter().map(address).collect() }
+    }
+
+    /// Replaces the operator with one behind a proxy.
+    pub fn proxy(&mut self) -> TestResult<ApiProxy> {
+        let proxy = ApiProxy::start(&self.server)?;
+        self.operator.kill();
+        self.operator = start_operator(&self.server, "operator")?;
+        Ok(proxy)
+    }
+
+    /// `kill -9` of a pod's process. It starts again after [`Kubelet::resume`](crate::Kubelet::resume).
+    pub fn crash(&mut self, pod: &str) -> TestResult<()> {
+        let process = self.kubelet.runner.process(pod);
+        let process = process.ok_or_else(|| Failure(format!("{pod} has no process")))?;
+        ensure!(process.is_running(), "{pod} has ended by itself:\n{}", process.log_tail());
+        process.kill();
+        self.kubelet.stall(pod);
+        let conditions = json!([{ "type": "Ready", "status": "False" }]);
+        self.objects.merge_status(Kind::Pod, pod, json!({ "conditions": conditions }))
+    }
+
+    /// Runs pods until the check succeeds.
+    pub fn until<T>(
+        &mut self,
+        what: &str,
+        mut check: impl FnMut() -> TestResult<T>,
+    ) -> TestResult<T> {
+        self.wait(what, |_| check())
+    }
+
+    /// Waits until the [`conditions`] of a resource have this text, and returns its status.
+    pub fn await_condition(&mut self, kind: Kind, name: &str, text: &str) -> TestResult<Value> {
+        let objects = self.objects.clone();
+        self.until(&format!("{name} says {text:?}"), || {
+            let status = objects.get(kind, name)?["status"].take();
+            ensure!(conditions(&status).contains(text), "it says {}", conditions(&status));
+            Ok(status)
+        })
+    }
+
+    /// Changes `spec.kafka`, and waits until the cluster is ready with it.
+    pub fn change(&mut self, kafka: Value) -> TestResult<Value> {
+        self.objects.merge(Kind::Kafka, "my", json!({ "spec": { "kafka": kafka } }))?;
+        self.await_ready()
+    }
+
+    /// The names of the pods that were stopped since the last call, in their order.
+    pub fn take_stops(&mut self) -> Vec<String> {
+        self.kubelet.runner.stops.drain(..).map(|(pod, _)| pod).collect()
+    }
+}
