@@ -1,6 +1,6 @@
 //! A Kafka cluster named `my` that exists only as resources, with the operator that runs it.
 
-use crate::{Kind, KubeApi, Kubelet, Objects, PodProcesses};
+use crate::{Credentials, Kind, KubeApi, Kubelet, Objects, PodProcesses};
 use quorate_interop::{Failure, Process, TestResult, ensure, wait_for};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -52,12 +52,24 @@ impl OperatedCluster {
     /// The same with the listeners of `spec`, and with these numbers of brokers and controllers.
     pub fn start_with(
         folder: &Path,
+        spec: Value,
+        nodes: [u8; 2],
+        has_controller_claims: bool,
+    ) -> TestResult<OperatedCluster> {
+        OperatedCluster::start_after(folder, spec, nodes, has_controller_claims, |_| Ok(()))
+    }
+
+    /// The same, after `prepare` has created other objects.
+    pub fn start_after(
+        folder: &Path,
         mut spec: Value,
         [brokers, controllers]: [u8; 2],
         has_controller_claims: bool,
+        prepare: impl FnOnce(&Objects) -> TestResult<()>,
     ) -> TestResult<OperatedCluster> {
         let server = KubeApi::start(folder)?;
         let objects = Rc::new(Objects::new(&server)?);
+        prepare(&objects)?;
         for (name, value) in [
             ("offsets.topic.num.partitions", 3),
             ("transaction.state.log.num.partitions", 3),
@@ -158,8 +170,19 @@ impl OperatedCluster {
         self.await_ready().map(drop)
     }
 
-    /// `host:port` of broker 0.
+    /// `host:port` of broker 0 for clients: the listener `plain`.
     pub fn address(&mut self) -> String {
+        format!("{}:9092", self.kubelet.runner.address("my-brokers-0"))
+    }
+
+    /// `host:port` of broker 0 for other nodes. It needs [`Credentials`].
+    pub fn internal_address(&mut self) -> String {
         format!("{}:9091", self.kubelet.runner.address("my-brokers-0"))
+    }
+
+    /// Sends a request such as `GET state?json=true` to the balancer, as the operator does. Returns the status and the body.
+    pub fn ask_balancer(&mut self, request: &str) -> TestResult<(u16, String)> {
+        let address = self.kubelet.runner.address("my-cruise-control");
+        Credentials::of_operator(&self.objects)?.ask_balancer(&address, request)
     }
 }

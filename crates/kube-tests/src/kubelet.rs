@@ -11,6 +11,10 @@ pub trait PodRunner {
     fn start(&mut self, pod: &Value) -> TestResult<String>;
     /// Stops the process, and waits until it has ended.
     fn stop(&mut self, pod: &Value) -> TestResult<()>;
+    /// Updates the files of running pods.
+    fn refresh(&mut self) -> TestResult<()> {
+        Ok(())
+    }
 }
 
 /// A kubelet that works only when a test calls [`Kubelet::sync`]. So a test decides when a pod starts and ends.
@@ -42,6 +46,7 @@ impl<R: PodRunner> Kubelet<R> {
 
     /// Starts new pods and ends deleted ones.
     pub fn sync(&mut self, objects: &Objects) -> TestResult<()> {
+        self.runner.refresh()?;
         for pod in objects.list(Kind::Pod)? {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
             if self.stalled.contains(name) {

@@ -4,15 +4,18 @@
 mod api;
 mod clients;
 mod cluster;
+mod credentials;
 mod kubelet;
 mod objects;
 mod processes;
 mod proxy;
 mod scenario;
+mod secret_volumes;
 
 pub use api::KubeApi;
 pub use clients::{BALLAST, Clients, ORDERS};
 pub use cluster::{OperatedCluster, start_operator};
+pub use credentials::Credentials;
 pub use kubelet::{Kubelet, PodRunner};
 pub use objects::{Kind, Objects};
 pub use processes::PodProcesses;

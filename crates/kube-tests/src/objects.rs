@@ -179,13 +179,19 @@ impl Objects {
 
     /// The texts in a Secret, by key.
     pub fn secret(&self, name: &str) -> TestResult<BTreeMap<String, String>> {
+        let files = self.secret_files(name)?.into_iter();
+        Ok(files.map(|(key, it)| (key, String::from_utf8_lossy(&it).into_owned())).collect())
+    }
+
+    /// The bytes in a Secret, by key.
+    pub fn secret_files(&self, name: &str) -> TestResult<BTreeMap<String, Vec<u8>>> {
         let secret = self.get(Kind::Secret, name)?;
         let data = secret["data"]
             .as_object()
             .ok_or_else(|| Failure(format!("there is no Secret {name}")))?;
         let decode = |(key, value): (&String, &Value)| {
             let bytes = STANDARD.decode(value.as_str().unwrap_or_default()).unwrap_or_default();
-            (key.clone(), String::from_utf8_lossy(&bytes).into_owned())
+            (key.clone(), bytes)
         };
         Ok(data.iter().map(decode).collect())
     }

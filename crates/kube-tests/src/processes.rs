@@ -2,6 +2,7 @@
 
 use crate::kubelet::PodRunner;
 use crate::objects::{Kind, Objects};
+use crate::secret_volumes::SecretVolumes;
 use quorate_interop::{
     DEADLINE, Failure, KafkaVersion, Process, TestResult, Tool, ensure, quorate_binary,
 };
@@ -24,6 +25,7 @@ pub struct PodProcesses {
     /// The address of each pod. It stays the same if the pod is created again.
     addresses: BTreeMap<String, String>,
     running: BTreeMap<String, Process>,
+    secrets: SecretVolumes,
     /// How often each claim has lost its volume.
     losses: BTreeMap<String, u32>,
     /// The pods that were stopped, in their order, each with the result of `before_stop`.
@@ -44,6 +46,7 @@ impl PodProcesses {
             network: format!("127.{high}.{low}"),
             addresses: BTreeMap::new(),
             running: BTreeMap::new(),
+            secrets: SecretVolumes::default(),
             losses: BTreeMap::new(),
             stops: Vec::new(),
             before_stop: |_, _| Ok(()),
@@ -103,15 +106,16 @@ impl PodProcesses {
             fs::create_dir_all(&folder).map_err(fault)?;
             folders.insert(title.to_owned(), folder.display().to_string());
             if let Some(secret) = volume["secret"]["secretName"].as_str() {
-                for (file, text) in self.objects.secret(secret)? {
-                    fs::write(folder.join(file), text).map_err(fault)?;
-                }
+                self.secrets.mount(&self.objects, name, secret, &folder)?;
             }
             let Some(map) = volume["configMap"]["name"].as_str() else { continue };
             let map = self.objects.get(Kind::ConfigMap, map)?;
             for (file, text) in map["data"].as_object().into_iter().flatten() {
                 let text = self.resolve(text.as_str().unwrap_or_default());
                 let text = text.replace("0.0.0.0", &own_address);
+                // No certificate has these addresses. `Credentials::exchange` checks the names.
+                let text =
+                    text.replace("identification.algorithm=HTTPS", "identification.algorithm=");
                 fs::write(folder.join(file), text).map_err(fault)?;
             }
         }
@@ -214,8 +218,13 @@ impl PodRunner for PodProcesses {
         Ok(self.address(&name))
     }
 
+    fn refresh(&mut self) -> TestResult<()> {
+        self.secrets.refresh(&self.objects)
+    }
+
     fn stop(&mut self, pod: &Value) -> TestResult<()> {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+        self.secrets.unmount(name);
         if let Some(mut process) = self.running.remove(name) {
             let checked = (self.before_stop)(name, &self.address(name));
             self.stops.push((name.to_owned(), checked));

@@ -16,7 +16,7 @@ fn keeps_min_isr(pod: &str, address: &str) -> TestResult<()> {
     let Some(id) = pod.strip_prefix("my-brokers-") else { return Ok(()) };
     // The broker's metadata is a little older than the operator's.
     wait_for("two other replicas are in sync", Duration::from_secs(2), || {
-        let topics = Admin::connect(&format!("{address}:9091"))?.metadata(Some(&[TOPIC]))?.topics;
+        let topics = Admin::connect(&format!("{address}:9092"))?.metadata(Some(&[TOPIC]))?.topics;
         for partition in topics.iter().flat_map(|it| &it.partitions) {
             let others = partition.isr_nodes.iter().filter(|it| it.to_string() != id).count();
             ensure!(others >= 2, "{:?} are", partition.isr_nodes);

@@ -1,77 +1,42 @@
 //! The race of Strimzi's issue 10631, with a real Kubernetes API, real brokers and the real balancer.
 
-use quorate_interop::balancer::{Balancer, create_filled, moving, partitions_on};
-use quorate_interop::{
-    Cluster, DEADLINE, Failure, KafkaVersion, Process, TestResult, ensure, wait_for,
-};
-use quorate_kube_tests::{Kind, KubeApi, Kubelet, Objects, PodRunner, start_operator};
+use quorate_client::records::{Compression, Producer};
+use quorate_client::{Admin, Brokers, NewTopic, Options};
+use quorate_interop::balancer::record;
+use quorate_interop::{DEADLINE, Failure, Process, TestResult, WorkDir, ensure, wait_for};
+use quorate_kube_tests::{Kind, Objects, OperatedCluster, start_operator};
+use quorate_protocol::messages::ListPartitionReassignmentsRequest;
 use serde_json::{Value, json};
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
 /// The broker that the scale-down removes.
-const LAST: i32 = 4;
+const LAST: i32 = 3;
+const BALANCER: &str = "my-cruise-control";
 
-/// The brokers and the balancer run already. Their pods only get addresses, and a broker ends with its pod.
-struct Running {
-    cluster: Cluster,
+/// Creates a topic with replicas on all brokers, and a megabyte in each partition.
+fn create_filled(address: &str) -> TestResult<()> {
+    let assignment = (0..12).map(|it| vec![it % 4, (it + 1) % 4]).collect();
+    Admin::connect(address)?.create_topic(NewTopic::assigned("orders", assignment))?;
+    let brokers = Brokers::connect(vec![address.to_owned()], Options::default())?;
+    let mut producer = Producer::new(brokers, Compression::None);
+    for index in 0..24 {
+        let (partition, records) = (("orders".to_owned(), index % 12), [record(vec![7; 500_000])]);
+        wait_for(
+            "the topic takes a record",
+            DEADLINE,
+            || Ok(producer.send(&partition, &records)?),
+        )?;
+    }
+    Ok(())
 }
 
-impl PodRunner for Running {
-    fn start(&mut self, _pod: &Value) -> TestResult<String> {
-        Ok("127.0.0.1".to_owned())
-    }
-
-    fn stop(&mut self, pod: &Value) -> TestResult<()> {
-        let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-        let id = name.rsplit('-').next().and_then(|it| it.parse().ok());
-        let id: i32 = id.ok_or_else(|| Failure(format!("pod {name} is no broker")))?;
-        self.cluster.broker(id).kill();
-        Ok(())
-    }
-}
-
-fn create_resources(objects: &Objects, cluster: &Cluster, balancer: &Balancer) -> TestResult<()> {
-    let of_cluster = json!({ "strimzi.io/cluster": "my" });
-    let listeners = json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
-    objects.apply(
-        Kind::Kafka,
-        json!({
-            "metadata": { "name": "my" },
-            "spec": { "kafka": { "listeners": listeners }, "cruiseControl": {} },
-        }),
-    )?;
-    objects.apply(
-        Kind::KafkaNodePool,
-        json!({
-            "metadata": { "name": "pool", "labels": of_cluster },
-            "spec": { "replicas": 4, "roles": ["broker"], "storage": { "type": "ephemeral" } },
-        }),
-    )?;
-    let ids: Vec<i32> = cluster.brokers.keys().copied().collect();
-    objects.merge_status(Kind::KafkaNodePool, "pool", json!({ "nodeIds": ids, "replicas": 4 }))?;
-    let pod = |name: String, component: &str, port: Value| {
-        let labels = json!({
-            "strimzi.io/cluster": "my",
-            "strimzi.io/component-type": component,
-            "strimzi.io/broker-role": (component == "kafka").to_string(),
-        });
-        let container = json!({ "name": component, "image": component, "ports": [port] });
-        let pod = json!({
-            "metadata": { "name": name, "labels": labels },
-            "spec": { "containers": [container] },
-        });
-        objects.apply(Kind::Pod, pod)
-    };
-    for (id, broker) in &cluster.brokers {
-        let port = json!({ "name": "tcp-replication", "containerPort": broker.port });
-        pod(format!("my-pool-{id}"), "kafka", port)?;
-    }
-    let address = balancer.address();
-    let port = address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok());
-    let port = json!({ "name": "rest-api", "containerPort": port });
-    pod("my-cruise-control".to_owned(), "cruise-control", port)
+/// How many replicas the last broker has, and how many partitions are being reassigned.
+fn replicas(address: &str) -> TestResult<(usize, usize)> {
+    let mut admin = Admin::connect(address)?;
+    let partitions = admin.metadata(None)?.topics.into_iter().flat_map(|it| it.partitions);
+    let left = partitions.filter(|it| it.replica_nodes.contains(&LAST)).count();
+    let request = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
+    Ok((left, admin.connection().call(request)?.topics.iter().map(|it| it.partitions.len()).sum()))
 }
 
 /// The type and reason of the state of the rebalance.
@@ -99,50 +64,42 @@ fn version(object: &Value) -> u64 {
 /// anybody look at the rebalance.
 #[test]
 fn strimzi_10631_ends_ready() -> TestResult<()> {
-    let cluster = Cluster::builder("strimzi-10631").brokers(4, KafkaVersion::V4_4_0).start()?;
-    create_filled(&cluster, "orders", 12, 3, 1_000_000)?;
-    ensure!(!partitions_on(&cluster, LAST, 1)?.is_empty(), "broker {LAST} has nothing to move");
-    let mut balancer = Balancer::start(&cluster, "balancer", "")?;
-    balancer.await_api()?;
-    let folder = cluster.path().to_path_buf();
-    let server = KubeApi::start(&folder)?;
-    let objects = Objects::new(&server)?;
-    create_resources(&objects, &cluster, &balancer)?;
-    let mut kubelet = Kubelet::new(Running { cluster });
-    kubelet.sync(&objects)?;
-
-    let mut operator = start_operator(&server, "operator")?;
+    let mut work = WorkDir::new("strimzi-10631")?;
+    let listeners = json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
+    let spec = json!({ "kafka": { "listeners": listeners }, "cruiseControl": {} });
+    let mut test = OperatedCluster::start_with(work.path(), spec, [4, 1], false)?;
+    let (objects, address) = (test.objects.clone(), test.address());
+    create_filled(&address)?;
     objects.apply(Kind::KafkaRebalance, json!({
         "metadata": { "name": "drain", "labels": { "strimzi.io/cluster": "my" } },
-        "spec": { "mode": "remove-brokers", "brokers": [LAST], "replicationThrottle": 4_000_000 },
+        "spec": { "mode": "remove-brokers", "brokers": [LAST], "replicationThrottle": 1_000_000 },
     }))?;
-    await_state(&objects, &operator, "ProposalReady")?;
+    await_state(&objects, &test.operator, "ProposalReady")?;
     let proposal = objects.get(Kind::KafkaRebalance, "drain")?;
     let moves = &proposal["status"]["optimizationResult"]["numReplicaMovements"];
     ensure!(moves.as_u64() > Some(0), "the proposal does not say what it moves: {proposal}");
     let approve = json!({ "metadata": { "annotations": { "strimzi.io/rebalance": "approve" } } });
     objects.merge(Kind::KafkaRebalance, "drain", approve)?;
-    await_state(&objects, &operator, "Rebalancing")?;
+    await_state(&objects, &test.operator, "Rebalancing")?;
     wait_for("replicas move", DEADLINE, || {
-        ensure!(moving(&kubelet.runner.cluster, 1)? > 0, "none does:\n{}", operator.log_tail());
+        ensure!(replicas(&address)?.1 > 0, "none does:\n{}", test.operator.log_tail());
         Ok(())
     })?;
 
-    operator.kill();
+    test.operator.kill();
     wait_for("the broker is empty", Duration::from_secs(300), || {
-        let left = partitions_on(&kubelet.runner.cluster, LAST, 1)?;
-        let moving = moving(&kubelet.runner.cluster, 1)?;
-        ensure!(left.is_empty() && moving == 0, "{left:?} are left, {moving} move");
+        let (left, moving) = replicas(&address)?;
+        ensure!(left == 0 && moving == 0, "{left} are left, {moving} move");
         Ok(())
     })?;
-    balancer.kill();
-    objects.merge(Kind::KafkaNodePool, "pool", json!({ "spec": { "replicas": 3 } }))?;
+    test.kubelet.runner.process(BALANCER).ok_or(Failure::new("no balancer runs"))?.kill();
+    objects.merge(Kind::KafkaNodePool, "brokers", json!({ "spec": { "replicas": 3 } }))?;
     ensure!(state(&objects)?.0 == "Rebalancing", "somebody looked: {:?}", state(&objects)?);
 
     // The balancer is still down.
-    let operator = start_operator(&server, "operator")?;
+    let operator = start_operator(&test.server, "operator")?;
     let deleted = wait_for("the pod is deleted", DEADLINE, || {
-        let pod = objects.get(Kind::Pod, &format!("my-pool-{LAST}"))?;
+        let pod = objects.get(Kind::Pod, &format!("my-brokers-{LAST}"))?;
         let is_deleted = !pod["metadata"]["deletionTimestamp"].is_null();
         ensure!(is_deleted, "{:?}:\n{}", state(&objects)?, operator.log_tail());
         Ok(pod)
@@ -153,17 +110,16 @@ fn strimzi_10631_ends_ready() -> TestResult<()> {
     ensure!(version(&rebalance) < version(&deleted), "the pod was deleted first");
 
     wait_for("the scale-down is complete", DEADLINE, || {
-        kubelet.sync(&objects)?;
-        let pool = objects.get(Kind::KafkaNodePool, "pool")?;
+        test.kubelet.sync(&objects)?;
+        let pool = objects.get(Kind::KafkaNodePool, "brokers")?;
         let queue = objects.get(Kind::ConfigMap, "my-quorate-queue")?;
         let queue = queue["data"]["queue"].as_str().unwrap_or_default();
         let is_done =
-            pool["status"]["nodeIds"] == json!([1, 2, 3]) && queue.contains("\"removal\":null");
+            pool["status"]["nodeIds"] == json!([0, 1, 2]) && queue.contains("\"removal\":null");
         ensure!(is_done, "{}, {queue}:\n{}", pool["status"], operator.log_tail());
         Ok(())
     })?;
-    balancer.restart()?;
-    balancer.await_api()?;
+    objects.delete(Kind::Pod, BALANCER)?;
     // The operator works on another rebalance, and the first one stays as it is.
     let full = json!({
         "metadata": {
@@ -175,28 +131,21 @@ fn strimzi_10631_ends_ready() -> TestResult<()> {
     });
     objects.apply(Kind::KafkaRebalance, full)?;
     wait_for("another rebalance is complete", DEADLINE, || {
+        test.kubelet.sync(&objects)?;
         let full = objects.get(Kind::KafkaRebalance, "full")?;
         let state = &full["status"]["conditions"][0];
         ensure!(state["type"] == "Ready", "{state}:\n{}", operator.log_tail());
         Ok(())
     })?;
     ensure!(state(&objects)? == ready, "the state has changed to {:?}", state(&objects)?);
-    let deleted = objects.get(Kind::Pod, &format!("my-pool-{LAST}"))?;
+    let deleted = objects.get(Kind::Pod, &format!("my-brokers-{LAST}"))?;
     ensure!(deleted.is_null(), "the pod is still there");
 
     // The first operator had epoch 1.
-    let mut stream =
-        TcpStream::connect(balancer.address()).map_err(|it| Failure(it.to_string()))?;
-    let mut response = String::new();
-    let path =
-        format!("/kafkacruisecontrol/stop_proposal_execution?operator_epoch={}", 1_u64 << 32);
-    write!(
-        stream,
-        "POST {path} HTTP/1.1\r\nHost: test\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-    )
-    .and_then(|()| stream.read_to_string(&mut response))
-    .map_err(|it| Failure(it.to_string()))?;
-    ensure!(response.contains(" 403 ") && response.contains("is older than"), "{response}");
-    kubelet.runner.cluster.discard();
+    let stop = format!("POST stop_proposal_execution?operator_epoch={}", 1_u64 << 32);
+    let (status, body) = test.ask_balancer(&stop)?;
+    ensure!(status == 403 && body.contains("is older than"), "{status}: {body}");
+    drop((operator, test));
+    work.succeeded();
     Ok(())
 }

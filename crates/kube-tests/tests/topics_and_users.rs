@@ -4,7 +4,7 @@ use quorate_client::records::{Compression, OffsetAt, Producer};
 use quorate_client::{Admin, Brokers, Connection, Options};
 use quorate_interop::balancer::record;
 use quorate_interop::{Failure, TestResult, WorkDir, ensure};
-use quorate_kube_tests::{Kind, OperatedCluster};
+use quorate_kube_tests::{Credentials, Kind, OperatedCluster};
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::{
     DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest,
@@ -67,9 +67,9 @@ fn await_broker(
     wanted: &str,
     describe: impl Fn(&mut Admin) -> TestResult<String>,
 ) -> TestResult<()> {
-    let address = test.address();
+    let (address, operator) = (test.internal_address(), Credentials::of_operator(&test.objects)?);
     test.wait(&format!("the broker has [{wanted}]"), |_| {
-        let found = describe(&mut Admin::connect(&address)?)?;
+        let found = describe(&mut operator.admin(&address)?)?;
         ensure!(found == wanted, "it has [{found}]");
         Ok(())
     })
@@ -178,10 +178,11 @@ impl Client {
 
     /// Waits until the broker serves others, but not this client.
     fn is_refused(&self, test: &mut OperatedCluster) -> TestResult<()> {
-        let address = test.address();
+        let (address, operator) =
+            (test.internal_address(), Credentials::of_operator(&test.objects)?);
         test.wait("the client is refused", |_| {
             ensure!(self.topics().is_err(), "it logs in");
-            Ok(Admin::connect(&address).map(drop)?)
+            Ok(operator.admin(&address).map(drop)?)
         })
     }
 }
@@ -399,7 +400,8 @@ fn topics_users_and_certificates_work_with_real_brokers() -> TestResult<()> {
     metrics_tell_what_is_wrong(&mut test)?;
     ensure!(test.kubelet.runner.stops.len() == 2, "a node was restarted again");
 
-    let mut brokers = Brokers::connect(vec![test.address()], Options::default())?;
+    let options = Credentials::of_operator(&test.objects)?.options()?;
+    let mut brokers = Brokers::connect(vec![test.internal_address()], options)?;
     let end = brokers.offset(&("orders".to_owned(), 0), OffsetAt::End, Default::default())?;
     ensure!(end >= Some(6), "six records were acknowledged, and the partition ends at {end:?}");
 

@@ -1,20 +1,26 @@
-//! A cluster's two certificate authorities, in Secrets with Strimzi's names and keys.
+//! A cluster's two certificate authorities, in Secrets with Strimzi's names and keys. This operator, Strimzi or a user made them.
 //!
 //! A renewal keeps the key and the name. So the old and the new certificate of an authority accept the same certificates, and nodes
-//! and clients can change over in any order. Everything that an authority issues ends with it, and is issued again when it is renewed.
+//! and clients can change over in any order. Nothing outlasts its authority, and everything is issued again when that is renewed.
 
-use crate::objects::is_set;
-use crate::secrets::{Content, FORCE_RENEW, Secrets, file, random};
+use crate::certificate::{Certificate, Key, store};
+use crate::objects::{annotation, is_set};
+use crate::secrets::{Content, FORCE_RENEW, Secrets, file, password, random};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData, date_time_ymd,
 };
 use serde_json::Value;
 use std::time::Duration;
-use x509_parser::pem::parse_x509_pem;
 
 /// The key of an authority's certificate in a Secret.
 pub const CERTIFICATE: &str = "ca.crt";
+/// The organization in the names of authorities, nodes and operators.
+pub const ORGANIZATION: &str = "io.strimzi";
+/// The annotation that counts the keys of an authority.
+pub const KEY_GENERATION: &str = "strimzi.io/ca-key-generation";
+/// The annotation that counts its certificates.
+const GENERATION: &str = "strimzi.io/ca-cert-generation";
 const KEY: &str = "ca.key";
 const DAY: u64 = 24 * 60 * 60;
 /// A certificate begins this many seconds early, because clocks differ.
@@ -24,7 +30,7 @@ const VALIDITY_DAYS_MAX: u64 = 36_500;
 /// Whose certificates an authority issues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
-    /// Those of brokers.
+    /// Those of nodes, the balancer and the operator.
     Cluster,
     /// Those of users.
     Clients,
@@ -33,15 +39,21 @@ pub enum Purpose {
 /// An authority that can issue certificates.
 pub struct Authority<'a> {
     purpose: Purpose,
-    key: KeyPair,
-    /// As PEM.
-    pub certificate: &'a str,
-    /// When the certificate ends, in seconds since 1970.
-    pub ends: u64,
+    key_secret: String,
+    key: Option<&'a str>,
+    /// In seconds: how long a certificate lasts, and how long before its end it is renewed.
+    periods: [u64; 2],
+    /// Its certificate, and those of its own issuers, as PEM.
+    pub chain: &'a str,
+    /// The first of those.
+    pub certificate: Certificate,
+    /// Strimzi's number of that certificate.
+    pub generation: &'a str,
 }
 
 impl Purpose {
-    fn name(self) -> &'static str {
+    /// Its part of the names of Secrets and files.
+    pub fn name(self) -> &'static str {
         match self {
             Purpose::Cluster => "cluster-ca",
             Purpose::Clients => "clients-ca",
@@ -61,15 +73,16 @@ impl Purpose {
         }
     }
 
-    fn parameters(self) -> CertificateParams {
-        let mut parameters = named(self.name());
-        parameters.distinguished_name.push(DnType::OrganizationName, "Quorate");
-        parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        parameters
+    fn periods(self, kafka: &Value) -> [u64; 2] {
+        let days = |field: &str| kafka[self.field()][field].as_u64().filter(|it| *it > 0);
+        let validity = days("validityDays").unwrap_or(365).min(VALIDITY_DAYS_MAX);
+        // A new certificate must not be due at once.
+        let renewal = Some(days("renewalDays").unwrap_or(30)).filter(|it| *it < validity);
+        [validity * DAY, renewal.map_or(validity * DAY / 2, |it| it * DAY)]
     }
 
-    /// The Secret that has to be written next, if any. `kafka` is the resource's spec, and `now` is in seconds since 1970.
+    /// The Secret that has to be written next, if any. `kafka` is the resource's spec, and `now` is in seconds since 1970. It fails if
+    /// the authority cannot issue certificates. The Secrets of a user's own authority are never written.
     pub fn next_secret(
         self,
         cluster: &str,
@@ -78,82 +91,149 @@ impl Purpose {
         now: u64,
     ) -> Result<Option<Content>, String> {
         let [key_name, name] = self.secrets(cluster);
-        let content = |name: String, key: &str, text: String| {
-            Some(Content { name, revision: now.to_string(), files: [(key.into(), text)].into() })
+        let (key, old) = (secrets.get(&key_name), secrets.get(&name));
+        if kafka[self.field()]["generateCertificateAuthority"] == false {
+            let authority = self.load(cluster, kafka, secrets)?;
+            authority.key()?;
+            return match authority.certificate.ends > now {
+                true => Ok(None),
+                false => {
+                    Err(format!("your certificate in the Secret {name} has expired. Renew it"))
+                }
+            };
+        }
+        let empty = |name: String| {
+            let mut content = Content::new(name);
+            content.is_owned = kafka[self.field()]["generateSecretOwnerReference"] != false;
+            content
         };
         // A new key would lock out every client. So it is made only if nothing is left of the authority.
-        if !secrets.contains_key(&key_name) && !secrets.contains_key(&name) {
-            return Ok(content(key_name, KEY, KeyPair::generate().map_err(text)?.serialize_pem()));
+        if key.is_none() && old.is_none() {
+            let key = KeyPair::generate().map_err(text)?.serialize_pem();
+            return Ok(Some(empty(key_name).with(KEY, key).marked(KEY_GENERATION, "0")));
         }
-        let days = |field: &str| kafka[self.field()][field].as_u64().filter(|it| *it > 0);
-        let validity = days("validityDays").unwrap_or(365).min(VALIDITY_DAYS_MAX);
-        // A new certificate must not be due at once.
-        let renewal = Some(days("renewalDays").unwrap_or(30)).filter(|it| *it < validity);
-        let renewal = renewal.map_or(validity * DAY / 2, |it| it * DAY);
-        if let Some(secret) = secrets.get(&name) {
-            let is_due = self.load(cluster, secrets)?.ends <= now + renewal;
-            if !is_due && !is_set(secret, FORCE_RENEW) {
-                return Ok(None);
+        let [validity, renewal] = self.periods(kafka);
+        let (mut parameters, key, generation) = match old {
+            None => {
+                let number = key.and_then(|it| annotation(it, KEY_GENERATION)).unwrap_or("0");
+                let parameters = named(Some(ORGANIZATION), &format!("{} v{number}", self.name()));
+                (parameters, parse_key(&key_name, key.and_then(|it| file(it, KEY)))?, 0)
             }
-        }
-        let parameters = valid(self.parameters(), now, now + validity * DAY)?;
-        let certificate = parameters.self_signed(&self.key(cluster, secrets)?).map_err(text)?;
-        Ok(content(name, CERTIFICATE, certificate.pem()))
-    }
-
-    fn key(self, cluster: &str, secrets: &Secrets) -> Result<KeyPair, String> {
-        let [name, other] = self.secrets(cluster);
-        let key = secrets.get(&name).and_then(|it| KeyPair::from_pem(file(it, KEY)?).ok());
-        key.ok_or_else(|| {
-            format!(
-                "the Secret {name} has no usable {KEY}. Restore it. Or delete it and {other} for a new authority, which no \
-                 client trusts yet"
-            )
-        })
-    }
-
-    /// Reads the authority.
-    pub fn load<'a>(self, cluster: &str, secrets: &'a Secrets) -> Result<Authority<'a>, String> {
-        let (key, [key_name, name]) = (self.key(cluster, secrets)?, self.secrets(cluster));
-        let read = || {
-            let certificate = file(secrets.get(&name)?, CERTIFICATE)?;
-            let (_, pem) = parse_x509_pem(certificate.as_bytes()).ok()?;
-            let parsed = pem.parse_x509().ok()?;
-            let is_own = parsed.subject().to_string() == format!("CN={}, O=Quorate", self.name())
-                && *parsed.public_key().subject_public_key.data == *key.public_key_raw();
-            let ends = u64::try_from(parsed.validity().not_after.timestamp()).ok()?;
-            is_own.then_some((certificate, ends))
+            Some(secret) => {
+                let authority = self.load(cluster, kafka, secrets)?;
+                let key = authority.key()?;
+                if authority.certificate.ends > now + renewal && !is_set(secret, FORCE_RENEW) {
+                    return Ok(None);
+                }
+                let generation =
+                    authority.generation.parse().map_or(1, |it: u32| it.wrapping_add(1));
+                (authority.parameters(), key, generation)
+            }
         };
-        let (certificate, ends) = read().ok_or_else(|| {
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let pem = valid(parameters, now, now + validity)?.self_signed(&key).map_err(text)?.pem();
+        let known = old.and_then(|it| file(it, "ca.password"));
+        let password = known.map_or_else(password, |it| Ok(it.to_owned()))?;
+        let content = empty(name).with("ca.p12", store(CERTIFICATE, &pem, None, &password)?);
+        let content = content.with("ca.password", password).with(CERTIFICATE, pem);
+        Ok(Some(content.marked(GENERATION, &generation.to_string())))
+    }
+
+    /// Reads the authority's certificate. Its key is read when it is needed.
+    pub fn load<'a>(
+        self,
+        cluster: &str,
+        kafka: &Value,
+        secrets: &'a Secrets,
+    ) -> Result<Authority<'a>, String> {
+        let [key_secret, name] = self.secrets(cluster);
+        let read = || {
+            let secret = secrets.get(&name)?;
+            let chain = file(secret, CERTIFICATE)?;
+            Some((chain, Certificate::first(chain)?, annotation(secret, GENERATION).unwrap_or("0")))
+        };
+        let (chain, certificate, generation) = read().ok_or_else(|| {
             format!(
-                "the Secret {name} has no {CERTIFICATE} that this operator made with the key in {key_name}. Other authorities are \
-                 not supported. Delete it to get a new certificate"
+                "no Secret {name} has a certificate in {CERTIFICATE}, and the labels strimzi.io/cluster={cluster} and \
+                 strimzi.io/kind=Kafka. If the authority is your own, add that"
             )
         })?;
-        Ok(Authority { purpose: self, key, certificate, ends })
+        let key = secrets.get(&key_secret).and_then(|it| file(it, KEY));
+        let periods = self.periods(kafka);
+        Ok(Authority { purpose: self, key_secret, key, periods, chain, certificate, generation })
     }
 }
 
 impl Authority<'_> {
+    fn key(&self) -> Result<Key, String> {
+        let name = &self.key_secret;
+        let key = parse_key(name, self.key)?;
+        if key.der_bytes() != self.certificate.public_key {
+            return Err(format!(
+                "the key in the Secret {name} does not belong to the first certificate in {name}-cert. Restore the one that has changed"
+            ));
+        }
+        Ok(key)
+    }
+
+    /// The name and the key id, which a renewal keeps, and which each issued certificate repeats.
+    fn parameters(&self) -> CertificateParams {
+        let mut parameters = CertificateParams::default();
+        parameters.distinguished_name = self.certificate.name.clone();
+        if let Some(id) = &self.certificate.key_id {
+            parameters.key_identifier_method = KeyIdMethod::PreSpecified(id.clone());
+        }
+        parameters
+    }
+
+    /// Whether a certificate comes from this authority, and a new one is not due or would end no later.
+    pub fn keeps(&self, issued: &Certificate, now: u64) -> bool {
+        let is_due = issued.ends <= now + self.periods[1] && issued.ends < self.certificate.ends;
+        issued.is_issued_by(&self.certificate) && !is_due
+    }
+
     /// A new certificate and its key, as PEM.
     pub fn issue(&self, name: &str, hosts: &[String], now: u64) -> Result<[String; 2], String> {
-        let mut parameters = valid(named(name), now, self.ends)?;
+        let is_internal = self.purpose == Purpose::Cluster;
+        let ends = self.certificate.ends.min(now + self.periods[0]);
+        let mut parameters = valid(named(is_internal.then_some(ORGANIZATION), name), now, ends)?;
         parameters.subject_alt_names =
             CertificateParams::new(hosts).map_err(text)?.subject_alt_names;
-        parameters.use_authority_key_identifier_extension = true;
-        parameters.extended_key_usages = vec![match self.purpose {
-            Purpose::Cluster => ExtendedKeyUsagePurpose::ServerAuth,
-            Purpose::Clients => ExtendedKeyUsagePurpose::ClientAuth,
-        }];
+        parameters.use_authority_key_identifier_extension = self.certificate.key_id.is_some();
+        parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if !hosts.is_empty() {
+            parameters.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        }
         let key = KeyPair::generate().map_err(text)?;
-        let issuer = Issuer::new(self.purpose.parameters(), &self.key);
-        Ok([parameters.signed_by(&key, &issuer).map_err(text)?.pem(), key.serialize_pem()])
+        let issuer = Issuer::new(self.parameters(), self.key()?);
+        let pem = parameters.signed_by(&key, &issuer).map_err(text)?.pem();
+        if !Certificate::first(&pem).is_some_and(|it| it.is_issued_by(&self.certificate)) {
+            return Err(format!(
+                "the name of the authority in {}-cert repeats an attribute, or has a rare encoding. That is not supported",
+                self.key_secret
+            ));
+        }
+        Ok([pem, key.serialize_pem()])
     }
 }
 
-fn named(name: &str) -> CertificateParams {
+fn parse_key(secret: &str, pem: Option<&str>) -> Result<Key, String> {
+    pem.and_then(Key::parse).ok_or_else(|| {
+        format!(
+            "the Secret {secret} has no usable {KEY}. Restore it. Or delete it and {secret}-cert for a new authority, which no \
+             client trusts yet"
+        )
+    })
+}
+
+/// Kafka prints a name from its end: `CN=NAME,O=ORGANIZATION`.
+fn named(organization: Option<&str>, name: &str) -> CertificateParams {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = DistinguishedName::new();
+    if let Some(organization) = organization {
+        parameters.distinguished_name.push(DnType::OrganizationName, organization);
+    }
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters
 }
@@ -195,7 +275,8 @@ mod tests {
         assert_eq!(written(0), ["my-cluster-ca", "my-cluster-ca-cert"]);
         assert!(written(334).is_empty());
         assert_eq!(written(335), ["my-cluster-ca-cert"]);
-        assert_eq!(Purpose::Cluster.load("my", &secrets).unwrap().ends, NOW + 700 * DAY);
+        let renewed = Purpose::Cluster.load("my", &kafka, &secrets).unwrap();
+        assert_eq!((renewed.certificate.ends, renewed.generation), (NOW + 700 * DAY, "1"));
     }
 
     #[test]
@@ -215,6 +296,25 @@ mod tests {
         secrets.remove("my-cluster-ca");
         assert!(settle(&mut secrets, &kafka, NOW).unwrap_err().contains("no usable ca.key"));
         secrets.insert("my-cluster-ca".into(), other["my-cluster-ca"].clone());
-        assert!(settle(&mut secrets, &kafka, NOW).unwrap_err().contains("not supported"));
+        assert!(settle(&mut secrets, &kafka, NOW).unwrap_err().contains("does not belong"));
+    }
+
+    #[test]
+    fn users_own_authority_is_never_written() {
+        let own =
+            json!({ "clusterCa": { "generateCertificateAuthority": false, "validityDays": 90 } });
+        let mut secrets = Secrets::new();
+        assert!(settle(&mut secrets, &own, NOW).unwrap_err().contains("strimzi.io/kind=Kafka"));
+        settle(&mut secrets, &json!({}), NOW).unwrap();
+        assert!(settle(&mut secrets, &own, NOW + 364 * DAY).unwrap().is_empty());
+        assert!(settle(&mut secrets, &own, NOW + 365 * DAY).unwrap_err().contains("has expired"));
+
+        // What it issues lasts `validityDays`, and is renewed only if that helps.
+        let authority = Purpose::Cluster.load("my", &own, &secrets).unwrap();
+        let is_kept = |issued: u64, today: u64| {
+            let [pem, _] = authority.issue("a", &[], NOW + issued * DAY).unwrap();
+            authority.keeps(&Certificate::first(&pem).unwrap(), NOW + today * DAY)
+        };
+        assert!(is_kept(0, 59) && !is_kept(0, 60) && is_kept(300, 364));
     }
 }

@@ -1,5 +1,6 @@
 //! The client of the balancer's REST API.
 
+use crate::credentials::BalancerLogin;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::Request;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 /// The balancer responds to a request for a plan within 50 seconds.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,12 +27,14 @@ struct Reply {
 }
 
 /// Where the balancer is, and the number that it compares with those of earlier requests.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Balancer {
     /// `host:port`.
     pub address: String,
     /// See `Queue::fence`.
     pub fence: u64,
+    /// How the operator logs in.
+    pub login: BalancerLogin,
 }
 
 /// The newer epoch of the lease, if this message says that the balancer refused a request for its old epoch.
@@ -116,15 +120,19 @@ async fn send(
     path: &str,
     limit: Duration,
 ) -> Result<Reply, String> {
-    let Balancer { address, fence } = balancer;
+    let Balancer { address, fence, login } = balancer;
     let sending = async {
         let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+        let stream =
+            TlsConnector::from(login.tls.clone()).connect(login.name.clone(), stream).await;
+        let stream = stream.map_err(|error| error.to_string())?;
         let (mut sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
         let request = Request::builder()
             .method(method)
             .uri(format!("/kafkacruisecontrol/{path}&operator_epoch={fence}"))
             .header("Host", address)
+            .header("Authorization", login.authorization.reveal())
             .body(Empty::<Bytes>::new())
             .map_err(|error| error.to_string())?;
         let exchange = async {

@@ -234,7 +234,8 @@ fn measure(place: &Place, snapshot: &Snapshot) {
     let not_ready = (!seen.spec.is_deleted).then_some(u64::from(!is_fine));
     metrics.set(Metric::NotReady, cluster, Kind::Kafka.name(), not_ready);
     for purpose in [Purpose::Cluster, Purpose::Clients] {
-        let end = purpose.load(cluster, &snapshot.secrets).ok().map(|it| it.ends);
+        let authority = purpose.load(cluster, &snapshot.kafka.data["spec"], &snapshot.secrets);
+        let end = authority.ok().map(|it| it.certificate.ends);
         metrics.set(Metric::AuthorityEnd, cluster, purpose.field(), end);
     }
 }

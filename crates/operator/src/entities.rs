@@ -2,7 +2,8 @@
 
 use crate::apply::{text, write_finalizer, write_status};
 use crate::conditions::entity_json;
-use crate::kafka_reader::{KafkaReader, options};
+use crate::credentials::Credentials;
+use crate::kafka_reader::KafkaReader;
 use crate::metrics::Metric;
 use crate::objects::{Kind, PAUSE, is_set};
 use crate::observe::Place;
@@ -12,7 +13,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
-use quorate_client::{Admin, ClientError, Connection};
+use quorate_client::{Admin, ClientError, Connection, Options};
 use quorate_metadata::Image;
 use quorate_reconciler::{Entity, EntityStatus, NoMetadata, Step};
 use serde_json::{Value, json};
@@ -40,6 +41,7 @@ pub struct Pass<'a> {
     epoch: u32,
     /// `host:port` of the brokers that may respond. One that fails is not asked again in this pass.
     brokers: Vec<String>,
+    options: Options,
     admin: Option<Admin>,
     pause: Duration,
 }
@@ -93,14 +95,21 @@ async fn pass(
     let pods = Pods::new(&place.list::<Pod>().await?);
     let mut brokers = pods.brokers();
     let mut image = Err(NoMetadata::NoCluster);
+    let mut options = Options::default();
     if kafka.is_some() {
+        let credentials = Credentials::read(&place.cluster, &place.own_secrets().await?);
         let (controllers, addresses) =
             (pods.controllers(), Vec::from_iter(brokers.values().cloned()));
         let read = spawn_blocking(move || {
-            let running = taken.read(controllers, &addresses, Timestamp::now().as_millisecond());
+            let now_ms = Timestamp::now().as_millisecond();
+            let running =
+                credentials.and_then(|it| taken.read(controllers, &addresses, &it, now_ms));
             (taken, running.inspect_err(|why| debug!("no metadata: {why}")))
         });
         let (taken, running) = read.await.map_err(|error| error.to_string())?;
+        if let Ok(running) = &running {
+            options = running.options.clone();
+        }
         (*reader, image) = (taken, running.map(|it| it.image).or(Err(NoMetadata::NoQuorum)));
     }
     brokers.retain(|id, _| {
@@ -113,6 +122,7 @@ async fn pass(
         image,
         epoch,
         brokers: brokers.into_values().collect(),
+        options,
         admin: None,
     };
     let of_users = users::reconcile(&mut pass, users, passwords).await;
@@ -155,9 +165,9 @@ impl Pass<'_> {
         request: impl FnOnce(&mut Admin) -> Result<(), ClientError> + Send + 'static,
     ) -> Result<(), String> {
         let address = self.brokers.last().cloned().ok_or("No broker responds")?;
-        let admin = self.admin.take();
+        let (admin, options) = (self.admin.take(), self.options.clone());
         let sent = spawn_blocking(move || {
-            let connect = || Connection::connect(&address, options()).map(Admin::over);
+            let connect = || Connection::connect(&address, options).map(Admin::over);
             let mut admin = admin.map_or_else(connect, Ok)?;
             match request(&mut admin) {
                 result @ (Ok(()) | Err(ClientError::Refused { .. })) => Ok((admin, result)),

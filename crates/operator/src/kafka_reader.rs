@@ -3,6 +3,7 @@
 //! The metadata is that of one committed offset. So a broker that it shows as cordoned and empty gets no replica afterwards. A
 //! broker's copy of the metadata could be older.
 
+use crate::credentials::Credentials;
 use quorate_base::NodeId;
 use quorate_client::{
     LiveImage, LiveOptions, Options, Progress, Quorum as Controllers, controller_addresses,
@@ -20,21 +21,11 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// How many reassignments a status names.
 const REASSIGNMENTS_MAX: usize = 10;
 
-/// The options of all connections to Kafka.
-pub fn options() -> Options {
-    Options {
-        client_id: "quorate-operator".to_owned(),
-        connect_timeout: Duration::from_secs(2),
-        request_timeout: Duration::from_secs(10),
-        ..Options::default()
-    }
-}
-
 /// Follows the metadata log, so that each look reads only what is new.
 #[derive(Default)]
 pub struct KafkaReader {
-    /// The addresses that it started with.
-    live: Option<(Vec<String>, LiveImage)>,
+    /// With the addresses and the revision of the credentials that it started with.
+    live: Option<(Vec<String>, u64, LiveImage)>,
 }
 
 /// A cluster that has an active controller.
@@ -42,6 +33,8 @@ pub struct KafkaReader {
 pub struct RunningKafka {
     /// `host:port` of the controllers.
     pub controllers: Vec<String>,
+    /// The options of connections to the nodes.
+    pub options: Options,
     pub image: Image,
     pub quorum: ObservedQuorum,
 }
@@ -52,14 +45,15 @@ impl KafkaReader {
         &mut self,
         controllers: Vec<String>,
         brokers: &[String],
+        Credentials { revision, options }: &Credentials,
         now_ms: i64,
     ) -> Result<RunningKafka, String> {
         let controllers = match (controllers.is_empty(), brokers.is_empty()) {
             (true, true) => return Err("no pod has an address".to_owned()),
-            (true, false) => controller_addresses(brokers, &options()),
+            (true, false) => controller_addresses(brokers, options),
             (false, _) => controllers,
         };
-        let described = Controllers::new(controllers.clone(), options(), PATIENCE).describe();
+        let described = Controllers::new(controllers.clone(), options.clone(), PATIENCE).describe();
         let mut described = described.map_err(|error| error.to_string())?;
         let features = &described.leader.connection().api_versions().finalized_features;
         let finalized =
@@ -67,12 +61,13 @@ impl KafkaReader {
         let quorum =
             ObservedQuorum::new(&described.cluster_id, finalized, &described.quorum, now_ms);
         let committed = quorum.high_watermark.ok_or("the new leader has committed nothing yet")?;
-        self.live.take_if(|(first, _)| *first != controllers);
-        let (_, live) = self.live.get_or_insert_with(|| {
-            let anonymous = LiveOptions::anonymous(controllers.clone(), options());
+        self.live.take_if(|(first, known, _)| *first != controllers || known != revision);
+        let (_, _, live) = self.live.get_or_insert_with(|| {
+            let anonymous = LiveOptions::anonymous(controllers.clone(), options.clone());
             let cluster_id = Some(described.cluster_id.clone());
             (
                 controllers.clone(),
+                *revision,
                 LiveImage::new(LiveOptions { max_wait: Duration::ZERO, cluster_id, ..anonymous }),
             )
         });
@@ -90,7 +85,8 @@ impl KafkaReader {
                 }
             }
             if live.applied().offset >= committed {
-                return Ok(RunningKafka { controllers, image: live.image().clone(), quorum });
+                let (options, image) = (options.clone(), live.image().clone());
+                return Ok(RunningKafka { controllers, options, image, quorum });
             }
             if Instant::now() >= deadline {
                 return Err(format!(

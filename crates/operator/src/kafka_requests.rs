@@ -1,6 +1,6 @@
 //! The requests that the operator sends to Kafka. Each can be repeated. All functions block.
 
-use crate::kafka_reader::{RunningKafka, options};
+use crate::kafka_reader::RunningKafka;
 use quorate_base::NodeId;
 use quorate_client::{Admin, ClientError, Connection, Quorum};
 use quorate_metadata::{ConfigResource, ConfigResourceKind};
@@ -34,20 +34,27 @@ pub fn send(
         // Only the broker itself changes its own configuration.
         Change::Cordon { broker, is_cordoned } => {
             let name = quorate_config::table::row(CORDONED_DIRECTORIES).name;
-            configure(brokers.get(broker), &broker.to_string(), name, is_cordoned.then_some("*"))
+            configure(
+                kafka,
+                brokers.get(broker),
+                &broker.to_string(),
+                name,
+                is_cordoned.then_some("*"),
+            )
         }
         // A broker checks the value before it forwards the request.
         Change::Configure(name, value) => {
             let is_active =
                 |id: &NodeId| kafka.image.cluster.broker(*id).is_some_and(|it| it.is_active());
             let address = brokers.iter().find(|(id, _)| is_active(id)).map(|(_, address)| address);
-            configure(address, "", name, value.as_deref())
+            configure(kafka, address, "", name, value.as_deref())
         }
         _ => to_controller(kafka, change),
     }
 }
 
 fn configure(
+    kafka: &RunningKafka,
     address: Option<&String>,
     broker: &str,
     name: &str,
@@ -55,7 +62,7 @@ fn configure(
 ) -> Result<(), ClientError> {
     let address =
         address.ok_or_else(|| ClientError::Unexpected("the broker has no address".to_owned()))?;
-    let mut admin = Admin::over(Connection::connect(address, options())?);
+    let mut admin = Admin::over(Connection::connect(address, kafka.options.clone())?);
     let resource = ConfigResource::new(ConfigResourceKind::Broker, broker);
     alter_settings(&mut admin, &resource, &[(name.to_owned(), value.map(str::to_owned))].into())
 }
@@ -92,7 +99,7 @@ pub fn alter_settings(
 }
 
 fn to_controller(kafka: &RunningKafka, change: &Change) -> Result<(), ClientError> {
-    let quorum = Quorum::new(kafka.controllers.clone(), options(), TIMEOUT);
+    let quorum = Quorum::new(kafka.controllers.clone(), kafka.options.clone(), TIMEOUT);
     let mut described =
         quorum.describe().map_err(|error| ClientError::Unexpected(error.to_string()))?;
     let (leader, cluster_id) =

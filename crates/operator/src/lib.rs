@@ -7,10 +7,13 @@
 mod apply;
 mod authority;
 mod balancer;
+mod certificate;
 mod client;
 mod cluster;
 mod conditions;
+mod credentials;
 mod entities;
+mod identities;
 mod kafka_reader;
 mod kafka_requests;
 mod lease;

@@ -1,13 +1,13 @@
 //! The manifests of a cluster's nodes. Pure: the same resources and the same queue always give the same text.
 
 use crate::objects::{
-    BROKER_ROLE, CLUSTER, COMPONENT, CONTROL_PLANE, FILE_SETTINGS, REPLICATION, REVISION,
-    annotation, hash, is_set,
+    BROKER_ROLE, CERTIFICATE_END, CLUSTER, COMPONENT, CONTROL_PLANE, FILE_SETTINGS, REPLICATION,
+    REVISION, annotation, hash, is_set,
 };
 use crate::pods::has_ended;
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
 use crate::secrets::Secrets;
-use crate::security::{CERTIFICATES, authentication};
+use crate::security::authentication;
 use crate::services::FORMAT_ARGUMENT;
 use crate::specs::{is_dynamic, quantity, settings};
 use crate::support::rack_label;
@@ -49,7 +49,7 @@ pub struct ClusterSpec<'a> {
     /// Node ids, roles, volumes and the release come from here, because the specs may ask for impossible ones.
     pub seen: &'a Observed,
     pub images: &'a Images,
-    /// The authorities and the brokers' certificates.
+    /// The authorities and what they have issued, without the Secrets of users.
     pub secrets: &'a Secrets,
 }
 
@@ -73,11 +73,10 @@ impl ClusterSpec<'_> {
             });
             mounts.push(json!({ "name": disk.name, "mountPath": mount_path(disk) }));
         }
-        let mut certificate = 0;
-        if roles.is_broker && self.has_tls() {
-            certificate = self.certificate_revision(&name)?;
-            volumes.push(json!({ "name": "certificates", "secret": { "secretName": name, "defaultMode": 0o440 } }));
-            mounts.push(json!({ "name": "certificates", "mountPath": CERTIFICATES }));
+        let (certificate, certificate_end) = self.certificate_revision(id, roles)?;
+        for (volume, mount) in self.certificate_volumes(&name) {
+            volumes.push(volume);
+            mounts.push(mount);
         }
         let [format, main] = self.containers(pool, roles, &json!(mounts))?;
         // The operator's own settings are never dynamic, whatever Kafka allows.
@@ -89,8 +88,11 @@ impl ClusterSpec<'_> {
         labels["strimzi.io/pool-name"] = json!(pool);
         labels[BROKER_ROLE] = json!(roles.is_broker.to_string());
         labels["strimzi.io/controller-role"] = json!(roles.is_controller.to_string());
-        let annotations =
+        let mut annotations =
             json!({ REVISION: format!("{revision:x}"), FILE_SETTINGS: dynamic.join(",") });
+        if let Some(seconds) = certificate_end {
+            annotations[CERTIFICATE_END] = json!(seconds.to_string());
+        }
         objects.push(json!({
             "apiVersion": "v1",
             "kind": "Pod",
@@ -332,13 +334,31 @@ pub fn pod_security() -> Value {
 }
 
 #[cfg(test)]
-mod tests {
+pub mod tests {
     use super::*;
     use crate::specs::shape;
     use quorate_reconciler::{Founding, NodePool};
+    use std::sync::Mutex;
+
+    /// Writes Secrets until none is due on this day. Returns their names.
+    pub fn settle(cluster: &ClusterSpec<'_>, secrets: &mut Secrets, day: u64) -> Vec<String> {
+        let mut names = Vec::new();
+        loop {
+            let due = ClusterSpec { secrets, ..cluster.clone() }.due_secrets(day * 86_400).unwrap();
+            if due.is_empty() {
+                return names;
+            }
+            for content in due {
+                let name = content.name.clone();
+                assert!(!names.contains(&name), "{name} is written twice");
+                secrets.insert(name.clone(), content.into_secret(secrets.get(&name)));
+                names.push(name);
+            }
+        }
+    }
 
     /// Calls the function with a cluster of broker 0 and controllers 1 and 2, after `change` has changed it.
-    fn with_cluster<T>(
+    pub fn with_cluster<T>(
         change: impl Fn(&mut Value, &mut Observed),
         read: impl Fn(&ClusterSpec<'_>) -> T,
     ) -> T {
@@ -368,16 +388,18 @@ mod tests {
         let pools = [("b", &brokers), ("c", &controllers)].into();
         let images = Images { quorate: "quorate".into(), kafka: "kafka".into() };
         let (name, namespace, uid) = ("my", "ns", "5f0c");
-        read(&ClusterSpec {
-            name,
-            namespace,
-            uid,
-            kafka: &kafka,
-            pools,
-            seen: &seen,
-            images: &images,
-            secrets: &Secrets::new(),
-        })
+        let none = Secrets::new();
+        let (kafka, seen, images) = (&kafka, &seen, &images);
+        let cluster =
+            ClusterSpec { name, namespace, uid, kafka, pools, seen, images, secrets: &none };
+        // All tests have the same certificates, so that only `change` changes a pod.
+        static SECRETS: Mutex<Secrets> = Mutex::new(Secrets::new());
+        let secrets = {
+            let mut shared = SECRETS.lock().unwrap();
+            settle(&cluster, &mut shared, 1);
+            shared.clone()
+        };
+        read(&ClusterSpec { secrets: &secrets, ..cluster })
     }
 
     #[test]
@@ -397,8 +419,8 @@ mod tests {
                     "min.insync.replicas=2",
                     "a=x\\u000ay=1",
                     "log.dirs=/var/lib/kafka/data-0/kafka-log0",
-                    "advertised.listeners=REPLICATION://my-b-0.my-kafka-brokers.ns.svc:9091,\
-                 PLAIN://my-b-0.my-kafka-brokers.ns.svc:9092",
+                    "advertised.listeners=REPLICATION-9091://my-b-0.my-kafka-brokers.ns.svc:9091,\
+                 PLAIN-9092://my-b-0.my-kafka-brokers.ns.svc:9092",
                     "controller.quorum.bootstrap.servers=my-c-1.my-kafka-brokers.ns.svc:9090,\
                  my-c-2.my-kafka-brokers.ns.svc:9090",
                 ] {
@@ -424,46 +446,6 @@ mod tests {
             with_cluster(|_, seen| seen.queue.founding = Founding::Done, argument),
             "--no-initial-controllers"
         );
-    }
-
-    #[test]
-    fn certificates_name_their_broker_and_restart_only_brokers() {
-        let secure = |kafka: &mut Value, _: &mut Observed| {
-            kafka["kafka"]["listeners"][0]["tls"] = json!(true)
-        };
-        with_cluster(secure, |cluster| {
-            assert!(
-                cluster.node(NodeId(0)).is_none(),
-                "the broker would start without a certificate"
-            );
-            let mut secrets = Secrets::new();
-            let mut pods_on = |day: u64| {
-                for _ in 0..3 {
-                    let due = ClusterSpec { secrets: &secrets, ..cluster.clone() }
-                        .due_secrets(day * 86_400);
-                    secrets.extend(
-                        due.unwrap().into_iter().map(|it| (it.name.clone(), it.into_secret(None))),
-                    );
-                }
-                let cluster = ClusterSpec { secrets: &secrets, ..cluster.clone() };
-                [0, 1].map(|id| cluster.node(NodeId(id)).unwrap().pop())
-            };
-            let (first, later, renewed) = (pods_on(1), pods_on(300), pods_on(340));
-            assert!(first == later && first[0] != renewed[0] && first[1] == renewed[1]);
-            let text = crate::secrets::file(&secrets["my-b-0"], "my-b-0.crt").unwrap();
-            let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).unwrap();
-            let certificate = pem.parse_x509().unwrap();
-            let names =
-                &certificate.subject_alternative_name().unwrap().unwrap().value.general_names;
-            for host in
-                [cluster.host("my-b-0").as_str(), "my-kafka-bootstrap", "my-kafka-bootstrap.ns.svc"]
-            {
-                assert!(
-                    names.contains(&x509_parser::extensions::GeneralName::DNSName(host)),
-                    "{names:?}"
-                );
-            }
-        });
     }
 
     /// The nodes among 0 and 1 that need a restart after this change.

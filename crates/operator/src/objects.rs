@@ -18,6 +18,8 @@ pub const BROKER_ROLE: &str = "strimzi.io/broker-role";
 pub const REVISION: &str = "quorate.io/revision";
 /// The annotation of a pod with the dynamic settings that its file has too.
 pub const FILE_SETTINGS: &str = "quorate.io/file-settings";
+/// The annotation of a pod with the end of the certificate that it read at its start, in seconds since 1970.
+pub const CERTIFICATE_END: &str = "quorate.io/certificate-end";
 /// The finalizer that keeps a deleted pool until its nodes are removed.
 pub const FINALIZER: &str = "quorate.io/remove-nodes";
 /// The name of the port of the balancer's REST API.

@@ -4,12 +4,14 @@ use crate::apply::text;
 use crate::balancer::{self, Balancer};
 use crate::cluster::Memory;
 use crate::conditions::kafka_status;
+use crate::credentials::{BalancerLogin, Credentials};
 use crate::kafka_reader::RunningKafka;
 use crate::lease::Tenure;
 use crate::manifests::{ClusterSpec, Images};
 use crate::metrics::Metrics;
 use crate::objects::{
-    BROKER_ROLE, Kind, QUEUE, REVISION, annotation, auto_drain_name, node_of, queue_name, uid,
+    BROKER_ROLE, CERTIFICATE_END, Kind, QUEUE, REVISION, annotation, auto_drain_name, node_of,
+    queue_name, uid,
 };
 use crate::pods::{Pods, is_ready, selector};
 use crate::secrets::Secrets;
@@ -20,6 +22,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, Resource, ResourceExt};
+use quorate_base::Now;
 use quorate_reconciler::{
     AutoDrain, Observed, Phase, Queue, RebalanceSpec, TaskId, stop_questions,
 };
@@ -77,7 +80,7 @@ pub struct Snapshot {
     pub pods: Pods,
     /// The bytes that each volume claim requests, by name.
     pub claims: BTreeMap<String, u64>,
-    /// Empty unless a listener has TLS.
+    /// Without those of users.
     pub secrets: Secrets,
     /// `None`: the balancer has no address.
     pub balancer: Option<Balancer>,
@@ -105,8 +108,8 @@ impl Snapshot {
 pub async fn observe(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Snapshot, String> {
     let mut snapshot = resources(place, epoch).await?;
     if !snapshot.seen.spec.is_deleted {
-        own_objects(place, &mut snapshot).await?;
-        processes(&mut snapshot, memory).await?;
+        own_objects(place, &mut snapshot, memory.now()).await?;
+        processes(place, &mut snapshot, memory).await?;
     }
     Ok(snapshot)
 }
@@ -176,7 +179,7 @@ async fn auto_drain(place: &Place, kafka: &Value) -> Result<Option<AutoDrain>, S
 }
 
 /// Reads what the operator has created, and compares it with what it would create now.
-async fn own_objects(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
+async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result<(), String> {
     let (claims, services, budgets, maps, policies) = tokio::try_join!(
         place.list::<PersistentVolumeClaim>(),
         place.list::<Service>(),
@@ -184,9 +187,7 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
         place.list::<ConfigMap>(),
         place.list::<NetworkPolicy>(),
     )?;
-    if snapshot.spec(place).has_tls() {
-        snapshot.secrets = place.secrets().await?;
-    }
+    snapshot.secrets = place.own_secrets().await?;
     snapshot.pods = Pods::new(&place.list::<Pod>().await?);
     let requested = |it: &PersistentVolumeClaim| {
         specs::bytes(&it.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
@@ -217,6 +218,9 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
             is_ending: pod.metadata.deletion_timestamp.is_some(),
             is_ready: is_ready(pod),
             is_current: spec.is_current(*id, pod),
+            has_expired: annotation(pod, CERTIFICATE_END)
+                .and_then(|it| it.parse().ok())
+                .is_some_and(|it: i64| it < now.wall_ms / 1000),
             is_broker: pod.labels().get(BROKER_ROLE).is_some_and(|it| it == "true"),
         };
         (*id, seen)
@@ -232,10 +236,21 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
 }
 
 /// Asks the balancer, and then Kafka: the metadata must show all that a completed task has done.
-async fn processes(snapshot: &mut Snapshot, memory: &mut Memory) -> Result<(), String> {
+async fn processes(
+    place: &Place,
+    snapshot: &mut Snapshot,
+    memory: &mut Memory,
+) -> Result<(), String> {
     let seen = &mut snapshot.seen;
     let fence = seen.queue.fence(seen.epoch);
-    snapshot.balancer = snapshot.pods.balancer.clone().map(|address| Balancer { address, fence });
+    snapshot.balancer = snapshot.pods.balancer.clone().and_then(|address| {
+        Some(Balancer {
+            address,
+            fence,
+            login: BalancerLogin::read(&place.cluster, &snapshot.secrets)?,
+        })
+    });
+    let credentials = Credentials::read(&place.cluster, &snapshot.secrets);
     seen.balancer = balancer::tasks(snapshot.balancer.as_ref(), &tasks(&seen.queue)).await;
     let (mut reader, now_ms) = (std::mem::take(&mut memory.reader), memory.now().wall_ms);
     let (controllers, brokers) =
@@ -243,8 +258,8 @@ async fn processes(snapshot: &mut Snapshot, memory: &mut Memory) -> Result<(), S
     let (mut seen, min_isr) =
         (std::mem::take(seen), specs::min_insync_replicas(&snapshot.kafka.data["spec"]));
     let reading = tokio::task::spawn_blocking(move || {
-        let running = reader
-            .read(controllers, &brokers, now_ms)
+        let running = credentials
+            .and_then(|it| reader.read(controllers, &brokers, &it, now_ms))
             .inspect_err(|why| debug!("no metadata: {why}"))
             .ok();
         if let Some(running) = &running {

@@ -11,6 +11,10 @@ use std::collections::BTreeMap;
 
 /// The setting that lists the controllers. A running node learns of other ones from the log, so it needs no restart.
 pub const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+/// The listener of controllers. The quorum stores this name, and Strimzi has the same.
+pub const CONTROLLER_LISTENER: &str = "CONTROLPLANE-9090";
+/// The listener on which brokers talk to each other.
+pub const REPLICATION_LISTENER: &str = "REPLICATION-9091";
 /// The environment variable with a broker's rack.
 pub const RACK_VARIABLE: &str = "QUORATE_RACK";
 
@@ -30,24 +34,26 @@ impl ClusterSpec<'_> {
         let host = self.host(name);
         let mut listeners = Vec::new();
         if roles.is_controller {
-            listeners.push(("CONTROLPLANE".to_owned(), CONTROLLER_PORT));
+            listeners.push((CONTROLLER_LISTENER.to_owned(), CONTROLLER_PORT));
         }
         if roles.is_broker {
-            listeners.push(("REPLICATION".to_owned(), REPLICATION_PORT));
+            listeners.push((REPLICATION_LISTENER.to_owned(), REPLICATION_PORT));
             let clients = self.listeners();
-            listeners.extend(clients.map(|it| (it.name.to_uppercase(), it.port)));
-            all.insert(row("inter.broker.listener.name").name.to_owned(), "REPLICATION".to_owned());
+            listeners.extend(clients.map(|it| (it.kafka_name(), it.port)));
+            all.insert(
+                row("inter.broker.listener.name").name.to_owned(),
+                REPLICATION_LISTENER.to_owned(),
+            );
         }
         let at = |host: &str| {
             let texts = listeners.iter().map(|(name, port)| format!("{name}://{host}:{port}"));
             texts.collect::<Vec<_>>().join(",")
         };
-        let mut protocols = vec!["CONTROLPLANE:PLAINTEXT".to_owned()];
+        let mut protocols = vec![format!("{CONTROLLER_LISTENER}:SSL")];
         if roles.is_broker {
-            protocols.push("REPLICATION:PLAINTEXT".to_owned());
+            protocols.push(format!("{REPLICATION_LISTENER}:SSL"));
             let clients = self.listeners();
-            protocols
-                .extend(clients.map(|it| format!("{}:{}", it.name.to_uppercase(), it.protocol())));
+            protocols.extend(clients.map(|it| format!("{}:{}", it.kafka_name(), it.protocol())));
         }
         all.extend(self.security_settings(roles));
         let names = [("broker", roles.is_broker), ("controller", roles.is_controller)];
@@ -60,7 +66,7 @@ impl ClusterSpec<'_> {
             ("process.roles", names.collect::<Vec<_>>().join(",")),
             ("node.id", id.to_string()),
             (BOOTSTRAP, self.addresses(|it| it.is_controller, CONTROLLER_PORT).join(",")),
-            ("controller.listener.names", "CONTROLPLANE".to_owned()),
+            ("controller.listener.names", CONTROLLER_LISTENER.to_owned()),
             ("listeners", at("0.0.0.0")),
             ("advertised.listeners", at(&host)),
             ("listener.security.protocol.map", protocols.join(",")),

@@ -1,11 +1,12 @@
 //! Reads and writes the Secrets of a cluster and its users.
 
 use crate::apply::text;
-use crate::objects::{CLUSTER, Kind, REVISION};
+use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
+use crate::pods::selector;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, DynamicObject, PostParams};
+use kube::api::{Api, DynamicObject, ListParams, PostParams};
 use kube::{Resource, ResourceExt};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeMap;
@@ -21,9 +22,10 @@ pub type Secrets = BTreeMap<String, Secret>;
 /// What a Secret should contain.
 pub struct Content {
     pub name: String,
-    /// Tells later what the content was made from.
-    pub revision: String,
-    pub files: BTreeMap<String, String>,
+    /// Whether a new Secret is deleted with its resource.
+    pub is_owned: bool,
+    annotations: BTreeMap<String, String>,
+    files: BTreeMap<String, ByteString>,
 }
 
 /// The text under a key.
@@ -43,15 +45,42 @@ pub fn random<const N: usize>() -> Result<[u8; N], String> {
     Ok(bytes)
 }
 
+/// A password that nobody can guess.
+pub fn password() -> Result<String, String> {
+    Ok(format!("{:032x}", u128::from_le_bytes(random()?)))
+}
+
 impl Content {
+    /// An empty Secret.
+    pub fn new(name: String) -> Content {
+        Content { name, is_owned: true, annotations: BTreeMap::new(), files: BTreeMap::new() }
+    }
+
+    /// Adds a file.
+    pub fn with(mut self, key: &str, bytes: impl Into<Vec<u8>>) -> Content {
+        self.files.insert(key.to_owned(), ByteString(bytes.into()));
+        self
+    }
+
+    /// Adds an annotation.
+    pub fn marked(mut self, key: &str, value: &str) -> Content {
+        self.annotations.insert(key.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Whether a Secret has these files already.
+    pub fn is_in(&self, secret: &Secret) -> bool {
+        let stored = |key| secret.data.as_ref()?.get(key);
+        self.files.iter().all(|(key, it)| stored(key) == Some(it))
+    }
+
     /// The next version of `old`. It keeps other people's labels and annotations, and consumes the command to renew.
     pub fn into_secret(self, old: Option<&Secret>) -> Secret {
         let mut secret = old.cloned().unwrap_or_default();
         secret.metadata.name = Some(self.name);
         secret.annotations_mut().remove(FORCE_RENEW);
-        secret.annotations_mut().insert(REVISION.to_owned(), self.revision);
-        let files = self.files.into_iter().map(|(key, it)| (key, ByteString(it.into_bytes())));
-        secret.data = Some(files.collect());
+        secret.annotations_mut().extend(self.annotations);
+        secret.data = Some(self.files);
         secret
     }
 }
@@ -67,6 +96,13 @@ impl Place {
         Ok(self.list::<Secret>().await?.into_iter().map(|it| (it.name_any(), it)).collect())
     }
 
+    /// The same without those of users.
+    pub async fn own_secrets(&self) -> Result<Secrets, String> {
+        let labels = format!("{},{OWNER_KIND}={}", selector(&self.cluster), Kind::Kafka.name());
+        let listed = self.secret_api().list(&ListParams::default().labels(&labels)).await;
+        Ok(listed.map_err(text)?.into_iter().map(|it| (it.name_any(), it)).collect())
+    }
+
     /// Writes a Secret if it is still as it was read. It never overwrites one that has another purpose.
     pub async fn write_secret(
         &self,
@@ -78,11 +114,15 @@ impl Place {
         if old.is_some_and(|it| !belongs_to(it, kind)) {
             return Err(format!("the Secret {name} exists, and belongs to no {}", kind.name()));
         }
+        // An authority that has no owner is meant to outlive its cluster.
+        let gets_owner = content.is_owned && (old.is_none() || kind != Kind::Kafka);
         let mut secret = content.into_secret(old);
         secret.labels_mut().insert(CLUSTER.to_owned(), self.cluster.clone());
         secret.labels_mut().insert(OWNER_KIND.to_owned(), kind.name().to_owned());
-        secret.metadata.owner_references =
-            Some(owner.controller_owner_ref(&kind.resource()).into_iter().collect());
+        if gets_owner {
+            secret.metadata.owner_references =
+                Some(owner.controller_owner_ref(&kind.resource()).into_iter().collect());
+        }
         let (api, parameters) = (self.secret_api(), PostParams::default());
         let written = match old {
             Some(_) => api.replace(&name, &parameters, &secret).await,

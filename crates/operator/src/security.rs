@@ -1,19 +1,24 @@
-//! What secures a cluster: the settings of listeners and of the authorizer, the brokers' certificates, and the network policy.
+//! What secures a cluster: the settings of listeners and of the authorizer, the names in certificates, and the network policy.
 
-use crate::authority::Purpose;
+use crate::authority::{ORGANIZATION, Purpose};
+use crate::identities::{KEY_STORE, OPERATOR, trust_bundle, trust_store};
 use crate::manifests::{ClusterSpec, Listener};
-use crate::objects::{CLUSTER, REVISION, annotation, hash, is_set};
-use crate::secrets::{Content, FORCE_RENEW, file};
-use quorate_base::NodeId;
+use crate::objects::CLUSTER;
+use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
 use quorate_reconciler::{Authentication, Roles};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Where a broker finds its Secret.
-pub const CERTIFICATES: &str = "/etc/certificates";
-/// The key and the certificate in one file, as Kafka reads them.
-const KEY_STORE: &str = "keystore.pem";
-const TRUST_STORE: &str = "clients-ca.crt";
+/// Where a pod finds its certificate.
+const CERTIFICATES: &str = "/etc/certificates";
+/// Where it finds the certificates that it trusts.
+const TRUST: &str = "/etc/authorities";
+/// Who may do everything, by the end of their common name. Strimzi's own programs are among them, because they run during an adoption
+/// and a hand-back.
+const SUPER_USERS: [&str; 5] =
+    ["kafka", "entity-topic-operator", "entity-user-operator", "kafka-exporter", "cruise-control"];
+/// Whether a client compares the server's name with its certificate.
+pub const CHECKS_NAMES: (&str, &str) = ("ssl.endpoint.identification.algorithm", "HTTPS");
 /// Kafka's class of logins with SCRAM.
 pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
@@ -32,7 +37,35 @@ pub fn has_authorizer(kafka: &Value) -> bool {
     kafka["kafka"]["authorization"]["type"] == "simple"
 }
 
+/// The settings with which a process shows its own certificate.
+pub fn key_store_settings() -> [(&'static str, String); 2] {
+    let file = format!("{CERTIFICATES}/{KEY_STORE}");
+    [("ssl.keystore.type", "PEM".to_owned()), ("ssl.keystore.location", file)]
+}
+
+/// The settings with which a process trusts an authority.
+pub fn trust_store_settings(purpose: Purpose) -> [(&'static str, String); 2] {
+    let file = format!("{TRUST}/{}", trust_store(purpose));
+    [("ssl.truststore.type", "PEM".to_owned()), ("ssl.truststore.location", file)]
+}
+
+/// The settings with which a listener demands a certificate from an authority.
+fn login_settings(purpose: Purpose) -> impl Iterator<Item = (&'static str, String)> {
+    trust_store_settings(purpose).into_iter().chain([("ssl.client.auth", "required".to_owned())])
+}
+
+/// A pod's volume with a Secret, and its mount.
+pub fn secret_volume(name: &str, secret: &str, path: &str) -> (Value, Value) {
+    let volume = json!({ "name": name, "secret": { "secretName": secret, "defaultMode": 0o440 } });
+    (volume, json!({ "name": name, "mountPath": path }))
+}
+
 impl Listener<'_> {
+    /// Kafka's name of it.
+    pub fn kafka_name(&self) -> String {
+        format!("{}-{}", self.name.to_uppercase(), self.port)
+    }
+
     /// Kafka's name of its protocol.
     pub fn protocol(&self) -> &'static str {
         match (self.authentication == Authentication::Scram, self.is_tls) {
@@ -46,13 +79,10 @@ impl Listener<'_> {
     fn settings(&self) -> Vec<(&'static str, String)> {
         let mut all = Vec::new();
         if self.is_tls {
-            all.push(("ssl.keystore.type", "PEM".to_owned()));
-            all.push(("ssl.keystore.location", format!("{CERTIFICATES}/{KEY_STORE}")));
+            all.extend(key_store_settings());
         }
         if self.authentication == Authentication::Tls {
-            all.push(("ssl.client.auth", "required".to_owned()));
-            all.push(("ssl.truststore.type", "PEM".to_owned()));
-            all.push(("ssl.truststore.location", format!("{CERTIFICATES}/{TRUST_STORE}")));
+            all.extend(login_settings(Purpose::Clients));
         }
         if self.authentication == Authentication::Scram {
             all.push(("sasl.enabled.mechanisms", "SCRAM-SHA-512".to_owned()));
@@ -63,27 +93,38 @@ impl Listener<'_> {
 }
 
 impl ClusterSpec<'_> {
-    /// Whether brokers need certificates.
-    pub fn has_tls(&self) -> bool {
-        self.listeners().any(|it| it.is_tls)
+    /// The volumes and mounts with the certificate in this Secret, and with the trusted ones.
+    pub fn certificate_volumes(&self, secret: &str) -> [(Value, Value); 2] {
+        [
+            secret_volume("certificates", secret, CERTIFICATES),
+            secret_volume("authorities", &trust_bundle(self.name), TRUST),
+        ]
     }
 
     /// The settings of a node for TLS, logins and ACLs.
     pub fn security_settings(&self, roles: Roles) -> BTreeMap<String, String> {
-        let mut all = BTreeMap::new();
-        for listener in self.listeners().filter(|_| roles.is_broker) {
-            let name = |setting| format!("listener.name.{}.{setting}", listener.name);
-            all.extend(listener.settings().into_iter().map(|(key, value)| (name(key), value)));
+        let mut all = BTreeMap::from([(CHECKS_NAMES.0.to_owned(), CHECKS_NAMES.1.to_owned())]);
+        let mut add = |listener: &str, settings: Vec<(&str, String)>| {
+            let name = |setting| format!("listener.name.{}.{setting}", listener.to_lowercase());
+            all.extend(settings.into_iter().map(|(key, value)| (name(key), value)));
+        };
+        let internal =
+            || key_store_settings().into_iter().chain(login_settings(Purpose::Cluster)).collect();
+        // A broker connects to the controllers with the settings of their listener.
+        add(CONTROLLER_LISTENER, internal());
+        if roles.is_broker {
+            add(REPLICATION_LISTENER, internal());
+            self.listeners().for_each(|it| add(&it.kafka_name(), it.settings()));
         }
         if has_authorizer(self.kafka) {
             let named = self.kafka["kafka"]["authorization"]["superUsers"].as_array();
             let named = named.into_iter().flatten().filter_map(Value::as_str);
-            // Nodes, the balancer and the operator do not log in. Only they reach the internal ports, and every other listener
-            // demands a login.
-            let users = ["ANONYMOUS"]
-                .into_iter()
-                .chain(named)
-                .map(|it| format!("User:{}", it.replace('\\', "\\\\").replace(['\n', '\r'], " ")));
+            let own = SUPER_USERS.iter().map(|it| format!("{}-{it}", self.name));
+            let users = own
+                .chain([OPERATOR.to_owned()])
+                .map(|it| format!("CN={it},O={ORGANIZATION}"))
+                .chain(named.map(|it| it.replace('\\', "\\\\").replace(['\n', '\r'], " ")))
+                .map(|it| format!("User:{it}"));
             let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
             all.insert("authorizer.class.name".to_owned(), class.to_owned());
             all.insert("super.users".to_owned(), users.collect::<Vec<_>>().join(";"));
@@ -91,59 +132,19 @@ impl ClusterSpec<'_> {
         all
     }
 
-    /// Changes whenever a broker's Secret does, so that the broker is restarted. `None`: it has none yet.
-    pub fn certificate_revision(&self, node: &str) -> Option<u64> {
-        file(self.secrets.get(node)?, KEY_STORE).map(hash)
+    /// The names under which a node is reached.
+    pub fn hosts(&self, node: &str) -> Vec<String> {
+        let services = [self.bootstrap_service(), self.nodes_service()];
+        let mut hosts: Vec<String> =
+            services.iter().flat_map(|it| self.service_names(it)).collect();
+        hosts.extend([format!("{}.cluster.local", self.host(node)), self.host(node)]);
+        hosts
     }
 
-    /// The Secrets that have to be written before the next plan. `now` is in seconds since 1970.
-    pub fn due_secrets(&self, now: u64) -> Result<Vec<Content>, String> {
-        let mut due = Vec::new();
-        if !self.has_tls() {
-            return Ok(due);
-        }
-        for purpose in [Purpose::Cluster, Purpose::Clients] {
-            due.extend(purpose.next_secret(self.name, self.kafka, self.secrets, now)?);
-        }
-        if !due.is_empty() {
-            return Ok(due);
-        }
-        let authority = Purpose::Cluster.load(self.name, self.secrets)?;
-        let trusted = Purpose::Clients.load(self.name, self.secrets)?.certificate;
-        let is_broker = |id: &NodeId| self.seen.roles(*id).is_some_and(|it| it.is_broker);
-        for name in self.seen.nodes().filter(is_broker).filter_map(|id| self.node_name(id)) {
-            let hosts = self.hosts(&name);
-            let sources = json!([authority.certificate, trusted, hosts]);
-            let revision = format!("{:x}", hash(&sources.to_string()));
-            if self.secrets.get(&name).is_some_and(|it| {
-                annotation(it, REVISION) == Some(&revision)
-                    && file(it, KEY_STORE).is_some()
-                    && !is_set(it, FORCE_RENEW)
-            }) {
-                continue;
-            }
-            let [certificate, key] =
-                authority.issue(&format!("{}-kafka", self.name), &hosts, now)?;
-            let files = [
-                (KEY_STORE.to_owned(), format!("{key}{certificate}")),
-                (TRUST_STORE.to_owned(), trusted.to_owned()),
-                (format!("{name}.crt"), certificate),
-                (format!("{name}.key"), key),
-            ];
-            due.push(Content { name, revision, files: files.into() });
-        }
-        Ok(due)
-    }
-
-    /// The names under which clients reach a broker.
-    fn hosts(&self, node: &str) -> Vec<String> {
-        let services = [self.bootstrap_service(), format!("{node}.{}", self.nodes_service())];
-        let namespace = self.namespace;
-        let names = |it: String| {
-            let [short, long] = ["", ".svc"].map(|end| format!("{it}.{namespace}{end}"));
-            [format!("{long}.cluster.local"), long, short, it]
-        };
-        services.into_iter().flat_map(names).collect()
+    /// The names of a service in the cluster's DNS.
+    pub fn service_names(&self, service: &str) -> [String; 4] {
+        let [short, long] = ["", ".svc"].map(|end| format!("{service}.{}{end}", self.namespace));
+        [format!("{long}.cluster.local"), long, short, service.to_owned()]
     }
 
     /// Everybody reaches the listeners for clients. Only the cluster's own pods and the operator reach other ports.

@@ -1,16 +1,21 @@
 //! The manifests that all nodes of a cluster share: services, the disruption budget, the first voters, and the balancer.
 
+use crate::authority::Purpose;
+use crate::identities::{BALANCER_ACCOUNTS, balancer_name, balancer_secrets};
 use crate::manifests::{
     CONFIGURATION, CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT, container_security, pod_security,
 };
 use crate::objects::{
     BROKER_ROLE, CLUSTER, COMPONENT, CONTROL_PLANE, REPLICATION, REST_API, REVISION, hash,
 };
+use crate::security::{CHECKS_NAMES, key_store_settings, secret_volume, trust_store_settings};
 use quorate_config::table::row;
 use quorate_reconciler::Founding;
 use serde_json::{Value, json};
 
 const BALANCER_PORT: u16 = 9090;
+/// Where the balancer finds its users.
+const ACCOUNTS: &str = "/etc/accounts";
 /// The key of the argument that tells how an empty controller is formatted.
 pub const FORMAT_ARGUMENT: &str = "argument";
 
@@ -53,7 +58,9 @@ impl ClusterSpec<'_> {
             self.disruption_budget(),
             self.network_policy(),
         ];
-        if self.kafka.get("cruiseControl").is_some() {
+        let has_secrets =
+            balancer_secrets(self.name).iter().all(|it| self.secrets.contains_key(it));
+        if self.kafka.get("cruiseControl").is_some() && has_secrets {
             objects.extend(self.balancer());
         }
         [self.voters()].into_iter().chain(objects.into_iter().map(with_revision)).collect()
@@ -78,21 +85,43 @@ impl ClusterSpec<'_> {
     }
 
     fn balancer(&self) -> [Value; 2] {
-        let name = format!("{}-cruise-control", self.name);
+        let name = balancer_name(self.name);
         let brokers = self.addresses(|it| it.is_broker, REPLICATION_PORT);
         let settings = [
             ("bootstrap.servers", brokers.join(",")),
             ("webserver.http.address", "0.0.0.0".to_owned()),
             ("webserver.http.port", BALANCER_PORT.to_string()),
+            ("webserver.ssl.enable", "true".to_owned()),
+            ("webserver.security.enable", "true".to_owned()),
+            ("webserver.auth.credentials.file", format!("{ACCOUNTS}/{BALANCER_ACCOUNTS}")),
         ];
-        let text = settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
+        let mut text =
+            settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
+        text.push_str(&format!("security.protocol=SSL\n{}={}\n", CHECKS_NAMES.0, CHECKS_NAMES.1));
+        // The balancer reads these files again when they are renewed.
+        for (name, value) in key_store_settings() {
+            text.push_str(&format!("{name}={value}\nwebserver.{name}={value}\n"));
+        }
+        for (name, value) in trust_store_settings(Purpose::Cluster) {
+            text.push_str(&format!("{name}={value}\n"));
+        }
+        let [certificate, accounts] = balancer_secrets(self.name);
+        let configuration = (
+            json!({ "name": "configuration", "configMap": { "name": name } }),
+            json!({ "name": "configuration", "mountPath": CONFIGURATION }),
+        );
+        let (volumes, mounts): (Vec<Value>, Vec<Value>) =
+            [configuration, secret_volume("accounts", &accounts, ACCOUNTS)]
+                .into_iter()
+                .chain(self.certificate_volumes(&certificate))
+                .unzip();
         let file = format!("{CONFIGURATION}/balancer.properties");
         let container = json!({
             "name": "cruise-control",
             "image": self.images.quorate,
             "command": ["/usr/local/bin/quorate", "balancer", file],
             "ports": [{ "name": REST_API, "containerPort": BALANCER_PORT }],
-            "volumeMounts": [{ "name": "configuration", "mountPath": CONFIGURATION }],
+            "volumeMounts": mounts,
             "securityContext": container_security(),
         });
         let pod = json!({
@@ -101,7 +130,7 @@ impl ClusterSpec<'_> {
             "metadata": { "name": name, "labels": self.labels("cruise-control") },
             "spec": {
                 "containers": [container],
-                "volumes": [{ "name": "configuration", "configMap": { "name": name } }],
+                "volumes": volumes,
                 "securityContext": pod_security(),
             },
         });

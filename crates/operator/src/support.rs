@@ -16,7 +16,12 @@ const VOLUME: &[&str] = &["type", "id", "size", "class"];
 const BALANCER: &[&str] = &["autoRebalance"];
 const AUTO_DRAIN: &[&str] = &["mode", "template"];
 const RACK: &[&str] = &["topologyKey", "type"];
-const AUTHORITY: &[&str] = &["validityDays", "renewalDays", "generateCertificateAuthority"];
+const AUTHORITY: &[&str] = &[
+    "validityDays",
+    "renewalDays",
+    "generateCertificateAuthority",
+    "generateSecretOwnerReference",
+];
 const AUTHORIZATION: &[&str] = &["type", "superUsers"];
 const LOGIN: &[&str] = &["type"];
 /// The operator always manages topics and users. So these may be there, but their settings have no effect.
@@ -120,10 +125,6 @@ pub fn unsupported<'a>(
             Authentication::Tls => listener["tls"] == true,
             Authentication::None | Authentication::ExternalTls => false,
         };
-        // A client without a login has the same name as the nodes, and so all their rights.
-        if has_authorizer(kafka) && listener["authentication"].is_null() {
-            found.required.push(format!("spec.kafka.authorization together with spec.kafka.listeners[{index}], which has no authentication,"));
-        }
         let wrong = [
             ("networkPolicyPeers", !listener["networkPolicyPeers"].is_null()),
             ("type", listener["type"] != "internal"),
@@ -134,11 +135,6 @@ pub fn unsupported<'a>(
         }
     }
     let authorities = [Purpose::Cluster, Purpose::Clients].map(Purpose::field);
-    for field in
-        authorities.iter().filter(|it| kafka[**it]["generateCertificateAuthority"] == false)
-    {
-        found.required.push(format!("spec.{field}.generateCertificateAuthority"));
-    }
     found.ignored.extend(crate::user_settings::ignored(kafka));
     let ignored = &mut found.ignored;
     let mut ignore = |place: &str, object: &Value, known: &[&str]| {
@@ -203,8 +199,7 @@ mod tests {
         let found = unsupported(&kafka, [("a", &pool)].into_iter());
         let of_listener = ["type", "authentication"];
         let of_listener = of_listener.map(|it| format!("spec.kafka.listeners[1].{it}"));
-        assert!(found.required[0].contains("listeners[0], which has no authentication"));
-        assert_eq!(found.required[1..], of_listener);
+        assert_eq!(found.required, of_listener);
         let ignored = [
             "spec.entityOperator.template",
             "spec.kafka.rack.topologyKey",

@@ -1,10 +1,11 @@
 //! The Secret of a `KafkaUser`, with Strimzi's name and keys.
 
 use crate::apply::{only, text};
-use crate::authority::{CERTIFICATE, Purpose};
-use crate::objects::{Kind, REVISION, annotation, hash, is_set};
+use crate::authority::{Authority, CERTIFICATE, Purpose};
+use crate::certificate::{Certificate, store};
+use crate::objects::{Kind, is_set};
 use crate::observe::Place;
-use crate::secrets::{Content, FORCE_RENEW, Secrets, belongs_to, file, random};
+use crate::secrets::{Content, FORCE_RENEW, Secrets, belongs_to, file, password};
 use crate::security::{SCRAM_MODULE, authentication};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
@@ -18,6 +19,7 @@ pub const PASSWORD: &str = "password";
 const LOGIN: &str = "sasl.jaas.config";
 const USER_CERTIFICATE: &str = "user.crt";
 const USER_KEY: &str = "user.key";
+const STORE_PASSWORD: &str = "user.password";
 
 /// What happens to a user's Secret.
 pub enum SecretChange {
@@ -44,9 +46,10 @@ impl SecretChange {
     }
 }
 
-/// What makes the Secret agree with the spec. `None`: it does.
+/// What makes the Secret agree with the spec. `None`: it does. `kafka` is the spec of the `Kafka` resource.
 pub async fn next_change(
     place: &Place,
+    kafka: &Value,
     user: &DynamicObject,
     secrets: &Secrets,
 ) -> Result<Option<SecretChange>, String> {
@@ -57,7 +60,10 @@ pub async fn next_change(
             let source = &spec["authentication"]["password"]["valueFrom"]["secretKeyRef"];
             with_password(name, old, given_password(place, source).await?)?
         }
-        Authentication::Tls => with_certificate(name, old, &place.cluster, secrets)?,
+        Authentication::Tls => {
+            let authority = Purpose::Clients.load(&place.cluster, kafka, secrets)?;
+            with_certificate(name, old, &authority, Timestamp::now().as_second().unsigned_abs())?
+        }
         Authentication::None | Authentication::ExternalTls => {
             return Ok(old.and_then(|it| it.uid()).map(SecretChange::Delete));
         }
@@ -84,39 +90,38 @@ fn with_password(
     let has = |key: &str| old.and_then(|it| file(it, key));
     let password = match given.or_else(|| has(PASSWORD).map(str::to_owned)) {
         Some(password) => password,
-        None => format!("{:032x}", u128::from_le_bytes(random()?)),
+        None => password()?,
     };
     let quoted = password.replace('\\', "\\\\").replace('"', "\\\"");
     let quoted = quoted.replace('\n', "\\n").replace('\r', "\\r");
     let login = format!("{SCRAM_MODULE} required username=\"{name}\" password=\"{quoted}\";");
-    let is_current = has(PASSWORD) == Some(&password) && has(LOGIN) == Some(&login);
-    let files = [(PASSWORD.to_owned(), password), (LOGIN.to_owned(), login)].into();
-    Ok((!is_current).then(|| Content { name, revision: PASSWORD.to_owned(), files }))
+    let content = Content::new(name).with(PASSWORD, password).with(LOGIN, login);
+    Ok((!old.is_some_and(|it| content.is_in(it))).then_some(content))
 }
 
+/// A certificate from Strimzi stays until it is due, too.
 fn with_certificate(
     name: String,
     old: Option<&Secret>,
-    cluster: &str,
-    secrets: &Secrets,
+    authority: &Authority<'_>,
+    now: u64,
 ) -> Result<Option<Content>, String> {
-    if !Purpose::Clients.secrets(cluster).iter().any(|it| secrets.contains_key(it)) {
-        return Err("the cluster has no clients CA. Give it a listener with TLS".to_owned());
-    }
-    let authority = Purpose::Clients.load(cluster, secrets)?;
-    let revision = format!("{:x}", hash(authority.certificate));
     if old.is_some_and(|it| {
-        annotation(it, REVISION) == Some(&revision)
-            && [USER_CERTIFICATE, USER_KEY].iter().all(|key| file(it, key).is_some())
+        let certificate = file(it, USER_CERTIFICATE).and_then(Certificate::first);
+        certificate.is_some_and(|it| authority.keeps(&it, now))
+            && file(it, CERTIFICATE) == Some(authority.chain)
+            && file(it, USER_KEY).is_some()
             && !is_set(it, FORCE_RENEW)
     }) {
         return Ok(None);
     }
-    let now = Timestamp::now().as_second().unsigned_abs();
     let [certificate, key] = authority.issue(&name, &[], now)?;
-    let trusted = authority.certificate.to_owned();
-    let files = [(CERTIFICATE, trusted), (USER_CERTIFICATE, certificate), (USER_KEY, key)];
-    Ok(Some(Content { name, revision, files: files.map(|(key, it)| (key.to_owned(), it)).into() }))
+    let known = old.and_then(|it| file(it, STORE_PASSWORD));
+    let password = known.map_or_else(password, |it| Ok(it.to_owned()))?;
+    let store = store(&name, &certificate, Some(&key), &password)?;
+    let content = Content::new(name).with("user.p12", store).with(STORE_PASSWORD, password);
+    let content = content.with(USER_CERTIFICATE, certificate).with(USER_KEY, key);
+    Ok(Some(content.with(CERTIFICATE, authority.chain)))
 }
 
 #[cfg(test)]
@@ -131,7 +136,8 @@ mod tests {
         let first = next(None, None).unwrap().into_secret(None);
         assert_eq!(file(&first, PASSWORD).map(str::len), Some(32));
         assert!(next(Some(&first), None).is_none());
-        let login = &next(Some(&first), Some("a\"b\\")).unwrap().files[LOGIN];
+        let second = next(Some(&first), Some("a\"b\\")).unwrap().into_secret(None);
+        let login = file(&second, LOGIN).unwrap();
         assert!(login.ends_with(r#"username="alice" password="a\"b\\";"#), "{login}");
     }
 }

@@ -62,7 +62,7 @@ pub async fn reconcile(
     let mut known = std::mem::take(passwords);
     for mut object in objects {
         pass.check_lease()?;
-        let change = next_change(place, &object, &secrets).await;
+        let change = next_change(place, &pass.kafka, &object, &secrets).await;
         let secret = match &change {
             Ok(None) => SecretState::Current,
             Ok(Some(_)) => SecretState::Outdated,

@@ -143,6 +143,8 @@ pub struct Pod {
     pub is_ready: bool,
     /// Whether it is what the operator would create now. Otherwise it needs a restart.
     pub is_current: bool,
+    /// Whether the certificate that it read at its start has expired. Then no node can connect to it.
+    pub has_expired: bool,
     /// Whether it runs a broker.
     pub is_broker: bool,
 }

@@ -61,7 +61,9 @@ fn is_down(seen: &Observed, id: NodeId) -> bool {
 
 /// Whether a restart can only help. It does not wait for other nodes, because they may be waiting for this one.
 fn is_harmless(seen: &Observed, id: NodeId) -> bool {
-    is_down(seen, id) && (seen.metadata.is_none() || may_stop(seen, &[id].into()))
+    // A restarted broker cannot copy records from a leader whose certificate has expired. So that leader would never get its turn.
+    seen.pods.get(&id).is_some_and(|it| it.has_expired)
+        || (is_down(seen, id) && (seen.metadata.is_none() || may_stop(seen, &[id].into())))
 }
 
 /// The nodes that need a restart which the queue does not have yet.

@@ -218,3 +218,18 @@ fn refused_change_appears_in_the_status() {
     });
     says(warning(&world.kafka().warnings, Reason::ChangeFailed), "exceeded quota");
 }
+
+#[test]
+fn nodes_with_expired_certificates_do_not_wait() {
+    let mut world = started(&[]);
+    // Broker 2 has its new certificate, and cannot catch up with the others.
+    world.break_node(2);
+    assert!(world.when(|it| it.node(NodeId(0)).recipe.0 = 9).restarts().is_empty());
+    // Without a new certificate, a restart would not help broker 1.
+    world.truth.pods.values_mut().for_each(|it| it.has_expired = true);
+    let restart = Change::RestartPod(NodeId(0));
+    let done = world.work(Now::default(), 1);
+    assert!(matches!(done.changes[..], [Change::StoreQueue(_)]), "{done:?}");
+    assert!(world.truth.queue.restarts.keys().eq([&NodeId(0)]));
+    assert!(world.next_plan().contains(&restart));
+}

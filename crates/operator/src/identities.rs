@@ -1,0 +1,331 @@
+//! The Secrets with which nodes, the balancer and the operator recognize each other. Names, keys and subjects are Strimzi's, so pods of
+//! both operators can be in one cluster.
+//!
+//! An authority with a new key takes three rolling restarts: all nodes trust it, then they get certificates from it, and then they
+//! stop trusting the old one.
+
+use crate::authority::{Authority, Purpose};
+use crate::certificate::Certificate;
+use crate::manifests::ClusterSpec;
+use crate::objects::{REVISION, annotation, hash, is_set};
+use crate::secrets::{Content, FORCE_RENEW, Secrets, file, password};
+use quorate_base::NodeId;
+use quorate_reconciler::Roles;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// The key and the certificate in one file, as Kafka reads them. Strimzi's Secrets do not have it.
+pub const KEY_STORE: &str = "keystore.pem";
+/// The common name of the operator.
+pub const OPERATOR: &str = "cluster-operator";
+/// The operator's name at the balancer.
+pub const BALANCER_USER: &str = "rebalance-operator";
+/// The key of the file with the balancer's users.
+pub const BALANCER_ACCOUNTS: &str = "cruise-control.authFile";
+/// Strimzi's annotation with the generation of the authority that has issued a certificate.
+const ISSUED_BY: &str = "strimzi.io/cluster-ca-cert-generation";
+/// No authority has this generation. So Strimzi replaces what this operator has issued: it can read only RSA keys.
+const NO_GENERATION: &str = "-1";
+
+/// Somebody with a certificate from the cluster's authority.
+pub struct Identity {
+    /// The name of the Secret.
+    pub secret: String,
+    /// How the keys of the certificate and the private key begin.
+    stem: String,
+    common_name: String,
+    hosts: Vec<String>,
+}
+
+impl Identity {
+    /// The operator's.
+    pub fn operator(cluster: &str) -> Identity {
+        let (secret, name) = (format!("{cluster}-{OPERATOR}-certs"), OPERATOR.to_owned());
+        Identity { secret, stem: name.clone(), common_name: name, hosts: Vec::new() }
+    }
+
+    /// The certificate and the private key, as PEM.
+    pub fn files<'a>(&self, secrets: &'a Secrets) -> Option<[&'a str; 2]> {
+        let read = |end: &str| file(secrets.get(&self.secret)?, &format!("{}.{end}", self.stem));
+        Some([read("crt")?, read("key")?])
+    }
+
+    fn certificate(&self, secrets: &Secrets) -> Option<Certificate> {
+        Certificate::first(self.files(secrets)?[0])
+    }
+
+    fn content(&self, [certificate, key]: [&str; 2]) -> Content {
+        Content::new(self.secret.clone())
+            .with(KEY_STORE, format!("{}\n{certificate}", key.trim_end()))
+            .with(&format!("{}.crt", self.stem), certificate)
+            .with(&format!("{}.key", self.stem), key)
+    }
+}
+
+/// The name of the Secret with the trusted certificates of both authorities.
+pub fn trust_bundle(cluster: &str) -> String {
+    format!("{cluster}-trustbundle")
+}
+
+/// The key of an authority's certificates in the trust bundle.
+pub fn trust_store(purpose: Purpose) -> String {
+    format!("{}.crt", purpose.name())
+}
+
+/// An authority's certificates in the trust bundle, as PEM.
+pub fn trusted<'a>(cluster: &str, purpose: Purpose, secrets: &'a Secrets) -> Option<&'a str> {
+    file(secrets.get(&trust_bundle(cluster))?, &trust_store(purpose))
+}
+
+/// The name of the balancer's pod, which is also its common name.
+pub fn balancer_name(cluster: &str) -> String {
+    format!("{cluster}-cruise-control")
+}
+
+/// The names of the Secrets with the balancer's certificate and with its users.
+pub fn balancer_secrets(cluster: &str) -> [String; 2] {
+    ["certs", "api"].map(|it| format!("{}-{it}", balancer_name(cluster)))
+}
+
+/// The password of a user of the balancer.
+pub fn balancer_password<'a>(cluster: &str, user: &str, secrets: &'a Secrets) -> Option<&'a str> {
+    file(secrets.get(&balancer_secrets(cluster)[1])?, &format!("{user}.password"))
+}
+
+impl ClusterSpec<'_> {
+    /// The Secrets that have to be written before the next plan. `now` is in seconds since 1970.
+    pub fn due_secrets(&self, now: u64) -> Result<Vec<Content>, String> {
+        let mut due = Vec::new();
+        for purpose in [Purpose::Cluster, Purpose::Clients] {
+            due.extend(purpose.next_secret(self.name, self.kafka, self.secrets, now)?);
+        }
+        if !due.is_empty() {
+            return Ok(due);
+        }
+        let identities = self.identities();
+        // Whether the pods trust an authority shows only after the bundle has it.
+        if let Some(bundle) = self.next_trust_bundle(&identities) {
+            return Ok(vec![bundle]);
+        }
+        let authority = Purpose::Cluster.load(self.name, self.kafka, self.secrets)?;
+        for identity in &identities {
+            due.extend(self.next_certificate(identity, &authority, now)?);
+        }
+        due.extend(self.next_accounts()?);
+        Ok(due)
+    }
+
+    fn identities(&self) -> Vec<Identity> {
+        let mut all = vec![Identity::operator(self.name)];
+        all.extend(self.seen.nodes().filter_map(|id| self.identity(id)));
+        if self.kafka.get("cruiseControl").is_some() {
+            let (common_name, [secret, _]) =
+                (balancer_name(self.name), balancer_secrets(self.name));
+            let mut hosts = self.service_names(&common_name).to_vec();
+            hosts.push("localhost".to_owned());
+            all.push(Identity { secret, stem: "cruise-control".to_owned(), common_name, hosts });
+        }
+        all
+    }
+
+    fn identity(&self, id: NodeId) -> Option<Identity> {
+        let name = self.node_name(id)?;
+        let (hosts, common_name) = (self.hosts(&name), format!("{}-kafka", self.name));
+        Some(Identity { secret: name.clone(), stem: name, common_name, hosts })
+    }
+
+    /// Whether every node runs with the Secrets as they are now.
+    fn is_rolled(&self) -> bool {
+        let is_current = |id| self.seen.pods.get(&id).is_some_and(|it| it.is_current);
+        self.seen.queue.restarts.is_empty() && self.seen.nodes().all(is_current)
+    }
+
+    fn trusted(&self, purpose: Purpose) -> Vec<Certificate> {
+        Certificate::all(trusted(self.name, purpose, self.secrets).unwrap_or_default()).collect()
+    }
+
+    fn next_trust_bundle(&self, identities: &[Identity]) -> Option<Content> {
+        let (mut content, mut is_due) = (Content::new(trust_bundle(self.name)), false);
+        for purpose in [Purpose::Cluster, Purpose::Clients] {
+            let secret = self.secrets.get(&purpose.secrets(self.name)[1])?;
+            let keys =
+                secret.data.iter().flat_map(|it| it.keys()).filter(|it| it.ends_with(".crt"));
+            // Only the first of a chain: its issuers may also have issued the certificates of strangers.
+            let mut wanted: Vec<Certificate> =
+                keys.filter_map(|it| Certificate::first(file(secret, it)?)).collect();
+            let old = self.trusted(purpose);
+            let is_used = |old: &Certificate| {
+                let mut issued = identities.iter().filter_map(|it| it.certificate(self.secrets));
+                purpose == Purpose::Cluster
+                    && (!self.is_rolled() || issued.any(|it| it.is_issued_by(old)))
+            };
+            let gone = old.iter().filter(|old| wanted.iter().all(|it| !it.is_same_authority(old)));
+            let needed: Vec<Certificate> = gone.filter(|it| is_used(it)).cloned().collect();
+            wanted.extend(needed);
+            let [old, wanted] =
+                [old, wanted].map(|it| it.iter().map(Certificate::pem).collect::<BTreeSet<_>>());
+            is_due |= old != wanted;
+            content = content.with(&trust_store(purpose), String::from_iter(wanted));
+        }
+        is_due.then_some(content)
+    }
+
+    fn next_certificate(
+        &self,
+        identity: &Identity,
+        authority: &Authority<'_>,
+        now: u64,
+    ) -> Result<Option<Content>, String> {
+        let revision = format!("{:x}", hash(authority.chain));
+        let (secret, files) = (self.secrets.get(&identity.secret), identity.files(self.secrets));
+        if let (Some(secret), Some(files), Some(old)) =
+            (secret, files, identity.certificate(self.secrets))
+        {
+            let is_up_to_date = match annotation(secret, ISSUED_BY) {
+                Some(NO_GENERATION) => annotation(secret, REVISION) == Some(&revision),
+                generation => generation == Some(authority.generation),
+            };
+            let is_good = is_up_to_date
+                && authority.keeps(&old, now)
+                && identity.hosts.iter().all(|it| old.has_host(it))
+                && !is_set(secret, FORCE_RENEW);
+            // Some nodes do not trust the new key yet, and the old certificate still works.
+            let must_wait = !old.is_issued_by(&authority.certificate)
+                && !self.is_rolled()
+                && old.ends > now
+                && self.trusted(Purpose::Cluster).iter().any(|it| old.is_issued_by(it));
+            if is_good || must_wait {
+                let content = identity.content(files);
+                return Ok((!content.is_in(secret)).then_some(content));
+            }
+        }
+        let [certificate, key] = authority.issue(&identity.common_name, &identity.hosts, now)?;
+        let content = identity.content([&format!("{certificate}{}", authority.chain), &key]);
+        Ok(Some(content.marked(REVISION, &revision).marked(ISSUED_BY, NO_GENERATION)))
+    }
+
+    /// The balancer's users. Only the operator may change anything.
+    fn next_accounts(&self) -> Result<Option<Content>, String> {
+        if self.kafka.get("cruiseControl").is_none() {
+            return Ok(None);
+        }
+        let [_, name] = balancer_secrets(self.name);
+        let old = self.secrets.get(&name);
+        let (mut content, mut accounts) = (Content::new(name), String::new());
+        for (user, role) in [(BALANCER_USER, "ADMIN"), ("healthcheck", "USER")] {
+            let known = balancer_password(self.name, user, self.secrets);
+            let password = known.map_or_else(password, |it| Ok(it.to_owned()))?;
+            accounts.push_str(&format!("{user}: {password},{role}\n"));
+            content = content.with(&format!("{user}.password"), password);
+        }
+        let content = content.with(BALANCER_ACCOUNTS, accounts);
+        Ok((!old.is_some_and(|it| content.is_in(it))).then_some(content))
+    }
+
+    /// A number that changes whenever a node has to be restarted for its certificates, and when those end that it reads only at its
+    /// start. `None`: it has none yet.
+    pub fn certificate_revision(&self, id: NodeId, roles: Roles) -> Option<(u64, Option<u64>)> {
+        let identity = self.identity(id)?;
+        file(self.secrets.get(&identity.secret)?, KEY_STORE)?;
+        let (own, trusted) = (identity.certificate(self.secrets)?, self.trusted(Purpose::Cluster));
+        if roles.is_broker {
+            let clients = self.trusted(Purpose::Clients);
+            let all: Vec<String> =
+                [&own].into_iter().chain(&trusted).chain(&clients).map(Certificate::pem).collect();
+            return Some((hash(&all.concat()), Some(own.ends)));
+        }
+        // Quorate reads renewed files while it runs. For a new key, only a restart shows that it has done so.
+        let keys = trusted.iter().map(|it| (&it.public_key, own.is_issued_by(it)));
+        Some((hash(&json!(keys.collect::<BTreeSet<_>>()).to_string()), None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifests::tests::{settle, with_cluster};
+    use crate::objects::CERTIFICATE_END;
+    use serde_json::Value;
+
+    /// The pods of the broker and of a controller.
+    fn pods(cluster: &ClusterSpec<'_>, secrets: &Secrets) -> [Option<Value>; 2] {
+        let cluster = ClusterSpec { secrets, ..cluster.clone() };
+        [0, 1].map(|id| cluster.node(NodeId(id))?.pop())
+    }
+
+    #[test]
+    fn renewal_restarts_only_brokers() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let mut secrets = Secrets::new();
+            assert_eq!(pods(cluster, &secrets), [None, None], "they would have no certificate");
+            let mut on = |day| (settle(cluster, &mut secrets, day), pods(cluster, &secrets));
+            let ((_, first), (none, later)) = (on(1), on(300));
+            assert!(none.is_empty() && first == later);
+            let end = &first[0].as_ref().unwrap()["metadata"]["annotations"][CERTIFICATE_END];
+            assert_eq!(*end, (366 * 86_400).to_string());
+            // In time, and long after everything has expired.
+            for day in [340, 2000] {
+                let (written, renewed) = on(day);
+                assert_eq!(written.len(), 8, "two authorities, the bundle, and five: {written:?}");
+                assert!(first[0] != renewed[0] && first[1] == renewed[1]);
+            }
+        };
+        with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn certificates_have_strimzis_subjects_and_names() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let subject = |secret: &str, key: &str| {
+                let text = file(&cluster.secrets[secret], key).unwrap();
+                let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).unwrap();
+                quorate_security::dn::subject_of(&pem.contents).unwrap()
+            };
+            let settings = cluster.security_settings(Roles::default());
+            let super_users: Vec<&str> = settings["super.users"].split(';').collect();
+            for (secret, key, name) in [
+                ("my-b-0", "my-b-0.crt", "my-kafka"),
+                ("my-c-1", "my-c-1.crt", "my-kafka"),
+                ("my-cruise-control-certs", "cruise-control.crt", "my-cruise-control"),
+                ("my-cluster-operator-certs", "cluster-operator.crt", "cluster-operator"),
+            ] {
+                assert_eq!(subject(secret, key), format!("CN={name},O=io.strimzi"));
+                assert!(super_users.contains(&format!("User:CN={name},O=io.strimzi").as_str()));
+            }
+            assert!(!super_users.contains(&"User:ANONYMOUS"));
+            let own = cluster.identity(NodeId(1)).unwrap().certificate(cluster.secrets).unwrap();
+            for host in ["my-c-1.my-kafka-brokers.ns.svc", "my-kafka-bootstrap.ns.svc"] {
+                assert!(own.has_host(host), "{own:?}");
+            }
+            assert!(!own.has_host("my-b-0.my-kafka-brokers.ns.svc"));
+        };
+        with_cluster(|it, _| it["kafka"]["authorization"] = json!({ "type": "simple" }), check);
+    }
+
+    #[test]
+    fn new_key_is_trusted_before_it_is_used() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let mut secrets = cluster.secrets.clone();
+            secrets.retain(|name, _| !name.starts_with("my-cluster-ca"));
+            let mut rolled = cluster.seen.clone();
+            let pod = quorate_reconciler::Pod { is_current: true, ..Default::default() };
+            rolled.pods = rolled.nodes().map(|id| (id, pod.clone())).collect();
+            let mut before = pods(cluster, &secrets);
+            let waiting = settle(cluster, &mut secrets, 1);
+            assert_eq!(waiting, ["my-cluster-ca", "my-cluster-ca-cert", "my-trustbundle"]);
+            for (trusted, written) in [(2, 5), (2, 1), (1, 0)] {
+                // Each step restarts all nodes, and the next one waits for that.
+                let now = pods(cluster, &secrets);
+                assert!(now[0] != before[0] && now[1] != before[1]);
+                assert!(settle(cluster, &mut secrets, 1).is_empty());
+                let after = ClusterSpec { secrets: &secrets, seen: &rolled, ..cluster.clone() };
+                assert_eq!(after.trusted(Purpose::Cluster).len(), trusted);
+                let due = after.due_secrets(86_400).unwrap();
+                assert_eq!(due.len(), written);
+                secrets.extend(due.into_iter().map(|it| (it.name.clone(), it.into_secret(None))));
+                before = now;
+            }
+        };
+        with_cluster(|_, _| {}, check);
+    }
+}
