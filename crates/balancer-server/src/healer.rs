@@ -176,6 +176,7 @@ impl Healer {
             client: Call::SELF_HEALING.to_owned(),
             reason: Some(format!("Self-healing: {}", kind.name())),
             received_ms: wall_ms(),
+            only_proposed: false,
         }
     }
 

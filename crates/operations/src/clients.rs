@@ -304,12 +304,19 @@ impl Clients {
                     if let Some(broker) = stopped_broker(cx.contents, proposal, cluster) {
                         return self.retry(number, pending, no_new_plan(&why, broker), cx);
                     }
+                    if call.only_proposed {
+                        return respond(number, Err(no_other_plan(&why)), cx);
+                    }
                     pending.note.get_or_insert_with(|| new_plan_note(&why));
                     decision = RunDecision::Plan(false);
                 }
             }
+            (RunDecision::Plan(_), _) if call.only_proposed => {
+                return respond(number, Err(no_other_plan("it is too old, or unknown")), cx);
+            }
             (RunDecision::Finished(task), Some(cluster))
-                if !result_holds(cx.contents, task, cluster)
+                if !call.only_proposed
+                    && !result_holds(cx.contents, task, cluster)
                     && !mutated!(cx.settings, TrustsOldResults) =>
             {
                 let why = format!("the cluster has changed since task {task} executed it");
@@ -476,6 +483,11 @@ impl Clients {
 /// Tells a client that the running plan is not the one that it approved.
 fn new_plan_note(why: &str) -> String {
     format!("The plan that was shown before is no longer valid: {why}. This is a new one.")
+}
+
+/// Refuses a client that wants only the plan that it has seen. The operator reads the first words.
+fn no_other_plan(why: &str) -> Refused {
+    Refused::Impossible { why: format!("The proposal is out of date: {why}.") }
 }
 
 /// Tells a client why no other plan replaces the one that it has approved.

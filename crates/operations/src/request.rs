@@ -66,6 +66,9 @@ pub struct Call {
     pub reason: Option<String>,
     /// Wall time in milliseconds since the Unix epoch.
     pub received_ms: i64,
+    /// Whether a run may execute only the newest proposal. If that is out of date, the run is refused and makes no other plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_proposed: bool,
 }
 
 impl Call {

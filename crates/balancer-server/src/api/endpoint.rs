@@ -30,8 +30,12 @@ pub(crate) enum Endpoint {
     UserTasks,
 }
 
+/// Forbids the execution of any plan but the last proposal. Cruise Control does not have it.
+pub(crate) const ONLY_PROPOSED: &str = "only_proposed";
+
 /// The parameters that all endpoints accept.
-const COMMON: &[&str] = &["json", "get_response_schema", "doas", "reason", super::fence::PARAMETER];
+const COMMON: &[&str] =
+    &["json", "get_response_schema", "doas", "reason", super::fence::PARAMETER, ONLY_PROPOSED];
 
 /// The parameters of requests that make a plan.
 const PLAN: &[&str] = &[

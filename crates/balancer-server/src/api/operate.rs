@@ -1,7 +1,7 @@
 //! Requests that make a plan, and can execute it.
 
 use super::channel::unexpected;
-use super::endpoint::Endpoint;
+use super::endpoint::{Endpoint, ONLY_PROPOSED};
 use super::error::{ApiError, parse_task};
 use super::handler::{Api, ApiRequest, ApiResponse};
 use super::operation::parameters;
@@ -67,6 +67,7 @@ impl Api {
             client: request.client.clone(),
             reason: query.text("reason").map(str::to_owned),
             received_ms: wall_ms(),
+            only_proposed: query.is_true(ONLY_PROPOSED, false),
         };
         let deadline = Instant::now() + self.settings.wait_max;
         let task = match self.earlier_task(request, &call, executes, deadline).await? {

@@ -185,6 +185,7 @@ pub fn call(parameters: Parameters, request_line: &str) -> Call {
         client: "command line".to_owned(),
         reason: None,
         received_ms: wall_ms(),
+        only_proposed: false,
     }
 }
 

@@ -80,6 +80,7 @@ pub fn call(request: Request) -> Call {
         client: "10.0.0.1".to_owned(),
         reason: Some("test".to_owned()),
         received_ms: 1_700_000_000_000,
+        only_proposed: false,
     }
 }
 

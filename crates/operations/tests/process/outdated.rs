@@ -33,6 +33,22 @@ fn run_another(driver: &mut Driver, request: Request) {
 }
 
 #[test]
+fn client_can_forbid_another_plan() {
+    let run = || ClientRequest::Run(Call { only_proposed: true, ..removal() });
+    let mut driver = cluster_to_drain();
+    assert!(matches!(driver.respond(run()), Err(Refused::Impossible { .. })));
+    driver.task(ClientRequest::Propose(removal()));
+    driver.cluster.cordoned.insert(NodeId(0));
+    let why = "The proposal is out of date: broker 0 is cordoned now.".to_owned();
+    assert_eq!(driver.respond(run()), Err(Refused::Impossible { why }));
+    driver.cluster.cordoned.clear();
+    let task = driver.task(run());
+    driver.pass(MINUTE);
+    set_replicas(&mut driver, 0, &[3, 0]);
+    assert_eq!(driver.task(run()).id, task.id);
+}
+
+#[test]
 fn approval_of_outdated_plan_runs_a_new_one() {
     let create_again: Change = |it| {
         it.cluster.partitions.values_mut().for_each(|it| it.topic_id = quorate_base::Uuid::ONE)

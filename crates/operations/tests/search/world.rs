@@ -322,6 +322,7 @@ impl Scenario {
             client: String::new(),
             reason: None,
             received_ms: 0,
+            only_proposed: false,
         }
     }
 }
