@@ -90,7 +90,13 @@ pub async fn apply(
             let balancer = snapshot.balancer.clone().ok_or("the balancer has no address")?;
             match request {
                 BalancerRequest::Plan(key, request) => {
-                    memory.request_plan(balancer, key.clone(), request.clone());
+                    let (mut request, resource) =
+                        (request.clone(), snapshot.seen.rebalances.get(&key.uid));
+                    // A user has approved one plan. The balancer must not replace it.
+                    if key.executes && resource.is_none_or(|it| !it.approves_itself) {
+                        request.path.push_str("&only_proposed=true");
+                    }
+                    memory.request_plan(balancer, key.clone(), request);
                     Ok(())
                 }
                 BalancerRequest::Stop(_) => balancer::stop(&balancer).await,
@@ -181,6 +187,12 @@ pub async fn publish(place: &Place, snapshot: &Snapshot, change: &Change, events
 pub fn text(error: kube::Error) -> String {
     let text = match &error {
         kube::Error::Api(status) => format!("{} ({})", status.message, status.reason),
+        // The outer errors only name the layers of the library.
+        kube::Error::Service(outer) => {
+            let outer: &dyn std::error::Error = outer.as_ref();
+            let cause = std::iter::successors(Some(outer), |it| it.source()).last();
+            format!("Kubernetes does not respond: {}", cause.unwrap_or(outer))
+        }
         _ => error.to_string(),
     };
     text.lines().next().unwrap_or_default().to_owned()

@@ -41,8 +41,10 @@ pub(crate) fn status<'a>(
     seen: &Observed,
     pools: impl Iterator<Item = &'a PoolStatus>,
 ) -> KafkaStatus {
-    let (reason, message) = state(seen);
-    let mut warnings: Vec<Warning> = pools.flat_map(|it| it.warnings.clone()).collect();
+    let pools: Vec<&PoolStatus> = pools.collect();
+    let ids = pools.iter().flat_map(|it| &it.node_ids);
+    let (reason, message) = state(seen, &join(ids.filter(|id| seen.nodes().all(|it| it != **id))));
+    let mut warnings: Vec<Warning> = pools.iter().flat_map(|it| it.warnings.clone()).collect();
     warnings.extend(own_warnings(seen));
     let before = seen.kafka.as_ref();
     let is_rolled = reason == Reason::Completed || reason == Reason::Reconfiguring;
@@ -64,7 +66,8 @@ pub(crate) fn status<'a>(
     }
 }
 
-fn state(seen: &Observed) -> (Reason, String) {
+/// `new` lists the nodes that get their ids in this plan.
+fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if let Some(why) = &seen.unreadable_queue {
         return (Reason::UnreadableQueue, format!("The operator changes nothing, because {why}."));
     }
@@ -87,6 +90,9 @@ fn state(seen: &Observed) -> (Reason, String) {
         versions::warning(seen).filter(|_| seen.queue.kafka_version.is_none())
     {
         return (reason, message);
+    }
+    if !new.is_empty() {
+        return (Reason::WaitingForBroker, format!("The pods of nodes [{new}] are being created."));
     }
     let is_broker =
         |id: &NodeId| seen.roles(*id).is_some_and(|it| it.is_broker) && !seen.is_leaving(*id);
@@ -151,6 +157,9 @@ fn state(seen: &Observed) -> (Reason, String) {
             Reason::Reconfiguring,
             "Kafka gets new settings or a new metadata version. No node is restarted.".to_owned(),
         )
+    } else if let Some(removal) = seen.queue.deleting() {
+        let nodes = join(&removal.nodes().collect::<Vec<_>>());
+        (Reason::Completed, format!("Nodes [{nodes}] are being removed. All others work."))
     } else {
         (Reason::Completed, "All nodes exist, and all brokers work.".to_owned())
     }

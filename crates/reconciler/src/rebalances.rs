@@ -75,6 +75,9 @@ impl QueuedRebalance {
     }
 }
 
+/// How the balancer begins its refusal to execute a proposal that no longer fits the cluster.
+const OUT_OF_DATE: &str = "The proposal is out of date";
+
 const UNKNOWN_TASK: &str = "The balancer does not know the task of this rebalance. The annotation \
                             strimzi.io/rebalance=refresh starts again.";
 
@@ -186,6 +189,13 @@ fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<Q
         }
         Phase::Running(None) => match seen.responses.get(&entry.key(true)) {
             Some(Response::Task(task)) => entry.phase = Phase::Running(Some(task.clone())),
+            // The balancer has noticed a change that did not go through the queue.
+            Some(Response::Refused(why)) if why.contains(OUT_OF_DATE) => {
+                entry.attempt = entry.attempt.wrapping_add(1);
+                entry.enter(Phase::Proposing(None), now_ms);
+                entry.stale =
+                    why.find(OUT_OF_DATE).map(|at| why[at..].trim_end_matches("'.").to_owned());
+            }
             Some(Response::Refused(why)) => {
                 end_unsuccessful(seen, &mut entry, Reason::of_refusal(why), why, now_ms)
             }

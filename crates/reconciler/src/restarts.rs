@@ -193,6 +193,7 @@ pub(crate) fn status(seen: &Observed) -> Option<(Reason, String)> {
                 join(&next)
             )
         }
+        false if next.is_empty() => format!("Nodes [{current}] are being restarted."),
         false => format!(
             "Nodes [{current}] are being restarted. When they work again, nodes [{}] follow.",
             join(&next)

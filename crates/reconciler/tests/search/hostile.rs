@@ -72,3 +72,13 @@ fn controller_that_is_down_is_named() {
     world.repair_node(standby);
     assert!(world.kafka().is_ready);
 }
+
+#[test]
+fn growing_cluster_is_not_ready_for_a_moment() {
+    let mut world = started(&[]);
+    world.node(NodeId(3)).is_broken = true;
+    let done = world.when(|it| it.pool(POOL).replicas = 4);
+    let first = done.first(|it| matches!(it, Change::WriteKafka(status) if !status.is_ready));
+    assert_eq!(first, done.first(|it| matches!(it, Change::WritePool(..))) + 1);
+    assert!(done.changes.iter().all(|it| !matches!(it, Change::WriteKafka(it) if it.is_ready)));
+}

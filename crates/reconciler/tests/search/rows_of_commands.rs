@@ -69,6 +69,20 @@ fn row_36_approval_of_stale_proposal_starts_nothing() {
 }
 
 #[test]
+fn row_36_balancer_finds_the_proposal_stale() {
+    use quorate_reconciler::{RequestKey, Response};
+    let mut world = proposed(&[FULL]);
+    world.balancer.is_down = true;
+    world.after(Approve(FULL));
+    let entry = &world.truth.queue.rebalances[0];
+    let key = RequestKey { uid: entry.uid.clone(), attempt: entry.attempt, executes: true };
+    let why = "Error due to: 'The proposal is out of date: a topic is new.'.";
+    world.responses.insert(key, Response::Refused(why.to_owned()));
+    world.when(|it| it.balancer.is_down = false).reason(Reason::ProposalStale);
+    assert_eq!((world.state(FULL), world.executing()), (PROPOSED, "nothing"));
+}
+
+#[test]
 fn row_37_second_approval_changes_nothing() {
     let mut world = proposed(&[FULL]);
     world.after(Approve(FULL));
