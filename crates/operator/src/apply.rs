@@ -6,7 +6,7 @@ use crate::objects::{
     AUTO_APPROVAL, CLUSTER, COMMAND, FINALIZER, Kind, MANAGER, QUEUE, queue_name,
 };
 use crate::observe::{Place, Snapshot};
-use crate::{balancer, kafka_requests, ownership};
+use crate::{balancer, claims, exposure, kafka_requests, ownership, progress};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{
@@ -14,8 +14,7 @@ use kube::api::{
     PostParams, Preconditions,
 };
 use kube::{Resource, ResourceExt};
-use quorate_base::NodeId;
-use quorate_reconciler::{BalancerRequest, Change, Event, Queue};
+use quorate_reconciler::{BalancerRequest, Change, Event, Queue, RebalanceState, RebalanceStatus};
 use serde_json::{Value, json};
 use tracing::warn;
 
@@ -29,11 +28,7 @@ pub async fn apply(
     match change {
         Change::StoreQueue(queue) => store_queue(place, snapshot, queue).await.map_err(text),
         Change::WriteRebalance(uid, status) => {
-            let object = snapshot.rebalances.get_mut(uid).ok_or("the resource is gone")?;
-            let summary = status.task.as_ref().and_then(|it| memory.summaries.get(it));
-            let known = object.data["status"].get("optimizationResult");
-            let json = rebalance_json(status, summary.or(known));
-            write_status(place, Kind::KafkaRebalance, object, json).await.map_err(text)
+            write_rebalance(place, snapshot, memory, uid, status).await
         }
         Change::WriteKafka(status) => {
             let mut json = snapshot.spec(place).status();
@@ -42,10 +37,14 @@ pub async fn apply(
             write_status(place, Kind::Kafka, object, json).await.map_err(text)
         }
         Change::WritePool(name, status) => {
+            let cluster_id = snapshot.spec(place).cluster_id().to_string();
             let object = snapshot.pools.get_mut(name).ok_or("the pool is gone")?;
-            let generation = object.metadata.generation.unwrap_or_default();
             let before = &object.data["status"];
-            let json = pool_json(status, before, generation, memory.now().wall_ms);
+            let mut json = pool_json(status, before, memory.now().wall_ms);
+            json["clusterId"] = json!(cluster_id);
+            // An autoscaler finds the pods with it.
+            json["labelSelector"] =
+                json!(format!("{CLUSTER}={},strimzi.io/pool-name={name}", place.cluster));
             write_status(place, Kind::KafkaNodePool, object, json).await.map_err(text)
         }
         Change::HoldPool(name, is_held) => {
@@ -103,6 +102,7 @@ pub async fn apply(
             }
         }
         Change::Cordon { .. }
+        | Change::CordonVolumes { .. }
         | Change::Unregister(_)
         | Change::UnregisterController(_)
         | Change::AddVoter(..)
@@ -130,20 +130,52 @@ pub async fn apply(
             )
             .await
         }
-        Change::GrowClaims(node) => {
-            let claims = snapshot.spec(place).small_claims(*node, &snapshot.claims);
-            for claim in claims {
-                let patch = json!({ "spec": { "resources": claim["spec"]["resources"] } });
-                let name = claim["metadata"]["name"].as_str().unwrap_or_default();
-                let (api, parameters) = (api_of(place, &claim), PatchParams::default());
-                api.patch(name, &parameters, &Patch::Merge(patch)).await.map_err(text)?;
-            }
-            Ok(())
+        Change::GrowClaims(node) => claims::update(place, snapshot, *node).await,
+        Change::DeleteClaim(node, volume) => claims::delete(place, snapshot, *node, volume).await,
+        Change::UpdateListeners => exposure::update(place, snapshot).await,
+        Change::RestartBalancer => {
+            delete_pod(place, snapshot.pods.balancer_pod.as_ref()).await.map_err(text)
         }
         Change::DeletePod(node) | Change::RestartPod(node) => {
-            delete_pod(place, snapshot, *node).await.map_err(text)
+            delete_pod(place, snapshot.pods.nodes.get(node)).await.map_err(text)
         }
     }
+}
+
+/// Writes the status of a rebalance with the summary of its proposal, after the ConfigMap that the status names.
+async fn write_rebalance(
+    place: &Place,
+    snapshot: &mut Snapshot,
+    memory: &Memory,
+    uid: &str,
+    status: &RebalanceStatus,
+) -> Result<(), String> {
+    let object = snapshot.rebalances.get_mut(uid).ok_or("the resource is gone")?;
+    let mut result = status.task.as_ref().and_then(|it| memory.summaries.get(it)).cloned();
+    if let (None, RebalanceState::ProposalReady, Some(task), Some(balancer)) =
+        (&result, status.state, &status.task, &snapshot.balancer)
+    {
+        result = balancer::result(balancer, task).await;
+    }
+    let known = object.data["status"].get("optimizationResult");
+    let mut json = rebalance_json(status, result.as_ref().map(|it| &it["summary"]).or(known));
+    let sources = (result.as_ref(), snapshot.executor.as_ref());
+    match progress::write(place, (object, status), sources, memory.now().wall_ms).await {
+        Ok(Some(name)) => {
+            json["progress"] = json!({ "rebalanceProgressConfigMap": name });
+            if let Some(summary) = json.get_mut("optimizationResult") {
+                summary["afterBeforeLoadConfigMap"] = json!(name);
+            }
+        }
+        Ok(None) => {}
+        // A scale-down waits for the status, so the status does not wait for this.
+        Err(why) => warn!(
+            cluster = place.cluster,
+            "cannot write the progress of {}: {why}",
+            object.name_any()
+        ),
+    }
+    write_status(place, Kind::KafkaRebalance, object, json).await.map_err(text)
 }
 
 /// Publishes the events of a change. Events of a rebalance also go to the `Kafka` resource. Events of a pool do not, because that
@@ -218,8 +250,8 @@ async fn create_once(place: &Place, object: Value) -> Result<(), String> {
     created.or_else(|it| if already_exists(&it) { Ok(()) } else { Err(text(it)) })
 }
 
-/// Creates or updates objects in their order. They are deleted with the `Kafka` resource, but volumes stay.
-async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Result<(), String> {
+/// Creates or updates objects in their order. They are deleted with the `Kafka` resource, but claims have their own rule.
+pub async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Result<(), String> {
     let owner = snapshot.kafka.controller_owner_ref(&Kind::Kafka.resource());
     for mut object in objects {
         let kind = object["kind"].as_str().unwrap_or_default().to_owned();
@@ -307,8 +339,8 @@ pub async fn write_status(
 }
 
 /// Deletes the pod that was read, and never a newer one with the same name.
-async fn delete_pod(place: &Place, snapshot: &Snapshot, node: NodeId) -> Result<(), kube::Error> {
-    let Some(pod) = snapshot.pods.nodes.get(&node) else { return Ok(()) };
+async fn delete_pod(place: &Place, pod: Option<&Pod>) -> Result<(), kube::Error> {
+    let Some(pod) = pod else { return Ok(()) };
     let api: Api<Pod> = Api::namespaced(place.client.clone(), &place.namespace);
     api.delete(&pod.name_any(), &only(&pod.uid().unwrap_or_default())).await.map(drop)
 }

@@ -78,7 +78,7 @@ pub async fn tasks(balancer: Option<&Balancer>, ids: &[TaskId]) -> BalancerState
     BalancerState::Tasks(tasks)
 }
 
-/// Requests a plan, or the execution of the newest one. Returns the summary too, if there is one.
+/// Requests a plan, or the execution of the newest one. Returns the plan too, if it is complete.
 pub async fn plan(
     balancer: &Balancer,
     request: &RebalanceRequest,
@@ -87,7 +87,7 @@ pub async fn plan(
     let path = format!("{}&json=true&verbose=false&dryrun={}", request.path, !executes);
     match send(balancer, "POST", &path, PLAN_TIMEOUT).await {
         Ok(Reply { status: 200 | 202, task: Some(task), body }) => {
-            (Response::Task(task), body.get("summary").cloned())
+            (Response::Task(task), Some(body).filter(|it| it["summary"].is_object()))
         }
         Ok(reply) => {
             let why = message(&reply);
@@ -99,6 +99,19 @@ pub async fn plan(
         }
         Err(why) => (Response::NotYet(why), None),
     }
+}
+
+/// The plan of a task. The response to its request has none if the plan took long, and is lost with the operator's process.
+pub async fn result(balancer: &Balancer, TaskId(task): &TaskId) -> Option<Value> {
+    let path = format!("user_tasks?json=true&fetch_completed_task=true&user_task_ids={task}");
+    let reply = send(balancer, "GET", &path, TIMEOUT).await.ok()?;
+    serde_json::from_str(reply.body["userTasks"][0]["originalResponse"].as_str()?).ok()
+}
+
+/// How far the execution of this task is. `None`: the balancer does not say.
+pub async fn executor(balancer: &Balancer, TaskId(task): &TaskId) -> Option<Value> {
+    let reply = send(balancer, "GET", "state?json=true&substates=executor", TIMEOUT).await.ok()?;
+    reply.body.get("ExecutorState").filter(|it| it["triggeredUserTaskId"] == *task).cloned()
 }
 
 /// Stops the current execution.

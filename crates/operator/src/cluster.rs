@@ -9,8 +9,8 @@ use crate::objects::Kind;
 use crate::observe::{Place, Snapshot, observe};
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
-    BalancerState, Change, NodePool, Observed, Phase, Queue, RebalanceRequest, RebalanceStatus,
-    RequestKey, Response, TaskId, events, plan,
+    BalancerState, Change, Mode, NodePool, Observed, Phase, Queue, RebalanceRequest,
+    RebalanceStatus, RequestKey, Response, TaskId, events, plan,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ type Reply = (RequestKey, Response, Option<Value>);
 pub struct Memory {
     started: Instant,
     responses: BTreeMap<RequestKey, Response>,
-    /// The balancer's summaries of its proposals.
+    /// The balancer's proposals, with their summaries and loads.
     pub summaries: BTreeMap<TaskId, Value>,
     /// Requests without a response yet.
     pending: BTreeSet<RequestKey>,
@@ -214,6 +214,7 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
     let is_new = changes != memory.last_plan || seen.failure.is_some();
     memory.last_plan = changes;
     let is_busy = seen.queue.removal.is_some()
+        || !seen.queue.volumes.is_empty()
         || seen.pools.values().any(|it| it.status.node_ids.len() != it.replicas)
         || seen.kafka.as_ref().is_none_or(|it| !it.is_ready)
         || seen
@@ -279,7 +280,8 @@ fn summary(queue: &Queue) -> String {
         .into_iter()
         .chain(removal)
         .chain(rebalances)
-        .chain(restarts);
+        .chain(restarts)
+        .chain(queue.volumes.iter().map(|(id, phases)| format!("volumes of {id} {phases:?}")));
     parts.collect::<Vec<_>>().join(", ")
 }
 
@@ -298,7 +300,23 @@ fn describe(change: &Change) -> String {
         Change::WritePool(name, status) => {
             format!("write the status of pool {name}: nodes {:?}", status.node_ids)
         }
-        Change::ApplyDrain(name, spec) => format!("create {name} to empty {:?}", spec.brokers),
+        Change::ApplyDrain(name, spec) => match spec.mode {
+            Mode::RemoveDisks => {
+                format!("create {name} to empty {:?}", spec.move_replicas_off_volumes)
+            }
+            Mode::AddBrokers => format!("create {name} to fill {:?}", spec.brokers),
+            Mode::RemoveBrokers | Mode::Full => {
+                format!("create {name} to empty {:?}", spec.brokers)
+            }
+        },
+        Change::CordonVolumes { broker, volumes } => {
+            format!("cordon only the volumes {volumes:?} of broker {broker}")
+        }
+        Change::DeleteClaim(node, volume) => {
+            format!("delete the claim of volume {volume} of node {node}")
+        }
+        Change::UpdateListeners => "update the objects of the listeners".to_owned(),
+        Change::RestartBalancer => "delete the pod of the balancer".to_owned(),
         Change::DeleteRebalance(uid) => format!("delete the rebalance {uid}"),
         Change::RemoveCommand(_, command) => format!("remove the command {command:?}"),
         Change::Request(request) => format!("request {request:?}"),
@@ -306,7 +324,7 @@ fn describe(change: &Change) -> String {
         Change::Cordon { broker, .. } => format!("uncordon broker {broker}"),
         Change::CreateServices => "create the services".to_owned(),
         Change::CreatePod(node) => format!("create the pod of node {node}"),
-        Change::GrowClaims(node) => format!("grow the volumes of node {node}"),
+        Change::GrowClaims(node) => format!("update the volume claims of node {node}"),
         Change::DeletePod(node) => format!("delete the pod of node {node}"),
         Change::RestartPod(node) => format!("restart node {node}"),
         Change::UnregisterController(node) => format!("unregister controller {node}"),

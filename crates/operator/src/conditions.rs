@@ -1,12 +1,15 @@
 //! Converts statuses between the reconciler's types and Strimzi's JSON.
 
+use crate::specs::roles;
 use k8s_openapi::jiff::Timestamp;
 use quorate_base::NodeId;
 use quorate_reconciler::{
-    EntityStatus, KafkaStatus, PoolStatus, Reason, RebalanceState, RebalanceStatus, TaskId, Warning,
+    AutoRebalanceStatus, EntityStatus, KafkaStatus, PoolStatus, Reason, RebalanceState,
+    RebalanceStatus, TaskId, Warning,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const PAUSED: &str = "ReconciliationPaused";
 
@@ -49,16 +52,52 @@ pub fn rebalance_json(status: &RebalanceStatus, result: Option<&Value>) -> Value
 
 /// A `KafkaNodePool`'s status.
 pub fn pool_status(status: &Value) -> PoolStatus {
-    let ids = status["nodeIds"].as_array().into_iter().flatten();
-    let node_ids = ids.filter_map(|it| i32::try_from(it.as_i64()?).ok().and_then(NodeId::known));
-    PoolStatus { node_ids: node_ids.collect(), warnings: warnings(conditions(status)) }
+    PoolStatus {
+        node_ids: ids(&status["nodeIds"]),
+        warnings: warnings(conditions(status)),
+        roles: roles(status),
+        generation: status["observedGeneration"].as_i64().unwrap_or_default(),
+    }
+}
+
+fn ids(list: &Value) -> BTreeSet<NodeId> {
+    let ids = list.as_array().into_iter().flatten();
+    ids.filter_map(|it| i32::try_from(it.as_i64()?).ok().and_then(NodeId::known)).collect()
+}
+
+fn auto_rebalance_status(status: &Value) -> AutoRebalanceStatus {
+    let of = |mode: &str| {
+        let mut modes = status["modes"].as_array().into_iter().flatten();
+        modes.find(|it| it["mode"] == mode).map(|it| ids(&it["brokers"])).unwrap_or_default()
+    };
+    AutoRebalanceStatus { emptied: of("remove-brokers"), filled: of("add-brokers") }
+}
+
+/// The JSON of `status.autoRebalance`. It keeps the time at which its state began.
+fn auto_rebalance_json(status: &AutoRebalanceStatus, before: &Value, now_ms: i64) -> Value {
+    let all = [
+        ("remove-brokers", "RebalanceOnScaleDown", &status.emptied),
+        ("add-brokers", "RebalanceOnScaleUp", &status.filled),
+    ];
+    let active = all.iter().filter(|(_, _, brokers)| !brokers.is_empty());
+    let state = active.clone().next().map_or("Idle", |(_, state, _)| state);
+    let modes: Vec<Value> =
+        active.map(|(mode, _, brokers)| json!({ "mode": mode, "brokers": brokers })).collect();
+    let since = if before["state"] == state {
+        text(&before["lastTransitionTime"])
+    } else {
+        time_text(now_ms)
+    };
+    json!({ "state": state, "lastTransitionTime": since, "modes": modes })
 }
 
 /// The JSON of a `KafkaNodePool`'s status. Warnings keep the time at which they appeared.
-pub fn pool_json(status: &PoolStatus, before: &Value, generation: i64, now_ms: i64) -> Value {
+pub fn pool_json(status: &PoolStatus, before: &Value, now_ms: i64) -> Value {
+    let roles = [("controller", status.roles.is_controller), ("broker", status.roles.is_broker)];
     json!({
+        "roles": roles.iter().filter(|(_, has)| *has).map(|(role, _)| role).collect::<Vec<_>>(),
         "conditions": warnings_json(&status.warnings, before, now_ms),
-        "observedGeneration": generation,
+        "observedGeneration": status.generation,
         "nodeIds": status.node_ids,
         "replicas": status.node_ids.len(),
     })
@@ -78,6 +117,7 @@ pub fn kafka_status(status: &Value) -> Option<KafkaStatus> {
         generation: status["observedGeneration"].as_i64().unwrap_or_default(),
         kafka_version: word(&status["kafkaVersion"]),
         metadata_version: word(&status["kafkaMetadataVersion"]),
+        auto_rebalance: status.get("autoRebalance").map(auto_rebalance_status),
     })
 }
 
@@ -98,6 +138,9 @@ pub fn kafka_json(status: &KafkaStatus, before: &Value, now_ms: i64, json: &mut 
     all.extend(warnings_json(&status.warnings, before, now_ms));
     json["conditions"] = Value::Array(all);
     json["observedGeneration"] = json!(status.generation);
+    if let Some(automatic) = &status.auto_rebalance {
+        json["autoRebalance"] = auto_rebalance_json(automatic, &before["autoRebalance"], now_ms);
+    }
     let versions = [
         ("kafkaVersion", &status.kafka_version),
         ("kafkaMetadataVersion", &status.metadata_version),
@@ -207,13 +250,19 @@ mod tests {
                 generation: 2,
                 kafka_version: Some("4.4.0".into()),
                 metadata_version: None,
+                auto_rebalance: Some(AutoRebalanceStatus {
+                    emptied: [].into(),
+                    filled: [NodeId(4)].into(),
+                }),
             };
             let mut json = json!({});
             kafka_json(&kafka, &Value::Null, 0, &mut json);
             assert_eq!(kafka_status(&json), Some(kafka));
         }
-        let pool = PoolStatus { node_ids: [NodeId(1), NodeId(2)].into(), warnings };
-        assert_eq!(pool_status(&pool_json(&pool, &Value::Null, 1, 0)), pool);
+        let roles = quorate_reconciler::Roles { is_broker: true, is_controller: false };
+        let pool =
+            PoolStatus { node_ids: [NodeId(1), NodeId(2)].into(), warnings, roles, generation: 1 };
+        assert_eq!(pool_status(&pool_json(&pool, &Value::Null, 0)), pool);
     }
 
     #[test]

@@ -159,6 +159,11 @@ impl Pass<'_> {
         is_held.then_some(()).ok_or(format!("StaleOperatorFenced: epoch {} has ended", self.epoch))
     }
 
+    /// Shortens the pause before the next pass, because no watch reports what this one waits for.
+    pub fn look_again_soon(&mut self) {
+        self.pause = self.pause.min(RETRY);
+    }
+
     /// Sends a request to a broker, which checks it and forwards it to the active controller.
     pub async fn send(
         &mut self,

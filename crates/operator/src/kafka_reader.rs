@@ -159,6 +159,7 @@ impl RunningKafka {
             settings: settings.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
             reassigning: topics.reassigning().take(REASSIGNMENTS_MAX).filter_map(name).collect(),
             widest_topic: widest.map(|(topic, width)| (topic.to_string(), width)),
+            ..Metadata::default()
         }
     }
 

@@ -1,5 +1,6 @@
 //! The requests that the operator sends to Kafka. Each can be repeated. All functions block.
 
+use crate::disks::cordon_setting;
 use crate::kafka_reader::RunningKafka;
 use quorate_base::NodeId;
 use quorate_client::{Admin, ClientError, Connection, Quorum};
@@ -16,7 +17,8 @@ use quorate_reconciler::Change;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
+/// The setting of a broker with the log directories that get no new replicas.
+pub const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
 /// How long Kafka may work on a request.
 pub const TIMEOUT_MS: i32 = 5000;
 const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS as u64);
@@ -41,6 +43,25 @@ pub fn send(
                 name,
                 is_cordoned.then_some("*"),
             )
+        }
+        Change::CordonVolumes { broker, volumes } => {
+            let (name, value) = (CORDONED_DIRECTORIES, cordon_setting(*broker, volumes));
+            if kafka.image.cluster.broker(*broker).is_some_and(|it| it.is_active()) {
+                return configure(
+                    kafka,
+                    brokers.get(broker),
+                    &broker.to_string(),
+                    name,
+                    value.as_deref(),
+                );
+            }
+            // The controller can only lift a cordon, because it does not know the broker's paths.
+            let quorum = Quorum::new(kafka.controllers.clone(), kafka.options.clone(), TIMEOUT);
+            let mut described =
+                quorum.describe().map_err(|error| ClientError::Unexpected(error.to_string()))?;
+            let resource =
+                ConfigResource::new(ConfigResourceKind::Broker, broker.to_string().as_str());
+            alter_settings(&mut described.leader, &resource, &[(name.to_owned(), value)].into())
         }
         // A broker checks the value before it forwards the request.
         Change::Configure(name, value) => {

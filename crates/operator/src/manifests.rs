@@ -1,8 +1,9 @@
 //! The manifests of a cluster's nodes. Pure: the same resources and the same queue always give the same text.
 
+use crate::exposure::Exposure;
 use crate::objects::{
-    BROKER_ROLE, CERTIFICATE_END, CLUSTER, COMPONENT, CONTROL_PLANE, FILE_SETTINGS, REPLICATION,
-    REVISION, annotation, hash, is_set,
+    BROKER_ROLE, CERTIFICATE_END, CLUSTER, COMPONENT, CONTROL_PLANE, DELETE_CLAIMS, FILE_SETTINGS,
+    Kind, POD_NAME, REPLICATION, REVISION, annotation, hash, is_set,
 };
 use crate::pods::has_ended;
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
@@ -11,6 +12,7 @@ use crate::security::authentication;
 use crate::services::FORMAT_ARGUMENT;
 use crate::specs::{is_dynamic, quantity, settings};
 use crate::support::rack_label;
+use crate::templates::add_metadata;
 use k8s_openapi::api::core::v1::Pod;
 use quorate_base::{NodeId, Prng, Uuid};
 use quorate_protocol::features::MetadataVersion;
@@ -51,27 +53,30 @@ pub struct ClusterSpec<'a> {
     pub images: &'a Images,
     /// The authorities and what they have issued, without the Secrets of users.
     pub secrets: &'a Secrets,
+    /// The addresses and own certificates of the listeners.
+    pub exposure: &'a Exposure,
 }
 
 impl ClusterSpec<'_> {
     /// The objects of one node, the pod last. `None`: no pool has it, the queue lacks something, or it has no certificate yet.
     pub fn node(&self, id: NodeId) -> Option<Vec<Value>> {
         let (pool, name, roles) = (self.pool_of(id)?, self.node_name(id)?, self.seen.roles(id)?);
-        let disks = &self.seen.queue.shapes.get(pool)?.volumes;
+        let disks = &self.seen.volumes(id);
         let mut properties = self.properties(id, &name, roles, disks);
         let text: String =
             properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         let mut objects = vec![self.configuration(&name, "server.properties", &text)];
         objects.extend(roles.is_controller.then(|| self.voters()));
+        objects.extend(self.empty_address_map(id));
         objects.extend(self.claims(id).into_iter().map(|(claim, _)| claim));
         let mut volumes = vec![json!({ "name": "configuration", "configMap": { "name": name } })];
         let mut mounts = vec![json!({ "name": "configuration", "mountPath": CONFIGURATION })];
         for disk in disks {
             volumes.push(match &disk.claim {
                 None => json!({ "name": disk.name, "emptyDir": {} }),
-                Some(_) => json!({ "name": disk.name, "persistentVolumeClaim": { "claimName": claim_name(disk, &name) } }),
+                Some(_) => json!({ "name": disk.name, "persistentVolumeClaim": { "claimName": claim_name(&disk.name, &name) } }),
             });
-            mounts.push(json!({ "name": disk.name, "mountPath": mount_path(disk) }));
+            mounts.push(json!({ "name": disk.name, "mountPath": Volume::mount_path(&disk.name) }));
         }
         let (certificate, certificate_end) = self.certificate_revision(id, roles)?;
         for (volume, mount) in self.certificate_volumes(&name) {
@@ -86,6 +91,7 @@ impl ClusterSpec<'_> {
         let revision = hash(&json!([main, volumes, properties]).to_string()) ^ certificate;
         let mut labels = self.labels("kafka");
         labels["strimzi.io/pool-name"] = json!(pool);
+        labels[POD_NAME] = json!(name);
         labels[BROKER_ROLE] = json!(roles.is_broker.to_string());
         labels["strimzi.io/controller-role"] = json!(roles.is_controller.to_string());
         let mut annotations =
@@ -93,7 +99,7 @@ impl ClusterSpec<'_> {
         if let Some(seconds) = certificate_end {
             annotations[CERTIFICATE_END] = json!(seconds.to_string());
         }
-        objects.push(json!({
+        let pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": { "name": name, "labels": labels, "annotations": annotations },
@@ -106,13 +112,17 @@ impl ClusterSpec<'_> {
                 "securityContext": pod_security(),
                 "terminationGracePeriodSeconds": 30,
             },
-        }));
+        });
+        objects.push(self.customize_pod(id, pod));
         Some(objects)
     }
 
     /// Whether a node's pod needs no restart. The operator does not restart a pod that somebody else created, unless a user asks.
     pub fn is_current(&self, id: NodeId, pod: &Pod) -> bool {
-        if has_ended(pod) || is_set(pod, "strimzi.io/manual-rolling-update") {
+        if has_ended(pod)
+            || is_set(pod, "strimzi.io/manual-rolling-update")
+            || is_set(pod, DELETE_CLAIMS)
+        {
             return false;
         }
         let wanted = self.node(id).and_then(|mut objects| objects.pop());
@@ -185,8 +195,7 @@ impl ClusterSpec<'_> {
     }
 
     /// The claims of a node, each with its size in bytes.
-    fn claims(&self, id: NodeId) -> Vec<(Value, u64)> {
-        let shape = self.pool_of(id).and_then(|it| self.seen.queue.shapes.get(it));
+    pub fn claims(&self, id: NodeId) -> Vec<(Value, u64)> {
         let claim = |volume: &Volume| {
             let claim = volume.claim.as_ref()?;
             let mut spec = json!({
@@ -196,24 +205,19 @@ impl ClusterSpec<'_> {
             if let Some(class) = &claim.class {
                 spec["storageClassName"] = json!(class);
             }
-            let metadata = json!({ "name": claim_name(volume, &self.node_name(id)?), "labels": self.labels("kafka") });
-            Some((
-                json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec }),
-                claim.bytes,
-            ))
+            let mut metadata = json!({ "name": claim_name(&volume.name, &self.node_name(id)?), "labels": self.labels("kafka") });
+            if claim.is_deletable {
+                let kafka = Kind::Kafka.resource();
+                metadata["ownerReferences"] = json!([{ "apiVersion": kafka.api_version, "kind": kafka.kind, "name": self.name, "uid": self.uid }]);
+            }
+            let mut object = json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec });
+            add_metadata(
+                &mut object,
+                &self.template(self.pool_of(id), "persistentVolumeClaim")["metadata"],
+            );
+            Some((object, claim.bytes))
         };
-        shape.into_iter().flat_map(|it| &it.volumes).filter_map(claim).collect()
-    }
-
-    /// The claims of a node that have to grow. `existing` has the requested bytes by name.
-    pub fn small_claims(&self, id: NodeId, existing: &BTreeMap<String, u64>) -> Vec<Value> {
-        let is_small = |(claim, bytes): &(Value, u64)| {
-            claim["metadata"]["name"]
-                .as_str()
-                .and_then(|it| existing.get(it))
-                .is_some_and(|it| it < bytes)
-        };
-        self.claims(id).into_iter().filter(is_small).map(|(claim, _)| claim).collect()
+        self.seen.volumes(id).iter().filter_map(claim).collect()
     }
 
     pub fn configuration(&self, name: &str, file: &str, text: &str) -> Value {
@@ -253,7 +257,8 @@ impl ClusterSpec<'_> {
         nodes.filter_map(|id| Some(format!("{}:{port}", self.host(&self.node_name(id)?)))).collect()
     }
 
-    fn pool_of(&self, id: NodeId) -> Option<&str> {
+    /// The name of a node's pool.
+    pub fn pool_of(&self, id: NodeId) -> Option<&str> {
         self.seen
             .pools
             .iter()
@@ -285,6 +290,7 @@ impl ClusterSpec<'_> {
                 port,
                 is_tls: it["tls"] == true,
                 authentication: authentication(it),
+                spec: it,
             })
         })
     }
@@ -309,15 +315,13 @@ pub struct Listener<'a> {
     pub port: u16,
     pub is_tls: bool,
     pub authentication: Authentication,
+    /// Its entry in `spec.kafka.listeners`.
+    pub spec: &'a Value,
 }
 
-/// Where a pod finds a volume.
-pub fn mount_path(volume: &Volume) -> String {
-    format!("/var/lib/kafka/{}", volume.name)
-}
-
-fn claim_name(volume: &Volume, node: &str) -> String {
-    format!("{}-{node}", volume.name)
+/// The name of the claim of a node's volume.
+pub fn claim_name(volume: &str, node: &str) -> String {
+    format!("{volume}-{node}")
 }
 
 pub fn container_security() -> Value {
@@ -390,8 +394,17 @@ pub mod tests {
         let (name, namespace, uid) = ("my", "ns", "5f0c");
         let none = Secrets::new();
         let (kafka, seen, images) = (&kafka, &seen, &images);
-        let cluster =
-            ClusterSpec { name, namespace, uid, kafka, pools, seen, images, secrets: &none };
+        let cluster = ClusterSpec {
+            name,
+            namespace,
+            uid,
+            kafka,
+            pools,
+            seen,
+            images,
+            secrets: &none,
+            exposure: &Exposure::default(),
+        };
         // All tests have the same certificates, so that only `change` changes a pod.
         static SECRETS: Mutex<Secrets> = Mutex::new(Secrets::new());
         let secrets = {
@@ -449,7 +462,7 @@ pub mod tests {
     }
 
     /// The nodes among 0 and 1 that need a restart after this change.
-    fn restarted(change: impl Fn(&mut Value, &mut Observed)) -> Vec<i32> {
+    pub fn restarted(change: impl Fn(&mut Value, &mut Observed)) -> Vec<i32> {
         let needs_restart = |id: &i32| {
             let pod = with_cluster(|_, _| {}, |it| it.node(NodeId(*id)).unwrap().pop().unwrap());
             let pod: Pod = serde_json::from_value(pod).unwrap();

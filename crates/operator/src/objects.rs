@@ -14,6 +14,8 @@ pub const REPLICATION: &str = "tcp-replication";
 pub const CONTROL_PLANE: &str = "tcp-ctrlplane";
 /// The label that tells whether a pod runs a broker.
 pub const BROKER_ROLE: &str = "strimzi.io/broker-role";
+/// The label of a pod with its own name, by which the Service of one broker selects it.
+pub const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 /// The annotation with a hash of what the operator wanted when it wrote an object.
 pub const REVISION: &str = "quorate.io/revision";
 /// The annotation of a pod with the dynamic settings that its file has too.
@@ -28,6 +30,8 @@ pub const REST_API: &str = "rest-api";
 pub const COMMAND: &str = "strimzi.io/rebalance";
 /// The annotation of a `KafkaRebalance` whose proposals need no approval.
 pub const AUTO_APPROVAL: &str = "strimzi.io/rebalance-auto-approval";
+/// The annotation of a pod that is restarted with new volumes.
+pub const DELETE_CLAIMS: &str = "strimzi.io/delete-pod-and-pvc";
 /// The annotation with which a user pauses a resource.
 pub const PAUSE: &str = "strimzi.io/pause-reconciliation";
 /// The name under which the API server lists this operator's fields.
@@ -81,9 +85,9 @@ pub fn queue_name(cluster: &str) -> String {
     format!("{cluster}-quorate-queue")
 }
 
-/// The name of the `KafkaRebalance` that the operator creates for a scale-down. Strimzi's operator uses the same.
-pub fn auto_drain_name(cluster: &str) -> String {
-    format!("{cluster}-auto-rebalancing-remove-brokers")
+/// The name of the `KafkaRebalance` that the operator creates in this mode. Strimzi's operator uses the same.
+pub fn auto_rebalance_name(cluster: &str, mode: &str) -> String {
+    format!("{cluster}-auto-rebalancing-{mode}")
 }
 
 /// The uid; empty for an object that was never stored.

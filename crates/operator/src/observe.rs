@@ -2,20 +2,22 @@
 
 use crate::apply::text;
 use crate::balancer::{self, Balancer};
+use crate::claims::{self, Claims};
 use crate::cluster::Memory;
 use crate::conditions::kafka_status;
 use crate::credentials::{BalancerLogin, Credentials};
+use crate::exposure::{self, Exposure};
 use crate::kafka_reader::RunningKafka;
 use crate::lease::Tenure;
 use crate::manifests::{ClusterSpec, Images};
 use crate::metrics::Metrics;
 use crate::objects::{
-    BROKER_ROLE, CERTIFICATE_END, Kind, QUEUE, REVISION, annotation, auto_drain_name, node_of,
-    queue_name, uid,
+    BROKER_ROLE, CERTIFICATE_END, DELETE_CLAIMS, Kind, QUEUE, REVISION, annotation,
+    auto_rebalance_name, is_set, queue_name, uid,
 };
 use crate::pods::{Pods, is_ready, selector};
 use crate::secrets::Secrets;
-use crate::{specs, support};
+use crate::{progress, specs, support};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -24,7 +26,8 @@ use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, Resource, ResourceExt};
 use quorate_base::Now;
 use quorate_reconciler::{
-    AutoDrain, Observed, Phase, Queue, RebalanceSpec, TaskId, stop_questions,
+    AutoRebalance, BalancerState, Observed, Phase, Queue, RebalanceSpec, TaskId, Volume,
+    stop_questions,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -78,8 +81,10 @@ pub struct Snapshot {
     /// By uid.
     pub rebalances: BTreeMap<String, DynamicObject>,
     pub pods: Pods,
-    /// The bytes that each volume claim requests, by name.
-    pub claims: BTreeMap<String, u64>,
+    pub claims: Claims,
+    pub exposure: Exposure,
+    /// What the balancer says about the running execution.
+    pub executor: Option<Value>,
     /// Without those of users.
     pub secrets: Secrets,
     /// `None`: the balancer has no address.
@@ -99,6 +104,7 @@ impl Snapshot {
             pools: self.pools.iter().map(|(name, it)| (name.as_str(), &it.data["spec"])).collect(),
             seen: &self.seen,
             secrets: &self.secrets,
+            exposure: &self.exposure,
             images: &place.images,
         }
     }
@@ -132,7 +138,8 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
     let kafka = kafka.unwrap_or_else(|| DynamicObject::new(cluster, &Kind::Kafka.resource()));
     seen.spec = specs::kafka_spec(&kafka, &seen.queue);
     seen.spec.is_deleted |= is_gone;
-    seen.spec.auto_drain = auto_drain(place, &kafka.data["spec"]).await?;
+    seen.spec.auto_drain = auto_rebalance(place, &kafka.data["spec"], "remove-brokers").await?;
+    seen.spec.auto_fill = auto_rebalance(place, &kafka.data["spec"], "add-brokers").await?;
     seen.kafka = kafka_status(&kafka.data["status"]);
     let pools = place.resources(Kind::KafkaNodePool).await?.into_iter();
     let pools: BTreeMap<_, _> = pools.map(|it| (it.name_any(), it)).collect();
@@ -153,14 +160,20 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
         rebalances,
         pods,
         claims,
+        exposure: Exposure::default(),
+        executor: None,
         secrets: Secrets::new(),
         balancer: None,
         running: None,
     })
 }
 
-async fn auto_drain(place: &Place, kafka: &Value) -> Result<Option<AutoDrain>, String> {
-    let Some(entry) = support::auto_drain(kafka) else { return Ok(None) };
+async fn auto_rebalance(
+    place: &Place,
+    kafka: &Value,
+    mode: &str,
+) -> Result<Option<AutoRebalance>, String> {
+    let Some(entry) = support::auto_rebalance(kafka, mode) else { return Ok(None) };
     let template = match entry["template"]["name"].as_str() {
         None => Ok(RebalanceSpec::default()),
         Some(name) => {
@@ -172,10 +185,11 @@ async fn auto_drain(place: &Place, kafka: &Value) -> Result<Option<AutoDrain>, S
             object
                 .filter(specs::is_template)
                 .map(|it| specs::rebalance_spec(&it))
+                .filter(|it| it.unreadable.is_none())
                 .ok_or_else(|| name.to_owned())
         }
     };
-    Ok(Some(AutoDrain { name: auto_drain_name(&place.cluster), template }))
+    Ok(Some(AutoRebalance { name: auto_rebalance_name(&place.cluster, mode), template }))
 }
 
 /// Reads what the operator has created, and compares it with what it would create now.
@@ -189,29 +203,28 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     )?;
     snapshot.secrets = place.own_secrets().await?;
     snapshot.pods = Pods::new(&place.list::<Pod>().await?);
-    let requested = |it: &PersistentVolumeClaim| {
-        specs::bytes(&it.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
-    };
-    snapshot.claims =
-        claims.iter().map(|it| (it.name_any(), requested(it).unwrap_or(u64::MAX))).collect();
+    snapshot.claims = claims.into_iter().map(|it| (it.name_any(), it)).collect();
+    // The next comparisons need to know which nodes have a pod.
+    snapshot.seen.pods = snapshot.pods.nodes.keys().map(|id| (*id, Default::default())).collect();
+    exposure::observe(place, snapshot, &services, &maps).await?;
     let mut revisions: BTreeSet<&str> =
         services.iter().filter_map(|it| annotation(it, REVISION)).collect();
     revisions.extend(budgets.iter().filter_map(|it| annotation(it, REVISION)));
     revisions.extend(maps.iter().filter_map(|it| annotation(it, REVISION)));
     revisions.extend(policies.iter().filter_map(|it| annotation(it, REVISION)));
     let spec = snapshot.spec(place);
-    let lacks_services = spec.shared().iter().any(|it| match it["kind"] == "Pod" {
+    let shared = spec.shared();
+    let lacks_services = shared.iter().any(|it| match it["kind"] == "Pod" {
         // The balancer is never restarted because the cluster has changed.
         true => !snapshot.pods.has_balancer,
         false => it["metadata"]["annotations"][REVISION]
             .as_str()
             .is_some_and(|it| !revisions.contains(it)),
     });
-    let small_claims = snapshot
-        .seen
-        .nodes()
-        .filter(|id| !spec.small_claims(*id, &snapshot.claims).is_empty())
-        .collect();
+    let balancer_pod = spec.balancer_pod(snapshot.pods.balancer_pod.as_ref(), &shared);
+    let (details, stored) = (spec.status(), &snapshot.kafka.data["status"]);
+    let has_old_details =
+        details.as_object().into_iter().flatten().any(|(key, it)| stored[key] != *it);
     let pods = snapshot.pods.nodes.iter().map(|(id, pod)| {
         let seen = quorate_reconciler::Pod {
             uid: pod.uid().unwrap_or_default(),
@@ -222,16 +235,25 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
                 .and_then(|it| it.parse().ok())
                 .is_some_and(|it: i64| it < now.wall_ms / 1000),
             is_broker: pod.labels().get(BROKER_ROLE).is_some_and(|it| it == "true"),
+            loses_claims: is_set(pod, DELETE_CLAIMS),
+            volumes: pod
+                .spec
+                .iter()
+                .flat_map(|it| it.containers.iter().take(1))
+                .flat_map(|it| it.volume_mounts.iter().flatten())
+                .filter(|it| it.mount_path == Volume::mount_path(&it.name))
+                .filter_map(|it| Volume::id_in(&it.name))
+                .collect(),
         };
         (*id, seen)
     });
     let pods = pods.collect();
     let seen = &mut snapshot.seen;
-    seen.claims = snapshot.claims.keys().filter_map(|it| node_of(it)).collect();
     // The balancer's first pod needs the addresses of brokers.
     seen.lacks_services =
         lacks_services && seen.nodes().any(|id| seen.roles(id).is_some_and(|it| it.is_broker));
-    (seen.pods, seen.small_claims) = (pods, small_claims);
+    (seen.pods, seen.balancer_pod, seen.has_old_details) = (pods, balancer_pod, has_old_details);
+    claims::observe(place, snapshot);
     Ok(())
 }
 
@@ -252,6 +274,14 @@ async fn processes(
     });
     let credentials = Credentials::read(&place.cluster, &snapshot.secrets);
     seen.balancer = balancer::tasks(snapshot.balancer.as_ref(), &tasks(&seen.queue)).await;
+    let running = seen.queue.running().map(|it| &it.phase);
+    if let (Some(balancer), BalancerState::Tasks(_), Some(Phase::Running(Some(task)))) =
+        (&snapshot.balancer, &seen.balancer, running)
+    {
+        snapshot.executor = balancer::executor(balancer, task).await;
+        seen.moved_percent = snapshot.executor.as_ref().and_then(progress::percentage);
+    }
+    let addresses = snapshot.pods.brokers();
     let (mut reader, now_ms) = (std::mem::take(&mut memory.reader), memory.now().wall_ms);
     let (controllers, brokers) =
         (snapshot.pods.controllers(), Vec::from_iter(snapshot.pods.brokers().into_values()));
@@ -264,6 +294,7 @@ async fn processes(
             .ok();
         if let Some(running) = &running {
             seen.metadata = Some(running.metadata());
+            running.add_details(&mut seen, &addresses);
             for nodes in stop_questions(&seen) {
                 let verdict = running.may_stop(&nodes, min_isr);
                 seen.may_stop.insert(nodes, verdict);

@@ -13,6 +13,8 @@ pub struct Pods {
     pub nodes: BTreeMap<NodeId, Pod>,
     /// Whether the balancer has a pod.
     pub has_balancer: bool,
+    /// That pod.
+    pub balancer_pod: Option<Pod>,
     /// `host:port` of the balancer.
     pub balancer: Option<String>,
 }
@@ -26,6 +28,7 @@ impl Pods {
             match label(COMPONENT) {
                 Some("cruise-control") => {
                     sorted.has_balancer = true;
+                    sorted.balancer_pod = Some(pod.clone());
                     sorted.balancer = sorted.balancer.or_else(|| address(pod, REST_API));
                 }
                 Some("kafka") => {

@@ -1,6 +1,6 @@
 //! The settings in a node's `server.properties`.
 
-use crate::manifests::{CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT, mount_path};
+use crate::manifests::{CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT};
 use crate::specs::settings;
 use crate::support::rack_label;
 use crate::user_settings::escape;
@@ -58,10 +58,8 @@ impl ClusterSpec<'_> {
         all.extend(self.security_settings(roles));
         let names = [("broker", roles.is_broker), ("controller", roles.is_controller)];
         let names = names.iter().filter(|(_, has)| *has).map(|(role, _)| *role);
-        let directories = volumes
-            .iter()
-            .map(|it| format!("{}/kafka-log{id}", mount_path(it)))
-            .collect::<Vec<_>>();
+        let directories =
+            volumes.iter().map(|it| Volume::log_directory(&it.name, id)).collect::<Vec<_>>();
         let own = [
             ("process.roles", names.collect::<Vec<_>>().join(",")),
             ("node.id", id.to_string()),
@@ -74,12 +72,20 @@ impl ClusterSpec<'_> {
         ];
         all.extend(own.map(|(key, value)| (row(key).name.to_owned(), value)));
         if roles.is_broker && rack_label(self.kafka).is_some() {
-            let providers = all.entry("config.providers".to_owned()).or_default();
-            providers.push_str(if providers.is_empty() { "rack" } else { ",rack" });
-            let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
-            all.insert("config.providers.rack.class".to_owned(), class.to_owned());
+            add_provider(&mut all, "rack", "EnvVarConfigProvider");
             all.insert(row("broker.rack").name.to_owned(), format!("${{rack:{RACK_VARIABLE}}}"));
         }
+        self.expose_settings(id, &mut all);
         all
+    }
+}
+
+/// Lets settings refer to one of Kafka's config providers as `${name:...}`.
+pub fn add_provider(all: &mut BTreeMap<String, String>, name: &str, class: &str) {
+    let class = format!("org.apache.kafka.common.config.provider.{class}");
+    if all.insert(format!("config.providers.{name}.class"), class).is_none() {
+        let providers = all.entry("config.providers".to_owned()).or_default();
+        providers.push_str(if providers.is_empty() { "" } else { "," });
+        providers.push_str(name);
     }
 }

@@ -138,6 +138,7 @@ impl ClusterSpec<'_> {
         let mut hosts: Vec<String> =
             services.iter().flat_map(|it| self.service_names(it)).collect();
         hosts.extend([format!("{}.cluster.local", self.host(node)), self.host(node)]);
+        hosts.extend(self.listener_hosts(node));
         hosts
     }
 
@@ -147,13 +148,16 @@ impl ClusterSpec<'_> {
         [format!("{long}.cluster.local"), long, short, service.to_owned()]
     }
 
-    /// Everybody reaches the listeners for clients. Only the cluster's own pods and the operator reach other ports.
+    /// Everybody reaches a listener for clients, unless it names its peers. Only the cluster's own pods and the operator reach other ports.
     pub fn network_policy(&self) -> Value {
         let own = json!({ "matchLabels": { CLUSTER: self.name, "strimzi.io/kind": "Kafka" } });
         let operator = json!({ "matchLabels": { "app.kubernetes.io/name": "quorate-operator" } });
         let mut rules =
             vec![json!({ "from": [{ "podSelector": own }, { "podSelector": operator }] })];
-        rules.extend(self.listeners().map(|it| json!({ "ports": [{ "port": it.port }] })));
+        rules.extend(self.listeners().map(|it| match it.spec.get("networkPolicyPeers") {
+            Some(peers) => json!({ "ports": [{ "port": it.port }], "from": peers }),
+            None => json!({ "ports": [{ "port": it.port }] }),
+        }));
         json!({
             "apiVersion": "networking.k8s.io/v1",
             "kind": "NetworkPolicy",

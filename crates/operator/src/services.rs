@@ -2,6 +2,7 @@
 
 use crate::authority::Purpose;
 use crate::identities::{BALANCER_ACCOUNTS, balancer_name, balancer_secrets};
+use crate::listeners::Access;
 use crate::manifests::{
     CONFIGURATION, CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT, container_security, pod_security,
 };
@@ -36,7 +37,8 @@ impl ClusterSpec<'_> {
         let mut brokers = selector.clone();
         brokers[BROKER_ROLE] = json!("true");
         let mut ports = vec![port(REPLICATION, REPLICATION_PORT)];
-        ports.extend(self.listeners().map(|it| port(&format!("tcp-{}", it.name), it.port)));
+        let internal = self.listeners().filter(|it| it.access() == Access::Internal);
+        ports.extend(internal.map(|it| port(&format!("tcp-{}", it.name), it.port)));
         let mut objects = vec![
             // Nodes find each other before they are ready.
             service(
@@ -61,21 +63,15 @@ impl ClusterSpec<'_> {
         let has_secrets =
             balancer_secrets(self.name).iter().all(|it| self.secrets.contains_key(it));
         if self.kafka.get("cruiseControl").is_some() && has_secrets {
-            objects.extend(self.balancer());
+            objects.extend(self.customize_balancer(self.balancer()));
         }
-        [self.voters()].into_iter().chain(objects.into_iter().map(with_revision)).collect()
+        let objects = objects.into_iter().map(|it| with_revision(self.customize_shared(it)));
+        [self.voters()].into_iter().chain(objects).collect()
     }
 
     /// The part of the `Kafka` resource's status that follows from the specs.
     pub fn status(&self) -> Value {
-        let bootstrap = format!("{}.{}.svc", self.bootstrap_service(), self.namespace);
-        let listeners = self.listeners().map(|it| {
-            json!({
-                "name": it.name,
-                "bootstrapServers": format!("{bootstrap}:{}", it.port),
-                "addresses": [{ "host": bootstrap, "port": it.port }],
-            })
-        });
+        let listeners = self.listeners().map(|it| self.listener_status(&it));
         let pools = self.pools.keys().map(|name| json!({ "name": name }));
         json!({
             "clusterId": self.cluster_id().to_string(),
@@ -177,8 +173,7 @@ impl ClusterSpec<'_> {
 }
 
 /// Adds the annotation that shows whether the stored object is up to date.
-fn with_revision(mut object: Value) -> Value {
-    object["metadata"]["annotations"] =
-        json!({ REVISION: format!("{:x}", hash(&object.to_string())) });
+pub fn with_revision(mut object: Value) -> Value {
+    object["metadata"]["annotations"][REVISION] = json!(format!("{:x}", hash(&object.to_string())));
     object
 }

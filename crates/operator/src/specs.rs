@@ -1,7 +1,10 @@
 //! Converts Strimzi's resources to the reconciler's types.
 
 use crate::conditions::{pool_status, rebalance_status};
-use crate::objects::{AUTO_APPROVAL, COMMAND, FINALIZER, PAUSE, annotation, is_set, node_ids};
+use crate::objects::{
+    AUTO_APPROVAL, COMMAND, FINALIZER, PAUSE, annotation, auto_rebalance_name, is_set, node_ids,
+};
+use crate::topic_replicas;
 use crate::user_settings::is_allowed;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
@@ -17,7 +20,7 @@ use std::time::Duration;
 const DEFAULT_VERSION: &str = "4.4.0";
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// What a `Kafka` resource wants, without its automatic drain.
+/// What a `Kafka` resource wants, without the automatic rebalances that have templates.
 pub fn kafka_spec(object: &DynamicObject, queue: &Queue) -> KafkaSpec {
     let spec = &object.data["spec"];
     let mut dynamic_settings = settings(spec);
@@ -39,6 +42,10 @@ pub fn kafka_spec(object: &DynamicObject, queue: &Queue) -> KafkaSpec {
         metadata_version: spec["kafka"]["metadataVersion"].as_str().map(str::to_owned),
         dynamic_settings,
         auto_drain: None,
+        auto_fill: None,
+        disk_drain: spec
+            .get("cruiseControl")
+            .map(|_| auto_rebalance_name(&object.name_any(), "remove-disks")),
     }
 }
 
@@ -72,6 +79,7 @@ pub fn pool(object: &DynamicObject) -> NodePool {
     let delay =
         annotation(object, "quorate.io/scale-down-delay-seconds").and_then(|it| it.parse().ok());
     NodePool {
+        generation: object.metadata.generation.unwrap_or_default(),
         replicas: usize::try_from(replicas).unwrap_or_default(),
         shape: shape(&object.data["spec"]),
         is_deleted: object.metadata.deletion_timestamp.is_some(),
@@ -84,29 +92,36 @@ pub fn pool(object: &DynamicObject) -> NodePool {
     }
 }
 
+/// The roles in the spec or status of a `KafkaNodePool`.
+pub fn roles(pool: &Value) -> Roles {
+    let has_role = |role: &str| pool["roles"].as_array().into_iter().flatten().any(|it| it == role);
+    Roles { is_broker: has_role("broker"), is_controller: has_role("controller") }
+}
+
 /// The roles and volumes in the `spec` of a `KafkaNodePool`.
 pub fn shape(pool: &Value) -> Shape {
-    let has_role = |role: &str| pool["roles"].as_array().into_iter().flatten().any(|it| it == role);
     let volume = |name: String, spec: &Value| {
         let claim = (spec["type"] == "persistent-claim").then(|| Claim {
             bytes: spec["size"].as_str().and_then(bytes).unwrap_or_default(),
             class: spec["class"].as_str().map(str::to_owned),
+            is_deletable: spec["deleteClaim"] == true,
         });
         Volume { name, claim }
     };
     let storage = &pool["storage"];
     let volumes = if storage["type"] == "jbod" {
-        let volumes = storage["volumes"].as_array().into_iter().flatten();
-        volumes
-            .map(|it| volume(format!("data-{}", it["id"].as_u64().unwrap_or_default()), it))
-            .collect()
+        let id = |it: &Value| {
+            it["id"].as_u64().and_then(|it| u32::try_from(it).ok()).unwrap_or_default()
+        };
+        let mut volumes: Vec<&Value> =
+            storage["volumes"].as_array().into_iter().flatten().collect();
+        // The first one has the metadata log.
+        volumes.sort_by_key(|it| (it["kraftMetadata"] != "shared", id(it)));
+        volumes.into_iter().map(|it| volume(Volume::name_of(id(it)), it)).collect()
     } else {
         vec![volume("data".to_owned(), storage)]
     };
-    Shape {
-        roles: Roles { is_broker: has_role("broker"), is_controller: has_role("controller") },
-        volumes,
-    }
+    Shape { roles: roles(pool), volumes }
 }
 
 /// The bytes of a Kubernetes quantity, such as `1.5Gi` or `500M`.
@@ -132,9 +147,14 @@ pub fn quantity(bytes: u64) -> String {
     unit.map_or_else(|| bytes.to_string(), |(bits, name)| format!("{}{name}", bytes >> bits))
 }
 
-/// The spec of a `KafkaRebalance`. The API server has checked it against the definition of the resource.
+/// The spec of a `KafkaRebalance`. The definition of the resource allows more than the operator reads, such as huge numbers.
 pub fn rebalance_spec(object: &DynamicObject) -> RebalanceSpec {
-    serde_json::from_value(object.data["spec"].clone()).unwrap_or_default()
+    let read = || {
+        let spec = object.data.get("spec").cloned().map(serde_json::from_value).transpose();
+        let spec: RebalanceSpec = spec.map_err(|why| why.to_string())?.unwrap_or_default();
+        Ok(RebalanceSpec { topic_replicas: topic_replicas::target(object).transpose()?, ..spec })
+    };
+    read().unwrap_or_else(|why| RebalanceSpec { unreadable: Some(why), ..RebalanceSpec::default() })
 }
 
 /// Whether a `KafkaRebalance` is only a template for other rebalances.
@@ -148,7 +168,8 @@ pub fn rebalance(object: &DynamicObject) -> KafkaRebalance {
         name: object.name_any(),
         generation: object.metadata.generation.unwrap_or_default(),
         spec: rebalance_spec(object),
-        approves_itself: is_set(object, AUTO_APPROVAL),
+        // A change of replicas lacks the annotation, because Strimzi's operator would take it for a full rebalance.
+        approves_itself: is_set(object, AUTO_APPROVAL) || topic_replicas::target(object).is_some(),
         is_paused: is_set(object, PAUSE),
         command: annotation(object, COMMAND).map(Command::parse),
         status: rebalance_status(&object.data["status"]),
@@ -158,6 +179,14 @@ pub fn rebalance(object: &DynamicObject) -> KafkaRebalance {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unreadable_spec_is_not_a_full_rebalance() {
+        let object = DynamicObject::new("it", &crate::objects::Kind::KafkaRebalance.resource());
+        assert!(rebalance_spec(&object).request().is_ok());
+        let object = object.data(serde_json::json!({ "spec": { "mode": "demote-brokers" } }));
+        assert!(rebalance_spec(&object).request().unwrap_err().contains("demote-brokers"));
+    }
 
     #[test]
     fn quantities_become_bytes_and_back() {

@@ -1,19 +1,81 @@
 //! Which fields of Strimzi's resources the operator supports.
 
 use crate::authority::Purpose;
+use crate::listeners::Access;
 use crate::security::{authentication, has_authorizer};
+use crate::{balancer_settings, specs, templates};
 use quorate_reconciler::{Authentication, THROTTLE_SETTINGS, UnsupportedFields};
 use serde_json::Value;
 
 /// The fields that have an effect, by resource.
 const KAFKA: &[&str] = &["kafka", "cruiseControl", "clusterCa", "clientsCa", "entityOperator"];
-const KAFKA_KAFKA: &[&str] =
-    &["version", "metadataVersion", "listeners", "config", "authorization", "rack"];
-const POOL: &[&str] = &["replicas", "roles", "storage", "resources"];
-const LISTENER: &[&str] = &["name", "port", "type", "tls", "authentication", "networkPolicyPeers"];
-const STORAGE: &[&str] = &["type", "id", "size", "class", "volumes"];
-const VOLUME: &[&str] = &["type", "id", "size", "class"];
-const BALANCER: &[&str] = &["autoRebalance"];
+const KAFKA_KAFKA: &[&str] = &[
+    "version",
+    "metadataVersion",
+    "listeners",
+    "config",
+    "authorization",
+    "rack",
+    "template",
+    "jvmOptions",
+];
+const POOL: &[&str] = &["replicas", "roles", "storage", "resources", "template", "jvmOptions"];
+const LISTENER: &[&str] =
+    &["name", "port", "type", "tls", "authentication", "networkPolicyPeers", "configuration"];
+/// A listener's `configuration`. The order matters: an internal listener has only the first fields, and each further type has more.
+const LISTENER_SETTINGS: &[&str] = &[
+    "brokerCertChainAndKey",
+    "bootstrap",
+    "brokers",
+    "maxConnections",
+    "maxConnectionCreationRate",
+    "advertisedHostTemplate",
+    "advertisedPortTemplate",
+    "useServiceDnsDomain",
+    "ipFamilyPolicy",
+    "ipFamilies",
+    "publishNotReadyAddresses",
+    "perBrokerAnnotationsTemplate",
+    "perBrokerLabelsTemplate",
+    "externalTrafficPolicy",
+    "preferredNodePortAddressType",
+    "class",
+    "loadBalancerSourceRanges",
+    "allocateLoadBalancerNodePorts",
+    "finalizers",
+    "createBootstrapService",
+];
+const LISTENER_BOOTSTRAP: &[&str] =
+    &["alternativeNames", "annotations", "labels", "nodePort", "externalIPs", "loadBalancerIP"];
+const LISTENER_BROKER: &[&str] = &[
+    "broker",
+    "advertisedHost",
+    "advertisedPort",
+    "annotations",
+    "labels",
+    "nodePort",
+    "externalIPs",
+    "loadBalancerIP",
+];
+const OWN_CERTIFICATE: &[&str] = &["secretName", "certificate", "key"];
+const KAFKA_TEMPLATE: &[&str] = &[
+    "pod",
+    "kafkaContainer",
+    "persistentVolumeClaim",
+    "perPodService",
+    "bootstrapService",
+    "brokersService",
+    "externalBootstrapService",
+    "podDisruptionBudget",
+];
+const POOL_TEMPLATE: &[&str] = &["pod", "kafkaContainer", "persistentVolumeClaim", "perPodService"];
+const BALANCER_TEMPLATE: &[&str] = &["pod", "cruiseControlContainer"];
+const JVM: &[&str] = &["-Xms", "-Xmx", "-XX", "gcLoggingEnabled", "javaSystemProperties"];
+const CAPACITY: &[&str] = &["cpu", "inboundNetwork", "outboundNetwork", "overrides"];
+const STORAGE: &[&str] =
+    &["type", "id", "size", "class", "deleteClaim", "kraftMetadata", "volumes"];
+const VOLUME: &[&str] = &["type", "id", "size", "class", "deleteClaim", "kraftMetadata"];
+const BALANCER: &[&str] = &["autoRebalance", "config", "brokerCapacity", "resources", "template"];
 const AUTO_DRAIN: &[&str] = &["mode", "template"];
 const RACK: &[&str] = &["topologyKey", "type"];
 const AUTHORITY: &[&str] = &[
@@ -37,7 +99,7 @@ const QUOTAS: &[&str] =
 
 /// The fields that the operator knows: the kind, the path of an object in it, and its fields. Any other field of these objects
 /// gets a warning. A test compares this with Strimzi's definitions.
-pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 21] = [
+pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 34] = [
     ("Kafka", "spec", KAFKA),
     ("Kafka", "spec.kafka", KAFKA_KAFKA),
     ("Kafka", "spec.kafka.listeners", LISTENER),
@@ -52,6 +114,19 @@ pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 21] = [
     ("Kafka", "spec.entityOperator", ENTITIES),
     ("Kafka", "spec.kafka.authorization", AUTHORIZATION),
     ("Kafka", "spec.kafka.listeners.authentication", LOGIN),
+    ("Kafka", "spec.kafka.listeners.configuration", LISTENER_SETTINGS),
+    ("Kafka", "spec.kafka.listeners.configuration.bootstrap", LISTENER_BOOTSTRAP),
+    ("Kafka", "spec.kafka.listeners.configuration.brokers", LISTENER_BROKER),
+    ("Kafka", "spec.kafka.listeners.configuration.brokerCertChainAndKey", OWN_CERTIFICATE),
+    ("Kafka", "spec.kafka.template", KAFKA_TEMPLATE),
+    ("Kafka", "spec.kafka.template.pod", templates::POD),
+    ("Kafka", "spec.kafka.jvmOptions", JVM),
+    ("Kafka", "spec.cruiseControl.brokerCapacity", CAPACITY),
+    ("Kafka", "spec.cruiseControl.template", BALANCER_TEMPLATE),
+    ("Kafka", "spec.cruiseControl.template.pod", templates::POD),
+    ("KafkaNodePool", "spec.template", POOL_TEMPLATE),
+    ("KafkaNodePool", "spec.template.pod", templates::POD),
+    ("KafkaNodePool", "spec.jvmOptions", JVM),
     ("KafkaTopic", "spec", TOPIC),
     ("KafkaUser", "spec", USER),
     ("KafkaUser", "spec.authentication", USER_LOGIN),
@@ -61,15 +136,13 @@ pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 21] = [
     ("KafkaUser", "spec.quotas", QUOTAS),
 ];
 
-const REMOVE_BROKERS: &str = "remove-brokers";
-
 fn automatic(kafka: &Value) -> impl Iterator<Item = &Value> {
     kafka["cruiseControl"]["autoRebalance"].as_array().into_iter().flatten()
 }
 
-/// The entry of `autoRebalance` with which the operator empties brokers before a scale-down.
-pub fn auto_drain(kafka: &Value) -> Option<&Value> {
-    automatic(kafka).find(|it| it["mode"] == REMOVE_BROKERS)
+/// The entry of `autoRebalance` with this mode.
+pub fn auto_rebalance<'a>(kafka: &'a Value, mode: &str) -> Option<&'a Value> {
+    automatic(kafka).find(|it| it["mode"] == mode)
 }
 
 /// The label of Kubernetes' nodes that names a broker's rack. Kubernetes copies only the labels of the zone and the region to pods.
@@ -126,8 +199,13 @@ pub fn unsupported<'a>(
             Authentication::None | Authentication::ExternalTls => false,
         };
         let wrong = [
-            ("networkPolicyPeers", !listener["networkPolicyPeers"].is_null()),
-            ("type", listener["type"] != "internal"),
+            ("type", Access::of(listener).is_none()),
+            // Only a load balancer enforces them.
+            (
+                "configuration.loadBalancerSourceRanges",
+                Access::of(listener) != Some(Access::LoadBalancer)
+                    && !listener["configuration"]["loadBalancerSourceRanges"].is_null(),
+            ),
             ("authentication", !listener["authentication"].is_null() && !has_login),
         ];
         for (field, _) in wrong.iter().filter(|(_, is_wrong)| *is_wrong) {
@@ -163,19 +241,91 @@ pub fn unsupported<'a>(
     ignore("spec.cruiseControl", &kafka["cruiseControl"], BALANCER);
     for (index, rebalance) in automatic(kafka).enumerate() {
         let place = format!("spec.cruiseControl.autoRebalance[{index}]");
-        // The operator does not fill new brokers automatically yet.
-        let known: &[&str] = if rebalance["mode"] == REMOVE_BROKERS { AUTO_DRAIN } else { &[] };
-        ignore(&place, rebalance, known);
+        ignore(&place, rebalance, AUTO_DRAIN);
     }
+    let mut more = Vec::new();
+    for (index, listener) in listeners.into_iter().flatten().enumerate() {
+        more.extend(ignored_in_listener(
+            &format!("spec.kafka.listeners[{index}].configuration"),
+            listener,
+        ));
+    }
+    more.extend(ignored_in_template("spec.kafka", &kafka["kafka"], KAFKA_TEMPLATE));
+    more.extend(ignored_in_template(
+        "spec.cruiseControl",
+        &kafka["cruiseControl"],
+        BALANCER_TEMPLATE,
+    ));
+    let settings = kafka["cruiseControl"]["config"].as_object().into_iter().flatten();
+    more.extend(
+        settings
+            .filter(|(it, _)| !balancer_settings::is_allowed(it))
+            .map(|(it, _)| format!("spec.cruiseControl.config.{it}")),
+    );
     for (name, spec) in pools {
         ignore(&format!("KafkaNodePool {name}: spec"), spec, POOL);
+        more.extend(ignored_in_template(
+            &format!("KafkaNodePool {name}: spec"),
+            spec,
+            POOL_TEMPLATE,
+        ));
+        // Quorate's controllers have no JVM.
+        let options = if specs::roles(spec).is_broker { JVM } else { &[] };
+        ignore(&format!("KafkaNodePool {name}: spec.jvmOptions"), &spec["jvmOptions"], options);
         let (place, storage) = (format!("KafkaNodePool {name}: spec.storage"), &spec["storage"]);
         ignore(&place, storage, STORAGE);
         for (index, volume) in storage["volumes"].as_array().into_iter().flatten().enumerate() {
             ignore(&format!("{place}.volumes[{index}]"), volume, VOLUME);
         }
     }
+    found.ignored.extend(more);
     found
+}
+
+/// The fields in a listener's `configuration` that have no effect with its type.
+fn ignored_in_listener(place: &str, listener: &Value) -> Vec<String> {
+    let (access, configuration) =
+        (Access::of(listener).unwrap_or(Access::Internal), &listener["configuration"]);
+    let until = |all: &[&'static str], first_unknown: &str| -> Vec<&'static str> {
+        all.iter().copied().take_while(|it| *it != first_unknown).collect()
+    };
+    let (setting, of_service) = match access {
+        Access::Internal => ("ipFamilyPolicy", "annotations"),
+        Access::ClusterIp => ("externalTrafficPolicy", "nodePort"),
+        Access::NodePort => ("class", "loadBalancerIP"),
+        Access::LoadBalancer => ("", ""),
+    };
+    let mut known = until(LISTENER_SETTINGS, setting);
+    known.retain(|it| match *it {
+        "brokerCertChainAndKey" => listener["tls"] == true,
+        "useServiceDnsDomain" => matches!(access, Access::Internal | Access::ClusterIp),
+        "preferredNodePortAddressType" => access == Access::NodePort,
+        _ => true,
+    });
+    let mut all = unknown(place, configuration, &known);
+    all.extend(unknown(
+        &format!("{place}.bootstrap"),
+        &configuration["bootstrap"],
+        &until(LISTENER_BOOTSTRAP, of_service),
+    ));
+    for (index, broker) in configuration["brokers"].as_array().into_iter().flatten().enumerate() {
+        all.extend(unknown(
+            &format!("{place}.brokers[{index}]"),
+            broker,
+            &until(LISTENER_BROKER, of_service),
+        ));
+    }
+    all
+}
+
+/// The fields in the `template` of an object that have no effect.
+fn ignored_in_template(place: &str, object: &Value, known: &[&str]) -> Vec<String> {
+    let (place, template) = (format!("{place}.template"), &object["template"]);
+    [
+        unknown(&place, template, known),
+        unknown(&format!("{place}.pod"), &template["pod"], templates::POD),
+    ]
+    .concat()
 }
 
 #[cfg(test)]
@@ -186,16 +336,16 @@ mod tests {
     #[test]
     fn security_is_required_and_the_rest_is_ignored() {
         let listeners = json!([
-            { "name": "plain", "port": 9092, "type": "internal", "tls": false },
-            { "name": "tls", "port": 9093, "type": "nodeport", "tls": false, "authentication": { "type": "tls" } },
+            { "name": "plain", "port": 9092, "type": "nodeport", "tls": false, "configuration": { "class": "a", "bootstrap": { "nodePort": 31_000 } } },
+            { "name": "tls", "port": 9093, "type": "route", "tls": false, "authentication": { "type": "tls" } },
         ]);
         let kafka = json!({
             "kafka": { "listeners": listeners, "authorization": { "type": "simple" }, "rack": { "topologyKey": "row" } },
             "entityOperator": { "topicOperator": {}, "template": {} },
             "cruiseControl": { "autoRebalance": [{ "mode": "add-brokers" }, { "mode": "remove-brokers" }] },
         });
-        assert!(auto_drain(&kafka).is_some());
-        let pool = json!({ "replicas": 3, "jvmOptions": {}, "storage": { "volumes": [{ "id": 0, "deleteClaim": true }] } });
+        assert!(auto_rebalance(&kafka, "add-brokers").is_some());
+        let pool = json!({ "replicas": 3, "jvmOptions": { "-Xmx": "1g" }, "storage": { "volumes": [{ "id": 0, "selector": {} }] } });
         let found = unsupported(&kafka, [("a", &pool)].into_iter());
         let of_listener = ["type", "authentication"];
         let of_listener = of_listener.map(|it| format!("spec.kafka.listeners[1].{it}"));
@@ -203,9 +353,9 @@ mod tests {
         let ignored = [
             "spec.entityOperator.template",
             "spec.kafka.rack.topologyKey",
-            "spec.cruiseControl.autoRebalance[0].mode",
-            "KafkaNodePool a: spec.jvmOptions",
-            "KafkaNodePool a: spec.storage.volumes[0].deleteClaim",
+            "KafkaNodePool a: spec.jvmOptions.-Xmx",
+            "KafkaNodePool a: spec.storage.volumes[0].selector",
+            "spec.kafka.listeners[0].configuration.class",
         ];
         assert_eq!(found.ignored, ignored);
     }

@@ -4,6 +4,7 @@ use crate::entities::{Pass, entity};
 use crate::kafka_requests::{TIMEOUT_MS, alter_settings};
 use crate::objects::{Kind, annotation};
 use crate::support::ignored_in_topic;
+use crate::topic_replicas::{self, ReplicasChanges};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_client::{Admin, ClientError, NewTopic};
@@ -20,6 +21,13 @@ use tracing::info;
 
 /// Takes one step for each resource.
 pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Result<(), String> {
+    let (changes, has_balancer) =
+        (ReplicasChanges::read(pass.place).await?, pass.kafka.get("cruiseControl").is_some());
+    let read = |it: &DynamicObject| KafkaTopic {
+        has_balancer,
+        replicas_change: changes.of(it),
+        ..read(it)
+    };
     let topics: Vec<KafkaTopic> = objects.iter().map(read).collect();
     let names = topics.iter().flat_map(|it| it.entity.claim.iter().chain([&it.topic]));
     let kafka = pass.image.as_ref().map_err(|it| *it).map(|image| {
@@ -32,7 +40,14 @@ pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Resu
         if let Step::Send(requests) = &step {
             for request in requests {
                 let (own, copy) = (topic.clone(), request.clone());
-                sent.push(pass.send(move |admin| send(admin, own, copy)).await.inspect(|()| {
+                let result = match request {
+                    TopicRequest::BeginReplicasChange(replicas) => {
+                        topic_replicas::begin(pass.place, &object, &topic.topic, *replicas).await
+                    }
+                    TopicRequest::EndReplicasChange => changes.end(pass.place, &object).await,
+                    _ => pass.send(move |admin| send(admin, own, copy)).await,
+                };
+                sent.push(result.inspect(|()| {
                     info!(
                         cluster = pass.place.cluster,
                         "KafkaTopic {}: {request:?}", topic.entity.name
@@ -46,8 +61,11 @@ pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Resu
                 Ok(kafka) if !topic.entity.is_deleted => kafka.get(name).map(|it| it.id),
                 _ => topic.id,
             });
-            json!({ "topicId": id.map(|it| it.to_string()) })
+            json!({ "topicId": id.map(|it| it.to_string()), "replicasChange": topic.replicas_change.as_ref().map(topic_replicas::status) })
         };
+        if topic.replicas_change.is_some() {
+            pass.look_again_soon();
+        }
         let ignored = ignored_in_topic(&object.data["spec"]);
         pass.finish((Kind::KafkaTopic, &mut object), (step, sent), &ignored, fields).await;
     }
@@ -68,6 +86,7 @@ fn read(object: &DynamicObject) -> KafkaTopic {
         partitions: spec["partitions"].as_i64().map(|it| it.try_into().unwrap_or(i32::MAX)),
         replicas: spec["replicas"].as_i64().map(|it| it.try_into().unwrap_or(i16::MAX)),
         settings: settings.map(|(name, it)| (name.clone(), setting(it))).collect(),
+        ..KafkaTopic::default()
     }
 }
 
@@ -116,6 +135,9 @@ fn send(admin: &mut Admin, topic: KafkaTopic, request: TopicRequest) -> Result<(
                 let what = || format!("add partitions to {}", it.name);
                 ClientError::check(what, it.error_code, it.error_message.as_ref())
             })
+        }
+        TopicRequest::BeginReplicasChange(_) | TopicRequest::EndReplicasChange => {
+            Err(ClientError::Unexpected("Kafka has no KafkaRebalance".to_owned()))
         }
         TopicRequest::Delete(topic_id) => {
             let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];

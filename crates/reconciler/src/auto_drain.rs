@@ -1,11 +1,11 @@
 //! The `KafkaRebalance` that the operator itself creates to empty brokers before a scale-down.
 
 use crate::change::Change;
-use crate::observed::Observed;
+use crate::observed::{KafkaRebalance, Observed};
 use crate::queue::{AfterStop, Outcome, Phase, Queue};
 use crate::reason::Reason;
 use crate::removal;
-use crate::request::{Mode, RebalanceSpec};
+use crate::request::Mode;
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
@@ -20,18 +20,43 @@ pub(crate) fn cancel(seen: &Observed, queue: &mut Queue, now_ms: i64) {
     }
 }
 
-/// Creates, changes or deletes the resource. It goes through the queue like all others, so a user can watch and stop it.
+/// A `KafkaRebalance` that the operator has created. It goes through the queue like all others, so a user can watch and stop it.
+pub(crate) struct Own<'a> {
+    uid: &'a str,
+    pub resource: &'a KafkaRebalance,
+    /// `None`: it has not ended.
+    pub outcome: Option<&'a Outcome>,
+}
+
+impl<'a> Own<'a> {
+    pub fn find(seen: &'a Observed, name: &str) -> Option<Own<'a>> {
+        let (uid, resource) = seen.rebalances.iter().find(|(_, it)| it.name == name)?;
+        let entry = seen.queue.rebalances.iter().find(|it| it.uid == *uid);
+        let outcome =
+            entry.and_then(|it| if let Phase::Ended(it) = &it.phase { Some(it) } else { None });
+        Some(Own { uid, resource, outcome })
+    }
+
+    /// Deletes it if it has ended.
+    pub fn delete(&self) -> Option<Change> {
+        self.outcome.map(|_| Change::DeleteRebalance(self.uid.to_owned()))
+    }
+
+    /// A user's stop and the reason of a failure stay until a user acts. Replicas that came meanwhile need no user.
+    pub fn awaits_user(&self) -> bool {
+        match self.outcome {
+            Some(Outcome::Failed(reason, _)) => *reason != Reason::BrokersNotEmpty,
+            outcome => outcome == Some(&Outcome::Stopped),
+        }
+    }
+}
+
+/// Creates, changes or deletes the resource.
 pub(crate) fn change(seen: &Observed) -> Option<Change> {
     let drain = seen.spec.auto_drain.as_ref()?;
-    let existing = seen.rebalances.iter().find(|(_, it)| it.name == drain.name);
-    let entry =
-        existing.and_then(|(uid, _)| seen.queue.rebalances.iter().find(|it| it.uid == *uid));
-    let delete = || existing.map(|(uid, _)| Change::DeleteRebalance(uid.clone()));
-    let outcome =
-        entry.and_then(|it| if let Phase::Ended(it) = &it.phase { Some(it) } else { None });
-    let brokers = seen.queue.leaving_brokers();
+    let (own, brokers) = (Own::find(seen, &drain.name), seen.queue.leaving_brokers());
     if brokers.is_empty() {
-        return outcome.and_then(|_| delete());
+        return own?.delete();
     }
     let is_needless = seen.metadata.is_none()
         || seen.spec.skips_check
@@ -40,19 +65,22 @@ pub(crate) fn change(seen: &Observed) -> Option<Change> {
     if is_needless {
         return None;
     }
-    let is_current = existing.is_some_and(|(_, it)| it.spec.brokers.iter().eq(brokers));
-    if !is_current {
-        let (mode, brokers) = (Mode::RemoveBrokers, brokers.iter().copied().collect());
-        let spec = RebalanceSpec { mode, brokers, ..drain.template.clone().ok()? };
-        return Some(Change::ApplyDrain(drain.name.clone(), spec));
+    match own.filter(|it| it.resource.spec.brokers.iter().eq(brokers)) {
+        // If it has ended, the brokers have replicas again. The next plan creates a new resource.
+        Some(own) => own.delete().filter(|_| !own.awaits_user()),
+        None => {
+            let spec = drain.template.as_ref().ok()?.for_brokers(Mode::RemoveBrokers, brokers);
+            Some(Change::ApplyDrain(drain.name.clone(), spec))
+        }
     }
-    match outcome? {
-        // A user's stop and the reason of a failure stay until a user acts.
-        Outcome::Stopped => None,
-        Outcome::Failed(reason, _) if *reason != Reason::BrokersNotEmpty => None,
-        // The brokers have replicas again. The next plan creates a new resource.
-        _ => delete(),
-    }
+}
+
+/// The end of a message about a template that does not exist.
+pub(crate) fn missing_template(name: &str) -> String {
+    format!(
+        "there is no valid KafkaRebalance {name} with the annotation strimzi.io/rebalance-template. Create it, or remove the template \
+         from spec.cruiseControl.autoRebalance."
+    )
 }
 
 /// The brokers that users' own rebalances are emptying.

@@ -6,6 +6,7 @@ use crate::queue::{Queue, TaskId};
 use crate::request::{RebalanceRequest, RebalanceSpec};
 use crate::status::{PoolStatus, RebalanceStatus};
 use quorate_base::{NodeId, Uuid};
+use std::collections::BTreeSet;
 
 /// A change that the driver executes. Writes to Kubernetes fail if the object changed since it was observed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -29,11 +30,24 @@ pub enum Change {
         /// Whether it gets no new replicas.
         is_cordoned: bool,
     },
+    /// Cordon exactly these volumes of a broker. A broker that is down can only lose cordons.
+    CordonVolumes {
+        /// The broker.
+        broker: NodeId,
+        /// The ids of the volumes.
+        volumes: BTreeSet<u32>,
+    },
+    /// Delete the claim of a node's volume with this name.
+    DeleteClaim(NodeId, String),
+    /// Create, update and delete the objects behind the listeners.
+    UpdateListeners,
+    /// Delete the balancer's pod. It gets a new one if it is still wanted.
+    RestartBalancer,
     /// Create or update the services, the disruption budget and the balancer. The balancer's pod stays if it exists.
     CreateServices,
     /// Create a node's pod, with everything that it needs. What exists already stays.
     CreatePod(NodeId),
-    /// Request more space for a node's volumes.
+    /// Request more space for a node's volumes, and update whether they are deleted with the cluster.
     GrowClaims(NodeId),
     /// Delete the pod of a node that is removed.
     DeletePod(NodeId),
@@ -67,6 +81,7 @@ impl Change {
             self,
             Change::DeletePod(_)
                 | Change::RestartPod(_)
+                | Change::DeleteClaim(..)
                 | Change::Unregister(_)
                 | Change::RemoveVoter(..)
         )
@@ -78,6 +93,10 @@ impl Change {
         matches!(
             self,
             Change::Cordon { .. }
+                | Change::CordonVolumes { .. }
+                | Change::DeleteClaim(..)
+                | Change::UpdateListeners
+                | Change::RestartBalancer
                 | Change::CreateServices
                 | Change::CreatePod(_)
                 | Change::GrowClaims(_)

@@ -3,8 +3,10 @@
 use crate::change::Change;
 use crate::observed::Observed;
 use crate::reason::{Reason, Warning};
-use crate::request::join;
+use crate::request::{Mode, join};
 use crate::status::RebalanceState;
+
+const RESUMED: &str = "The balancer responds again, and continues the stored execution.";
 
 /// An event of the resource whose status has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +32,12 @@ pub fn events(seen: &Observed, change: &Change) -> Vec<Event> {
             let is_new =
                 old.is_none_or(|it| (it.state, it.reason) != (status.state, status.reason));
             let is_warning = status.state == RebalanceState::NotReady || is_trouble(status.reason);
-            let first = is_new.then(|| state(is_warning, status.reason, &status.message));
+            let is_resumed = status.reason == Reason::MovingReplicas
+                && old.is_some_and(|it| it.reason == Reason::BalancerUnavailable);
+            let first = is_new.then(|| match is_resumed {
+                true => state(false, Reason::BalancerRestarted, &RESUMED.to_owned()),
+                false => state(is_warning, status.reason, &status.message),
+            });
             (first, &status.warnings, old.map(|it| &it.warnings))
         }
         Change::WriteKafka(status) => {
@@ -55,6 +62,16 @@ pub fn events(seen: &Observed, change: &Change) -> Vec<Event> {
             );
             let first = is_cancelled.then(|| state(false, Reason::ScaleDownCancelled, &message));
             (first, &status.warnings, old.map(|it| &it.warnings))
+        }
+        Change::ApplyDrain(name, spec) if spec.mode == Mode::RemoveBrokers => {
+            let old = seen.rebalances.values().find(|it| it.name == *name);
+            let grows =
+                old.is_some_and(|old| old.spec.brokers.iter().all(|it| spec.brokers.contains(it)));
+            let message = format!(
+                "The KafkaRebalance {name} empties brokers [{}] now. Moves that were done are kept.",
+                join(&spec.brokers)
+            );
+            return Vec::from_iter(grows.then(|| state(false, Reason::DrainExtended, &message)));
         }
         _ => return Vec::new(),
     };

@@ -3,9 +3,10 @@
 use crate::observed::{BalancerState, Observed};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
-use crate::status::{PoolStatus, unavailable};
-use crate::{limits, pools, restarts, settings, versions, voters};
+use crate::status::{PoolStatus, missing_targets, unavailable};
+use crate::{auto_fill, limits, listeners, pools, restarts, settings, versions, voters};
 use quorate_base::NodeId;
+use std::collections::BTreeSet;
 
 /// The status of a `Kafka` resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -24,6 +25,24 @@ pub struct KafkaStatus {
     pub kafka_version: Option<String>,
     /// The name of the metadata version.
     pub metadata_version: Option<String>,
+    /// What the operator's own rebalances have to do. `None`: the resource has no `autoRebalance`.
+    pub auto_rebalance: Option<AutoRebalanceStatus>,
+}
+
+/// The brokers that the operator empties or fills by itself.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct AutoRebalanceStatus {
+    /// Those of the scale-down. They come first.
+    pub emptied: BTreeSet<NodeId>,
+    /// The new ones.
+    pub filled: BTreeSet<NodeId>,
+}
+
+fn auto_rebalance(seen: &Observed) -> Option<AutoRebalanceStatus> {
+    let drain = seen.spec.auto_drain.as_ref();
+    drain.or(seen.spec.auto_fill.as_ref())?;
+    let emptied = drain.map(|_| seen.queue.leaving_brokers().clone()).unwrap_or_default();
+    Some(AutoRebalanceStatus { emptied, filled: auto_fill::wanted(&seen.queue) })
 }
 
 /// Fields of the resources that this operator does not support.
@@ -63,6 +82,7 @@ pub(crate) fn status<'a>(
         metadata_version: versions::current(seen)
             .map(|it| it.name().to_owned())
             .or_else(|| before?.metadata_version.clone()),
+        auto_rebalance: auto_rebalance(seen),
     }
 }
 
@@ -109,6 +129,9 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
             "No KafkaNodePool of this cluster has controllers.".to_owned(),
         );
     }
+    if let Some(waiting) = listeners::status(seen) {
+        return waiting;
+    }
     if let Some(restart) = restarts::status(seen).filter(|_| seen.metadata.is_some()) {
         return restart;
     }
@@ -120,7 +143,14 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         );
         return (Reason::WaitingForBroker, message);
     }
-    if !missing.is_empty() {
+    let ending = join(missing.iter().filter(|id| seen.ending_claims.contains(id)));
+    if !ending.is_empty() {
+        let message = format!(
+            "Volume claims of nodes [{ending}] are being deleted. The nodes get new claims and pods when those are gone."
+        );
+        return (Reason::WaitingForBroker, message);
+    }
+    if missing.iter().any(|id| auto_fill::may_start(seen, *id)) {
         return (
             Reason::WaitingForBroker,
             format!("The pods of nodes [{}] are being created.", join(&missing)),
@@ -168,7 +198,13 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
 fn own_warnings(seen: &Observed) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = versions::warning(seen).into_iter().collect();
     warnings.extend(limits::full_queue(seen));
+    warnings.extend(auto_fill::warning(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
+    // The operator's own restarts are no reason to warn.
+    let running = seen.queue.running().filter(|_| seen.queue.restarts.is_empty());
+    if let Some((entry, why)) = running.and_then(|it| Some((it, missing_targets(seen, it)?))) {
+        warn(Reason::MoveTargetUnavailable, format!("KafkaRebalance {}: {why}", entry.name));
+    }
     if let Some(why) = &seen.failure {
         warn(Reason::ChangeFailed, format!("The operator {why}. It keeps trying."));
     }

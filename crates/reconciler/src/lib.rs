@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 mod auto_drain;
+mod auto_fill;
 mod change;
 mod commands;
 mod entity;
@@ -29,6 +30,7 @@ mod events;
 mod kafka;
 mod lease;
 mod limits;
+mod listeners;
 mod metadata;
 mod mutant;
 mod named_brokers;
@@ -48,31 +50,36 @@ mod topics;
 mod turns;
 mod users;
 mod versions;
+mod volumes;
 mod voters;
 
 pub use change::{BalancerRequest, Change};
 pub use entity::{Entity, EntityStatus, NoMetadata, Step};
 pub use events::{Event, events};
-pub use kafka::{KafkaStatus, UnsupportedFields};
+pub use kafka::{AutoRebalanceStatus, KafkaStatus, UnsupportedFields};
 pub use lease::{EPOCH_MAX, Elector, LEASE_DURATION, Lease};
-pub use metadata::{Broker, Metadata, Quorum, Voter};
+pub use listeners::Listeners;
+pub use metadata::{Broker, Disk, Metadata, Quorum, Voter};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use observed::{
-    AutoDrain, BalancerState, Command, KafkaRebalance, KafkaSpec, NodePool, Observed, Pod,
-    RequestKey, Response, TaskStatus,
+    AutoRebalance, BalancerPod, BalancerState, Command, KafkaRebalance, KafkaSpec, NodePool,
+    Observed, Pod, RequestKey, Response, TaskStatus,
 };
 pub use plan::plan;
 pub use queue::{
     AfterStop, Founding, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, Restart,
-    TaskId, VERSION,
+    TaskId, VERSION, VolumePhase,
 };
 pub use reason::{Reason, Warning};
 pub use request::{Mode, RebalanceRequest, RebalanceSpec, VolumesOfBroker};
 pub use restarts::stop_questions;
 pub use shape::{Claim, Roles, Shape, Volume};
 pub use status::{PoolStatus, RebalanceState, RebalanceStatus};
-pub use topics::{ExistingTopic, KafkaTopic, THROTTLE_SETTINGS, TopicRequest, plan_topics};
+pub use topics::{
+    ExistingTopic, KafkaTopic, ReplicasChange, THROTTLE_SETTINGS, TopicRequest, plan_topics,
+};
 pub use users::{
     Acl, Authentication, ExistingUser, KafkaUser, SecretState, UserRequest, plan_user,
 };
+pub use volumes::disk_questions;

@@ -18,6 +18,8 @@ pub struct Metadata {
     pub reassigning: Vec<String>,
     /// The topic with the most replicas per partition, and their number.
     pub widest_topic: Option<(String, usize)>,
+    /// How many partitions have all their replicas in sync on the brokers of the scale-down.
+    pub stranded_partitions: u64,
 }
 
 /// A broker.
@@ -35,6 +37,22 @@ pub struct Broker {
     pub rack: Option<String>,
     /// One of its partitions that has no leader.
     pub offline_partition: Option<String>,
+    /// Whether a reassignment moves a replica to it or away from it.
+    pub has_moves: bool,
+    /// The ids of the JBOD volumes that its setting `cordoned.log.dirs` names.
+    pub cordoned_volumes: BTreeSet<u32>,
+    /// Its working JBOD volumes by id, as it reports them after the metadata was read. Empty if it does not respond, or is not
+    /// among the [`disk_questions`](crate::disk_questions).
+    pub disks: BTreeMap<u32, Disk>,
+}
+
+/// The log directory on a volume.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Disk {
+    /// Its replicas, also those that are being copied to it.
+    pub replicas: u64,
+    /// Whether it gets no new replicas.
+    pub is_cordoned: bool,
 }
 
 /// The controllers as their leader sees them.

@@ -51,6 +51,12 @@ pub enum Mutant {
     IgnoresMajority,
     /// An empty controller is always formatted as a first voter.
     FoundsAgain,
+    /// A volume is detached without a look at its replicas.
+    DetachesFullVolumes,
+    /// Volumes are not cordoned.
+    SkipsVolumeCordon,
+    /// A broker starts while its cordon names a volume that it has lost.
+    StartsWithOldCordon,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -5,7 +5,7 @@ use crate::observed::{KafkaRebalance, Observed};
 use crate::queue::{Outcome, Phase, QueuedRebalance};
 use crate::reason::Reason;
 use crate::rebalances::{fail, has_emptied};
-use crate::request::{RebalanceSpec, join};
+use crate::request::join;
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
@@ -88,8 +88,8 @@ pub(crate) fn check(
         );
         fail(entry, Reason::ReplicationFactorUnreachable, &why, now_ms);
     } else if !removed.is_empty() {
-        let brokers = named.difference(&removed).copied().collect();
-        entry.request = RebalanceSpec { brokers, ..resource.spec.clone() }.request().ok();
+        let spec = &resource.spec;
+        entry.request = spec.for_brokers(spec.mode, &(&named - &removed)).request().ok();
         entry.attempt = entry.attempt.wrapping_add(1);
         entry.ignored.extend(removed);
     }

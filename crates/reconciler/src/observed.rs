@@ -1,6 +1,7 @@
 //! What the operator sees of one Kafka cluster.
 
 use crate::kafka::{KafkaStatus, UnsupportedFields};
+use crate::listeners::Listeners;
 use crate::metadata::{Broker, Metadata};
 use crate::queue::{Queue, TaskId};
 use crate::request::RebalanceSpec;
@@ -35,10 +36,22 @@ pub struct Observed {
     pub pods: BTreeMap<NodeId, Pod>,
     /// The nodes that have a volume claim. Claims outlive their node.
     pub claims: BTreeSet<NodeId>,
-    /// The nodes with a claim that is smaller than the queue says.
+    /// The claims that are not being deleted: the node, and the name of the volume.
+    pub volume_claims: BTreeSet<(NodeId, String)>,
+    /// The nodes with a claim that is being deleted. A new pod would never start with it.
+    pub ending_claims: BTreeSet<NodeId>,
+    /// The nodes with a claim that is smaller than the queue says, or that has the wrong owner.
     pub small_claims: BTreeSet<NodeId>,
     /// Whether an object that all nodes share is missing or out of date: a service, the disruption budget, or the balancer's pod.
     pub lacks_services: bool,
+    /// The objects behind the listeners.
+    pub listeners: Listeners,
+    /// Whether the stored status of the `Kafka` resource has old addresses, certificates or pools.
+    pub has_old_details: bool,
+    /// Whether the balancer's pod can stay.
+    pub balancer_pod: BalancerPod,
+    /// The percentage of its data that the running execution has moved. `None`: the balancer does not say.
+    pub moved_percent: Option<u8>,
     /// What the active controller says. `None`: none responds.
     pub metadata: Option<Metadata>,
     /// The results for [`stop_questions`](crate::stop_questions): whether these brokers may stop together, and each voter among
@@ -90,12 +103,28 @@ pub struct KafkaSpec {
     /// The settings that Kafka can change for all brokers while they run.
     pub dynamic_settings: BTreeMap<String, String>,
     /// How the operator empties brokers before a scale-down. `None`: users do that themselves.
-    pub auto_drain: Option<AutoDrain>,
+    pub auto_drain: Option<AutoRebalance>,
+    /// How the operator fills new brokers. `None`: users do that themselves.
+    pub auto_fill: Option<AutoRebalance>,
+    /// The name of the `KafkaRebalance` with which the operator empties removed volumes. `None`: there is no balancer.
+    pub disk_drain: Option<String>,
 }
 
-/// The `KafkaRebalance` that the operator creates for a scale-down.
+/// The state of the balancer's pod. It does not depend on the nodes of the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub enum BalancerPod {
+    /// It is what the operator would create now, or it is missing or ending.
+    #[default]
+    Current,
+    /// Its image or settings have changed, or the kubelet has given up on it.
+    Outdated,
+    /// The `Kafka` resource has no balancer any more.
+    Unwanted,
+}
+
+/// The `KafkaRebalance` that the operator creates for a scale-down or a scale-up.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct AutoDrain {
+pub struct AutoRebalance {
     /// Its name.
     pub name: String,
     /// Its settings, or the name of the template that is missing.
@@ -105,6 +134,8 @@ pub struct AutoDrain {
 /// A `KafkaNodePool`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct NodePool {
+    /// The generation of the spec.
+    pub generation: i64,
     /// `spec.replicas`.
     pub replicas: usize,
     /// The roles and volumes in its spec. Nodes get those in the queue.
@@ -147,6 +178,10 @@ pub struct Pod {
     pub has_expired: bool,
     /// Whether it runs a broker.
     pub is_broker: bool,
+    /// `strimzi.io/delete-pod-and-pvc`: its restart deletes its claims.
+    pub loses_claims: bool,
+    /// The ids of its JBOD volumes.
+    pub volumes: BTreeSet<u32>,
 }
 
 /// A `KafkaRebalance` resource.

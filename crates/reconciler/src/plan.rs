@@ -2,13 +2,13 @@
 
 use crate::change::{BalancerRequest, Change};
 use crate::mutant::mutated;
-use crate::observed::{BalancerState, Observed, Response, TaskStatus};
+use crate::observed::{BalancerPod, BalancerState, Observed, Response, TaskStatus};
 use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
 use crate::{
-    auto_drain, kafka, limits, named_brokers, pools, rebalances, removal, restarts, settings,
-    shape, status, turns, versions, voters,
+    auto_drain, auto_fill, kafka, limits, named_brokers, pools, rebalances, removal, restarts,
+    settings, shape, status, turns, versions, volumes, voters,
 };
-use quorate_base::Now;
+use quorate_base::{NodeId, Now};
 
 /// The next changes. An empty plan means that the operator waits for a user or another component.
 pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
@@ -54,6 +54,8 @@ fn next_queue(seen: &Observed, now_ms: i64) -> Queue {
         rebalances::update(seen, &mut queue, now_ms);
         removal::update(seen, &mut queue, now_ms);
         auto_drain::cancel(seen, &mut queue, now_ms);
+        volumes::update(seen, &mut queue, now_ms);
+        auto_fill::update(seen, &mut queue, now_ms);
         turns::give_way(seen, &mut queue, now_ms);
         turns::start_next(seen, &mut queue, now_ms);
     }
@@ -82,7 +84,8 @@ fn kafka_status<'a>(
     pools: impl Iterator<Item = &'a status::PoolStatus>,
 ) -> Option<Change> {
     let status = kafka::status(seen, pools);
-    (seen.kafka.as_ref() != Some(&status)).then_some(Change::WriteKafka(status))
+    (seen.kafka.as_ref() != Some(&status) || seen.has_old_details)
+        .then_some(Change::WriteKafka(status))
 }
 
 /// The changes that follow from the stored queue.
@@ -109,15 +112,19 @@ fn changes(seen: &Observed) -> Vec<Change> {
     // After the statuses: if the status of a rebalance cannot be written, no broker is deleted.
     removal::changes(seen, &mut changes);
     changes.extend(auto_drain::change(seen));
+    changes.extend(auto_fill::change(seen));
+    volumes::changes(seen, &mut changes);
     changes.extend(kafka_status(seen, pools.values()));
     if may_change_nodes(seen) {
         changes.extend(seen.lacks_services.then_some(Change::CreateServices));
+        changes.extend(seen.listeners.needs_update.then_some(Change::UpdateListeners));
+        changes.extend(must_restart_balancer(seen).then_some(Change::RestartBalancer));
         changes.extend(
             pools::missing_pods(seen)
-                .filter(|id| restarts::may_start(seen, *id))
+                .filter(|id| pools::may_start(seen, *id))
                 .map(Change::CreatePod),
         );
-        changes.extend(restarts::changes(seen));
+        changes.extend(restarts::changes(seen).into_iter().flat_map(|it| claims_first(seen, it)));
         changes.extend(seen.small_claims.iter().copied().map(Change::GrowClaims));
         // These may wait for Kafka, so every decision that needs a fresh observation comes before them.
         changes.extend(voters::change(seen));
@@ -128,6 +135,26 @@ fn changes(seen: &Observed) -> Vec<Change> {
         changes.reverse();
     }
     changes
+}
+
+/// A pod that has to lose its claims is deleted only after them, because the command is gone with the pod.
+fn claims_first(seen: &Observed, restart: Change) -> Vec<Change> {
+    let is_doomed = |id: &NodeId| {
+        restart == Change::RestartPod(*id) && seen.pods.get(id).is_some_and(|it| it.loses_claims)
+    };
+    let claims = seen.volume_claims.iter().filter(|(id, _)| is_doomed(id));
+    let deletions: Vec<Change> =
+        claims.map(|(id, volume)| Change::DeleteClaim(*id, volume.clone())).collect();
+    if deletions.is_empty() { vec![restart] } else { deletions }
+}
+
+/// The balancer stores its executions, so the next pod continues them. Without a next pod, nothing would end one.
+fn must_restart_balancer(seen: &Observed) -> bool {
+    match seen.balancer_pod {
+        BalancerPod::Current => false,
+        BalancerPod::Outdated => true,
+        BalancerPod::Unwanted => seen.queue.running().is_none(),
+    }
 }
 
 /// What the balancer has to do for a rebalance.

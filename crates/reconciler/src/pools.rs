@@ -6,7 +6,7 @@ use crate::queue::{Founding, Removal};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, offline};
-use crate::{limits, removal, shape, voters};
+use crate::{auto_drain, auto_fill, limits, listeners, removal, restarts, shape, volumes, voters};
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,9 @@ pub(crate) fn statuses(seen: &Observed) -> BTreeMap<&str, PoolStatus> {
     let mut statuses = BTreeMap::new();
     for (name, pool) in &seen.pools {
         let node_ids = node_ids(seen, pool, &mut used);
-        statuses
-            .insert(name.as_str(), PoolStatus { node_ids, warnings: warnings(seen, name, pool) });
+        let roles = seen.queue.shapes.get(name).map(|it| it.roles).unwrap_or_default();
+        let (warnings, generation) = (warnings(seen, name, pool), pool.generation);
+        statuses.insert(name.as_str(), PoolStatus { node_ids, warnings, roles, generation });
     }
     statuses
 }
@@ -50,6 +51,7 @@ fn node_ids(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> BT
 
 fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
     let mut warnings = Vec::from_iter(limits::too_many_replicas(pool));
+    warnings.extend(volumes::warning(seen, pool));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     let (shape, refused) = shape::merge(seen, name, pool);
     if !refused.is_empty() {
@@ -84,9 +86,10 @@ fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
         holders.iter().filter_map(|id| seen.broker(*id)).map(|it| it.replicas).sum::<u64>(),
     );
     if seen.spec.skips_check && !holders.is_empty() {
+        let stranded = seen.metadata.as_ref().map_or(0, |it| it.stranded_partitions);
         let message = format!(
-            "Brokers [{list}] are deleted with {replicas} replicas, because of strimzi.io/skip-broker-scaledown-check. Partitions \
-             without another replica in sync go offline. The volume claims stay."
+            "Brokers [{list}] are deleted with {replicas} replicas, because of strimzi.io/skip-broker-scaledown-check. {stranded} \
+             partitions have no other replica in sync, and go offline. The volume claims stay."
         );
         warn(Reason::BrokersNotEmpty, message);
     } else if !holders.is_empty() {
@@ -140,10 +143,8 @@ fn blocked(
     };
     let mut warnings = vec![Warning { reason: Reason::ScaleDownBlocked, message }];
     if let Some(Err(template)) = seen.spec.auto_drain.as_ref().map(|it| &it.template) {
-        let message = format!(
-            "No drain begins, because there is no KafkaRebalance {template} with the annotation strimzi.io/rebalance-template. \
-             Create it, or remove the template from spec.cruiseControl.autoRebalance."
-        );
+        let message =
+            format!("No drain begins, because {}", auto_drain::missing_template(template));
         warnings.push(Warning { reason: Reason::TemplateNotFound, message });
     }
     warnings.extend(
@@ -183,4 +184,13 @@ pub(crate) fn missing_pods(seen: &Observed) -> impl Iterator<Item = NodeId> + '_
     };
     seen.nodes()
         .filter(move |id| !seen.pods.contains_key(id) && (!seen.is_leaving(*id) || votes(id)))
+}
+
+/// Whether a node without a pod may get one now.
+pub(crate) fn may_start(seen: &Observed, id: NodeId) -> bool {
+    restarts::may_start(seen, id)
+        && listeners::may_start(seen, id)
+        && volumes::may_start(seen, id)
+        && auto_fill::may_start(seen, id)
+        && !seen.ending_claims.contains(&id)
 }

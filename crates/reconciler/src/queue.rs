@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The format of [`Queue`] that this version writes.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 
 /// Names a task of the balancer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -39,6 +39,10 @@ pub struct Queue {
     pub restarts: BTreeMap<NodeId, Restart>,
     /// The roles and volumes of the nodes, by pool.
     pub shapes: BTreeMap<String, Shape>,
+    /// The JBOD volumes that are being removed, by node and id. They stay in `shapes` until no node has them.
+    pub volumes: BTreeMap<NodeId, BTreeMap<u32, VolumePhase>>,
+    /// New brokers that the operator has to fill.
+    pub unfilled: BTreeSet<NodeId>,
     /// The release of Kafka that new pods get. `None`: the spec has never named a possible one.
     pub kafka_version: Option<String>,
     /// The dynamic settings that the operator set, or is about to set.
@@ -59,6 +63,8 @@ impl Default for Queue {
             rebalances: Vec::new(),
             restarts: BTreeMap::new(),
             shapes: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            unfilled: BTreeSet::new(),
             kafka_version: None,
             settings: BTreeSet::new(),
             founding: Founding::Undecided,
@@ -75,6 +81,26 @@ pub enum Founding {
     Voters(BTreeSet<NodeId>),
     /// A quorum has existed. An empty controller joins it, and never begins another one.
     Done,
+}
+
+/// How far the removal of one volume of one node is.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum VolumePhase {
+    /// It is cordoned, and has to be emptied.
+    Emptying,
+    /// It is empty. The next pod lacks it.
+    Detaching,
+    /// It may have replicas, but the next pod lacks it. Its claim stays.
+    Abandoning,
+    /// The user wants it again. Its cordon has to go.
+    Staying,
+}
+
+impl VolumePhase {
+    /// Whether the next pod lacks the volume.
+    pub(crate) fn is_unmounted(self) -> bool {
+        matches!(self, VolumePhase::Detaching | VolumePhase::Abandoning)
+    }
 }
 
 /// A node before its restart.
@@ -120,8 +146,13 @@ impl Queue {
         (u64::from(epoch) << 32) | u64::from(self.turn)
     }
 
+    /// How far the removal of a node's volume is. `None`: it is not being removed.
+    pub(crate) fn volume_phase(&self, id: NodeId, volume: u32) -> Option<VolumePhase> {
+        self.volumes.get(&id)?.get(&volume).copied()
+    }
+
     /// The brokers that have to go.
-    pub(crate) fn leaving_brokers(&self) -> &BTreeSet<NodeId> {
+    pub fn leaving_brokers(&self) -> &BTreeSet<NodeId> {
         self.removal.as_ref().map_or(&NOBODY, |it| &it.brokers)
     }
 
@@ -205,6 +236,11 @@ impl QueuedRebalance {
         self.request.as_ref().map_or(&NOBODY, |it| &it.emptied_brokers)
     }
 
+    /// The volumes that this rebalance empties, each with its broker.
+    pub fn emptied_disks(&self) -> impl Iterator<Item = &(NodeId, u32)> {
+        self.request.iter().flat_map(|it| &it.emptied_disks)
+    }
+
     /// The brokers that this rebalance fills.
     pub fn filled_brokers(&self) -> &BTreeSet<NodeId> {
         self.request.as_ref().map_or(&NOBODY, |it| &it.filled_brokers)
@@ -263,7 +299,7 @@ pub enum Outcome {
     Stopped,
     /// A scale-down stopped it.
     Superseded,
-    /// The scale-down for which it emptied brokers was cancelled.
+    /// The change of a pool for which the operator created it was cancelled.
     Cancelled,
     /// It cannot be done.
     Failed(Reason, String),

@@ -23,6 +23,16 @@ pub enum Reason {
     RollingBackMoves,
     /// Brokers do not exist or work yet.
     WaitingForBroker,
+    /// A listener has no address or certificate yet.
+    WaitingForAddress,
+    /// Volumes that should be removed may still have replicas.
+    VolumeRemovalBlocked,
+    /// The balancer responds again, and continues its execution.
+    BalancerRestarted,
+    /// A scale-down has more brokers now, and its drain is planned again.
+    DrainExtended,
+    /// Moves may need a broker that is down.
+    MoveTargetUnavailable,
     /// No active controller responds, or controllers do not vote yet.
     WaitingForQuorum,
     /// A user has paused the resource.

@@ -7,7 +7,7 @@ use crate::queue::{AfterStop, Outcome, Phase, Queue, QueuedRebalance, TaskId};
 use crate::reason::Reason;
 use crate::request::join;
 use crate::status::RebalanceState;
-use crate::{limits, named_brokers, removal};
+use crate::{limits, named_brokers, removal, volumes};
 use std::collections::BTreeSet;
 
 impl QueuedRebalance {
@@ -168,6 +168,9 @@ fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<Q
         (None, _) => return None,
     }
     match entry.phase.clone() {
+        Phase::Proposing(None) if volumes::has_emptied(seen, &entry) => {
+            entry.enter(Phase::Ended(Outcome::NothingToDo), now_ms);
+        }
         Phase::Proposing(None) => match seen.responses.get(&entry.key(false)) {
             Some(Response::Task(task)) => entry.phase = Phase::Proposing(Some(task.clone())),
             Some(Response::Refused(why)) => fail(&mut entry, Reason::of_refusal(why), why, now_ms),
@@ -279,7 +282,13 @@ pub(crate) fn has_emptied(seen: &Observed, entry: &QueuedRebalance) -> bool {
 /// The balancer reports success. The cluster decides: a drain is complete only if its brokers are empty.
 fn end_successful(seen: &Observed, entry: &mut QueuedRebalance, now_ms: i64) {
     let holders = join(entry.emptied_brokers().iter().filter(|it| !removal::is_empty(seen, **it)));
-    if holders.is_empty() || mutated!(seen, TrustsCompletion) {
+    let disks = volumes::holders(seen, entry.emptied_disks().copied());
+    if !disks.is_empty() {
+        let why = format!(
+            "All moves are done, but {disks}, for example of a new topic. The annotation strimzi.io/rebalance=refresh moves them too."
+        );
+        fail(entry, Reason::BrokersNotEmpty, &why, now_ms);
+    } else if holders.is_empty() || mutated!(seen, TrustsCompletion) {
         entry.enter(Phase::Ended(Outcome::Completed), now_ms);
     } else if seen.metadata.is_some() {
         let why = format!(
@@ -301,7 +310,9 @@ fn end_unsuccessful(
     if !entry.emptied_brokers().is_empty() && seen.metadata.is_none() {
         return;
     }
-    if has_emptied(seen, entry) && !mutated!(seen, TrustsTasks) {
+    if (has_emptied(seen, entry) || volumes::has_emptied(seen, entry))
+        && !mutated!(seen, TrustsTasks)
+    {
         entry.enter(Phase::Ended(Outcome::Completed), now_ms);
     } else {
         fail(entry, reason, why, now_ms);

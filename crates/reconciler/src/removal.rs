@@ -49,7 +49,11 @@ fn left(seen: &Observed, id: NodeId) -> Left {
         _ if !stays && can_unregister && quorum.registered.contains(&id) => {
             Left::Next(Box::new(Change::UnregisterController(id)))
         }
-        _ => Left::Nothing,
+        // A broker that was deleted with its replicas keeps its claims.
+        _ => match seen.deletable_claims(id).next().filter(|_| !stays && is_empty(seen, id)) {
+            Some(volume) => Left::Next(Box::new(Change::DeleteClaim(id, volume.name.clone()))),
+            None => Left::Nothing,
+        },
     }
 }
 

@@ -72,7 +72,11 @@ fn stale(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
         let Some(pod) = seen.pods.get(id).filter(|it| !it.is_current && !it.is_ending) else {
             return false;
         };
-        !seen.is_leaving(*id) && seen.queue.restarts.get(id).is_none_or(|it| it.pod != pod.uid)
+        // Its next pod would lack a listener, and need another restart.
+        let waits = seen.listeners.incomplete.contains_key(id) && !is_down(seen, *id);
+        !waits
+            && !seen.is_leaving(*id)
+            && seen.queue.restarts.get(id).is_none_or(|it| it.pod != pod.uid)
     })
 }
 
@@ -108,10 +112,16 @@ fn candidates(seen: &Observed) -> Vec<Nodes> {
         return Vec::new();
     }
     let is_controller = |id| seen.roles(id).is_some_and(|it| it.is_controller);
+    let rack = |id| seen.broker(id).and_then(|it| it.rack.as_deref());
+    // A restart interrupts moves, and they may be done when the other racks are.
+    let moving: Vec<NodeId> =
+        metadata.brokers.iter().filter(|(_, it)| it.has_moves).map(|(id, _)| *id).collect();
+    let has_moves =
+        |id| moving.iter().any(|it| *it == id || (rack(id).is_some() && rack(*it) == rack(id)));
     let group = |id: NodeId| match is_controller(id) {
-        true if id == metadata.quorum.leader => (2, None),
+        true if id == metadata.quorum.leader => (3, None),
         true => (0, None),
-        false => (1, seen.broker(id).and_then(|it| it.rack.as_deref())),
+        false => (1 + u8::from(has_moves(id)), rack(id)),
     };
     let Some(first) = stale(seen).map(group).min() else { return Vec::new() };
     let nodes: Nodes = stale(seen).filter(|id| group(*id) == first).collect();

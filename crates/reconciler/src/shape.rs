@@ -1,9 +1,10 @@
 //! The roles and volumes of a pool's nodes. The queue accepts only those changes of the spec that lose no data.
 
 use crate::observed::{NodePool, Observed};
-use crate::queue::Queue;
+use crate::queue::{Queue, VolumePhase};
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The roles and volumes of each node of a pool.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -40,6 +41,36 @@ pub struct Claim {
     pub bytes: u64,
     /// The storage class. `None`: the default one.
     pub class: Option<String>,
+    /// `deleteClaim`: it is deleted with its cluster, and when its empty node or volume is removed.
+    #[serde(default, rename = "deleteClaim")]
+    pub is_deletable: bool,
+}
+
+impl Volume {
+    /// The id of a JBOD volume. `None`: it is the only volume of its node.
+    pub fn id(&self) -> Option<u32> {
+        Volume::id_in(&self.name)
+    }
+
+    /// The id of the JBOD volume with this name.
+    pub fn id_in(name: &str) -> Option<u32> {
+        name.strip_prefix("data-")?.parse().ok()
+    }
+
+    /// The name of the JBOD volume with this id.
+    pub fn name_of(id: u32) -> String {
+        format!("data-{id}")
+    }
+
+    /// Where a pod finds the volume with this name.
+    pub fn mount_path(name: &str) -> String {
+        format!("/var/lib/kafka/{name}")
+    }
+
+    /// The log directory of a node on the volume with this name.
+    pub fn log_directory(name: &str, node: NodeId) -> String {
+        format!("{}/kafka-log{node}", Volume::mount_path(name))
+    }
 }
 
 impl Observed {
@@ -50,9 +81,32 @@ impl Observed {
         Some(roles)
     }
 
-    fn pool_roles(&self, id: NodeId) -> Option<Roles> {
+    /// The volumes that a node's next pod gets.
+    pub fn volumes(&self, id: NodeId) -> Vec<Volume> {
+        let is_unmounted = |it: &Volume| {
+            it.id()
+                .and_then(|it| self.queue.volume_phase(id, it))
+                .is_some_and(VolumePhase::is_unmounted)
+        };
+        let all = self.shape(id).into_iter().flat_map(|it| &it.volumes);
+        all.filter(|it| !is_unmounted(it)).cloned().collect()
+    }
+
+    /// The volumes of a node whose claims exist and have `deleteClaim`.
+    pub(crate) fn deletable_claims(&self, id: NodeId) -> impl Iterator<Item = &Volume> {
+        self.shape(id).into_iter().flat_map(|it| &it.volumes).filter(move |it| {
+            it.claim.as_ref().is_some_and(|it| it.is_deletable)
+                && self.volume_claims.contains(&(id, it.name.clone()))
+        })
+    }
+
+    fn shape(&self, id: NodeId) -> Option<&Shape> {
         let (name, _) = self.pools.iter().find(|(_, it)| it.status.node_ids.contains(&id))?;
-        Some(self.queue.shapes.get(name)?.roles)
+        self.queue.shapes.get(name)
+    }
+
+    fn pool_roles(&self, id: NodeId) -> Option<Roles> {
+        Some(self.shape(id)?.roles)
     }
 
     /// Whether the scale-down removes the broker of this node, and its controller stays.
@@ -80,6 +134,19 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
     queue.shapes = seen.pools.iter().map(shape).collect();
 }
 
+/// The ids of the volumes that a pool's nodes have, and that they lose when these are empty.
+pub(crate) fn leaving_volumes(seen: &Observed, name: &str, pool: &NodePool) -> BTreeSet<u32> {
+    let wanted = &pool.shape.volumes;
+    let is_jbod = !wanted.is_empty() && wanted.iter().all(|it| it.id().is_some());
+    let Some(old) = seen.queue.shapes.get(name).filter(|_| is_jbod) else { return BTreeSet::new() };
+    // A broker fetches the metadata log again, but a controller would forget its votes.
+    let removable = old.volumes.iter().skip(usize::from(old.roles.is_controller));
+    removable
+        .filter(|old| wanted.iter().all(|it| it.name != old.name))
+        .filter_map(Volume::id)
+        .collect()
+}
+
 /// The shape that a pool can get, and why it differs from the spec.
 pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec<String>) {
     let wanted = &pool.shape;
@@ -91,9 +158,16 @@ pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec
         refused.push("the roles cannot change".to_owned());
     }
     let mut refused_volumes = Vec::new();
-    for volume in &mut shape.volumes {
+    let leaving = leaving_volumes(seen, name, pool);
+    let stays = |it: &Volume| it.id().is_none_or(|it| !leaving.contains(&it));
+    for volume in shape.volumes.iter_mut().filter(|it| stays(it)) {
         let new = wanted.volumes.iter().find(|it| it.name == volume.name);
+        // Even if another change is refused, a user can protect the claim.
+        if let (Some(old), Some(new)) = (&mut volume.claim, new.and_then(|it| it.claim.as_ref())) {
+            old.is_deletable = new.is_deletable;
+        }
         let why = match (&mut volume.claim, new.map(|it| &it.claim)) {
+            (_, None) if old.roles.is_controller => "cannot be removed from a controller",
             (_, None) => "cannot be removed",
             (None, Some(None)) => continue,
             (Some(old), Some(Some(new))) if old.class != new.class => "cannot change its class",
@@ -110,6 +184,15 @@ pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec
     if refused_volumes.is_empty() {
         let is_new = |it: &&Volume| old.volumes.iter().all(|old| old.name != it.name);
         shape.volumes.extend(wanted.volumes.iter().filter(is_new).cloned());
+    }
+    let first = shape.volumes.iter().find(|it| stays(it)).filter(|_| refused_volumes.is_empty());
+    if let Some(first) =
+        first.filter(|it| wanted.volumes.first().is_some_and(|new| new.name != it.name))
+    {
+        refused.push(format!(
+            "the metadata log stays on volume {}, which needs kraftMetadata: shared",
+            first.name
+        ));
     }
     refused.extend(refused_volumes);
     (shape, refused)

@@ -4,6 +4,7 @@ use crate::observed::{BalancerState, Command, KafkaRebalance, Observed, Response
 use crate::queue::{AfterStop, Outcome, Phase, QueuedRebalance, TaskId};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
+use crate::shape::Roles;
 use crate::{named_brokers, turns};
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,10 @@ pub struct PoolStatus {
     pub node_ids: BTreeSet<NodeId>,
     /// What prevents a change.
     pub warnings: Vec<Warning>,
+    /// The roles that its nodes have.
+    pub roles: Roles,
+    /// The generation of the spec that it describes.
+    pub generation: i64,
 }
 
 /// The status that a resource must have.
@@ -99,6 +104,7 @@ pub(crate) fn of_rebalance(
             format!("Brokers [{}] are ignored: they were removed earlier.", join(&entry.ignored));
         warnings.push(Warning { reason: Reason::PlanAdjusted, message });
     }
+    warnings.extend(Warning::of_ignored(&resource.spec.ignored_fields()));
     let state = match resource.is_paused {
         true => RebalanceState::ReconciliationPaused,
         false => entry.phase.state(),
@@ -156,16 +162,26 @@ fn running(seen: &Observed, entry: &QueuedRebalance) -> (Reason, String) {
     if let Some(why) = offline(seen, entry.emptied_brokers()) {
         return (Reason::OfflinePartitions, why);
     }
+    if let Some(why) = missing_targets(seen, entry) {
+        return (Reason::WaitingForBroker, why);
+    }
+    let progress = seen.moved_percent.map(|it| format!(" It has moved {it} % of the data."));
+    (
+        Reason::MovingReplicas,
+        format!("The balancer moves replicas.{}", progress.unwrap_or_default()),
+    )
+}
+
+/// Why moves of a running rebalance may wait.
+pub(crate) fn missing_targets(seen: &Observed, entry: &QueuedRebalance) -> Option<String> {
     let brokers = seen.metadata.iter().flat_map(|it| &it.brokers);
     let is_needed = |id: &NodeId| !entry.emptied_brokers().contains(id);
     let down = join(brokers.filter(|(id, it)| it.is_fenced && is_needed(id)).map(|(id, _)| id));
-    if down.is_empty() {
-        return (Reason::MovingReplicas, "The balancer moves replicas.".to_owned());
-    }
-    (
-        Reason::WaitingForBroker,
-        format!("Brokers [{down}] are down. Moves that need them wait, and the others continue."),
-    )
+    let message = format!(
+        "Brokers [{down}] are down. Moves that need them wait, and the others continue. If they stay down, the balancer chooses \
+         other brokers, or fails and names the partition."
+    );
+    (!down.is_empty()).then_some(message)
 }
 
 /// Why one of these brokers cannot be emptied now.
@@ -202,7 +218,7 @@ fn ended(entry: &QueuedRebalance, outcome: &Outcome) -> (Reason, String) {
         }
         Outcome::NothingToDo => (
             Reason::NothingToDo,
-            "The brokers are empty or gone already. Nothing was moved.".to_owned(),
+            "The brokers or volumes are empty or gone already. Nothing was moved.".to_owned(),
         ),
         Outcome::Superseded => {
             let next = match entry.emptied_brokers().is_empty() {
@@ -215,6 +231,10 @@ fn ended(entry: &QueuedRebalance, outcome: &Outcome) -> (Reason, String) {
                 "A scale-down stopped the rebalance. Moves that were done are kept. {next}"
             );
             (Reason::SupersededByScaleDown, message)
+        }
+        Outcome::Cancelled if entry.emptied_brokers().is_empty() => {
+            let message = "The pool has changed again, so the operator no longer needs this rebalance. Moves that were done are kept.";
+            (Reason::ScaleDownCancelled, message.to_owned())
         }
         Outcome::Cancelled => {
             let message = format!(

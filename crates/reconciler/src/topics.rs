@@ -2,6 +2,7 @@
 
 use crate::entity::{Entity, EntityStatus, NoMetadata, Step, claim};
 use crate::reason::Reason;
+use crate::status::{RebalanceState, RebalanceStatus};
 use quorate_base::Uuid;
 use std::collections::BTreeMap;
 
@@ -26,6 +27,21 @@ pub struct KafkaTopic {
     pub replicas: Option<i16>,
     /// All settings that the topic should have.
     pub settings: BTreeMap<String, String>,
+    /// Whether its cluster has a balancer, which can change the number of replicas.
+    pub has_balancer: bool,
+    /// The `KafkaRebalance` that does so.
+    pub replicas_change: Option<ReplicasChange>,
+}
+
+/// A change of the number of replicas. It is a `KafkaRebalance`, so it goes through the cluster's queue.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplicasChange {
+    /// The name of that resource.
+    pub name: String,
+    /// The topic, and the replicas that it gets.
+    pub target: (String, i16),
+    /// The status of that resource. `None`: it has none yet.
+    pub status: Option<RebalanceStatus>,
 }
 
 /// A topic in Kafka.
@@ -52,6 +68,10 @@ pub enum TopicRequest {
     Configure(BTreeMap<String, Option<String>>),
     /// Delete the topic with this id, and never a newer one with the same name.
     Delete(Uuid),
+    /// Create the `KafkaRebalance` that gives it this number of replicas.
+    BeginReplicasChange(i16),
+    /// Delete that resource. This stops its moves.
+    EndReplicasChange,
 }
 
 /// The next step of each resource, in their order. `kafka` has the existing topics that a spec or a claim names.
@@ -134,9 +154,14 @@ fn managed(
     if !requests.is_empty() {
         return Step::Send(requests);
     }
-    match refusal(resource, existing) {
-        Some(message) => entity.report(Reason::NotSupported, message),
-        None => entity.report(Reason::Completed, format!("The topic {name} is as the spec says.")),
+    let has = existing.partitions;
+    match (replicas(resource, existing), resource.partitions.filter(|it| *it < has)) {
+        (Some(step @ Step::Send(_)), _) | (Some(step), None) => step,
+        (_, Some(wanted)) => entity.report(
+            Reason::NotSupported,
+            format!("The topic {name} has {has} partitions, and Kafka cannot reduce them to {wanted}. Set spec.partitions to {has}."),
+        ),
+        (None, None) => entity.report(Reason::Completed, format!("The topic {name} is as the spec says.")),
     }
 }
 
@@ -152,19 +177,37 @@ fn differences(resource: &KafkaTopic, existing: &ExistingTopic) -> Vec<TopicRequ
     grow.into_iter().chain(configure).collect()
 }
 
-fn refusal(resource: &KafkaTopic, existing: &ExistingTopic) -> Option<String> {
-    let (name, has) = (&resource.topic, existing.partitions);
-    if let Some(wanted) = resource.partitions.filter(|it| *it < has) {
-        return Some(format!(
-            "The topic {name} has {has} partitions, and Kafka cannot reduce them to {wanted}. Set spec.partitions to {has}."
-        ));
+/// The next step for the number of replicas. `None`: it is as the spec says.
+fn replicas(resource: &KafkaTopic, existing: &ExistingTopic) -> Option<Step<TopicRequest>> {
+    let (entity, topic) = (&resource.entity, &resource.topic);
+    if let Some(ReplicasChange { name, target, status }) = &resource.replicas_change {
+        let (state, why) =
+            status.as_ref().map_or((None, ""), |it| (Some(it.state), it.message.as_str()));
+        let is_wanted = target.0 == *topic && Some(target.1) == resource.replicas;
+        if !is_wanted || state == Some(RebalanceState::Ready) {
+            return Some(Step::Send(vec![TopicRequest::EndReplicasChange]));
+        }
+        let (reason, verb) = match state {
+            Some(RebalanceState::NotReady) => (Reason::ChangeFailed, "cannot give"),
+            _ => (Reason::Reconfiguring, "gives"),
+        };
+        let message = format!(
+            "The KafkaRebalance {name} {verb} the topic {topic} {} replicas. {why}",
+            target.1
+        );
+        return Some(entity.report(reason, message.trim_end()));
     }
-    let wanted = usize::try_from(resource.replicas?).ok()?;
-    let (index, has) = existing.replicas.iter().enumerate().find(|(_, it)| **it != wanted)?;
-    Some(format!(
-        "Partition {index} of {name} has {has} replicas, and the spec wants {wanted}. The operator does not change that. Set \
-         spec.replicas to {has}, or change the replicas with the balancer's topic_configuration."
-    ))
+    let wanted = resource.replicas?;
+    let (index, has) =
+        existing.replicas.iter().enumerate().find(|(_, it)| usize::try_from(wanted) != Ok(**it))?;
+    if resource.has_balancer {
+        return Some(Step::Send(vec![TopicRequest::BeginReplicasChange(wanted)]));
+    }
+    let message = format!(
+        "Partition {index} of {topic} has {has} replicas, and the spec wants {wanted}. Only the balancer can change that. Add \
+         spec.cruiseControl to the Kafka resource, or set spec.replicas to {has}."
+    );
+    Some(entity.report(Reason::NotSupported, message))
 }
 
 #[cfg(test)]
@@ -235,6 +278,45 @@ mod tests {
             step(|it| it.topic = "other".into()),
         ];
         assert_eq!(steps.each_ref().map(reason), [Some(Reason::NotSupported); 3]);
+    }
+
+    #[test]
+    fn replicas_change_through_a_rebalance() {
+        let with = |wanted: i16, change: Option<(i16, RebalanceState)>| {
+            step(|it| {
+                (it.has_balancer, it.replicas) = (true, Some(wanted));
+                it.replicas_change = change.map(|(target, state)| {
+                    let (reason, message, warnings) = (Reason::Other, String::new(), Vec::new());
+                    let status = RebalanceStatus {
+                        state,
+                        reason,
+                        message,
+                        warnings,
+                        generation: 1,
+                        task: None,
+                        since_ms: 0,
+                    };
+                    ReplicasChange {
+                        name: "r".into(),
+                        target: ("t".into(), target),
+                        status: Some(status),
+                    }
+                });
+            })
+        };
+        assert_eq!(with(2, None), Step::Send(vec![TopicRequest::BeginReplicasChange(2)]));
+        // Kafka shows the new number as soon as the last move has begun.
+        assert_eq!(
+            reason(&with(3, Some((3, RebalanceState::Rebalancing)))),
+            Some(Reason::Reconfiguring)
+        );
+        assert_eq!(
+            reason(&with(9, Some((9, RebalanceState::NotReady)))),
+            Some(Reason::ChangeFailed)
+        );
+        for over in [(3, RebalanceState::Ready), (2, RebalanceState::Rebalancing)] {
+            assert_eq!(with(3, Some(over)), Step::Send(vec![TopicRequest::EndReplicasChange]));
+        }
     }
 
     #[test]

@@ -5,7 +5,9 @@ use crate::faults::{Fault, check_decision};
 use crate::nodes::Process;
 use crate::world::{DRAIN, World, rebalance};
 use quorate_base::NodeId;
-use quorate_reconciler::{BalancerRequest, Change, Observed, RebalanceState, RequestKey, Voter};
+use quorate_reconciler::{
+    BalancerPod, BalancerRequest, Change, Observed, RebalanceState, RequestKey, Voter,
+};
 
 impl World {
     /// Executes a change that was planned from `seen`. `Ok(false)`: it is refused, for example because an object has changed since.
@@ -83,7 +85,17 @@ impl World {
             Change::WriteKafka(status) => self.truth.kafka = Some(status.clone()),
             Change::CreateServices => self.truth.lacks_services = false,
             Change::GrowClaims(id) => self.truth.small_claims.retain(|it| it != id),
-            Change::CreatePod(id) => self.create_pod(seen, *id),
+            Change::UpdateListeners => self.truth.listeners.needs_update = false,
+            Change::RestartBalancer => {
+                self.truth.balancer_pod = BalancerPod::Current;
+                self.balancer.kill();
+            }
+            Change::DeleteClaim(id, volume) => self.delete_claim(seen, *id, volume)?,
+            Change::CordonVolumes { broker, volumes } => self.cordon_volumes(*broker, volumes),
+            Change::CreatePod(id) => {
+                self.check_volumes(seen, *id)?;
+                self.create_pod(seen, *id);
+            }
             Change::DeletePod(id) => {
                 self.check_deletion(seen, *id)?;
                 if self.metadata().quorum.voters.contains_key(id) {
@@ -101,10 +113,9 @@ impl World {
         match change {
             Change::Cordon { broker, is_cordoned } => {
                 self.node(*broker).was_cordoned = *is_cordoned;
-                self.metadata()
-                    .brokers
-                    .entry(*broker)
-                    .and_modify(|it| it.is_cordoned = Some(*is_cordoned));
+                self.metadata().brokers.entry(*broker).and_modify(|it| {
+                    (it.is_cordoned, it.cordoned_volumes) = (Some(*is_cordoned), [].into())
+                });
             }
             Change::Unregister(id) => {
                 self.check_deletion(seen, *id)?;

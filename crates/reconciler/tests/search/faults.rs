@@ -47,6 +47,10 @@ pub enum Fault {
     DeletedVoter,
     /// A controller with an empty volume votes under its old directory id.
     VoterForgotItsLog,
+    /// A node got a pod without a volume that has replicas, or the claim of such a volume was deleted.
+    DetachedWithReplicas,
+    /// A broker got a pod although its cordon names a volume that the pod lacks.
+    StartedWithOldCordon,
 }
 
 /// The rules for every state.
@@ -57,7 +61,7 @@ pub fn check(world: &World) -> Result<(), Fault> {
     }
     let Some((_, running)) = world.balancer.running() else { return Ok(()) };
     // The balancer may need a moment to notice that nothing is left to do.
-    let is_drained = running.starts_with("remove") && world.replicas(LAST) == 0;
+    let is_drained = running.starts_with("remove_broker") && world.replicas(LAST) == 0;
     let has_owner = entries.iter().any(|it| {
         let is_done =
             matches!(it.phase, Phase::Ended(Outcome::Completed | Outcome::BrokersRemoved));
@@ -90,7 +94,11 @@ pub fn check_decision(seen: &Observed, queue: &Queue) -> Result<(), Fault> {
         let has_leaving_broker = queue.removal.as_ref().is_some_and(|it| !it.brokers.is_empty());
         match (before, &entry.phase) {
             (Phase::Ended(_), _) => return Err(Fault::EndChanged),
-            (_, Phase::Running(None)) if emptied.is_empty() && has_leaving_broker => {
+            (_, Phase::Running(None))
+                if emptied.is_empty()
+                    && has_leaving_broker
+                    && entry.emptied_disks().next().is_none() =>
+            {
                 return Err(Fault::FillsLeavingBroker);
             }
             (_, Phase::Ended(Outcome::Failed(..)))

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod balancer;
+mod disks;
 mod execute;
 mod explore;
 mod faults;
@@ -13,8 +14,10 @@ mod nodes;
 mod rows_of_commands;
 mod rows_of_faults;
 mod rows_of_scaling;
+mod scale_up;
 mod script;
 mod steps;
+mod volumes;
 mod world;
 
 use UserAction::{

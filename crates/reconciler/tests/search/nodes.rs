@@ -36,6 +36,8 @@ pub struct Node {
     pub rack: Option<String>,
     /// Kafka keeps that setting when the broker is unregistered.
     pub was_cordoned: bool,
+    /// Its volume 1 has a replica.
+    pub uses_second_volume: bool,
 }
 
 impl Node {
@@ -47,9 +49,7 @@ impl Node {
 fn recipe(seen: &Observed, id: NodeId) -> Recipe {
     let roles = seen.roles(id);
     let release = seen.queue.kafka_version.clone().filter(|_| roles.is_some_and(|it| it.is_broker));
-    let pool = seen.pools.iter().find(|(_, it)| it.status.node_ids.contains(&id));
-    let volumes =
-        pool.and_then(|(name, _)| seen.queue.shapes.get(name)).map_or(0, |it| it.volumes.len());
+    let volumes = seen.volumes(id).len();
     (u8::try_from(seen.spec.generation).expect("it is small"), roles, release, volumes)
 }
 
@@ -77,7 +77,8 @@ impl World {
         let is_broker = node.recipe.1.is_some_and(|it| it.is_broker);
         let uid = node.pods.to_string();
         // A port can be open before the process works.
-        let pod = Pod { uid, is_broker, is_ready: true, ..Pod::default() };
+        let pod =
+            Pod { uid, is_broker, is_ready: true, volumes: self.mount(seen, id), ..Pod::default() };
         self.truth.pods.insert(id, pod);
         self.compare_pods();
     }

@@ -5,7 +5,7 @@ use crate::world::UserAction::{Reconfigure, Refresh, ScaleDown, Stop};
 use crate::world::{DRAIN, FULL, LAST, POOL, Scenario, World};
 use quorate_base::{NodeId, Now};
 use quorate_reconciler::RebalanceState::{NotReady, PendingProposal, Ready, Rebalancing};
-use quorate_reconciler::{Change, Mode, Queue, Reason, TaskId, plan};
+use quorate_reconciler::{BalancerPod, Change, Mode, Queue, Reason, TaskId, plan};
 
 #[test]
 fn row_01_drain_is_ready_before_its_pod_goes() {
@@ -94,7 +94,9 @@ fn row_06_restarted_balancer_needs_no_new_proposal() {
     world.when(|it| it.balancer.kill());
     let done = world.when(|it| it.balancer.is_down = false);
     assert_eq!((world.status(DRAIN), world.balancer.tasks.len()), (&before, 2));
-    assert_eq!(done.events, [Reason::MovingReplicas]);
+    assert_eq!(done.events, [Reason::BalancerRestarted]);
+    assert!(world.when(|it| it.truth.moved_percent = Some(40)).events.is_empty());
+    says(&world.status(DRAIN).message, "40 %");
 }
 
 #[test]
@@ -112,6 +114,7 @@ fn row_08_rebalance_waits_for_dead_destination() {
     world.when(|it| it.break_node(1));
     assert_eq!(world.state(DRAIN), (Rebalancing, Reason::WaitingForBroker));
     says(&world.status(DRAIN).message, "[1]");
+    says(warning(&world.kafka().warnings, Reason::MoveTargetUnavailable), "[1]");
     world.repair_node(1);
     assert_eq!(world.state(DRAIN), MOVING);
 }
@@ -234,7 +237,8 @@ fn row_45_roll_during_rebalance_asks_before_each_restart() {
         matches!(&changes[..], [Change::WriteKafka(it)] if it.reason == Reason::RestartBlocked),
         "{changes:?}"
     );
-    assert_eq!(world.settle().restarts(), [0, 1, 2]);
+    world.broker(NodeId(0)).has_moves = true;
+    assert_eq!(world.settle().restarts(), [1, 2, 0]);
     assert_eq!((world.state(FULL), world.executed.len()), (MOVING, 1));
 }
 
@@ -242,6 +246,12 @@ fn row_45_roll_during_rebalance_asks_before_each_restart() {
 fn row_46_new_shared_objects_leave_rebalance_alone() {
     let mut world = started(&[FULL]);
     assert_eq!(world.when(|it| it.truth.lacks_services = true).changes, [Change::CreateServices]);
+    let before = world.status(FULL).clone();
+    world.when(|it| it.truth.balancer_pod = BalancerPod::Outdated).at(&Change::RestartBalancer);
+    world.when(|it| it.balancer.is_down = false);
+    assert_eq!((world.status(FULL), world.executed.len()), (&before, 1));
+    assert!(world.when(|it| it.truth.balancer_pod = BalancerPod::Unwanted).changes.is_empty());
+    world.finish().at(&Change::RestartBalancer);
 }
 
 #[test]

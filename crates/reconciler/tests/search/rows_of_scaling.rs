@@ -3,7 +3,7 @@
 use crate::balancer::Execution;
 use crate::script::{COMPLETED, MOVING, QUEUED, REMOVED, running, says, started, warning};
 use crate::world::UserAction::{ScaleBack, ScaleDown};
-use crate::world::{AUTO, DRAIN, FULL, LAST, POOL, Scenario, World, pool};
+use crate::world::{AUTO, DRAIN, FULL, LAST, POOL, Scenario, World, pool, rebalance};
 use quorate_base::{NodeId, Now};
 use quorate_reconciler::RebalanceState::{NotReady, ProposalReady, Ready, Rebalancing, Stopped};
 use quorate_reconciler::{Change, Mode, Reason, RebalanceSpec};
@@ -74,6 +74,7 @@ fn row_19_drain_is_extended_without_failure() {
     let mut world = automatic();
     world.after(ScaleDown);
     let done = world.when(|it| it.pool(POOL).replicas = 1);
+    assert!(done.events.contains(&Reason::DrainExtended));
     assert!(
         !done
             .changes
@@ -105,20 +106,6 @@ fn row_21_scale_down_supersedes_filling() {
     world.finish_drain();
     assert_eq!(world.state("fill"), MOVING);
     says(world.executing(), "add_broker?brokerid=1&");
-}
-
-#[test]
-fn row_22_new_broker_starts_during_drain() {
-    let mut world = automatic();
-    world.after(ScaleDown);
-    world.when(|it| drop(it.truth.pools.insert("other".to_owned(), pool(1, true, false))));
-    world.create("fill", Mode::AddBrokers, &[3]);
-    assert_eq!(
-        (world.registered(), world.state("fill"), world.state(AUTO)),
-        (vec![0, 1, 2, 3], QUEUED, MOVING)
-    );
-    world.finish_drain();
-    assert_eq!(world.state("fill"), MOVING);
 }
 
 #[test]
@@ -228,7 +215,18 @@ fn row_29_full_rebalance_is_planned_without_the_broker() {
     );
 }
 
-/// There is no `KafkaTopic` yet. Strimzi's topic operator sends such a change to the balancer itself.
+#[test]
+fn row_30_change_of_replicas_waits_in_the_queue() {
+    let mut world = started(&[FULL]);
+    let spec =
+        RebalanceSpec { topic_replicas: Some(("t".to_owned(), 2)), ..RebalanceSpec::default() };
+    world.when(|it| it.truth.rebalances.extend([("t".to_owned(), rebalance("t", spec, true))]));
+    assert_eq!(world.state("t"), QUEUED);
+    world.finish();
+    assert_eq!(world.executing(), "topic_configuration?topic=t&replication_factor=2");
+}
+
+/// Somebody has sent such a change to the balancer.
 #[test]
 fn row_30_rebalance_waits_for_change_of_replicas() {
     let mut world = started(&[]);
@@ -260,8 +258,9 @@ fn row_31_rebalance_waits_for_foreign_reassignments() {
 fn row_44_skipped_check_warns_before_the_deletion() {
     let mut world = started(&[DRAIN]);
     world.after(ScaleDown);
+    world.metadata().stranded_partitions = 1;
     let done = world.when(|it| it.truth.spec.skips_check = true);
-    let is_warning = |it: &Change| matches!(it, Change::WritePool(_, it) if it.warnings.iter().any(|it| it.message.contains("[2] are deleted with 1 replicas")));
+    let is_warning = |it: &Change| matches!(it, Change::WritePool(_, it) if it.warnings.iter().any(|it| it.message.contains("[2] are deleted with 1 replicas") && it.message.contains("1 partitions have no other")));
     assert!(
         done.first(is_warning).max(done.reason(Reason::SupersededByScaleDown))
             < done.at(&Change::DeletePod(LAST))
@@ -304,16 +303,6 @@ fn row_53_combined_node_loses_its_vote_first() {
             < done.at(&Change::DeletePod(LAST))
     );
     assert_eq!((world.voters(), world.registered()), (vec![0, 1], vec![0, 1]));
-}
-
-/// The operator does not detach a volume yet, not even an empty one.
-#[test]
-fn row_54_removed_volume_stays_mounted() {
-    let mut world = started(&[]);
-    let second = quorate_reconciler::Volume { name: "data-1".to_owned(), claim: None };
-    assert_eq!(world.when(|it| it.pool(POOL).shape.volumes.push(second)).restarts(), [0, 1, 2]);
-    assert!(world.when(|it| it.pool(POOL).shape.volumes.truncate(1)).is_only_status());
-    says(world.pool_warning(Reason::ChangeRefused), "volume data-1 cannot be removed");
 }
 
 #[test]

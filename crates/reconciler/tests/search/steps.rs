@@ -148,6 +148,16 @@ fn balancer(steps: &mut Steps<'_>) {
         });
     }
     let Some((_, path)) = world.balancer.running() else { return };
+    if path.starts_with("remove_disks") {
+        return match world.nodes[&LAST].uses_second_volume {
+            true => steps.add(format_args!("{path} moves the replica"), |world| {
+                world.node(LAST).uses_second_volume = false;
+            }),
+            false => steps.add(format_args!("{path} completes"), |world| {
+                world.balancer.end(Execution::Completed);
+            }),
+        };
+    }
     // A drain empties the broker; the other rebalance may fill it.
     let is_drain = path.starts_with("remove");
     let wanted = u64::from(!is_drain);
@@ -166,7 +176,18 @@ fn balancer(steps: &mut Steps<'_>) {
 
 fn kafka(steps: &mut Steps<'_>) {
     let world = steps.world;
-    if world.mishaps.new_topics > 0
+    if world.mishaps.new_topics > 0 && world.is_second_volume_open() {
+        steps.add(
+            format_args!("a new topic gets a replica on volume 1 of the last broker"),
+            |world| {
+                world.mishaps.new_topics -= 1;
+                // Without a cordon, a topic can be created after the last look.
+                world.is_excused |=
+                    !world.can_cordon && (world.operator != Operator::Idle || world.late.is_some());
+                world.node(LAST).uses_second_volume = true;
+            },
+        );
+    } else if world.mishaps.new_topics > 0
         && world.truth.broker(LAST).is_some_and(|it| it.is_cordoned != Some(true))
     {
         steps.add(format_args!("a new topic gets a replica on the last broker"), |world| {

@@ -1,12 +1,13 @@
 //! A small Kubernetes cluster: its objects, Kafka, the balancer, the operator process, and a user.
 
-use crate::balancer::Balancer;
+use crate::balancer::{Balancer, Execution};
+use crate::disks::{DISK_DRAIN, second_volume};
 use crate::nodes::{Node, Process};
 use quorate_base::{NodeId, Now};
 use quorate_reconciler::{
-    AutoDrain, Broker, Change, Claim, Command, Founding, KafkaRebalance, Metadata, Mode, Mutant,
-    NodePool, Observed, Reason, RebalanceSpec, RebalanceState, RequestKey, Response, Roles, Shape,
-    Volume, Voter, plan, stop_questions,
+    AutoRebalance, Broker, Change, Claim, Command, Founding, KafkaRebalance, Metadata, Mode,
+    Mutant, NodePool, Observed, Reason, RebalanceSpec, RebalanceState, RequestKey, Response, Roles,
+    Shape, Volume, Voter, plan, stop_questions,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -19,6 +20,8 @@ pub const DRAIN: &str = "drain";
 pub const FULL: &str = "full";
 /// The name of the rebalance that the operator creates.
 pub const AUTO: &str = "auto";
+/// The name of the rebalance with which the operator fills brokers.
+pub const FILL: &str = "auto-fill";
 /// The pool of the brokers 0, 1 and 2.
 pub const POOL: &str = "pool";
 /// The pool of the controllers. Their ids begin at 10.
@@ -42,6 +45,12 @@ pub enum UserAction {
     /// Changes the spec so that all nodes need a restart.
     Reconfigure,
     ScaleControllers(usize),
+    /// Raises the replicas of the pool to 4.
+    ScaleUp,
+    /// Removes volume 1 from the pool.
+    RemoveVolume,
+    /// Adds it again.
+    RestoreVolume,
 }
 
 /// What may go wrong, and how often.
@@ -86,6 +95,10 @@ pub struct Scenario {
     pub racks: Vec<&'static str>,
     /// Each stop and start of a node is a separate step.
     pub has_slow_nodes: bool,
+    /// The brokers also have volume 1, with `deleteClaim`. That of the last broker has a replica.
+    pub has_two_volumes: bool,
+    /// The operator fills new brokers itself.
+    pub has_auto_fill: bool,
     pub mutant: Option<Mutant>,
 }
 
@@ -154,8 +167,10 @@ pub fn spec(mode: Mode, brokers: &[i32]) -> RebalanceSpec {
 
 /// A pool without nodes, with one volume of 100 bytes.
 pub fn pool(replicas: usize, is_broker: bool, is_controller: bool) -> NodePool {
-    let volume =
-        Volume { name: "data-0".to_owned(), claim: Some(Claim { bytes: 100, class: None }) };
+    let volume = Volume {
+        name: "data-0".to_owned(),
+        claim: Some(Claim { bytes: 100, class: None, is_deletable: false }),
+    };
     let shape = Shape { roles: Roles { is_broker, is_controller }, volumes: vec![volume] };
     NodePool { replicas, shape, ..NodePool::default() }
 }
@@ -182,6 +197,7 @@ impl World {
         for (name, ids, is_broker) in [(POOL, brokers, true), (CONTROLLERS, controllers, false)] {
             let mut pool = pool(ids.len(), is_broker, !is_broker || scenario.is_combined);
             pool.status.node_ids = ids;
+            pool.shape.volumes.extend((is_broker && scenario.has_two_volumes).then(second_volume));
             world.truth.pools.extend((pool.replicas > 0).then(|| (name.to_owned(), pool)));
         }
         world.settle();
@@ -197,8 +213,12 @@ impl World {
                 .rebalances
                 .insert((*uid).to_owned(), rebalance(uid, spec, scenario.approves_itself));
         }
-        let drain = AutoDrain { name: AUTO.to_owned(), template: Ok(RebalanceSpec::default()) };
+        let drain = AutoRebalance { name: AUTO.to_owned(), template: Ok(RebalanceSpec::default()) };
         world.truth.spec.auto_drain = scenario.has_auto_drain.then_some(drain);
+        let fill = AutoRebalance { name: FILL.to_owned(), template: Ok(RebalanceSpec::default()) };
+        world.truth.spec.auto_fill = scenario.has_auto_fill.then_some(fill);
+        world.truth.spec.disk_drain = scenario.has_two_volumes.then(|| DISK_DRAIN.to_owned());
+        world.node(LAST).uses_second_volume = scenario.has_two_volumes;
         (world.truth.kafka, world.balancer.is_forgetful) = (None, scenario.forgets_tasks);
         World {
             user: scenario.user.clone(),
@@ -211,6 +231,7 @@ impl World {
     /// The operator reads the balancer and Kafka, after everything else.
     pub fn complete(&self, mut seen: Observed) -> Observed {
         seen.metadata.clone_from(&self.truth.metadata);
+        self.describe_disks(&mut seen);
         seen.responses = self.responses.clone();
         seen.balancer = self.balancer.state();
         if seen.metadata.is_some() {
@@ -291,6 +312,9 @@ impl World {
                 self.truth.spec.generation += 1;
                 self.compare_pods();
             }
+            UserAction::ScaleUp => self.pool(POOL).replicas = 4,
+            UserAction::RemoveVolume => self.pool(POOL).shape.volumes.truncate(1),
+            UserAction::RestoreVolume => self.pool(POOL).shape.volumes.push(second_volume()),
             UserAction::ScaleControllers(replicas) => self.pool(CONTROLLERS).replicas = replicas,
         }
     }
@@ -305,9 +329,24 @@ impl World {
                 matches!(self.shown_state(uid), Some(S::Rebalancing | S::Stopped))
             }
             UserAction::Resume(uid) => self.truth.rebalances[uid].is_paused,
+            UserAction::RestoreVolume => self.truth.pools[POOL].shape.volumes.len() == 1,
             UserAction::ScaleBack => self.truth.pools[POOL].replicas == 2,
             _ => true,
         }
+    }
+
+    /// Whether the operator has filled the brokers that it must fill, and has cleaned up.
+    fn has_filled_new_brokers(&self) -> bool {
+        let truth = &self.truth;
+        let is_filled = |(path, execution): &(String, Option<Execution>)| {
+            path.starts_with("add_broker?")
+                && path.contains('3')
+                && *execution == Some(Execution::Completed)
+        };
+        truth.spec.auto_fill.is_none()
+            || (truth.queue.unfilled.is_empty()
+                && truth.rebalances.values().all(|it| it.name != FILL)
+                && (truth.pools[POOL].replicas < 4 || self.balancer.tasks.values().any(is_filled)))
     }
 
     /// Whether everything is as the user wants it and nothing is left over, or a status tells the user what to do.
@@ -351,6 +390,8 @@ impl World {
         });
         all_ended
             && is_drained
+            && self.has_wanted_volumes()
+            && self.has_filled_new_brokers()
             && is_scaled
             && is_rolled
             && has_voters

@@ -28,7 +28,7 @@ rules:
     verbs: [get, list, create, patch]
   - apiGroups: [""]
     resources: [services, persistentvolumeclaims]
-    verbs: [list, create, patch]
+    verbs: [list, create, patch, delete]
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
@@ -60,6 +60,29 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: quorate-operator
+---
+# A broker with a node port advertises the address of its node.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: quorate-operator-{{ .Release.Namespace }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: quorate-operator-{{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: quorate-operator-{{ .Release.Namespace }}
+subjects:
+  - kind: ServiceAccount
+    name: quorate-operator
+    namespace: {{ .Release.Namespace }}
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -1,0 +1,79 @@
+//! The `KafkaRebalance` that changes the number of a topic's replicas. Strimzi's definition has no field for that, so an annotation
+//! names the topic and the number.
+
+use crate::apply::{only, text};
+use crate::conditions::rebalance_status;
+use crate::objects::{CLUSTER, Kind, annotation, uid};
+use crate::observe::Place;
+use kube::api::{DynamicObject, PostParams};
+use kube::{Resource, ResourceExt};
+use quorate_reconciler::{RebalanceState, ReplicasChange};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The annotation, with a value such as `orders=3`.
+const TARGET: &str = "quorate.io/topic-replicas";
+
+/// The topic and the replicas that a `KafkaRebalance` names. `None`: it is an ordinary rebalance.
+pub fn target(rebalance: &DynamicObject) -> Option<Result<(String, i16), String>> {
+    let parts = annotation(rebalance, TARGET)?.split_once('=');
+    let target =
+        parts.and_then(|(topic, replicas)| Some((topic.to_owned(), replicas.parse().ok()?)));
+    Some(target.ok_or_else(|| format!("the annotation {TARGET} must be TOPIC=REPLICAS")))
+}
+
+fn name_for(topic: &DynamicObject) -> String {
+    format!("{}-replicas", topic.name_any())
+}
+
+/// The cluster's rebalances, by name.
+pub struct ReplicasChanges(BTreeMap<String, DynamicObject>);
+
+impl ReplicasChanges {
+    pub async fn read(place: &Place) -> Result<ReplicasChanges, String> {
+        let all = place.resources(Kind::KafkaRebalance).await?;
+        Ok(ReplicasChanges(all.into_iter().map(|it| (it.name_any(), it)).collect()))
+    }
+
+    /// The change of this `KafkaTopic`.
+    pub fn of(&self, topic: &DynamicObject) -> Option<ReplicasChange> {
+        let (name, object) = self.0.get_key_value(&name_for(topic))?;
+        let (target, status) = (target(object)?.ok()?, rebalance_status(&object.data["status"]));
+        Some(ReplicasChange { name: name.clone(), target, status })
+    }
+
+    /// Deletes the change that was read.
+    pub async fn end(&self, place: &Place, topic: &DynamicObject) -> Result<(), String> {
+        let Some((name, object)) = self.0.get_key_value(&name_for(topic)) else { return Ok(()) };
+        let api = Kind::KafkaRebalance.api(&place.client, &place.namespace);
+        api.delete(name, &only(&uid(object))).await.map(drop).map_err(text)
+    }
+}
+
+/// Creates the change of a `KafkaTopic` whose topic has this name. It is deleted with that resource.
+pub async fn begin(
+    place: &Place,
+    topic: &DynamicObject,
+    name: &str,
+    replicas: i16,
+) -> Result<(), String> {
+    let mut object = DynamicObject::new(&name_for(topic), &Kind::KafkaRebalance.resource())
+        .data(json!({ "spec": {} }));
+    object.labels_mut().insert(CLUSTER.to_owned(), place.cluster.clone());
+    object.annotations_mut().insert(TARGET.to_owned(), format!("{name}={replicas}"));
+    object.owner_references_mut().extend(topic.owner_ref(&Kind::KafkaTopic.resource()));
+    let api = Kind::KafkaRebalance.api(&place.client, &place.namespace);
+    api.create(&PostParams::default(), &object).await.map(drop).map_err(text)
+}
+
+/// `status.replicasChange` of a `KafkaTopic`.
+pub fn status(change: &ReplicasChange) -> Value {
+    let mut json = json!({ "targetReplicas": change.target.1, "state": "pending" });
+    if let Some(status) = &change.status {
+        json["message"] = json!(status.message);
+        if let (RebalanceState::Rebalancing, Some(task)) = (status.state, &status.task) {
+            (json["state"], json["sessionId"]) = (json!("ongoing"), json!(task));
+        }
+    }
+    json
+}
