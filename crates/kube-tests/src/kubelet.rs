@@ -3,7 +3,7 @@
 use crate::objects::{Kind, Objects};
 use quorate_interop::TestResult;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Starts and stops the process of a pod.
 pub trait PodRunner {
@@ -22,7 +22,8 @@ pub trait PodRunner {
 pub struct Kubelet<R> {
     /// Runs the processes.
     pub runner: R,
-    running: BTreeSet<String>,
+    /// The uid of each pod that runs, by name.
+    running: BTreeMap<String, Value>,
     /// The pods that it neither starts nor ends.
     stalled: BTreeSet<String>,
 }
@@ -30,7 +31,7 @@ pub struct Kubelet<R> {
 impl<R: PodRunner> Kubelet<R> {
     /// A kubelet without pods.
     pub fn new(runner: R) -> Kubelet<R> {
-        Kubelet { runner, running: BTreeSet::new(), stalled: BTreeSet::new() }
+        Kubelet { runner, running: BTreeMap::new(), stalled: BTreeSet::new() }
     }
 
     /// Leaves the pod with this name alone, like the kubelet of a lost machine. The pod need not exist yet.
@@ -53,17 +54,24 @@ impl<R: PodRunner> Kubelet<R> {
                 continue;
             }
             if !pod["metadata"]["deletionTimestamp"].is_null() {
-                if self.running.remove(name) {
+                if self.running.remove(name).is_some() {
                     self.runner.stop(&pod)?;
                 }
                 objects.remove_pod(name)?;
-            } else if !self.running.contains(name) {
+            } else if self.running.get(name) != Some(&pod["metadata"]["uid"]) {
+                // Kubernetes deletes a failed pod at once, without waiting for the kubelet.
+                if self.running.remove(name).is_some() {
+                    self.runner.stop(&pod)?;
+                }
                 if pod["spec"]["nodeName"].is_null() {
                     objects.bind(name)?;
                 }
+                if lacks_variable(objects, &pod)? {
+                    continue;
+                }
                 // The binding has added the labels of the node.
                 let ip = self.runner.start(&objects.get(Kind::Pod, name)?)?;
-                self.running.insert(name.to_owned());
+                self.running.insert(name.to_owned(), pod["metadata"]["uid"].clone());
                 let status = json!({
                     "phase": "Running",
                     "podIP": ip,
@@ -75,4 +83,18 @@ impl<R: PodRunner> Kubelet<R> {
         }
         Ok(())
     }
+}
+
+/// Whether a ConfigMap lacks a key that the container needs. A real kubelet waits then too.
+fn lacks_variable(objects: &Objects, pod: &Value) -> TestResult<bool> {
+    for variable in pod["spec"]["containers"][0]["env"].as_array().into_iter().flatten() {
+        let source = &variable["valueFrom"]["configMapKeyRef"];
+        let (Some(map), Some(key)) = (source["name"].as_str(), source["key"].as_str()) else {
+            continue;
+        };
+        if objects.get(Kind::ConfigMap, map)?["data"][key].is_null() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -31,6 +31,7 @@ pub enum Kind {
     NetworkPolicy,
     Pod,
     Secret,
+    Service,
 }
 
 impl Kind {
@@ -55,6 +56,7 @@ impl Kind {
                 (("networking.k8s.io", "v1"), "NetworkPolicy", "networkpolicies")
             }
             Kind::Secret => (("", "v1"), "Secret", "secrets"),
+            Kind::Service => (("", "v1"), "Service", "services"),
             Kind::Pod => (("", "v1"), "Pod", "pods"),
         };
         ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural)
@@ -119,7 +121,11 @@ impl Objects {
                 continue;
             };
             let (root, kind) = (if version == "v1" { "api" } else { "apis" }, kind.to_lowercase());
-            let path = format!("/{root}/{version}/namespaces/default/{kind}s/quorate-operator");
+            let scope = if kind.starts_with("cluster") { "" } else { "namespaces/default/" };
+            let path = format!(
+                "/{root}/{version}/{scope}{kind}s/{}",
+                field("  name: ").unwrap_or_default()
+            );
             wait_for(&format!("the operator's {kind} is installed"), DEADLINE, || {
                 self.apply_text(&path, document.into())
             })?;
@@ -127,7 +133,8 @@ impl Objects {
         Ok(())
     }
 
-    fn apply_text(&self, path: &str, yaml: Vec<u8>) -> TestResult<()> {
+    /// Creates or changes the object at any path of the API.
+    pub fn apply_text(&self, path: &str, yaml: Vec<u8>) -> TestResult<()> {
         let request = http::Request::patch(format!("{path}?fieldManager=test&force=true"))
             .header("Content-Type", "application/apply-patch+yaml")
             .body(yaml)

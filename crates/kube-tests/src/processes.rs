@@ -2,6 +2,7 @@
 
 use crate::kubelet::PodRunner;
 use crate::objects::{Kind, Objects};
+use crate::real_paths;
 use crate::secret_volumes::SecretVolumes;
 use quorate_interop::{
     DEADLINE, Failure, KafkaVersion, Process, TestResult, Tool, ensure, quorate_binary,
@@ -133,7 +134,8 @@ impl PodProcesses {
                 if path.extension().is_some_and(|it| it == "properties") {
                     let text = fs::read_to_string(&path).unwrap_or_default();
                     let fault = |error| Failure(format!("{}: {error}", path.display()));
-                    fs::write(&path, to_local(&text, &mounts)).map_err(fault)?;
+                    fs::write(&path, to_local(&text, &real_paths::others(pod, &mounts)))
+                        .map_err(fault)?;
                 }
             }
         }
@@ -148,6 +150,7 @@ impl PodProcesses {
             let (map, field) =
                 (&variable["valueFrom"]["configMapKeyRef"], &variable["valueFrom"]["fieldRef"]);
             let value = match text(&field["fieldPath"]).split('\'').nth(1) {
+                _ if variable["value"].is_string() => text(&variable["value"]),
                 Some(label) => text(&pod["metadata"]["labels"][label]),
                 None => text(
                     &self.objects.get(Kind::ConfigMap, &text(&map["name"]))?["data"]
@@ -194,7 +197,7 @@ impl PodProcesses {
             _ => return Err(Failure(format!("this kubelet has no program {program}"))),
         };
         command.args(arguments).envs(variables);
-        Ok(command)
+        Ok(real_paths::wrap(command, pod, mounts))
     }
 }
 
