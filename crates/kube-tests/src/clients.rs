@@ -4,7 +4,12 @@ use quorate_client::records::{Compression, Producer};
 use quorate_client::{Admin, Brokers, Connection, NewTopic, Options};
 use quorate_interop::balancer::{Traffic, record, throttles_at};
 use quorate_interop::{DEADLINE, Failure, TestResult, ensure, wait_for};
-use quorate_protocol::messages::{DescribeClusterRequest, ListPartitionReassignmentsRequest};
+use quorate_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use quorate_protocol::messages::{
+    DescribeClusterRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -70,6 +75,31 @@ impl Clients {
         let records = traffic.finish_with(|| self.brokers())?;
         println!("all {records} acknowledged records exist");
         ensure!(records >= 20, "only {records} records were written");
+        Ok(())
+    }
+
+    /// Throttles all copies of a topic to a broker, as another administrator would. `None` ends that.
+    pub fn throttle(&self, topic: &str, broker: i32, rate: Option<u32>) -> TestResult<()> {
+        let resource = |resource_type, name: &str, setting: &str, value: Option<String>| {
+            let config = AlterableConfig {
+                name: format!("follower.replication.throttled.{setting}").as_str().into(),
+                // 0 sets the value, 1 deletes it.
+                config_operation: i8::from(value.is_none()),
+                value: value.as_deref().map(Into::into),
+                ..Default::default()
+            };
+            let (resource_name, configs) = (name.into(), vec![config]);
+            AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }
+        };
+        let resources = vec![
+            resource(2, topic, "replicas", rate.map(|_| "*".to_owned())),
+            resource(4, &broker.to_string(), "rate", rate.map(|it| it.to_string())),
+        ];
+        let address = self.registered()?.remove(&broker).flatten();
+        let address = address.ok_or_else(|| Failure(format!("broker {broker} does not work")))?;
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+        let results = Admin::connect(&address)?.connection().call(request)?.responses;
+        ensure!(results.iter().all(|it| it.error_code == 0), "{results:?}");
         Ok(())
     }
 

@@ -3,8 +3,8 @@
 use quorate_client::NewTopic;
 use quorate_interop::{Signal, TestResult, WorkDir, ensure};
 use quorate_kube_tests::{
-    ApiFault, BALANCER, BALLAST, Clients, Kind, OperatedCluster, conditions, small_moves,
-    start_operator,
+    ApiFault, ApiProxy, BALANCER, BALLAST, Clients, Credentials, Kind, Moment, OperatedCluster,
+    conditions, small_moves, start_operator,
 };
 use serde_json::{Value, json};
 
@@ -21,6 +21,7 @@ const THROTTLE: u32 = 1000;
 struct Rows {
     test: OperatedCluster,
     kafka: Clients,
+    proxy: ApiProxy,
 }
 
 impl Rows {
@@ -113,6 +114,7 @@ impl Rows {
 
     fn row_5_frozen_operator_is_refused(&mut self, task: &Value) -> TestResult<()> {
         let objects = self.test.objects.clone();
+        let epoch = objects.queue("my")?["epoch"].as_u64().unwrap_or_default();
         self.test.operator.signal(Signal::STOP)?;
         let standby = start_operator(&self.test.server, "standby")?;
         let mut frozen = std::mem::replace(&mut self.test.operator, standby);
@@ -120,6 +122,22 @@ impl Rows {
         self.continues(task)?;
         let lease = objects.get(Kind::Lease, "quorate-operator")?["spec"].take();
         ensure!(lease["holderIdentity"] == "standby", "{lease}");
+
+        // The first operator's stop arrives at a restarted balancer, before the new operator has said anything to that one.
+        self.proxy.hold(Moment::Before, |it| it.path.ends_with("-quorate-queue"));
+        self.test.until("the new operator is held", || {
+            ensure!(self.proxy.is_held(), "it is not");
+            Ok(())
+        })?;
+        self.test.crash(BALANCER)?;
+        self.test.kubelet.resume(BALANCER);
+        let fence = (epoch << 32) | u64::from(u32::MAX);
+        let stop = format!("POST stop_proposal_execution?json=true&operator_epoch={fence}");
+        let (status, body) = self.test.wait("the balancer responds", |pods| {
+            Credentials::of_operator(&objects)?.ask_balancer(&pods.address(BALANCER), &stop)
+        })?;
+        ensure!(status == 403 && body.contains("is older than"), "{status}: {body}");
+        self.proxy.release();
 
         let written = std::fs::read_to_string(frozen.log()).unwrap_or_default().len();
         frozen.signal(Signal::CONT)?;
@@ -262,6 +280,22 @@ impl Rows {
         set(Value::Null)
     }
 
+    fn row_31_foreign_reassignment_is_left_alone(&mut self) -> TestResult<()> {
+        let (objects, partition) = (self.test.objects.clone(), (BALLAST.to_owned(), 0));
+        self.kafka.throttle(BALLAST, 6, Some(THROTTLE))?;
+        self.test.until("the throttle is known", || {
+            ensure!(self.kafka.restrictions()?.len() == 2, "it is not");
+            Ok(())
+        })?;
+        self.kafka.admin()?.reassign(&[(partition.clone(), Some(vec![0, 1, 6]))].into())?;
+        objects.rebalance("polite", json!({}))?;
+        self.says("polite", "reassignments that somebody else has begun: ballast-0")?;
+        self.kafka.is_moving(BALLAST)?;
+        self.kafka.throttle(BALLAST, 6, None)?;
+        self.says("polite", "Ready Completed")?;
+        self.test.until("nothing is left", || self.kafka.is_clean())
+    }
+
     fn rows_9_44_dead_broker_stays_unless_the_check_is_skipped(&mut self) -> TestResult<()> {
         let objects = self.test.objects.clone();
         self.test
@@ -303,7 +337,7 @@ fn rebalances_and_scale_downs_survive_real_failures() -> TestResult<()> {
     faults.extend([(BrokenWatch, 3), (ExpiredWatch, 3)]);
     proxy.inject(1, 12, &faults);
 
-    let mut rows = Rows { test, kafka };
+    let mut rows = Rows { test, kafka, proxy };
     rows.rows_12_15_impossible_rebalances_move_nothing()?;
     let task = rows.row_13_rebalance_waits_for_new_broker()?;
     rows.rows_27_32_34_second_rebalance_waits_and_stops_alone(&task)?;
@@ -318,9 +352,10 @@ fn rebalances_and_scale_downs_survive_real_failures() -> TestResult<()> {
     rows.rows_16_21_26_scale_down_stops_the_filling_and_waits()?;
     rows.row_40_deleted_rebalance_stops_its_moves()?;
     rows.rows_17_18_49_55_own_drain_is_cancelled()?;
+    rows.row_31_foreign_reassignment_is_left_alone()?;
     rows.rows_9_44_dead_broker_stays_unless_the_check_is_skipped()?;
     rows.kafka.end_traffic(traffic)?;
-    let injected = proxy.injected();
+    let injected = rows.proxy.injected();
     println!("injected: {injected:?}");
     ensure!(injected.len() == faults.len(), "some faults have not happened");
     drop(rows);
