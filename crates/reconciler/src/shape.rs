@@ -6,6 +6,9 @@ use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+/// The size of a claim that exists, and that no spec describes any more.
+const UNKNOWN_BYTES: u64 = 0;
+
 /// The roles and volumes of each node of a pool.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Shape {
@@ -147,11 +150,27 @@ pub(crate) fn leaving_volumes(seen: &Observed, name: &str, pool: &NodePool) -> B
         .collect()
 }
 
+/// The shape of the spec, with the other JBOD volumes of the pool's pods. A lost queue must not detach them with their replicas.
+fn with_mounted_volumes(seen: &Observed, pool: &NodePool) -> Shape {
+    let mut shape = pool.shape.clone();
+    for id in &pool.status.node_ids {
+        for volume in seen.pods.get(id).into_iter().flat_map(|it| &it.volumes) {
+            let name = Volume::name_of(*volume);
+            if shape.volumes.iter().all(|it| it.name != name) {
+                let claim = Claim { bytes: UNKNOWN_BYTES, class: None, is_deletable: false };
+                let claim = seen.volume_claims.contains(&(*id, name.clone())).then_some(claim);
+                shape.volumes.push(Volume { name, claim });
+            }
+        }
+    }
+    shape
+}
+
 /// The shape that a pool can get, and why it differs from the spec.
 pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec<String>) {
     let wanted = &pool.shape;
     let Some(old) = seen.queue.shapes.get(name).filter(|_| !pool.status.node_ids.is_empty()) else {
-        return (wanted.clone(), Vec::new());
+        return (with_mounted_volumes(seen, pool), Vec::new());
     };
     let (mut shape, mut refused) = (old.clone(), Vec::new());
     if old.roles != wanted.roles && !drops_brokers(old.roles, wanted.roles) {
@@ -170,6 +189,10 @@ pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec
             (_, None) if old.roles.is_controller => "cannot be removed from a controller",
             (_, None) => "cannot be removed",
             (None, Some(None)) => continue,
+            (Some(old), Some(Some(new))) if old.bytes == UNKNOWN_BYTES => {
+                old.clone_from(new);
+                continue;
+            }
             (Some(old), Some(Some(new))) if old.class != new.class => "cannot change its class",
             (Some(old), Some(Some(new))) if old.bytes > new.bytes => "cannot shrink",
             (Some(old), Some(Some(new))) => {

@@ -41,13 +41,15 @@ fn lacks_cordons(seen: &Observed, id: NodeId) -> bool {
     seen.broker(id).is_some_and(|it| it.is_cordoned.is_none())
 }
 
-/// Whether the broker has confirmed the cordon, or cannot have one.
-fn is_closed(seen: &Observed, id: NodeId, disk: &Disk) -> bool {
-    disk.is_cordoned || lacks_cordons(seen, id) || mutated!(seen, SkipsVolumeCordon)
+/// Whether the broker has confirmed the cordon, or cannot have one. That of a scale-down does not count: it can end at any time.
+fn is_closed(seen: &Observed, it: NodeVolume, disk: &Disk) -> bool {
+    (disk.is_cordoned && has_cordon(seen, it))
+        || lacks_cordons(seen, it.0)
+        || mutated!(seen, SkipsVolumeCordon)
 }
 
-fn stays_empty(seen: &Observed, id: NodeId, disk: &Disk) -> bool {
-    (disk.replicas == 0 || mutated!(seen, DetachesFullVolumes)) && is_closed(seen, id, disk)
+fn stays_empty(seen: &Observed, it: NodeVolume, disk: &Disk) -> bool {
+    (disk.replicas == 0 || mutated!(seen, DetachesFullVolumes)) && is_closed(seen, it, disk)
 }
 
 /// Whether the pod has a volume that can take the replicas.
@@ -135,7 +137,7 @@ fn next_phase(seen: &Observed, it: NodeVolume, is_leaving: bool) -> Option<Volum
         // The deletion of its claim may be under way. So the node gets the volume again only after that.
         (Some(_), false) => phase.filter(|_| !is_detached(seen, it)),
         (Some(Detaching), true) => match disk(seen, it) {
-            Some(disk) if !stays_empty(seen, it.0, disk) => Some(Emptying),
+            Some(disk) if !stays_empty(seen, it, disk) => Some(Emptying),
             _ => phase,
         },
         (Some(Abandoning), true) if is_mounted(seen, it) && !seen.spec.skips_check => {
@@ -152,7 +154,9 @@ fn may_detach(seen: &Observed, it: NodeVolume) -> Option<VolumePhase> {
     let has_no_replicas = seen.broker(id).is_none() && pod.is_none_or(|it| !it.is_broker);
     // An execution may have planned a move to this disk. And one that empties it would also move what comes there later.
     let is_quiet = seen.queue.running().is_none();
-    if has_no_replicas || (is_quiet && disk(seen, it).is_some_and(|it| stays_empty(seen, id, it))) {
+    if has_no_replicas
+        || (is_quiet && disk(seen, it).is_some_and(|disk| stays_empty(seen, it, disk)))
+    {
         return Some(VolumePhase::Detaching);
     }
     let was_never_mounted = pod.is_some() && !is_mounted(seen, it);
@@ -230,7 +234,7 @@ fn drain(seen: &Observed) -> Option<Change> {
     let mut full: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
     for (id, volume) in open {
         let Some(disk) = disk(seen, (id, volume)).filter(|it| it.replicas > 0) else { continue };
-        if !is_closed(seen, id, disk) || !has_destination(seen, id) {
+        if !is_closed(seen, (id, volume), disk) || !has_destination(seen, id) {
             return None;
         }
         full.entry(id).or_default().push(volume);

@@ -7,7 +7,7 @@ use crate::world::UserAction::{RemoveVolume, RestoreVolume, ScaleBack, ScaleDown
 use crate::world::{FULL, LAST, Mishaps, POOL, Scenario, UserAction, World};
 use crate::{CRASH, LATE, NONE, TOPIC, finds, is_correct, with};
 use quorate_base::NodeId;
-use quorate_reconciler::{Change, Mode, Mutant, Reason};
+use quorate_reconciler::{Change, Mode, Mutant, Queue, Reason};
 
 fn two_volumes(user: &[UserAction], mishaps: Mishaps) -> Scenario {
     Scenario { has_two_volumes: true, ..with(&[], user, mishaps) }
@@ -27,7 +27,7 @@ fn volume_is_detached_only_when_empty() {
     is_correct(two_volumes(&[RemoveVolume], LATE));
     is_correct(two_volumes(&[RemoveVolume, RestoreVolume], TOPIC));
     is_correct(Scenario { cannot_cordon: true, ..two_volumes(&[RemoveVolume], TOPIC) });
-    is_correct(two_volumes(&[RemoveVolume, ScaleDown, ScaleBack], NONE));
+    is_correct(two_volumes(&[RemoveVolume, ScaleDown, ScaleBack], TOPIC));
 }
 
 #[test]
@@ -116,4 +116,24 @@ fn annotated_pod_loses_its_claims_when_it_may_stop() {
     let done = world.repair_node(1);
     assert!(done.first(is_claim_deletion) < done.at(&Change::RestartPod(id)));
     assert_eq!(done.changes.iter().filter(|it| is_claim_deletion(it)).count(), 1);
+}
+
+#[test]
+fn lost_queue_detaches_no_full_volume() {
+    let mut world = cluster();
+    world.act(RemoveVolume);
+    world.truth.queue = Queue::default();
+    assert_eq!(world.when(World::replace_operator).restarts(), [0, 1]);
+    says(world.pool_warning(Reason::VolumeRemovalBlocked), "volume 1 of broker 2 has 1 replicas");
+    world.after(RestoreVolume);
+    assert_eq!(world.truth.queue.shapes[POOL], world.truth.pools[POOL].shape);
+}
+
+#[test]
+fn cordon_of_a_scale_down_closes_no_volume() {
+    let mut world = cluster();
+    world.node(LAST).uses_second_volume = false;
+    world.after(ScaleDown);
+    assert_eq!(world.after(RemoveVolume).restarts(), [0, 1]);
+    assert_eq!(world.after(ScaleBack).restarts(), [2]);
 }
