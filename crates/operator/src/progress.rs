@@ -116,7 +116,7 @@ pub async fn write(
         (map.metadata.name, map.metadata.owner_references) = (Some(name.clone()), Some(owners));
         return api.create(&PostParams::default(), &map).await.map(|_| Some(name)).map_err(text);
     };
-    if old.owner_references().iter().all(|it| it.kind != Kind::KafkaRebalance.name()) {
+    if !is_of_rebalance(&old) {
         return Ok(None);
     }
     let metadata = json!({ "resourceVersion": old.resource_version(), "ownerReferences": owners });
@@ -124,10 +124,28 @@ pub async fn write(
     api.patch(&name, &PatchParams::default(), &patch).await.map(|_| Some(name)).map_err(text)
 }
 
+/// A rebalance may have the name of a node that comes later. Then the ConfigMap has two owners, and must keep the cluster.
+fn is_of_rebalance(map: &ConfigMap) -> bool {
+    let owners = map.owner_references();
+    !owners.is_empty() && owners.iter().all(|it| it.kind == Kind::KafkaRebalance.name())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use quorate_reconciler::{Reason, TaskId};
+
+    #[test]
+    fn config_map_of_a_node_is_not_taken() {
+        let owned_by = |kinds: &[&str]| {
+            let owner = |it| json!({ "apiVersion": "v1", "kind": it, "name": "n", "uid": "u" });
+            let metadata =
+                json!({ "ownerReferences": kinds.iter().map(owner).collect::<Vec<_>>() });
+            is_of_rebalance(&serde_json::from_value(json!({ "metadata": metadata })).unwrap())
+        };
+        assert!(owned_by(&["KafkaRebalance"]));
+        assert!(!owned_by(&["KafkaRebalance", "Kafka"]) && !owned_by(&[]));
+    }
 
     #[test]
     fn entries_follow_the_state() {

@@ -160,9 +160,11 @@ impl RebalanceSpec {
                 "spec.nodes cannot be used in mode full; remove it, or set spec.mode"
             }
             (Mode::Full, Some((topic, replicas))) => {
+                // The balancer reads a regular expression.
+                let topic = topic.replace('.', "\\.");
                 return with(
                     "topic_configuration",
-                    &[("topic", topic), ("replication_factor", &replicas.to_string())],
+                    &[("topic", &topic), ("replication_factor", &replicas.to_string())],
                 );
             }
             (Mode::Full, None) => return with("rebalance", &[]),
@@ -356,6 +358,15 @@ mod tests {
         assert_eq!(disks.request().unwrap().emptied_disks, [(NodeId(3), 1)].into());
         assert!(
             spec(r#"{"config":{"rebalance_disk":"True"}}"#).request().unwrap().is_within_brokers
+        );
+    }
+
+    #[test]
+    fn replicas_change_for_one_topic_only() {
+        let spec = RebalanceSpec { topic_replicas: Some(("a.b".to_owned(), 1)), ..spec("{}") };
+        assert_eq!(
+            spec.request().unwrap().path,
+            "topic_configuration?topic=a%5C.b&replication_factor=1"
         );
     }
 
