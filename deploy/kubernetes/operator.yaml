@@ -37,6 +37,16 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, list, watch, create, update, delete]
+  # For an adoption from Strimzi, and for the hand-back.
+  - apiGroups: [core.strimzi.io]
+    resources: [strimzipodsets]
+    verbs: [list, delete]
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [list, delete]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [list, create, patch]
@@ -99,6 +109,8 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: quorate-operator
+        # Strimzi's network policies admit only pods with this label.
+        strimzi.io/kind: cluster-operator
     spec:
       serviceAccountName: quorate-operator
       securityContext:

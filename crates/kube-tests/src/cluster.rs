@@ -3,7 +3,7 @@
 use crate::{Credentials, Kind, KubeApi, Kubelet, Objects, PodProcesses};
 use quorate_interop::{Failure, Process, TestResult, ensure, wait_for};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,12 +12,16 @@ const POLL_PAUSE: Duration = Duration::from_millis(400);
 
 /// Starts the operator with its own rights, as if it ran in the pod with this name.
 pub fn start_operator(server: &KubeApi, pod: &str) -> TestResult<Process> {
-    let program = std::env::var_os("QUORATE_OPERATOR_BIN");
-    let program = program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))?;
-    let mut command = Command::new(program);
+    let mut command = Command::new(operator_binary()?);
     command.env("KUBECONFIG", server.operator_kubeconfig()).env("POD_NAME", pod);
     command.env("QUORATE_METRICS", "127.0.0.1:0");
     Process::spawn(pod, &mut command, &server.kubeconfig().with_file_name(format!("{pod}.log")))
+}
+
+/// The operator's program under test.
+pub fn operator_binary() -> TestResult<PathBuf> {
+    let program = std::env::var_os("QUORATE_OPERATOR_BIN").map(PathBuf::from);
+    program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))
 }
 
 /// The brokers 0, 1 and 2 in the pool `brokers`, and the controllers 3, 4 and 5 in the pool `controllers`.
@@ -90,12 +94,20 @@ impl OperatedCluster {
             let spec = json!({ "replicas": replicas, "roles": [role], "storage": storage });
             objects.apply(Kind::KafkaNodePool, json!({ "metadata": metadata, "spec": spec }))?;
         }
-        let operator = start_operator(&server, "operator")?;
-        let kubelet = Kubelet::new(PodProcesses::new(objects.clone(), folder));
-        let mut cluster =
-            OperatedCluster { kubelet, objects, operator, kills: None, changes_before: 0, server };
+        let mut cluster = OperatedCluster::around(server, objects, folder)?;
         cluster.await_ready()?;
         Ok(cluster)
+    }
+
+    /// Starts the operator for objects that exist already, and waits for nothing.
+    pub fn around(
+        server: KubeApi,
+        objects: Rc<Objects>,
+        folder: &Path,
+    ) -> TestResult<OperatedCluster> {
+        let operator = start_operator(&server, "operator")?;
+        let kubelet = Kubelet::new(PodProcesses::new(objects.clone(), folder));
+        Ok(OperatedCluster { kubelet, objects, operator, kills: None, changes_before: 0, server })
     }
 
     fn changes(&self) -> usize {

@@ -13,10 +13,11 @@ mod proxy;
 mod real_paths;
 mod scenario;
 mod secret_volumes;
+mod strimzi;
 
 pub use api::KubeApi;
 pub use clients::{BALLAST, Clients, ORDERS};
-pub use cluster::{OperatedCluster, start_operator};
+pub use cluster::{OperatedCluster, operator_binary, start_operator};
 pub use credentials::Credentials;
 pub use forwarder::Forwarder;
 pub use kubelet::{Kubelet, PodRunner};
@@ -25,3 +26,4 @@ pub use processes::PodProcesses;
 pub use proxy::{ApiFault, ApiProxy, ApiRequest, Moment};
 pub use real_paths::REAL_PATHS;
 pub use scenario::{BALANCER, conditions, small_moves};
+pub use strimzi::{STRIMZI_CLUSTER_ID, Strimzi};

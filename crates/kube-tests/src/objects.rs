@@ -19,6 +19,7 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     ConfigMap,
+    Deployment,
     Event,
     Lease,
     PersistentVolumeClaim,
@@ -32,6 +33,7 @@ pub enum Kind {
     Pod,
     Secret,
     Service,
+    StrimziPodSet,
 }
 
 impl Kind {
@@ -39,6 +41,7 @@ impl Kind {
         let strimzi = ("kafka.strimzi.io", "v1");
         let ((group, version), kind, plural) = match self {
             Kind::ConfigMap => (("", "v1"), "ConfigMap", "configmaps"),
+            Kind::Deployment => (("apps", "v1"), "Deployment", "deployments"),
             Kind::Event => (("", "v1"), "Event", "events"),
             Kind::Lease => (("coordination.k8s.io", "v1"), "Lease", "leases"),
             Kind::PersistentVolumeClaim => {
@@ -57,6 +60,7 @@ impl Kind {
             }
             Kind::Secret => (("", "v1"), "Secret", "secrets"),
             Kind::Service => (("", "v1"), "Service", "services"),
+            Kind::StrimziPodSet => (("core.strimzi.io", "v1"), "StrimziPodSet", "strimzipodsets"),
             Kind::Pod => (("", "v1"), "Pod", "pods"),
         };
         ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural)

@@ -69,6 +69,11 @@ impl PodProcesses {
         *self.losses.entry(claim.to_owned()).or_default() += 1;
     }
 
+    /// The folders of a claim's volumes are in this one.
+    pub fn volumes(&self, claim: &str) -> PathBuf {
+        self.folder.join(claim)
+    }
+
     /// The address of a pod.
     pub fn address(&mut self, pod: &str) -> String {
         let next = format!("{}.{}", self.network, self.addresses.len() + 1);
@@ -201,7 +206,7 @@ impl PodProcesses {
     }
 }
 
-fn to_local(text: &str, mounts: &[(String, String)]) -> String {
+pub(crate) fn to_local(text: &str, mounts: &[(String, String)]) -> String {
     mounts.iter().fold(text.to_owned(), |text, (path, folder)| text.replace(path, folder))
 }
 
@@ -209,6 +214,7 @@ impl PodRunner for PodProcesses {
     fn start(&mut self, pod: &Value) -> TestResult<String> {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let mounts = self.mount(&name, pod)?;
+        let pod = &crate::strimzi::prepare_start(&self.objects, pod, &mounts)?;
         let log = self.folder.join(format!("{name}.log"));
         for container in pod["spec"]["initContainers"].as_array().into_iter().flatten() {
             let mut command = self.command(pod, container, &mounts)?;

@@ -16,6 +16,7 @@ use kube::api::{
 use kube::{Resource, ResourceExt};
 use quorate_reconciler::{BalancerRequest, Change, Event, Queue, RebalanceState, RebalanceStatus};
 use serde_json::{Value, json};
+use std::time::Instant;
 use tracing::warn;
 
 /// Executes one change that was planned from the snapshot.
@@ -34,10 +35,11 @@ pub async fn apply(
             let mut json = snapshot.spec(place).status();
             let object = &mut snapshot.kafka;
             kafka_json(status, &object.data["status"], memory.now().wall_ms, &mut json);
+            memory.status_written = Instant::now();
             write_status(place, Kind::Kafka, object, json).await.map_err(text)
         }
         Change::WritePool(name, status) => {
-            let cluster_id = snapshot.spec(place).cluster_id().to_string();
+            let cluster_id = snapshot.spec(place).cluster_id();
             let object = snapshot.pools.get_mut(name).ok_or("the pool is gone")?;
             let before = &object.data["status"];
             let mut json = pool_json(status, before, memory.now().wall_ms);
@@ -117,6 +119,7 @@ pub async fn apply(
             .await;
             sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
         }
+        Change::Adoption(step) => crate::strimzi::apply(place, snapshot, step).await,
         Change::CreateServices => {
             let objects = snapshot.spec(place).shared();
             create(place, snapshot, objects).await
@@ -178,15 +181,21 @@ async fn write_rebalance(
     write_status(place, Kind::KafkaRebalance, object, json).await.map_err(text)
 }
 
-/// Publishes the events of a change. Events of a rebalance also go to the `Kafka` resource. Events of a pool do not, because that
+/// Publishes the events of a change, or without one those of the cluster.
+/// Events of a rebalance also go to the `Kafka` resource. Events of a pool do not, because that
 /// resource already has the pool's warnings. A failed event is not sent again: the status has the same text.
-pub async fn publish(place: &Place, snapshot: &Snapshot, change: &Change, events: &[Event]) {
+pub async fn publish(
+    place: &Place,
+    snapshot: &Snapshot,
+    change: Option<&Change>,
+    events: &[Event],
+) {
     let kafka = (Kind::Kafka, Some(&snapshot.kafka));
     let subjects = match change {
-        Change::WriteRebalance(uid, _) => {
+        Some(Change::WriteRebalance(uid, _)) => {
             vec![(Kind::KafkaRebalance, snapshot.rebalances.get(uid)), kafka]
         }
-        Change::WritePool(name, _) => vec![(Kind::KafkaNodePool, snapshot.pools.get(name))],
+        Some(Change::WritePool(name, _)) => vec![(Kind::KafkaNodePool, snapshot.pools.get(name))],
         _ => vec![kafka],
     };
     let origin =

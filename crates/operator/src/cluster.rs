@@ -9,8 +9,8 @@ use crate::objects::Kind;
 use crate::observe::{Place, Snapshot, observe};
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
-    BalancerState, Change, Mode, NodePool, Observed, Phase, Queue, RebalanceRequest,
-    RebalanceStatus, RequestKey, Response, TaskId, events, plan,
+    BalancerState, Change, Event, Mode, NodePool, Observed, Phase, Queue, RebalanceRequest,
+    RebalanceStatus, RequestKey, Response, TaskId, events, notice, plan,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +33,10 @@ type Reply = (RequestKey, Response, Option<Value>);
 /// What the operator remembers of a cluster. It may be lost at any time.
 pub struct Memory {
     started: Instant,
+    /// When it last wrote the status of the `Kafka` resource, or else began.
+    pub status_written: Instant,
+    /// What it has last published about Strimzi.
+    notice: Option<Event>,
     responses: BTreeMap<RequestKey, Response>,
     /// The balancer's proposals, with their summaries and loads.
     pub summaries: BTreeMap<TaskId, Value>,
@@ -52,10 +56,13 @@ pub struct Memory {
 }
 
 impl Memory {
-    fn new(changed: Arc<Notify>) -> Memory {
+    /// Knows nothing yet. `changed` wakes the cluster's task.
+    pub fn new(changed: Arc<Notify>) -> Memory {
         let (sender, replies) = mpsc::unbounded_channel();
         Memory {
             started: Instant::now(),
+            status_written: Instant::now(),
+            notice: None,
             responses: BTreeMap::new(),
             summaries: BTreeMap::new(),
             pending: BTreeSet::new(),
@@ -110,6 +117,7 @@ impl Memory {
         self.forget_old(&seen.queue);
         seen.responses = self.responses.clone();
         seen.failure = self.failure.take();
+        seen.strimzi.status_age = self.status_written.elapsed();
         let since = |(name, pool): (&String, &mut NodePool)| {
             let known = self.replicas.get(name).filter(|(replicas, _)| *replicas == pool.replicas);
             let since = known.map_or_else(Instant::now, |(_, since)| *since);
@@ -176,6 +184,7 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
     }
     measure(place, &snapshot);
     memory.complete(&mut snapshot.seen);
+    announce(place, &snapshot, memory).await;
     // All certificates are renewed before the first restart, so that no broker restarts twice.
     match renew_certificates(place, &snapshot, memory.now()).await {
         Ok(true) => return Ok(Some(Duration::ZERO)),
@@ -201,7 +210,7 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
             memory.failure.get_or_insert(why);
         } else if !matches!(change, Change::Request(_)) {
             info!(cluster = place.cluster, "{}", describe(change));
-            publish(place, &snapshot, change, &events(&snapshot.seen, change)).await;
+            publish(place, &snapshot, Some(change), &events(&snapshot.seen, change)).await;
         }
     }
     if let Some(why) = &memory.failure {
@@ -224,9 +233,22 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
             .any(|it| !matches!(it.phase, Phase::Ended(_) | Phase::Proposed(_)));
     Ok(Some(match (memory.last_plan.is_empty(), is_new) {
         (false, true) => Duration::ZERO,
+        (true, _) if seen.is_left_alone() => IDLE,
+        // Nothing tells the operator that one of Strimzi's objects is gone.
+        (true, _) if !seen.is_in_charge() => BUSY,
         (true, _) if !is_busy || seen.spec.is_paused => IDLE,
         _ => BUSY,
     }))
+}
+
+/// Publishes why the operator keeps out of a cluster, whenever that changes.
+async fn announce(place: &Place, snapshot: &Snapshot, memory: &mut Memory) {
+    let notice = notice(&snapshot.seen);
+    if let Some(new) = notice.as_ref().filter(|_| notice != memory.notice) {
+        warn!(cluster = place.cluster, "{}", new.message);
+        publish(place, snapshot, None, notice.as_slice()).await;
+    }
+    memory.notice = notice;
 }
 
 fn measure(place: &Place, snapshot: &Snapshot) {
@@ -244,7 +266,8 @@ fn measure(place: &Place, snapshot: &Snapshot) {
 /// Writes the Secrets that are missing or due. Returns whether there were any.
 async fn renew_certificates(place: &Place, snapshot: &Snapshot, now: Now) -> Result<bool, String> {
     let seen = &snapshot.seen;
-    if seen.spec.is_deleted || seen.spec.is_paused || !seen.unsupported.required.is_empty() {
+    let is_idle = seen.spec.is_deleted || seen.spec.is_paused || !seen.is_in_charge();
+    if is_idle || !seen.unsupported.required.is_empty() {
         return Ok(false);
     }
     let due = snapshot.spec(place).due_secrets(now.wall_ms.unsigned_abs() / 1000)?;
@@ -278,6 +301,7 @@ fn summary(queue: &Queue) -> String {
     let restarts = queue.restarts.keys().map(|id| format!("restart of {id}"));
     let parts = [format!("epoch {}", queue.epoch)]
         .into_iter()
+        .chain(queue.adoption_phase().map(|it| format!("{it:?}")))
         .chain(removal)
         .chain(rebalances)
         .chain(restarts)
@@ -322,6 +346,7 @@ fn describe(change: &Change) -> String {
         Change::Request(request) => format!("request {request:?}"),
         Change::Cordon { broker, is_cordoned: true } => format!("cordon broker {broker}"),
         Change::Cordon { broker, .. } => format!("uncordon broker {broker}"),
+        Change::Adoption(step) => crate::strimzi::describe(step),
         Change::CreateServices => "create the services".to_owned(),
         Change::CreatePod(node) => format!("create the pod of node {node}"),
         Change::GrowClaims(node) => format!("update the volume claims of node {node}"),

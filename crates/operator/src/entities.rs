@@ -5,17 +5,17 @@ use crate::conditions::entity_json;
 use crate::credentials::Credentials;
 use crate::kafka_reader::KafkaReader;
 use crate::metrics::Metric;
-use crate::objects::{Kind, PAUSE, is_set};
+use crate::objects::{Kind, PAUSE, QUEUE, is_set, queue_name};
 use crate::observe::Place;
 use crate::pods::Pods;
 use crate::{topics, users};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use kube::api::DynamicObject;
+use kube::api::{Api, DynamicObject};
 use quorate_client::{Admin, ClientError, Connection, Options};
 use quorate_metadata::Image;
-use quorate_reconciler::{Entity, EntityStatus, NoMetadata, Step};
+use quorate_reconciler::{AdoptionPhase, Entity, EntityStatus, NoMetadata, Queue, Step};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +73,7 @@ async fn pass(
     reader: &mut KafkaReader,
     passwords: &mut users::Passwords,
 ) -> Result<Option<Duration>, String> {
-    let (topics, users) =
+    let (topics, mut users) =
         tokio::try_join!(place.resources(Kind::KafkaTopic), place.resources(Kind::KafkaUser))?;
     for (kind, all) in [(Kind::KafkaTopic, &topics), (Kind::KafkaUser, &users)] {
         let not_ready =
@@ -92,6 +92,11 @@ async fn pass(
     let api = Kind::Kafka.api(&place.client, &place.namespace);
     let kafka = api.get_opt(&place.cluster).await.map_err(text)?;
     let kafka = kafka.filter(|it| it.metadata.deletion_timestamp.is_none());
+    if let Some(kafka) = &kafka
+        && !is_in_charge(place, kafka, &mut users).await?
+    {
+        return Ok(Some(IDLE));
+    }
     let pods = Pods::new(&place.list::<Pod>().await?);
     let mut brokers = pods.brokers();
     let mut image = Err(NoMetadata::NoCluster);
@@ -128,6 +133,30 @@ async fn pass(
     let of_users = users::reconcile(&mut pass, users, passwords).await;
     topics::reconcile(&mut pass, topics).await.and(of_users)?;
     Ok(Some(pass.pause))
+}
+
+/// Whether the topics and users are this operator's, and not Strimzi's. In a hand-back it removes the finalizer that Strimzi does not
+/// know.
+async fn is_in_charge(
+    place: &Place,
+    kafka: &DynamicObject,
+    users: &mut [DynamicObject],
+) -> Result<bool, String> {
+    let maps: Api<ConfigMap> = Api::namespaced(place.client.clone(), &place.namespace);
+    let map = maps.get_opt(&queue_name(&place.cluster)).await.map_err(text)?;
+    // A cluster of Strimzi has no queue.
+    let stored = map.as_ref().and_then(|it| it.data.as_ref()?.get(QUEUE));
+    let Some(queue) = stored.map(|it| Queue::from_json(it)).transpose()? else { return Ok(false) };
+    if matches!(
+        queue.adoption_phase(),
+        Some(AdoptionPhase::HandingBack | AdoptionPhase::HandedBack)
+    ) {
+        let kind = Kind::KafkaUser;
+        for user in users.iter_mut().filter(|it| entity(kind, it).is_held) {
+            write_finalizer(place, kind, user, marks(kind).0, false).await.map_err(text)?;
+        }
+    }
+    Ok(queue.is_in_charge(is_set(kafka, PAUSE)))
 }
 
 /// The finalizer of a kind, and the field of its status that has the claim.

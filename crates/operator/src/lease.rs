@@ -28,6 +28,11 @@ pub struct Tenure {
 }
 
 impl Tenure {
+    /// That of a process that does not compete.
+    pub fn never() -> Tenure {
+        Tenure { held: watch::channel(None).1, refused_by: Arc::default() }
+    }
+
     /// The epoch, unless the lease belongs to another process or may have run out.
     pub fn epoch(&self) -> Option<u32> {
         self.held

@@ -1,13 +1,16 @@
-//! `quorate-operator [--namespace NAME]`: runs the Kafka clusters of one namespace.
+//! `quorate-operator [--namespace NAME] [--dry-run CLUSTER]`: runs the Kafka clusters of one namespace.
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-usage: quorate-operator [--namespace NAME]
+usage: quorate-operator [--namespace NAME] [--dry-run CLUSTER]
 
 Runs the Kafka clusters of a namespace from Strimzi's resources. Without NAME it is the namespace of the pod or of
 the current context in KUBECONFIG.
+
+--dry-run changes nothing. It prints what the adoption of a cluster from Strimzi would do, or the hand-back of an adopted
+one. The exit code is 3 if something blocks that.
 
 environment: QUORATE_IMAGE        the image of controllers and the balancer (default: quorate)
              QUORATE_KAFKA_IMAGE  the image of brokers, without a tag (default: docker.io/apache/kafka)
@@ -18,7 +21,11 @@ environment: QUORATE_IMAGE        the image of controllers and the balancer (def
 async fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let namespace = match words.as_slice() {
+    let (words, dry_run) = match words.as_slice() {
+        [rest @ .., "--dry-run", cluster] => (rest, Some(*cluster)),
+        all => (all, None),
+    };
+    let namespace = match words {
         [] => None,
         ["--namespace", name] => Some((*name).to_owned()),
         ["--help" | "-h"] => {
@@ -45,6 +52,18 @@ async fn main() -> ExitCode {
         quorate: image("QUORATE_IMAGE", "quorate"),
         kafka: image("QUORATE_KAFKA_IMAGE", "docker.io/apache/kafka"),
     };
+    if let Some(cluster) = dry_run {
+        return match quorate_operator::dry_run(client, &namespace, images, cluster).await {
+            Ok((report, is_possible)) => {
+                println!("{report}");
+                ExitCode::from(if is_possible { 0 } else { 3 })
+            }
+            Err(why) => {
+                eprintln!("cannot look at cluster {cluster}: {why}");
+                ExitCode::FAILURE
+            }
+        };
+    }
     let identity = std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME"));
     let identity = identity.unwrap_or_else(|_| format!("process-{}", std::process::id()));
     let mut listener = None;

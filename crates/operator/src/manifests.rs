@@ -3,7 +3,7 @@
 use crate::exposure::Exposure;
 use crate::objects::{
     BROKER_ROLE, CERTIFICATE_END, CLUSTER, COMPONENT, CONTROL_PLANE, DELETE_CLAIMS, FILE_SETTINGS,
-    Kind, POD_NAME, REPLICATION, REVISION, annotation, hash, is_set,
+    Kind, POD_NAME, REPLICATION, REVISION, STRIMZI_REVISION, annotation, hash, is_set,
 };
 use crate::pods::has_ended;
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
@@ -42,7 +42,7 @@ pub struct Images {
 pub struct ClusterSpec<'a> {
     pub name: &'a str,
     pub namespace: &'a str,
-    /// The uid of the `Kafka` resource. Kafka's cluster id comes from it.
+    /// The uid of the `Kafka` resource. Kafka's cluster id comes from it, unless the cluster was adopted.
     pub uid: &'a str,
     /// `spec` of the `Kafka` resource.
     pub kafka: &'a Value,
@@ -117,7 +117,7 @@ impl ClusterSpec<'_> {
         Some(objects)
     }
 
-    /// Whether a node's pod needs no restart. The operator does not restart a pod that somebody else created, unless a user asks.
+    /// Whether a node's pod needs no restart. The operator restarts only its own pods and those of Strimzi, unless a user asks.
     pub fn is_current(&self, id: NodeId, pod: &Pod) -> bool {
         if has_ended(pod)
             || is_set(pod, "strimzi.io/manual-rolling-update")
@@ -127,7 +127,7 @@ impl ClusterSpec<'_> {
         }
         let wanted = self.node(id).and_then(|mut objects| objects.pop());
         let (Some(wanted), Some(revision)) = (wanted, annotation(pod, REVISION)) else {
-            return true;
+            return annotation(pod, STRIMZI_REVISION).is_none();
         };
         // Without its dynamic value, a setting would fall back to the old one in the file.
         let settings = settings(self.kafka);
@@ -149,7 +149,7 @@ impl ClusterSpec<'_> {
             let run = json!(["/usr/local/bin/quorate", "server", file]);
             (self.images.quorate.clone(), vec!["/usr/local/bin/quorate", "storage"], run)
         };
-        let cluster_id = self.cluster_id().to_string();
+        let cluster_id = self.cluster_id();
         format.extend(["format", "--ignore-formatted", "--cluster-id", &cluster_id]);
         format.extend(["--config", &file]);
         let rack = rack_label(self.kafka).filter(|_| roles.is_broker).map(|label| {
@@ -183,11 +183,10 @@ impl ClusterSpec<'_> {
                 .metadata_version
                 .as_deref()
                 .and_then(|it| MetadataVersion::from_name(it).ok());
-            format.extend([
-                "--release-version",
-                wanted.unwrap_or(newest).min(newest).name(),
-                "$(QUORATE_VOTERS)",
-            ]);
+            format.extend(["--release-version", wanted.unwrap_or(newest).min(newest).name()]);
+        }
+        if roles.is_controller && self.seen.queue.static_voters().is_none() {
+            format.push("$(QUORATE_VOTERS)");
             let source = json!({ "configMapKeyRef": { "name": self.voters_name(), "key": FORMAT_ARGUMENT } });
             variables.push(json!({ "name": "QUORATE_VOTERS", "valueFrom": source }));
         }
@@ -272,8 +271,9 @@ impl ClusterSpec<'_> {
     }
 
     /// Kafka's id of the cluster.
-    pub fn cluster_id(&self) -> Uuid {
-        self.uuid(u64::MAX)
+    pub fn cluster_id(&self) -> String {
+        let adopted = self.seen.queue.adoption.as_ref().map(|it| it.cluster_id.clone());
+        adopted.unwrap_or_else(|| self.uuid(u64::MAX).to_string())
     }
 
     /// An id that is derived from the uid and the number.

@@ -34,6 +34,10 @@ pub const AUTO_APPROVAL: &str = "strimzi.io/rebalance-auto-approval";
 pub const DELETE_CLAIMS: &str = "strimzi.io/delete-pod-and-pvc";
 /// The annotation with which a user pauses a resource.
 pub const PAUSE: &str = "strimzi.io/pause-reconciliation";
+/// The annotation with which a user takes a cluster over from Strimzi, and hands it back.
+pub const ADOPTION: &str = "quorate.io/adoption";
+/// An annotation that only Strimzi's pods have.
+pub const STRIMZI_REVISION: &str = "strimzi.io/revision";
 /// The name under which the API server lists this operator's fields.
 pub const MANAGER: &str = "quorate-operator";
 /// The key of the queue in its ConfigMap.

@@ -17,6 +17,7 @@ use crate::objects::{
 };
 use crate::pods::{Pods, is_ready, selector};
 use crate::secrets::Secrets;
+use crate::strimzi::{self, Workloads};
 use crate::{progress, specs, support};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
@@ -85,6 +86,7 @@ pub struct Snapshot {
     pub exposure: Exposure,
     /// What the balancer says about the running execution.
     pub executor: Option<Value>,
+    pub workloads: Workloads,
     /// Without those of users.
     pub secrets: Secrets,
     /// `None`: the balancer has no address.
@@ -112,12 +114,38 @@ impl Snapshot {
 
 /// Reads a cluster. Nothing comes from a cache.
 pub async fn observe(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Snapshot, String> {
+    let mut snapshot = observe_objects(place, epoch, memory).await?;
+    if !snapshot.seen.spec.is_deleted && !snapshot.seen.is_left_alone() {
+        observe_processes(place, &mut snapshot, memory).await?;
+    }
+    Ok(snapshot)
+}
+
+/// Reads what is in Kubernetes.
+pub async fn observe_objects(
+    place: &Place,
+    epoch: u32,
+    memory: &Memory,
+) -> Result<Snapshot, String> {
     let mut snapshot = resources(place, epoch).await?;
     if !snapshot.seen.spec.is_deleted {
         own_objects(place, &mut snapshot, memory.now()).await?;
-        processes(place, &mut snapshot, memory).await?;
     }
     Ok(snapshot)
+}
+
+/// Adds what the balancer and Kafka say, and what follows from that.
+pub async fn observe_processes(
+    place: &Place,
+    snapshot: &mut Snapshot,
+    memory: &mut Memory,
+) -> Result<(), String> {
+    processes(place, snapshot, memory).await?;
+    if !snapshot.seen.is_in_charge() {
+        let now = memory.now().wall_ms.unsigned_abs() / 1000;
+        snapshot.seen.strimzi.misfits = strimzi::misfits(place, snapshot, now).await?;
+    }
+    Ok(())
 }
 
 /// Reads the queue, and what users write.
@@ -140,6 +168,7 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
     seen.spec.is_deleted |= is_gone;
     seen.spec.auto_drain = auto_rebalance(place, &kafka.data["spec"], "remove-brokers").await?;
     seen.spec.auto_fill = auto_rebalance(place, &kafka.data["spec"], "add-brokers").await?;
+    seen.strimzi = strimzi::marks(&kafka);
     seen.kafka = kafka_status(&kafka.data["status"]);
     let pools = place.resources(Kind::KafkaNodePool).await?.into_iter();
     let pools: BTreeMap<_, _> = pools.map(|it| (it.name_any(), it)).collect();
@@ -162,6 +191,7 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
         claims,
         exposure: Exposure::default(),
         executor: None,
+        workloads: Workloads::new(),
         secrets: Secrets::new(),
         balancer: None,
         running: None,
@@ -202,7 +232,9 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
         place.list::<NetworkPolicy>(),
     )?;
     snapshot.secrets = place.own_secrets().await?;
-    snapshot.pods = Pods::new(&place.list::<Pod>().await?);
+    let pods = place.list::<Pod>().await?;
+    snapshot.pods = Pods::new(&pods);
+    strimzi::observe(place, snapshot, &pods).await?;
     snapshot.claims = claims.into_iter().map(|it| (it.name_any(), it)).collect();
     // The next comparisons need to know which nodes have a pod.
     snapshot.seen.pods = snapshot.pods.nodes.keys().map(|id| (*id, Default::default())).collect();

@@ -26,7 +26,8 @@ impl Pods {
         for pod in pods {
             let label = |key: &str| pod.labels().get(key).map(String::as_str);
             match label(COMPONENT) {
-                Some("cruise-control") => {
+                // Strimzi's Cruise Control has pods with other names.
+                Some(name @ "cruise-control") if pod.name_any().ends_with(name) => {
                     sorted.has_balancer = true;
                     sorted.balancer_pod = Some(pod.clone());
                     sorted.balancer = sorted.balancer.or_else(|| address(pod, REST_API));

@@ -63,7 +63,7 @@ impl ClusterSpec<'_> {
         let own = [
             ("process.roles", names.collect::<Vec<_>>().join(",")),
             ("node.id", id.to_string()),
-            (BOOTSTRAP, self.addresses(|it| it.is_controller, CONTROLLER_PORT).join(",")),
+            self.quorum_setting(),
             ("controller.listener.names", CONTROLLER_LISTENER.to_owned()),
             ("listeners", at("0.0.0.0")),
             ("advertised.listeners", at(&host)),
@@ -77,6 +77,17 @@ impl ClusterSpec<'_> {
         }
         self.expose_settings(id, &mut all);
         all
+    }
+
+    /// The setting with the controllers. Strimzi's quorums are static, and stay so until a user raises `kraft.version`.
+    fn quorum_setting(&self) -> (&'static str, String) {
+        let Some(voters) = self.seen.queue.static_voters() else {
+            return (BOOTSTRAP, self.addresses(|it| it.is_controller, CONTROLLER_PORT).join(","));
+        };
+        let voter = |id: &NodeId| {
+            Some(format!("{id}@{}:{CONTROLLER_PORT}", self.host(&self.node_name(*id)?)))
+        };
+        ("controller.quorum.voters", Vec::from_iter(voters.iter().filter_map(voter)).join(","))
     }
 }
 

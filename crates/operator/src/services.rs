@@ -74,7 +74,7 @@ impl ClusterSpec<'_> {
         let listeners = self.listeners().map(|it| self.listener_status(&it));
         let pools = self.pools.keys().map(|name| json!({ "name": name }));
         json!({
-            "clusterId": self.cluster_id().to_string(),
+            "clusterId": self.cluster_id(),
             "listeners": listeners.collect::<Vec<_>>(),
             "kafkaNodePools": pools.collect::<Vec<_>>(),
         })
@@ -120,10 +120,14 @@ impl ClusterSpec<'_> {
             "volumeMounts": mounts,
             "securityContext": container_security(),
         });
+        // It reads its users only at its start.
+        let version =
+            self.secrets.get(&accounts).and_then(|it| it.metadata.resource_version.as_deref());
+        let annotations = json!({ "quorate.io/accounts": version.unwrap_or_default() });
         let pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "name": name, "labels": self.labels("cruise-control") },
+            "metadata": { "name": name, "labels": self.labels("cruise-control"), "annotations": annotations },
             "spec": {
                 "containers": [container],
                 "volumes": volumes,

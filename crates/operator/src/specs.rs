@@ -10,7 +10,8 @@ use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_config::table::{find_in_kafka, row};
 use quorate_reconciler::{
-    Claim, Command, KafkaRebalance, KafkaSpec, NodePool, Queue, RebalanceSpec, Roles, Shape, Volume,
+    AdoptionCommand, Claim, Command, KafkaRebalance, KafkaSpec, NodePool, Queue, RebalanceSpec,
+    Roles, Shape, Volume,
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -36,7 +37,10 @@ pub fn kafka_spec(object: &DynamicObject, queue: &Queue) -> KafkaSpec {
     KafkaSpec {
         generation: object.metadata.generation.unwrap_or_default(),
         is_deleted: object.metadata.deletion_timestamp.is_some(),
-        is_paused: is_set(object, PAUSE),
+        is_paused: match queue.adoption {
+            Some(_) => crate::strimzi::marks(object).command == Some(AdoptionCommand::Pause),
+            None => is_set(object, PAUSE),
+        },
         skips_check: is_set(object, "strimzi.io/skip-broker-scaledown-check"),
         version: spec["kafka"]["version"].as_str().unwrap_or(DEFAULT_VERSION).to_owned(),
         metadata_version: spec["kafka"]["metadataVersion"].as_str().map(str::to_owned),

@@ -4,7 +4,7 @@ use quorate_config::Properties;
 use serde_json::Value;
 
 /// Settings that the operator chooses, or that would move a node's identity or data.
-const RESERVED: [&str; 15] = [
+const RESERVED: [&str; 16] = [
     "advertised.listeners",
     "broker.id",
     "controller.listener.names",
@@ -20,6 +20,7 @@ const RESERVED: [&str; 15] = [
     "metadata.log.dir",
     "node.id",
     "process.roles",
+    "ssl.endpoint.identification.algorithm",
 ];
 
 /// Whether users may have a setting with this name. In a file, other characters can end the name or hide one.

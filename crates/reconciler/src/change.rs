@@ -1,5 +1,6 @@
 //! What the operator does.
 
+use crate::adoption::AdoptionStep;
 use crate::kafka::KafkaStatus;
 use crate::observed::{Command, RequestKey};
 use crate::queue::{Queue, TaskId};
@@ -67,6 +68,8 @@ pub enum Change {
     SetMetadataVersion(i16),
     /// Add the finalizer to the `KafkaNodePool` with this name, or remove it.
     HoldPool(String, bool),
+    /// Take a step of an adoption or hand-back.
+    Adoption(AdoptionStep),
     /// Write the status of the `Kafka` resource.
     WriteKafka(KafkaStatus),
     /// Write the status of the `KafkaNodePool` with this name.

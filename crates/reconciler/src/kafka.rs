@@ -4,7 +4,7 @@ use crate::observed::{BalancerState, Observed};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, missing_targets, unavailable};
-use crate::{auto_fill, limits, listeners, pools, restarts, settings, versions, voters};
+use crate::{adoption, auto_fill, limits, listeners, pools, restarts, settings, versions, voters};
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
@@ -94,9 +94,15 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if let Some(why) = limits::shared_node(seen) {
         return (Reason::InvalidSpec, why);
     }
+    if let Some(state) = adoption::state(seen) {
+        return state;
+    }
     if seen.spec.is_paused {
-        let message = "The operator changes nothing. Remove the annotation strimzi.io/pause-reconciliation to resume.";
-        return (Reason::PausedByUser, message.to_owned());
+        let message = format!(
+            "The operator changes nothing. Remove the annotation {} to resume.",
+            seen.pause_annotation()
+        );
+        return (Reason::PausedByUser, message);
     }
     if !seen.unsupported.required.is_empty() {
         let message = format!(

@@ -21,6 +21,7 @@
 //! Topics and users have planners of their own, [`plan_topics`] and [`plan_user`].
 #![forbid(unsafe_code)]
 
+mod adoption;
 mod auto_drain;
 mod auto_fill;
 mod change;
@@ -35,6 +36,7 @@ mod metadata;
 mod mutant;
 mod named_brokers;
 mod observed;
+mod obstacles;
 mod plan;
 mod pools;
 mod queue;
@@ -53,6 +55,9 @@ mod versions;
 mod volumes;
 mod voters;
 
+pub use adoption::{
+    Adoption, AdoptionCommand, AdoptionPhase, AdoptionStep, SILENCE, Strimzi, Workload, notice,
+};
 pub use change::{BalancerRequest, Change};
 pub use entity::{Entity, EntityStatus, NoMetadata, Step};
 pub use events::{Event, events};
@@ -66,6 +71,7 @@ pub use observed::{
     AutoRebalance, BalancerPod, BalancerState, Command, KafkaRebalance, KafkaSpec, NodePool,
     Observed, Pod, RequestKey, Response, TaskStatus,
 };
+pub use obstacles::{DryRun, dry_run};
 pub use plan::plan;
 pub use queue::{
     AfterStop, Founding, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, Restart,

@@ -1,5 +1,6 @@
 //! What the operator sees of one Kafka cluster.
 
+use crate::adoption::Strimzi;
 use crate::kafka::{KafkaStatus, UnsupportedFields};
 use crate::listeners::Listeners;
 use crate::metadata::{Broker, Metadata};
@@ -28,6 +29,8 @@ pub struct Observed {
     pub kafka: Option<KafkaStatus>,
     /// What the resources contain and the operator does not support.
     pub unsupported: UnsupportedFields,
+    /// What shows whether Strimzi runs the cluster.
+    pub strimzi: Strimzi,
     /// The node pools, by name.
     pub pools: BTreeMap<String, NodePool>,
     /// The `KafkaRebalance` resources of this cluster, by uid.
@@ -92,7 +95,7 @@ pub struct KafkaSpec {
     pub generation: i64,
     /// Whether the resource is gone, or is being deleted.
     pub is_deleted: bool,
-    /// `strimzi.io/pause-reconciliation`.
+    /// `strimzi.io/pause-reconciliation`. In an adopted cluster that pauses only Strimzi, and this is `quorate.io/adoption=pause`.
     pub is_paused: bool,
     /// `strimzi.io/skip-broker-scaledown-check`: brokers are deleted with their replicas.
     pub skips_check: bool,

@@ -5,8 +5,8 @@ use crate::mutant::mutated;
 use crate::observed::{BalancerPod, BalancerState, Observed, Response, TaskStatus};
 use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
 use crate::{
-    auto_drain, auto_fill, kafka, limits, named_brokers, pools, rebalances, removal, restarts,
-    settings, shape, status, turns, versions, volumes, voters,
+    adoption, auto_drain, auto_fill, kafka, limits, named_brokers, pools, rebalances, removal,
+    restarts, settings, shape, status, turns, versions, volumes, voters,
 };
 use quorate_base::{NodeId, Now};
 
@@ -18,6 +18,9 @@ pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
     }
     if seen.spec.is_deleted {
         return pools::finalizers(seen).collect();
+    }
+    if let Some(changes) = adoption::plan(seen) {
+        return changes;
     }
     let is_confused = seen.unreadable_queue.is_some() || limits::shared_node(seen).is_some();
     if is_confused || seen.spec.is_paused {
@@ -44,6 +47,7 @@ fn next_queue(seen: &Observed, now_ms: i64) -> Queue {
     queue.version = VERSION;
     // From now on, the writes of earlier operators to the queue fail.
     queue.epoch = seen.epoch;
+    adoption::accept(seen, &mut queue);
     shape::accept(seen, &mut queue);
     versions::accept(seen, &mut queue);
     settings::accept(seen, &mut queue);

@@ -1,6 +1,7 @@
 //! The durable record of one Kafka cluster: the rebalances in their order, the scale-down, the restarts, and what the
 //! operator has accepted of the specs.
 
+use crate::adoption::Adoption;
 use crate::observed::Command;
 use crate::reason::Reason;
 use crate::request::RebalanceRequest;
@@ -49,6 +50,8 @@ pub struct Queue {
     pub settings: BTreeSet<String>,
     /// How an empty controller is formatted.
     pub founding: Founding,
+    /// `None`: the cluster did not come from Strimzi.
+    pub adoption: Option<Adoption>,
 }
 
 impl Default for Queue {
@@ -68,6 +71,7 @@ impl Default for Queue {
             kafka_version: None,
             settings: BTreeSet::new(),
             founding: Founding::Undecided,
+            adoption: None,
         }
     }
 }

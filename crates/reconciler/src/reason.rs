@@ -111,6 +111,16 @@ pub enum Reason {
     NotSupported,
     /// A user has told the operator to leave a topic alone.
     Unmanaged,
+    /// Strimzi runs the cluster, or may do so.
+    RunByStrimzi,
+    /// The cluster is being taken over from Strimzi.
+    Adopting,
+    /// The cluster cannot be taken over now.
+    AdoptionBlocked,
+    /// The cluster cannot go back to Strimzi now.
+    HandBackBlocked,
+    /// Strimzi can resume.
+    HandedBack,
     /// A reason that another operator or version wrote.
     #[serde(other)]
     Other,

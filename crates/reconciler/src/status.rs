@@ -1,5 +1,6 @@
 //! What users see: the statuses of `KafkaRebalance` and `KafkaNodePool`, as views of the queue.
 
+use crate::adoption::PAUSE;
 use crate::observed::{BalancerState, Command, KafkaRebalance, Observed, Response};
 use crate::queue::{AfterStop, Outcome, Phase, QueuedRebalance, TaskId};
 use crate::reason::{Reason, Warning};
@@ -68,9 +69,9 @@ pub(crate) fn of_rebalance(
     resource: &KafkaRebalance,
 ) -> RebalanceStatus {
     let (reason, message) = match &entry.phase {
-        _ if resource.is_paused => paused("this resource"),
+        _ if resource.is_paused => paused(PAUSE, "this resource"),
         Phase::Ended(outcome) => ended(entry, outcome),
-        _ if seen.spec.is_paused => paused("the Kafka resource"),
+        _ if seen.spec.is_paused => paused(seen.pause_annotation(), "the Kafka resource"),
         _ if seen.metadata.is_none() => {
             let message = "No active controller responds. The rebalance keeps its state, and continues when one does.";
             (Reason::WaitingForQuorum, message.to_owned())
@@ -113,9 +114,9 @@ pub(crate) fn of_rebalance(
     RebalanceStatus { state, reason, message, warnings, generation, task, since_ms }
 }
 
-fn paused(resource: &str) -> (Reason, String) {
+fn paused(annotation: &str, resource: &str) -> (Reason, String) {
     let message = format!(
-        "The annotation strimzi.io/pause-reconciliation pauses {resource}. The operator begins nothing, but an execution that \
+        "The annotation {annotation} pauses {resource}. The operator begins nothing, but an execution that \
          the balancer has begun continues. Remove the annotation to resume."
     );
     (Reason::PausedByUser, message)

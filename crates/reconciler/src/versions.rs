@@ -28,7 +28,7 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
 }
 
 /// The metadata version that the cluster should get, or why the spec is impossible.
-fn wanted(seen: &Observed) -> Result<MetadataVersion, Warning> {
+pub(crate) fn wanted(seen: &Observed) -> Result<MetadataVersion, Warning> {
     let invalid = |message| Warning { reason: Reason::InvalidSpec, message };
     let release = &seen.spec.version;
     let readable = newest(release).ok_or_else(|| {

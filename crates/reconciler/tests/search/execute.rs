@@ -82,7 +82,12 @@ impl World {
                 }
             }
             Change::DeleteRebalance(uid) => drop(self.truth.rebalances.remove(uid)),
-            Change::WriteKafka(status) => self.truth.kafka = Some(status.clone()),
+            Change::WriteKafka(status) => {
+                self.truth.kafka = Some(status.clone());
+                let strimzi = &mut self.truth.strimzi;
+                (strimzi.has_paused, strimzi.status_age) = (false, std::time::Duration::ZERO);
+            }
+            Change::Adoption(step) => self.change_hands(step),
             Change::CreateServices => self.truth.lacks_services = false,
             Change::GrowClaims(id) => self.truth.small_claims.retain(|it| it != id),
             Change::UpdateListeners => self.truth.listeners.needs_update = false,

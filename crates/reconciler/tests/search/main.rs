@@ -3,6 +3,7 @@
 //! cluster.
 #![forbid(unsafe_code)]
 
+mod adoption;
 mod balancer;
 mod disks;
 mod execute;
