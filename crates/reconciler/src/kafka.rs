@@ -138,6 +138,14 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if let Some(waiting) = listeners::status(seen) {
         return waiting;
     }
+    // A restart may be waiting for this.
+    let ending = join(seen.ending_claims.iter().filter(|id| !seen.pods.contains_key(id)));
+    if !ending.is_empty() {
+        let message = format!(
+            "Volume claims of nodes [{ending}] are being deleted. The nodes get new claims and pods when those are gone."
+        );
+        return (Reason::WaitingForBroker, message);
+    }
     if let Some(restart) = restarts::status(seen).filter(|_| seen.metadata.is_some()) {
         return restart;
     }
@@ -146,13 +154,6 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if !alive.is_empty() {
         let message = format!(
             "Nodes [{alive}] have no pod, but Kafka lists them as alive. They get one when Kafka notices that they have stopped."
-        );
-        return (Reason::WaitingForBroker, message);
-    }
-    let ending = join(missing.iter().filter(|id| seen.ending_claims.contains(id)));
-    if !ending.is_empty() {
-        let message = format!(
-            "Volume claims of nodes [{ending}] are being deleted. The nodes get new claims and pods when those are gone."
         );
         return (Reason::WaitingForBroker, message);
     }

@@ -137,3 +137,11 @@ fn cordon_of_a_scale_down_closes_no_volume() {
     assert_eq!(world.after(RemoveVolume).restarts(), [0, 1]);
     assert_eq!(world.after(ScaleBack).restarts(), [2]);
 }
+
+#[test]
+fn restart_names_the_claim_that_it_waits_for() {
+    let mut world = cluster();
+    world.truth.ending_claims.insert(NodeId(0));
+    assert_eq!(world.after(UserAction::Reconfigure).restarts(), [0]);
+    says(&world.kafka().message, "claims of nodes [0] are being deleted");
+}
