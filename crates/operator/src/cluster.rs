@@ -7,6 +7,7 @@ use crate::kafka_reader::KafkaReader;
 use crate::metrics::Metric;
 use crate::objects::Kind;
 use crate::observe::{Place, Snapshot, observe};
+use crate::replicas::Replicas;
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
     BalancerState, Change, Event, Mode, NodePool, Observed, Phase, Queue, RebalanceRequest,
@@ -48,8 +49,8 @@ pub struct Memory {
     failure: Option<String>,
     /// The `spec.replicas` of each pool, and when this process first saw that value.
     replicas: BTreeMap<String, (usize, Instant)>,
-    /// Follows Kafka's metadata.
-    pub reader: KafkaReader,
+    /// The summary of Kafka's partitions.
+    pub partitions: Replicas,
     sender: mpsc::UnboundedSender<Reply>,
     replies: mpsc::UnboundedReceiver<Reply>,
     changed: Arc<Notify>,
@@ -69,7 +70,7 @@ impl Memory {
             last_plan: Vec::new(),
             failure: None,
             replicas: BTreeMap::new(),
-            reader: KafkaReader::default(),
+            partitions: Replicas::default(),
             sender,
             replies,
             changed,
@@ -154,6 +155,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
             }
             Ok(None) => {
                 memory = Memory::new(changed.clone());
+                *place.reader.lock().await = KafkaReader::default();
                 changed.notified().await;
                 continue;
             }

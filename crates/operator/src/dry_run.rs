@@ -26,6 +26,7 @@ pub async fn dry_run(
         images,
         tenure: Tenure::never(),
         metrics: Metrics::default(),
+        reader: Arc::default(),
     };
     let mut memory = Memory::new(Arc::default());
     let mut snapshot = observe_objects(&place, 0, &memory).await?;

@@ -3,11 +3,11 @@
 use crate::apply::{text, write_finalizer, write_status};
 use crate::conditions::entity_json;
 use crate::credentials::Credentials;
-use crate::kafka_reader::KafkaReader;
 use crate::metrics::Metric;
 use crate::objects::{Kind, PAUSE, QUEUE, is_set, queue_name};
 use crate::observe::Place;
 use crate::pods::Pods;
+use crate::topic_store::{StoredTopics, TopicStore};
 use crate::{topics, users};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -47,12 +47,12 @@ pub struct Pass<'a> {
 }
 
 /// Works while this process holds the lease. `changed` signals that an object has changed.
-pub async fn run(place: Place, changed: Arc<Notify>) {
-    let (mut reader, mut passwords) = (KafkaReader::default(), users::Passwords::default());
+pub async fn run(place: Place, store: TopicStore, changed: Arc<Notify>) {
+    let (mut stored, mut passwords) = (StoredTopics::new(store), users::Passwords::default());
     let mut last_error = None;
     loop {
         let epoch = place.tenure.held().await;
-        let result = pass(&place, epoch, &mut reader, &mut passwords).await;
+        let result = pass(&place, epoch, &mut stored, &mut passwords).await;
         place.metrics.count_pass(&place.cluster, "topics-and-users", result.is_err());
         let error = result.clone().err();
         if let Some(why) = error.as_ref().filter(|_| error != last_error) {
@@ -70,22 +70,13 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
 async fn pass(
     place: &Place,
     epoch: u32,
-    reader: &mut KafkaReader,
+    stored: &mut StoredTopics,
     passwords: &mut users::Passwords,
 ) -> Result<Option<Duration>, String> {
-    let (topics, mut users) =
-        tokio::try_join!(place.resources(Kind::KafkaTopic), place.resources(Kind::KafkaUser))?;
-    for (kind, all) in [(Kind::KafkaTopic, &topics), (Kind::KafkaUser, &users)] {
-        let not_ready =
-            all.iter().filter(|it| it.data["status"]["conditions"][0]["status"] != "True");
-        place.metrics.set(
-            Metric::NotReady,
-            &place.cluster,
-            kind.name(),
-            Some(not_ready.count() as u64),
-        );
-    }
-    let mut taken = std::mem::take(reader);
+    let topics = stored.all(&place.cluster).await?;
+    let mut users = place.resources(Kind::KafkaUser).await?;
+    measure(place, Kind::KafkaTopic, topics.iter().map(Arc::as_ref));
+    measure(place, Kind::KafkaUser, users.iter());
     if topics.is_empty() && users.is_empty() {
         return Ok(None);
     }
@@ -105,17 +96,18 @@ async fn pass(
         let credentials = Credentials::read(&place.cluster, &place.own_secrets().await?);
         let (controllers, addresses) =
             (pods.controllers(), Vec::from_iter(brokers.values().cloned()));
+        let mut reader = place.reader.clone().lock_owned().await;
         let read = spawn_blocking(move || {
             let now_ms = Timestamp::now().as_millisecond();
             let running =
-                credentials.and_then(|it| taken.read(controllers, &addresses, &it, now_ms));
-            (taken, running.inspect_err(|why| debug!("no metadata: {why}")))
+                credentials.and_then(|it| reader.read(controllers, &addresses, &it, now_ms));
+            running.inspect_err(|why| debug!("no metadata: {why}"))
         });
-        let (taken, running) = read.await.map_err(|error| error.to_string())?;
+        let running = read.await.map_err(|error| error.to_string())?;
         if let Ok(running) = &running {
             options = running.options.clone();
         }
-        (*reader, image) = (taken, running.map(|it| it.image).or(Err(NoMetadata::NoQuorum)));
+        image = running.map(|it| it.image).or(Err(NoMetadata::NoQuorum));
     }
     brokers.retain(|id, _| {
         image.as_ref().is_ok_and(|it| it.cluster.broker(*id).is_some_and(|it| it.is_active()))
@@ -131,7 +123,7 @@ async fn pass(
         admin: None,
     };
     let of_users = users::reconcile(&mut pass, users, passwords).await;
-    topics::reconcile(&mut pass, topics).await.and(of_users)?;
+    topics::reconcile(&mut pass, topics, stored).await.and(of_users)?;
     Ok(Some(pass.pause))
 }
 
@@ -157,6 +149,11 @@ async fn is_in_charge(
         }
     }
     Ok(queue.is_in_charge(is_set(kafka, PAUSE)))
+}
+
+fn measure<'a>(place: &Place, kind: Kind, all: impl Iterator<Item = &'a DynamicObject>) {
+    let not_ready = all.filter(|it| it.data["status"]["conditions"][0]["status"] != "True");
+    place.metrics.set(Metric::NotReady, &place.cluster, kind.name(), Some(not_ready.count() as u64));
 }
 
 /// The finalizer of a kind, and the field of its status that has the claim.

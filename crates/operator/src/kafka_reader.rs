@@ -4,6 +4,7 @@
 //! broker's copy of the metadata could be older.
 
 use crate::credentials::Credentials;
+use crate::replicas::Replicas;
 use quorate_base::NodeId;
 use quorate_client::{
     LiveImage, LiveOptions, Options, Progress, Quorum as Controllers, controller_addresses,
@@ -114,8 +115,8 @@ impl RunningKafka {
         may_stop_brokers(&self.image, min_insync_replicas, &Vec::from_iter(nodes.iter().copied()))
     }
 
-    /// What the reconciler needs.
-    pub fn metadata(&self) -> Metadata {
+    /// What the reconciler needs. `replicas` is the summary of the last look.
+    pub fn metadata(&self, replicas: &mut Replicas) -> Metadata {
         let (image, topics) = (&self.image, &self.image.topics);
         let name = |(topic, index)| Some(format!("{}-{index}", topics.by_id(topic)?.name));
         let can_cordon = image.metadata_version().supports_cordoned_dirs();
@@ -133,23 +134,12 @@ impl RunningKafka {
             };
             brokers.insert(broker.id, seen);
         }
-        let mut widest = None;
-        for topic in topics.iter_by_name() {
-            for (index, partition) in topics.partitions(topic.id) {
-                let width = partition.replicas().len().saturating_sub(partition.removing().len());
-                if widest.is_none_or(|(_, most)| width > most) {
-                    widest = Some((&topic.name, width));
-                }
-                for id in partition.replicas() {
-                    let broker = brokers
-                        .entry(*id)
-                        .or_insert_with(|| Broker { is_fenced: true, ..Broker::default() });
-                    broker.replicas += 1;
-                    if partition.leader().is_none() && broker.offline_partition.is_none() {
-                        broker.offline_partition = name((topic.id, index));
-                    }
-                }
-            }
+        replicas.update(image);
+        for (id, held) in &replicas.by_broker {
+            let unregistered = || Broker { is_fenced: true, ..Broker::default() };
+            let broker = brokers.entry(*id).or_insert_with(unregistered);
+            broker.replicas = held.count;
+            broker.offline_partition.clone_from(&held.offline_partition);
         }
         let settings = image.configs.get(&ConfigResource::default_broker()).into_iter().flatten();
         Metadata {
@@ -158,7 +148,7 @@ impl RunningKafka {
             level: image.metadata_version().level(),
             settings: settings.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
             reassigning: topics.reassigning().take(REASSIGNMENTS_MAX).filter_map(name).collect(),
-            widest_topic: widest.map(|(topic, width)| (topic.to_string(), width)),
+            widest_topic: replicas.widest_topic.clone(),
             ..Metadata::default()
         }
     }

@@ -1,16 +1,22 @@
 //! The operator's own metrics, in Prometheus' text format.
 
-use crate::lease::Tenure;
-use std::collections::BTreeMap;
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::Response;
+use hyper::header::CONTENT_TYPE;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-const CONNECTIONS_MAX: usize = 16;
-const REQUEST_BYTES_MAX: u64 = 16 * 1024;
+/// One more connection ends the oldest one.
+const CONNECTIONS_MAX: usize = 64;
+const REQUEST_BYTES_MAX: usize = 16 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A metric with the labels `cluster` and one more.
@@ -27,22 +33,22 @@ impl Metric {
     fn description(self) -> [&'static str; 4] {
         match self {
             Metric::Passes => {
-                ["passes_total", "counter", "task", "How often a task has looked at the cluster."]
+                ["quorate_operator_passes_total", "counter", "task", "How often a task has looked at the cluster."]
             }
             Metric::FailedPasses => [
-                "failed_passes_total",
+                "quorate_operator_failed_passes_total",
                 "counter",
                 "task",
                 "How often that has ended with an error.",
             ],
             Metric::NotReady => [
-                "resources_not_ready",
+                "quorate_operator_resources_not_ready",
                 "gauge",
                 "kind",
                 "Resources that are neither ready, paused nor unmanaged.",
             ],
             Metric::AuthorityEnd => [
-                "authority_end_timestamp_seconds",
+                "quorate_operator_authority_end_timestamp_seconds",
                 "gauge",
                 "authority",
                 "When the certificate of an authority ends.",
@@ -82,11 +88,11 @@ impl Metrics {
     fn text(&self, is_leader: bool) -> String {
         let head = |name: &str, kind: &str, help: &str| {
             format!(
-                "# HELP quorate_operator_{name} {help}\n# TYPE quorate_operator_{name} {kind}\n"
+                "# HELP {name} {help}\n# TYPE {name} {kind}\n"
             )
         };
         let mut parts = vec![
-            head("leader", "gauge", "1 if this process holds the lease."),
+            head("quorate_operator_leader", "gauge", "1 if this process holds the lease."),
             format!("quorate_operator_leader {}\n", u8::from(is_leader)),
         ];
         let mut last = None;
@@ -96,42 +102,65 @@ impl Metrics {
                 parts.push(head(name, kind, help));
             }
             parts.push(format!(
-                "quorate_operator_{name}{{cluster=\"{cluster}\",{label}=\"{second}\"}} {value}\n"
+                "{name}{{cluster=\"{cluster}\",{label}=\"{second}\"}} {value}\n"
             ));
         }
         parts.concat()
     }
 
-    /// Responds to every HTTP request with the metrics.
-    pub async fn serve(self, listener: TcpListener, tenure: Tenure) {
-        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        while let Ok(place) = places.clone().acquire_owned().await {
+    /// Responds to every HTTP request with the metrics. Clients that send or read nothing delay no other.
+    pub async fn serve(
+        self,
+        listener: TcpListener,
+        is_leader: impl Fn() -> bool + Clone + Send + 'static,
+    ) {
+        let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+        loop {
             let Ok((stream, _)) = listener.accept().await else {
                 // The process may have no file descriptors left.
                 sleep(Duration::from_secs(1)).await;
                 continue;
             };
-            let text = self.text(tenure.epoch().is_some());
-            tokio::spawn(async move {
-                // A client that fails or is slow only loses its response.
-                let _ = timeout(TIMEOUT, respond(stream, text)).await;
-                drop(place);
+            connections.retain(|it| !it.is_finished());
+            if connections.len() >= CONNECTIONS_MAX
+                && let Some(oldest) = connections.pop_front()
+            {
+                oldest.abort();
+            }
+            let (metrics, is_leader) = (self.clone(), is_leader.clone());
+            let respond = service_fn(move |_| {
+                let response = Response::builder().header(CONTENT_TYPE, "text/plain; version=0.0.4");
+                std::future::ready(response.body(Full::<Bytes>::from(metrics.text(is_leader()))))
             });
+            let mut builder = http1::Builder::new();
+            builder.keep_alive(false).max_buf_size(REQUEST_BYTES_MAX);
+            let connection = builder.serve_connection(TokioIo::new(stream), respond);
+            // A client that fails or is slow only loses its response.
+            connections.push_back(tokio::spawn(async { drop(timeout(TIMEOUT, connection).await) }));
         }
     }
-}
-
-async fn respond(mut stream: TcpStream, text: String) -> std::io::Result<()> {
-    let mut lines = BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).lines();
-    while lines.next_line().await?.is_some_and(|it| !it.is_empty()) {}
-    let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nConnection: close";
-    let response = format!("{head}\r\nContent-Length: {}\r\n\r\n{text}", text.len());
-    stream.write_all(response.as_bytes()).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
+
+    #[tokio::test]
+    async fn silent_clients_delay_no_scrape() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(Metrics::default().serve(listener, || true));
+        let mut silent = Vec::new();
+        for _ in 0..CONNECTIONS_MAX + 8 {
+            silent.push(TcpStream::connect(address).await.unwrap());
+        }
+        let (mut stream, mut text) = (TcpStream::connect(address).await.unwrap(), String::new());
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: operator\r\n\r\n").await.unwrap();
+        timeout(TIMEOUT / 2, stream.read_to_string(&mut text)).await.unwrap().unwrap();
+        assert!(text.starts_with("HTTP/1.1 200 ") && text.ends_with("_leader 1\n"), "{text}");
+    }
 
     #[test]
     fn only_the_leader_shows_values() {

@@ -7,7 +7,7 @@ use crate::cluster::Memory;
 use crate::conditions::kafka_status;
 use crate::credentials::{BalancerLogin, Credentials};
 use crate::exposure::{self, Exposure};
-use crate::kafka_reader::RunningKafka;
+use crate::kafka_reader::{KafkaReader, RunningKafka};
 use crate::lease::Tenure;
 use crate::manifests::{ClusterSpec, Images};
 use crate::metrics::Metrics;
@@ -34,6 +34,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::sync::Arc;
+use tokio::sync::Mutex;
 use tracing::debug;
 
 /// One Kafka cluster in Kubernetes.
@@ -45,6 +47,8 @@ pub struct Place {
     pub images: Images,
     pub tenure: Tenure,
     pub metrics: Metrics,
+    /// Follows Kafka's metadata for both tasks of the cluster.
+    pub reader: Arc<Mutex<KafkaReader>>,
 }
 
 impl Place {
@@ -314,7 +318,8 @@ async fn processes(
         seen.moved_percent = snapshot.executor.as_ref().and_then(progress::percentage);
     }
     let addresses = snapshot.pods.brokers();
-    let (mut reader, now_ms) = (std::mem::take(&mut memory.reader), memory.now().wall_ms);
+    let mut reader = place.reader.clone().lock_owned().await;
+    let (mut partitions, now_ms) = (std::mem::take(&mut memory.partitions), memory.now().wall_ms);
     let (controllers, brokers) =
         (snapshot.pods.controllers(), Vec::from_iter(snapshot.pods.brokers().into_values()));
     let (mut seen, min_isr) =
@@ -325,16 +330,16 @@ async fn processes(
             .inspect_err(|why| debug!("no metadata: {why}"))
             .ok();
         if let Some(running) = &running {
-            seen.metadata = Some(running.metadata());
+            seen.metadata = Some(running.metadata(&mut partitions));
             running.add_details(&mut seen, &addresses);
             for nodes in stop_questions(&seen) {
                 let verdict = running.may_stop(&nodes, min_isr);
                 seen.may_stop.insert(nodes, verdict);
             }
         }
-        (reader, running, seen)
+        (partitions, running, seen)
     });
-    (memory.reader, snapshot.running, snapshot.seen) =
+    (memory.partitions, snapshot.running, snapshot.seen) =
         reading.await.map_err(|error| error.to_string())?;
     Ok(())
 }

@@ -5,6 +5,7 @@ use crate::kafka_requests::{TIMEOUT_MS, alter_settings};
 use crate::objects::{Kind, annotation};
 use crate::support::ignored_in_topic;
 use crate::topic_replicas::{self, ReplicasChanges};
+use crate::topic_store::{StoredTopics, is_current};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_client::{Admin, ClientError, NewTopic};
@@ -17,10 +18,11 @@ use quorate_reconciler::{
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tracing::info;
 
 /// Takes one step for each resource.
-pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Result<(), String> {
+pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<Arc<DynamicObject>>, stored: &mut StoredTopics) -> Result<(), String> {
     let (changes, has_balancer) =
         (ReplicasChanges::read(pass.place).await?, pass.kafka.get("cruiseControl").is_some());
     let read = |it: &DynamicObject| KafkaTopic {
@@ -28,14 +30,22 @@ pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Resu
         replicas_change: changes.of(it),
         ..read(it)
     };
-    let topics: Vec<KafkaTopic> = objects.iter().map(read).collect();
+    let topics: Vec<KafkaTopic> = objects.iter().map(|it| read(it)).collect();
     let names = topics.iter().flat_map(|it| it.entity.claim.iter().chain([&it.topic]));
     let kafka = pass.image.as_ref().map_err(|it| *it).map(|image| {
         BTreeMap::from_iter(names.filter_map(|it| Some((it.clone(), existing(image, it)?))))
     });
     let steps = plan_topics(&topics, kafka.as_ref().map_err(|it| *it));
-    for ((mut object, topic), step) in objects.into_iter().zip(topics).zip(steps) {
+    for ((before, topic), step) in objects.into_iter().zip(topics).zip(steps) {
+        // Most topics need no request, and the lease must be renewed meanwhile.
+        tokio::task::coop::consume_budget().await;
+        let sends = matches!(step, Step::Send(_));
+        // The watch brings the newer version, and begins another pass.
+        if stored.is_replaced(&before) || (sends && !is_current(pass.place, &before).await?) {
+            continue;
+        }
         pass.check_lease()?;
+        let mut object = DynamicObject::clone(&before);
         let mut sent = Vec::new();
         if let Step::Send(requests) = &step {
             for request in requests {
@@ -68,6 +78,7 @@ pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Resu
         }
         let ignored = ignored_in_topic(&object.data["spec"]);
         pass.finish((Kind::KafkaTopic, &mut object), (step, sent), &ignored, fields).await;
+        stored.note_write(&before, &object);
     }
     Ok(())
 }

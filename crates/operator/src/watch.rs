@@ -8,14 +8,16 @@ use crate::manifests::Images;
 use crate::metrics::Metrics;
 use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
-use futures::StreamExt;
+use crate::topic_store::{self, TopicStore};
+use futures::{Stream, StreamExt};
 use futures::stream::{BoxStream, select_all};
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::Api;
+use kube::api::{Api, DynamicObject};
 use kube::runtime::WatchStreamExt;
+use kube::runtime::reflector::store::Writer;
 use kube::runtime::watcher::{Config, Error, Event, watcher};
 use kube::{Client, Resource, ResourceExt};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -46,21 +48,24 @@ pub async fn run(
     let tenure = lease::compete(Api::namespaced(client.clone(), namespace), identity);
     let metrics = Metrics::default();
     if let Some(listener) = listener {
-        tokio::spawn(metrics.clone().serve(listener, tenure.clone()));
+        let tenure = tenure.clone();
+        tokio::spawn(metrics.clone().serve(listener, move || tenure.epoch().is_some()));
     }
     info!("the operator works on the Kafka clusters in namespace {namespace}");
     let api = |kind: Kind, work| watch(kind.api(&client, namespace), kind == Kind::Kafka, work);
     let both = &[Work::Nodes, Work::TopicsAndUsers];
+    let (store, topics) = watch_topics(Kind::KafkaTopic.api(&client, namespace));
     let mut events = select_all([
         api(Kind::Kafka, both),
         api(Kind::KafkaNodePool, &[Work::Nodes]),
         api(Kind::KafkaRebalance, &[Work::Nodes]),
-        api(Kind::KafkaTopic, &[Work::TopicsAndUsers]),
+        topics,
         api(Kind::KafkaUser, &[Work::TopicsAndUsers]),
         watch(Api::<Pod>::namespaced(client.clone(), namespace), false, &[Work::Nodes]),
         watch(Api::<Secret>::namespaced(client.clone(), namespace), false, both),
     ]);
     let mut tasks: BTreeMap<(String, Work), Running> = BTreeMap::new();
+    let mut readers: BTreeMap<String, Arc<_>> = BTreeMap::new();
     while let Some(key) = events.next().await {
         let known = tasks.get(&key).filter(|it| !it.task.is_finished());
         if let Some(running) = known {
@@ -77,10 +82,11 @@ pub async fn run(
                 images,
                 tenure: tenure.clone(),
                 metrics: metrics.clone(),
+                reader: readers.entry(key.0.clone()).or_default().clone(),
             };
             let task = match key.1 {
                 Work::Nodes => tokio::spawn(cluster::run(place, changed.clone())),
-                Work::TopicsAndUsers => tokio::spawn(entities::run(place, changed.clone())),
+                Work::TopicsAndUsers => tokio::spawn(entities::run(place, store.clone(), changed.clone())),
             };
             tasks.insert(key, Running { changed, task });
         }
@@ -96,20 +102,49 @@ fn watch<K>(
 where
     K: Resource + Clone + std::fmt::Debug + Send + serde::de::DeserializeOwned + 'static,
 {
-    let selection = if is_kafka { Config::default() } else { Config::default().labels(CLUSTER) };
-    let events = watcher(api, selection.timeout(WATCH_SECONDS)).default_backoff();
-    let cluster = move |event: Result<Event<K>, Error>| {
-        let object = match event {
-            Ok(Event::Apply(object) | Event::InitApply(object) | Event::Delete(object)) => object,
-            Ok(Event::Init | Event::InitDone) => return None,
-            Err(error) => {
-                warn!("a watch was interrupted and starts again: {error}");
-                return None;
-            }
-        };
-        let label = || object.labels().get(CLUSTER).filter(|it| !it.is_empty()).cloned();
-        if is_kafka { Some(object.name_any()) } else { label() }
+    let cluster = move |event: Event<K>| match event {
+        Event::Apply(object) | Event::InitApply(object) | Event::Delete(object) => {
+            if is_kafka { Some(object.name_any()) } else { cluster_of(&object) }
+        }
+        Event::Init | Event::InitDone => None,
     };
     let tasks = move |name: String| futures::stream::iter(work).map(move |it| (name.clone(), *it));
+    let events = events(api, is_kafka);
     events.filter_map(move |event| std::future::ready(cluster(event))).flat_map(tasks).boxed()
+}
+
+/// The same for topics, which it also keeps in a store.
+fn watch_topics(api: Api<DynamicObject>) -> (TopicStore, BoxStream<'static, (String, Work)>) {
+    let mut writer = Writer::new(Kind::KafkaTopic.resource());
+    let store = writer.as_reader();
+    let clusters = move |event: Event<DynamicObject>| {
+        let event = event.modify(topic_store::trim);
+        writer.apply_watcher_event(&event);
+        let clusters: BTreeSet<String> = match &event {
+            Event::Apply(object) | Event::Delete(object) => cluster_of(object).into_iter().collect(),
+            // The store shows a list only when it is complete.
+            Event::Init | Event::InitApply(_) => BTreeSet::new(),
+            Event::InitDone => {
+                writer.as_reader().state().iter().filter_map(|it| cluster_of(&**it)).collect()
+            }
+        };
+        futures::stream::iter(clusters).map(|name| (name, Work::TopicsAndUsers))
+    };
+    (store, events(api, false).flat_map(clusters).boxed())
+}
+
+/// The cluster that an object's label names.
+fn cluster_of(object: &impl ResourceExt) -> Option<String> {
+    object.labels().get(CLUSTER).filter(|it| !it.is_empty()).cloned()
+}
+
+/// The events of the `Kafka` resources, or of the objects with a cluster's label.
+fn events<K>(api: Api<K>, is_kafka: bool) -> impl Stream<Item = Event<K>> + Send
+where
+    K: Resource + Clone + std::fmt::Debug + Send + serde::de::DeserializeOwned + 'static,
+{
+    let selection = if is_kafka { Config::default() } else { Config::default().labels(CLUSTER) };
+    let events = watcher(api, selection.timeout(WATCH_SECONDS)).default_backoff();
+    let report = |error: &Error| warn!("a watch was interrupted and starts again: {error}");
+    events.filter_map(move |event| std::future::ready(event.inspect_err(report).ok()))
 }
