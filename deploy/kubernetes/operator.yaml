@@ -1,4 +1,4 @@
-# Generated: helm template deploy/helm/quorate-operator
+# The same as: helm template deploy/helm/quorate-operator --set definitions=false. A test compares them.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -14,7 +14,10 @@ rules:
     resources: [kafkas]
     verbs: [get, list, watch]
   - apiGroups: [kafka.strimzi.io]
-    resources: [kafkanodepools, kafkatopics, kafkausers]
+    resources: [kafkatopics]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [kafka.strimzi.io]
+    resources: [kafkanodepools, kafkausers]
     verbs: [list, watch, patch]
   - apiGroups: [kafka.strimzi.io]
     resources: [kafkarebalances]

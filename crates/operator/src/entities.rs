@@ -153,7 +153,12 @@ async fn is_in_charge(
 
 fn measure<'a>(place: &Place, kind: Kind, all: impl Iterator<Item = &'a DynamicObject>) {
     let not_ready = all.filter(|it| it.data["status"]["conditions"][0]["status"] != "True");
-    place.metrics.set(Metric::NotReady, &place.cluster, kind.name(), Some(not_ready.count() as u64));
+    place.metrics.set(
+        Metric::NotReady,
+        &place.cluster,
+        kind.name(),
+        Some(not_ready.count() as u64),
+    );
 }
 
 /// The finalizer of a kind, and the field of its status that has the claim.

@@ -32,9 +32,12 @@ impl Metric {
     /// Its name, type, second label and meaning.
     fn description(self) -> [&'static str; 4] {
         match self {
-            Metric::Passes => {
-                ["quorate_operator_passes_total", "counter", "task", "How often a task has looked at the cluster."]
-            }
+            Metric::Passes => [
+                "quorate_operator_passes_total",
+                "counter",
+                "task",
+                "How often a task has looked at the cluster.",
+            ],
             Metric::FailedPasses => [
                 "quorate_operator_failed_passes_total",
                 "counter",
@@ -87,9 +90,7 @@ impl Metrics {
     /// A process without the lease has only old values, so it shows none. The name of a cluster needs no escaping.
     fn text(&self, is_leader: bool) -> String {
         let head = |name: &str, kind: &str, help: &str| {
-            format!(
-                "# HELP {name} {help}\n# TYPE {name} {kind}\n"
-            )
+            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
         };
         let mut parts = vec![
             head("quorate_operator_leader", "gauge", "1 if this process holds the lease."),
@@ -101,9 +102,7 @@ impl Metrics {
             if last.replace(*metric) != Some(*metric) {
                 parts.push(head(name, kind, help));
             }
-            parts.push(format!(
-                "{name}{{cluster=\"{cluster}\",{label}=\"{second}\"}} {value}\n"
-            ));
+            parts.push(format!("{name}{{cluster=\"{cluster}\",{label}=\"{second}\"}} {value}\n"));
         }
         parts.concat()
     }
@@ -129,7 +128,8 @@ impl Metrics {
             }
             let (metrics, is_leader) = (self.clone(), is_leader.clone());
             let respond = service_fn(move |_| {
-                let response = Response::builder().header(CONTENT_TYPE, "text/plain; version=0.0.4");
+                let response =
+                    Response::builder().header(CONTENT_TYPE, "text/plain; version=0.0.4");
                 std::future::ready(response.body(Full::<Bytes>::from(metrics.text(is_leader()))))
             });
             let mut builder = http1::Builder::new();

@@ -329,6 +329,7 @@ async fn processes(
             .and_then(|it| reader.read(controllers, &brokers, &it, now_ms))
             .inspect_err(|why| debug!("no metadata: {why}"))
             .ok();
+        drop(reader);
         if let Some(running) = &running {
             seen.metadata = Some(running.metadata(&mut partitions));
             running.add_details(&mut seen, &addresses);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// The replicas on one broker.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HeldReplicas {
-    pub count: usize,
+    pub count: u64,
     /// The name of one of them that has no leader.
     pub offline_partition: Option<String>,
 }

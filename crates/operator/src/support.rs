@@ -1,140 +1,17 @@
 //! Which fields of Strimzi's resources the operator supports.
 
 use crate::authority::Purpose;
+use crate::fields::{
+    ACL, ACL_RESOURCE, AUTHORITY, AUTHORIZATION, AUTO_DRAIN, BALANCER, BALANCER_TEMPLATE, ENTITIES,
+    Field, JVM, KAFKA, KAFKA_KAFKA, KAFKA_TEMPLATE, LISTENER, LISTENER_BOOTSTRAP, LISTENER_BROKER,
+    LISTENER_SETTINGS, LOGIN, POD, POOL, POOL_TEMPLATE, QUOTAS, RACK, STORAGE, TOPIC, USER,
+    USER_LOGIN, USER_RIGHTS, VOLUME,
+};
 use crate::listeners::Access;
 use crate::security::{authentication, has_authorizer};
-use crate::{balancer_settings, specs, templates};
+use crate::{balancer_settings, specs};
 use quorate_reconciler::{Authentication, THROTTLE_SETTINGS, UnsupportedFields};
 use serde_json::Value;
-
-/// The fields that have an effect, by resource.
-const KAFKA: &[&str] = &["kafka", "cruiseControl", "clusterCa", "clientsCa", "entityOperator"];
-const KAFKA_KAFKA: &[&str] = &[
-    "version",
-    "metadataVersion",
-    "listeners",
-    "config",
-    "authorization",
-    "rack",
-    "template",
-    "jvmOptions",
-];
-const POOL: &[&str] = &["replicas", "roles", "storage", "resources", "template", "jvmOptions"];
-const LISTENER: &[&str] =
-    &["name", "port", "type", "tls", "authentication", "networkPolicyPeers", "configuration"];
-/// A listener's `configuration`. The order matters: an internal listener has only the first fields, and each further type has more.
-const LISTENER_SETTINGS: &[&str] = &[
-    "brokerCertChainAndKey",
-    "bootstrap",
-    "brokers",
-    "maxConnections",
-    "maxConnectionCreationRate",
-    "advertisedHostTemplate",
-    "advertisedPortTemplate",
-    "useServiceDnsDomain",
-    "ipFamilyPolicy",
-    "ipFamilies",
-    "publishNotReadyAddresses",
-    "perBrokerAnnotationsTemplate",
-    "perBrokerLabelsTemplate",
-    "externalTrafficPolicy",
-    "preferredNodePortAddressType",
-    "class",
-    "loadBalancerSourceRanges",
-    "allocateLoadBalancerNodePorts",
-    "finalizers",
-    "createBootstrapService",
-];
-const LISTENER_BOOTSTRAP: &[&str] =
-    &["alternativeNames", "annotations", "labels", "nodePort", "externalIPs", "loadBalancerIP"];
-const LISTENER_BROKER: &[&str] = &[
-    "broker",
-    "advertisedHost",
-    "advertisedPort",
-    "annotations",
-    "labels",
-    "nodePort",
-    "externalIPs",
-    "loadBalancerIP",
-];
-const OWN_CERTIFICATE: &[&str] = &["secretName", "certificate", "key"];
-const KAFKA_TEMPLATE: &[&str] = &[
-    "pod",
-    "kafkaContainer",
-    "persistentVolumeClaim",
-    "perPodService",
-    "bootstrapService",
-    "brokersService",
-    "externalBootstrapService",
-    "podDisruptionBudget",
-];
-const POOL_TEMPLATE: &[&str] = &["pod", "kafkaContainer", "persistentVolumeClaim", "perPodService"];
-const BALANCER_TEMPLATE: &[&str] = &["pod", "cruiseControlContainer"];
-const JVM: &[&str] = &["-Xms", "-Xmx", "-XX", "gcLoggingEnabled", "javaSystemProperties"];
-const CAPACITY: &[&str] = &["cpu", "inboundNetwork", "outboundNetwork", "overrides"];
-const STORAGE: &[&str] =
-    &["type", "id", "size", "class", "deleteClaim", "kraftMetadata", "volumes"];
-const VOLUME: &[&str] = &["type", "id", "size", "class", "deleteClaim", "kraftMetadata"];
-const BALANCER: &[&str] = &["autoRebalance", "config", "brokerCapacity", "resources", "template"];
-const AUTO_DRAIN: &[&str] = &["mode", "template"];
-const RACK: &[&str] = &["topologyKey", "type"];
-const AUTHORITY: &[&str] = &[
-    "validityDays",
-    "renewalDays",
-    "generateCertificateAuthority",
-    "generateSecretOwnerReference",
-];
-const AUTHORIZATION: &[&str] = &["type", "superUsers"];
-const LOGIN: &[&str] = &["type"];
-/// The operator always manages topics and users. So these may be there, but their settings have no effect.
-const ENTITIES: &[&str] = &["topicOperator", "userOperator"];
-const TOPIC: &[&str] = &["topicName", "partitions", "replicas", "config"];
-const USER: &[&str] = &["authentication", "authorization", "quotas"];
-const USER_LOGIN: &[&str] = &["type", "password"];
-const USER_RIGHTS: &[&str] = &["type", "acls"];
-const ACL: &[&str] = &["type", "resource", "host", "operations"];
-const ACL_RESOURCE: &[&str] = &["type", "name", "patternType"];
-const QUOTAS: &[&str] =
-    &["producerByteRate", "consumerByteRate", "requestPercentage", "controllerMutationRate"];
-
-/// The fields that the operator knows: the kind, the path of an object in it, and its fields. Any other field of these objects
-/// gets a warning. A test compares this with Strimzi's definitions.
-pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 34] = [
-    ("Kafka", "spec", KAFKA),
-    ("Kafka", "spec.kafka", KAFKA_KAFKA),
-    ("Kafka", "spec.kafka.listeners", LISTENER),
-    ("Kafka", "spec.kafka.rack", RACK),
-    ("Kafka", "spec.cruiseControl", BALANCER),
-    ("Kafka", "spec.cruiseControl.autoRebalance", AUTO_DRAIN),
-    ("KafkaNodePool", "spec", POOL),
-    ("KafkaNodePool", "spec.storage", STORAGE),
-    ("KafkaNodePool", "spec.storage.volumes", VOLUME),
-    ("Kafka", "spec.clusterCa", AUTHORITY),
-    ("Kafka", "spec.clientsCa", AUTHORITY),
-    ("Kafka", "spec.entityOperator", ENTITIES),
-    ("Kafka", "spec.kafka.authorization", AUTHORIZATION),
-    ("Kafka", "spec.kafka.listeners.authentication", LOGIN),
-    ("Kafka", "spec.kafka.listeners.configuration", LISTENER_SETTINGS),
-    ("Kafka", "spec.kafka.listeners.configuration.bootstrap", LISTENER_BOOTSTRAP),
-    ("Kafka", "spec.kafka.listeners.configuration.brokers", LISTENER_BROKER),
-    ("Kafka", "spec.kafka.listeners.configuration.brokerCertChainAndKey", OWN_CERTIFICATE),
-    ("Kafka", "spec.kafka.template", KAFKA_TEMPLATE),
-    ("Kafka", "spec.kafka.template.pod", templates::POD),
-    ("Kafka", "spec.kafka.jvmOptions", JVM),
-    ("Kafka", "spec.cruiseControl.brokerCapacity", CAPACITY),
-    ("Kafka", "spec.cruiseControl.template", BALANCER_TEMPLATE),
-    ("Kafka", "spec.cruiseControl.template.pod", templates::POD),
-    ("KafkaNodePool", "spec.template", POOL_TEMPLATE),
-    ("KafkaNodePool", "spec.template.pod", templates::POD),
-    ("KafkaNodePool", "spec.jvmOptions", JVM),
-    ("KafkaTopic", "spec", TOPIC),
-    ("KafkaUser", "spec", USER),
-    ("KafkaUser", "spec.authentication", USER_LOGIN),
-    ("KafkaUser", "spec.authorization", USER_RIGHTS),
-    ("KafkaUser", "spec.authorization.acls", ACL),
-    ("KafkaUser", "spec.authorization.acls.resource", ACL_RESOURCE),
-    ("KafkaUser", "spec.quotas", QUOTAS),
-];
 
 fn automatic(kafka: &Value) -> impl Iterator<Item = &Value> {
     kafka["cruiseControl"]["autoRebalance"].as_array().into_iter().flatten()
@@ -152,9 +29,12 @@ pub fn rack_label(kafka: &Value) -> Option<&str> {
 }
 
 /// The fields of an object that are not known, with their place.
-fn unknown(place: &str, object: &Value, known: &[&str]) -> Vec<String> {
+fn unknown(place: &str, object: &Value, known: &[Field]) -> Vec<String> {
     let fields = object.as_object().into_iter().flatten().map(|(name, _)| name);
-    fields.filter(|it| !known.contains(&it.as_str())).map(|it| format!("{place}.{it}")).collect()
+    fields
+        .filter(|it| known.iter().all(|field| field.name != *it))
+        .map(|it| format!("{place}.{it}"))
+        .collect()
 }
 
 /// The fields in the spec of a `KafkaTopic` that have no effect.
@@ -215,7 +95,7 @@ pub fn unsupported<'a>(
     let authorities = [Purpose::Cluster, Purpose::Clients].map(Purpose::field);
     found.ignored.extend(crate::user_settings::ignored(kafka));
     let ignored = &mut found.ignored;
-    let mut ignore = |place: &str, object: &Value, known: &[&str]| {
+    let mut ignore = |place: &str, object: &Value, known: &[Field]| {
         ignored.extend(unknown(place, object, known));
     };
     ignore("spec", kafka, KAFKA);
@@ -223,12 +103,12 @@ pub fn unsupported<'a>(
         ignore(&format!("spec.{field}"), &kafka[field], AUTHORITY);
     }
     ignore("spec.entityOperator", &kafka["entityOperator"], ENTITIES);
-    for field in ENTITIES {
+    for field in ENTITIES.iter().map(|it| it.name) {
         ignore(&format!("spec.entityOperator.{field}"), &kafka["entityOperator"][field], &[]);
     }
     ignore("spec.kafka.authorization", &kafka["kafka"]["authorization"], AUTHORIZATION);
     ignore("spec.kafka", &kafka["kafka"], KAFKA_KAFKA);
-    let known: &[&str] = if rack_label(kafka).is_some() { RACK } else { &[] };
+    let known: &[Field] = if rack_label(kafka).is_some() { RACK } else { &[] };
     ignore("spec.kafka.rack", &kafka["kafka"]["rack"], known);
     for (index, listener) in listeners.into_iter().flatten().enumerate() {
         ignore(&format!("spec.kafka.listeners[{index}]"), listener, LISTENER);
@@ -286,8 +166,8 @@ pub fn unsupported<'a>(
 fn ignored_in_listener(place: &str, listener: &Value) -> Vec<String> {
     let (access, configuration) =
         (Access::of(listener).unwrap_or(Access::Internal), &listener["configuration"]);
-    let until = |all: &[&'static str], first_unknown: &str| -> Vec<&'static str> {
-        all.iter().copied().take_while(|it| *it != first_unknown).collect()
+    let until = |all: &[Field], first_unknown: &str| -> Vec<Field> {
+        all.iter().copied().take_while(|it| it.name != first_unknown).collect()
     };
     let (setting, of_service) = match access {
         Access::Internal => ("ipFamilyPolicy", "annotations"),
@@ -296,7 +176,7 @@ fn ignored_in_listener(place: &str, listener: &Value) -> Vec<String> {
         Access::LoadBalancer => ("", ""),
     };
     let mut known = until(LISTENER_SETTINGS, setting);
-    known.retain(|it| match *it {
+    known.retain(|it| match it.name {
         "brokerCertChainAndKey" => listener["tls"] == true,
         "useServiceDnsDomain" => matches!(access, Access::Internal | Access::ClusterIp),
         "preferredNodePortAddressType" => access == Access::NodePort,
@@ -319,13 +199,10 @@ fn ignored_in_listener(place: &str, listener: &Value) -> Vec<String> {
 }
 
 /// The fields in the `template` of an object that have no effect.
-fn ignored_in_template(place: &str, object: &Value, known: &[&str]) -> Vec<String> {
+fn ignored_in_template(place: &str, object: &Value, known: &[Field]) -> Vec<String> {
     let (place, template) = (format!("{place}.template"), &object["template"]);
-    [
-        unknown(&place, template, known),
-        unknown(&format!("{place}.pod"), &template["pod"], templates::POD),
-    ]
-    .concat()
+    [unknown(&place, template, known), unknown(&format!("{place}.pod"), &template["pod"], POD)]
+        .concat()
 }
 
 #[cfg(test)]

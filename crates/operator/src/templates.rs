@@ -1,29 +1,12 @@
 //! What users add to the operator's objects: Strimzi's `template` and `jvmOptions`. Pure.
 
+use crate::fields::POD;
 use crate::manifests::ClusterSpec;
 use crate::objects::{REVISION, hash};
 use crate::specs::bytes;
 use quorate_base::NodeId;
 use serde_json::{Value, json};
 
-/// The fields of a pod's template. All but the first two replace the field of the pod's spec with the same name.
-pub const POD: &[&str] = &[
-    "metadata",
-    "volumes",
-    "imagePullSecrets",
-    "securityContext",
-    "terminationGracePeriodSeconds",
-    "affinity",
-    "tolerations",
-    "topologySpreadConstraints",
-    "priorityClassName",
-    "schedulerName",
-    "hostAliases",
-    "dnsPolicy",
-    "dnsConfig",
-    "enableServiceLinks",
-    "hostUsers",
-];
 /// Without `-Xmx`, a broker's heap is half of its memory, up to this. Kafka needs the rest for the page cache.
 const HEAP_BYTES_MAX: u64 = 5 << 30;
 
@@ -85,7 +68,7 @@ pub fn add_mount(pod: &mut Value, volumes: &[Value], mounts: &[Value]) {
 /// the same variables and files.
 pub fn apply_to_pod(pod: &mut Value, template: &Value, container: &Value) {
     add_metadata(pod, &template["metadata"]);
-    copy_fields(&mut pod["spec"], template, &POD[2..]);
+    copy_fields(&mut pod["spec"], template, &Vec::from_iter(POD[2..].iter().map(|it| it.name)));
     add_mount(pod, items(&template["volumes"]), items(&container["volumeMounts"]));
     items(&container["env"]).iter().for_each(|it| add_variable(pod, it));
     containers(pod).for_each(|it| copy_fields(it, container, &["securityContext"]));

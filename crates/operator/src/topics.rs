@@ -22,7 +22,11 @@ use std::sync::Arc;
 use tracing::info;
 
 /// Takes one step for each resource.
-pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<Arc<DynamicObject>>, stored: &mut StoredTopics) -> Result<(), String> {
+pub async fn reconcile(
+    pass: &mut Pass<'_>,
+    objects: Vec<Arc<DynamicObject>>,
+    stored: &mut StoredTopics,
+) -> Result<(), String> {
     let (changes, has_balancer) =
         (ReplicasChanges::read(pass.place).await?, pass.kafka.get("cruiseControl").is_some());
     let read = |it: &DynamicObject| KafkaTopic {

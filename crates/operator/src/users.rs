@@ -26,7 +26,7 @@ const QUOTAS: [(&str, &str); 4] = [
     ("controllerMutationRate", "controller_mutation_rate"),
 ];
 /// Strimzi's names, in the order of Kafka's numbers. Those begin at 2.
-const OPERATIONS: [&str; 11] = [
+pub const OPERATIONS: [&str; 11] = [
     "All",
     "Read",
     "Write",
@@ -39,8 +39,8 @@ const OPERATIONS: [&str; 11] = [
     "AlterConfigs",
     "IdempotentWrite",
 ];
-const RESOURCE_TYPES: [&str; 4] = ["topic", "group", "cluster", "transactionalId"];
-const PERMISSIONS: [&str; 2] = ["deny", "allow"];
+pub const RESOURCE_TYPES: [&str; 4] = ["topic", "group", "cluster", "transactionalId"];
+pub const PERMISSIONS: [&str; 2] = ["deny", "allow"];
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 

@@ -3,14 +3,15 @@
 use crate::client::WATCH_SECONDS;
 use crate::cluster;
 use crate::entities;
+use crate::kafka_reader::KafkaReader;
 use crate::lease;
 use crate::manifests::Images;
 use crate::metrics::Metrics;
 use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
 use crate::topic_store::{self, TopicStore};
-use futures::{Stream, StreamExt};
 use futures::stream::{BoxStream, select_all};
+use futures::{Stream, StreamExt};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, DynamicObject};
 use kube::runtime::WatchStreamExt;
@@ -20,7 +21,7 @@ use kube::{Client, Resource, ResourceExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::net::TcpListener;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 use tracing::{info, warn};
 
 /// The tasks of a cluster.
@@ -65,7 +66,7 @@ pub async fn run(
         watch(Api::<Secret>::namespaced(client.clone(), namespace), false, both),
     ]);
     let mut tasks: BTreeMap<(String, Work), Running> = BTreeMap::new();
-    let mut readers: BTreeMap<String, Arc<_>> = BTreeMap::new();
+    let mut readers: BTreeMap<String, Arc<Mutex<KafkaReader>>> = BTreeMap::new();
     while let Some(key) = events.next().await {
         let known = tasks.get(&key).filter(|it| !it.task.is_finished());
         if let Some(running) = known {
@@ -86,7 +87,9 @@ pub async fn run(
             };
             let task = match key.1 {
                 Work::Nodes => tokio::spawn(cluster::run(place, changed.clone())),
-                Work::TopicsAndUsers => tokio::spawn(entities::run(place, store.clone(), changed.clone())),
+                Work::TopicsAndUsers => {
+                    tokio::spawn(entities::run(place, store.clone(), changed.clone()))
+                }
             };
             tasks.insert(key, Running { changed, task });
         }
@@ -104,7 +107,11 @@ where
 {
     let cluster = move |event: Event<K>| match event {
         Event::Apply(object) | Event::InitApply(object) | Event::Delete(object) => {
-            if is_kafka { Some(object.name_any()) } else { cluster_of(&object) }
+            if is_kafka {
+                Some(object.name_any())
+            } else {
+                cluster_of(&object)
+            }
         }
         Event::Init | Event::InitDone => None,
     };
@@ -121,7 +128,9 @@ fn watch_topics(api: Api<DynamicObject>) -> (TopicStore, BoxStream<'static, (Str
         let event = event.modify(topic_store::trim);
         writer.apply_watcher_event(&event);
         let clusters: BTreeSet<String> = match &event {
-            Event::Apply(object) | Event::Delete(object) => cluster_of(object).into_iter().collect(),
+            Event::Apply(object) | Event::Delete(object) => {
+                cluster_of(object).into_iter().collect()
+            }
             // The store shows a list only when it is complete.
             Event::Init | Event::InitApply(_) => BTreeSet::new(),
             Event::InitDone => {

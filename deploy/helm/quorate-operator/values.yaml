@@ -1,3 +1,5 @@
+# Whether to install the definitions of the resources. `helm install` keeps those that exist, such as Strimzi's.
+definitions: true
 images:
   # From deploy/container/Containerfile.operator.
   operator: quorate-operator
