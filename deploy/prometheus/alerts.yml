@@ -317,3 +317,34 @@ groups:
         annotations:
           summary: "Replicas in {{ $labels.cluster }} could not be compared for a day."
           runbook: docs/guide/monitor.md#quoratereplicasnotcompared
+  # The Kubernetes operator. Call its job `quorate-operator`, and give each target the label `namespace`.
+  - name: quorate-operator
+    rules:
+      - alert: QuorateOperatorNoLeader
+        expr: '(sum by (namespace) (quorate_operator_leader) or 0 * sum by (namespace) (up{job="quorate-operator"})) == 0'
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "No operator works in namespace {{ $labels.namespace }}; lost pods are not replaced."
+          runbook: docs/guide/monitor.md#quorateoperatornoleader
+      - alert: QuorateOperatorFailing
+        expr: 'sum by (namespace, cluster, task) (rate(quorate_operator_failed_passes_total[5m])) > 0.5 * sum by (namespace, cluster, task) (rate(quorate_operator_passes_total[5m]))'
+        for: 10m
+        labels: { severity: warn }
+        annotations:
+          summary: "The operator's task {{ $labels.task }} of cluster {{ $labels.cluster }} keeps failing."
+          runbook: docs/guide/monitor.md#quorateoperatorfailing
+      - alert: QuorateOperatorResourcesNotReady
+        expr: 'max by (namespace, cluster, kind) (quorate_operator_resources_not_ready) > 0'
+        for: 1h
+        labels: { severity: warn }
+        annotations:
+          summary: "{{ $value }} {{ $labels.kind }} resources of cluster {{ $labels.cluster }} are not ready."
+          runbook: docs/guide/monitor.md#quorateoperatorresourcesnotready
+      - alert: QuorateOperatorAuthorityExpires
+        expr: 'min by (namespace, cluster, authority) (quorate_operator_authority_end_timestamp_seconds) - time() < 7 * 86400'
+        for: 15m
+        labels: { severity: warn }
+        annotations:
+          summary: "The certificate of {{ $labels.authority }} of cluster {{ $labels.cluster }} expires within a week."
+          runbook: docs/guide/monitor.md#quorateoperatorauthorityexpires

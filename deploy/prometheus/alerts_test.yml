@@ -837,3 +837,53 @@ tests:
             exp_annotations:
               summary: '2 brokers of main in ZooKeeper mode get no updates.'
               runbook: docs/guide/monitor.md#quoratezookeeperbrokersfailing
+  - name: the operator is healthy for an hour, and then it is not
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="kafka",job="quorate-operator"}', values: '1+0x150 0+0x20' }
+      - { series: 'quorate_operator_leader{namespace="kafka",job="quorate-operator"}', values: '1+0x150 stale' }
+      - { series: 'quorate_operator_passes_total{namespace="kafka",job="quorate-operator",cluster="my",task="nodes"}', values: '0+10x150' }
+      - { series: 'quorate_operator_failed_passes_total{namespace="kafka",job="quorate-operator",cluster="my",task="nodes"}', values: '0+1x60 70+10x89' }
+      - { series: 'quorate_operator_resources_not_ready{namespace="kafka",job="quorate-operator",cluster="my",kind="KafkaTopic"}', values: '1+0x30 0+0x30 2+0x88' }
+      - { series: 'quorate_operator_authority_end_timestamp_seconds{namespace="kafka",job="quorate-operator",cluster="my",authority="clusterCa"}', values: '608400+0x150' }
+    alert_rule_test:
+      - alertname: QuorateOperatorNoLeader
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: QuorateOperatorNoLeader
+        eval_time: 160m
+        exp_alerts:
+          - exp_labels: { namespace: 'kafka', severity: 'page' }
+            exp_annotations:
+              summary: "No operator works in namespace kafka; lost pods are not replaced."
+              runbook: docs/guide/monitor.md#quorateoperatornoleader
+      - alertname: QuorateOperatorFailing
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: QuorateOperatorFailing
+        eval_time: 140m
+        exp_alerts:
+          - exp_labels: { namespace: 'kafka', cluster: 'my', task: 'nodes', severity: 'warn' }
+            exp_annotations:
+              summary: "The operator's task nodes of cluster my keeps failing."
+              runbook: docs/guide/monitor.md#quorateoperatorfailing
+      - alertname: QuorateOperatorResourcesNotReady
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: QuorateOperatorResourcesNotReady
+        eval_time: 140m
+        exp_alerts:
+          - exp_labels: { namespace: 'kafka', cluster: 'my', kind: 'KafkaTopic', severity: 'warn' }
+            exp_annotations:
+              summary: "2 KafkaTopic resources of cluster my are not ready."
+              runbook: docs/guide/monitor.md#quorateoperatorresourcesnotready
+      - alertname: QuorateOperatorAuthorityExpires
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: QuorateOperatorAuthorityExpires
+        eval_time: 140m
+        exp_alerts:
+          - exp_labels: { namespace: 'kafka', cluster: 'my', authority: 'clusterCa', severity: 'warn' }
+            exp_annotations:
+              summary: "The certificate of clusterCa of cluster my expires within a week."
+              runbook: docs/guide/monitor.md#quorateoperatorauthorityexpires

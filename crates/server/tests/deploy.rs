@@ -71,11 +71,12 @@ fn each_alert_is_tested_and_has_a_runbook() {
     }
 }
 
-/// The names of all series on the metrics pages of controllers and balancers. Of Kafka's metrics, only those with the same name
-/// in all dialects.
+/// The names of all series on the metrics pages of controllers, balancers and operators. Of Kafka's metrics, only those with the
+/// same name in all dialects.
 fn exported() -> BTreeSet<String> {
-    let balancer = read(&deploy("../crates/balancer-server/src/api/metrics.rs"));
-    let mut names: BTreeSet<String> = words(&balancer).into_iter().map(str::to_owned).collect();
+    let others = ["balancer-server/src/api/metrics.rs", "operator/src/metrics.rs"];
+    let others = others.map(|it| read(&deploy(&format!("../crates/{it}")))).concat();
+    let mut names: BTreeSet<String> = words(&others).into_iter().map(str::to_owned).collect();
     names.insert("up".to_owned());
     for metric in metrics::all() {
         let Some((name, _)) = name_of(Dialect::Strimzi, metric) else { continue };
