@@ -20,6 +20,11 @@ impl Block {
     pub fn is_script(&self) -> bool {
         self.language.as_deref() == Some("sh")
     }
+
+    /// Whether the block has commands after `$`, each with its output. `kube-tests` runs these blocks.
+    pub fn is_transcript(&self) -> bool {
+        self.language.as_deref() == Some("console")
+    }
 }
 
 /// Reads a page. The path is relative to the project's folder.
@@ -90,9 +95,10 @@ const PROGRAMS: [&str; 17] = [
     "wget",
 ];
 
-/// The commands of all blocks that are not scripts. Continued lines are joined; empty lines and comments are skipped.
+/// The commands of all blocks that are neither scripts nor transcripts. Continued lines are joined; empty lines and
+/// comments are skipped.
 pub fn other_commands(page: &str) -> Vec<String> {
-    let blocks = blocks(page).into_iter().filter(|block| !block.is_script());
+    let blocks = blocks(page).into_iter().filter(|it| !it.is_script() && !it.is_transcript());
     let joined = blocks.map(|block| block.text.replace("\\\n", " ")).collect::<String>();
     let commands = joined.lines().filter(|line| is_command(line)).map(|line| {
         let line = line.split("  #").next().unwrap_or(line);
@@ -197,6 +203,9 @@ mod tests {
                 match block.language.as_deref() {
                     Some("sh") if !tests.contains(&format!("\"{page}\"")) => {
                         problems.push(format!("{at}: no test gives {page} to run_guide"));
+                    }
+                    Some("console") if page != "docs/guide/kubernetes.md" => {
+                        problems.push(format!("{at}: no test follows the transcripts of {page}"));
                     }
                     Some("bash" | "shell" | "zsh") => {
                         problems.push(format!("{at}: scripts are marked `sh`"));

@@ -44,6 +44,7 @@ mod zookeeper_quorum;
 
 pub use binary::quorate_binary;
 pub use cluster::{Cluster, ClusterBuilder, Controller, STOP_DEADLINE};
+pub use documents::{Block, blocks, read_page};
 pub use failure::{Failure, TestResult};
 pub use guide::{run_guide, run_guide_on_a_machine, write_programs};
 pub use image_hash::{ImageHash, connections_ended, http_get};

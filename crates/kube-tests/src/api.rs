@@ -1,4 +1,4 @@
-//! etcd and kube-apiserver as processes of a test.
+//! etcd, kube-apiserver and kube-controller-manager as processes of a test.
 
 use quorate_interop::{DEADLINE, Failure, Process, TestResult, ensure, free_port, wait_for};
 use rcgen::KeyPair;
@@ -9,7 +9,9 @@ use std::process::Command;
 /// A Kubernetes API server with an empty etcd and the definitions of Strimzi's resources. It ends when it is dropped.
 #[derive(Debug)]
 pub struct KubeApi {
+    controllers: Option<Process>,
     server: Process,
+    port: u16,
     _etcd: Process,
     kubeconfig: PathBuf,
 }
@@ -49,7 +51,7 @@ impl KubeApi {
         server.args(["--service-account-issuer", "https://kubernetes.default.svc"]);
         // Pods get the zone of their node. Before Kubernetes 1.35 that is off by default.
         server.args(["--feature-gates", "PodTopologyLabelsAdmission=true"]);
-        // No controller creates service accounts here.
+        // Most tests have no controller that creates service accounts.
         server.args(["--disable-admission-plugins", "ServiceAccount"]);
         server.arg("--cert-dir").arg(&certificates);
         server.arg("--token-auth-file").arg(&tokens);
@@ -79,7 +81,35 @@ impl KubeApi {
             ensure!(is_open && certificate.is_file(), "it starts");
             Ok(())
         })?;
-        Ok(KubeApi { server, _etcd: etcd, kubeconfig })
+        Ok(KubeApi { controllers: None, server, port, _etcd: etcd, kubeconfig })
+    }
+
+    /// Starts those of Kubernetes' controllers that work on the operator's objects. Most tests need none. The garbage collector
+    /// notices a later definition of a resource only after half a minute.
+    pub fn start_controllers(&mut self) -> TestResult<()> {
+        let mut manager = Command::new(programs()?.join("kube-controller-manager"));
+        manager.arg("--kubeconfig").arg(&self.kubeconfig);
+        manager.args(["--secure-port", "0", "--leader-elect=false"]);
+        manager
+            .args(["--controllers", &CONTROLLERS.map(|it| format!("{it}-controller")).join(",")]);
+        let log = self.kubeconfig.with_file_name("controllers.log");
+        let manager = Process::spawn("kube-controller-manager", &mut manager, &log)?;
+        let started = wait_for("Kubernetes' controllers work", DEADLINE, || {
+            self.run("kubectl get serviceaccount default")
+        });
+        started.map_err(|it| Failure(format!("{it}\n{}", manager.log_tail())))?;
+        self.controllers = Some(manager);
+        Ok(())
+    }
+
+    /// The port on 127.0.0.1.
+    pub(crate) fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// The file with the certificates that clients trust.
+    pub(crate) fn certificate(&self) -> PathBuf {
+        self.kubeconfig.with_file_name("certificates").join("apiserver.crt")
     }
 
     /// The file for `KUBECONFIG`.
@@ -97,6 +127,15 @@ impl KubeApi {
         self.server.log_tail()
     }
 }
+
+const CONTROLLERS: [&str; 6] = [
+    "deployment",
+    "disruption",
+    "garbage-collector",
+    "persistentvolumeclaim-protection",
+    "replicaset",
+    "serviceaccount",
+];
 
 /// The administrator's token. The server listens on loopback, and ends with the test.
 const TOKEN: &str = "administrator";

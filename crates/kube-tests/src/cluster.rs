@@ -24,6 +24,13 @@ pub fn operator_binary() -> TestResult<PathBuf> {
     program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))
 }
 
+/// The metrics of a process from [`start_operator`].
+pub fn metrics_of(operator: &Process) -> TestResult<String> {
+    let log = std::fs::read_to_string(operator.log()).unwrap_or_default();
+    let address = log.lines().rev().find_map(|it| it.split_once("metrics are served on "));
+    quorate_interop::http_get(address.ok_or(Failure::new("it does not listen yet"))?.1, "/metrics")
+}
+
 /// The brokers 0, 1 and 2 in the pool `brokers`, and the controllers 3, 4 and 5 in the pool `controllers`.
 pub struct OperatedCluster {
     /// Runs the pods.

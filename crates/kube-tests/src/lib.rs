@@ -4,8 +4,10 @@
 mod api;
 mod clients;
 mod cluster;
+mod commands;
 mod credentials;
 mod forwarder;
+mod images;
 mod kubelet;
 mod objects;
 mod processes;
@@ -17,9 +19,10 @@ mod strimzi;
 
 pub use api::KubeApi;
 pub use clients::{BALLAST, Clients, ORDERS};
-pub use cluster::{OperatedCluster, operator_binary, start_operator};
+pub use cluster::{OperatedCluster, metrics_of, operator_binary, start_operator};
 pub use credentials::Credentials;
 pub use forwarder::Forwarder;
+pub use images::{Image, ImagePods};
 pub use kubelet::{Kubelet, PodRunner};
 pub use objects::{Kind, Objects};
 pub use processes::PodProcesses;

@@ -74,8 +74,8 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// Connects to the API server and installs the definitions of Strimzi's resources.
-    pub fn new(server: &KubeApi) -> TestResult<Objects> {
+    /// Connects to the API server and registers two nodes. It installs nothing.
+    pub fn connect(server: &KubeApi) -> TestResult<Objects> {
         let runtime = Runtime::new().map_err(|error| Failure(error.to_string()))?;
         let connect = async {
             let file = Kubeconfig::read_from(server.kubeconfig()).map_err(|it| it.to_string())?;
@@ -84,6 +84,26 @@ impl Objects {
         };
         let client = runtime.block_on(connect).map_err(Failure)?;
         let objects = Objects { runtime, client };
+        wait_for("there is a default namespace", DEADLINE, || {
+            let namespaces = ApiResource::from_gvk_with_plural(
+                &GroupVersionKind::gvk("", "v1", "Namespace"),
+                "namespaces",
+            );
+            let api: Api<DynamicObject> = Api::all_with(objects.client.clone(), &namespaces);
+            objects.run(async { api.get("default").await }).map(drop)
+        })?;
+        for zone in ["a", "b"] {
+            let metadata =
+                json!({ "name": zone, "labels": { "topology.kubernetes.io/zone": zone } });
+            let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": metadata });
+            objects.apply_text(&format!("/api/v1/nodes/{zone}"), node.to_string().into_bytes())?;
+        }
+        Ok(objects)
+    }
+
+    /// The same, and installs Strimzi's definitions of the resources and the operator's manifests.
+    pub fn new(server: &KubeApi) -> TestResult<Objects> {
+        let objects = Objects::connect(server)?;
         let kinds = [
             Kind::Kafka,
             Kind::KafkaNodePool,
@@ -99,25 +119,11 @@ impl Objects {
         for kind in kinds {
             wait_for(&format!("{kind:?} is served"), DEADLINE, || objects.list(kind).map(drop))?;
         }
-        wait_for("there is a default namespace", DEADLINE, || {
-            let namespaces = ApiResource::from_gvk_with_plural(
-                &GroupVersionKind::gvk("", "v1", "Namespace"),
-                "namespaces",
-            );
-            let api: Api<DynamicObject> = Api::all_with(objects.client.clone(), &namespaces);
-            objects.run(async { api.get("default").await }).map(drop)
-        })?;
-        for zone in ["a", "b"] {
-            let metadata =
-                json!({ "name": zone, "labels": { "topology.kubernetes.io/zone": zone } });
-            let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": metadata });
-            objects.apply_text(&format!("/api/v1/nodes/{zone}"), node.to_string().into_bytes())?;
-        }
         objects.install_operator()?;
         Ok(objects)
     }
 
-    /// Applies the operator's manifests, so that tests run it with its real rights. No controller starts its deployment here.
+    /// Applies the operator's manifests, so that tests run it with its real rights. Its Deployment gets no pod.
     fn install_operator(&self) -> TestResult<()> {
         for document in include_str!("../../../deploy/kubernetes/operator.yaml").split("---\n") {
             let field = |name: &str| document.lines().find_map(|it| it.strip_prefix(name));
@@ -125,13 +131,14 @@ impl Objects {
                 continue;
             };
             let (root, kind) = (if version == "v1" { "api" } else { "apis" }, kind.to_lowercase());
+            let document = document.replace("\n  replicas: 1\n", "\n  replicas: 0\n");
             let scope = if kind.starts_with("cluster") { "" } else { "namespaces/default/" };
             let path = format!(
                 "/{root}/{version}/{scope}{kind}s/{}",
                 field("  name: ").unwrap_or_default()
             );
             wait_for(&format!("the operator's {kind} is installed"), DEADLINE, || {
-                self.apply_text(&path, document.into())
+                self.apply_text(&path, document.clone().into())
             })?;
         }
         Ok(())
@@ -144,16 +151,6 @@ impl Objects {
             .body(yaml)
             .map_err(|error| Failure(error.to_string()))?;
         self.run(self.client.request_text(request)).map(drop)
-    }
-
-    /// The schema in Strimzi's definition of a kind.
-    pub fn schema(&self, kind: &str) -> TestResult<Value> {
-        let path = format!("{DEFINITIONS}/{}s.kafka.strimzi.io", kind.to_lowercase());
-        let request = http::Request::get(path)
-            .body(Vec::new())
-            .map_err(|error| Failure(error.to_string()))?;
-        let definition: Value = self.run(self.client.request(request))?;
-        Ok(definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone())
     }
 
     /// Sends a definition as it is: YAML.

@@ -97,7 +97,7 @@ impl PodProcesses {
     }
 
     /// Creates the folders of the volumes. Returns each path in the container with its folder, the longest path first.
-    fn mount(&mut self, name: &str, pod: &Value) -> TestResult<Vec<(String, String)>> {
+    pub(crate) fn mount(&mut self, name: &str, pod: &Value) -> TestResult<Vec<(String, String)>> {
         let mut folders = BTreeMap::new();
         let own_address = self.address(name);
         for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
@@ -132,23 +132,15 @@ impl PodProcesses {
         });
         let mut mounts: Vec<(String, String)> = mounts.collect();
         mounts.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
-        for folder in folders.values() {
-            // Configurations name paths in the container.
-            for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-                let path = entry.path();
-                if path.extension().is_some_and(|it| it == "properties") {
-                    let text = fs::read_to_string(&path).unwrap_or_default();
-                    let fault = |error| Failure(format!("{}: {error}", path.display()));
-                    fs::write(&path, to_local(&text, &real_paths::others(pod, &mounts)))
-                        .map_err(fault)?;
-                }
-            }
-        }
         Ok(mounts)
     }
 
-    /// The environment of a container: from the pod's labels, and from ConfigMaps.
-    fn environment(&self, pod: &Value, container: &Value) -> TestResult<Vec<(String, String)>> {
+    /// The environment of a container: from the pod, and from ConfigMaps.
+    pub(crate) fn environment(
+        &self,
+        pod: &Value,
+        container: &Value,
+    ) -> TestResult<Vec<(String, String)>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mut variables = Vec::new();
         for variable in container["env"].as_array().into_iter().flatten() {
@@ -157,6 +149,7 @@ impl PodProcesses {
             let value = match text(&field["fieldPath"]).split('\'').nth(1) {
                 _ if variable["value"].is_string() => text(&variable["value"]),
                 Some(label) => text(&pod["metadata"]["labels"][label]),
+                None if field["fieldPath"] == "metadata.name" => text(&pod["metadata"]["name"]),
                 None => text(
                     &self.objects.get(Kind::ConfigMap, &text(&map["name"]))?["data"]
                         [text(&map["key"])],
@@ -167,6 +160,22 @@ impl PodProcesses {
         Ok(variables)
     }
 
+    /// The words of a container's command, with the values of variables, and with addresses for names.
+    pub(crate) fn words(
+        &mut self,
+        container: &Value,
+        variables: &[(String, String)],
+    ) -> Vec<String> {
+        let expand = |word: &Value| {
+            let word = word.as_str().unwrap_or_default().to_owned();
+            variables
+                .iter()
+                .fold(word, |word, (name, value)| word.replace(&format!("$({name})"), value))
+        };
+        let words = container["command"].as_array().into_iter().flatten();
+        words.map(|it| self.resolve(&expand(it))).collect()
+    }
+
     /// The command of a container, with a local program.
     fn command(
         &mut self,
@@ -175,15 +184,8 @@ impl PodProcesses {
         mounts: &[(String, String)],
     ) -> TestResult<Command> {
         let variables = self.environment(pod, container)?;
-        let expand = |word: &Value| {
-            let word = word.as_str().unwrap_or_default().to_owned();
-            variables
-                .iter()
-                .fold(word, |word, (name, value)| word.replace(&format!("$({name})"), value))
-        };
-        let words = container["command"].as_array().into_iter().flatten();
-        let words: Vec<String> =
-            words.map(|it| to_local(&self.resolve(&expand(it)), mounts)).collect();
+        let words = self.words(container, &variables);
+        let words: Vec<String> = words.iter().map(|it| to_local(it, mounts)).collect();
         let (program, arguments) = words.split_first().ok_or(Failure::new("no command"))?;
         let is_old = container["image"].as_str().is_some_and(|it| it.ends_with(":4.3.0"));
         let kafka = if is_old { KafkaVersion::V4_3_0 } else { KafkaVersion::V4_4_0 };
@@ -206,6 +208,21 @@ impl PodProcesses {
     }
 }
 
+/// Replaces the container's paths in the configurations.
+fn localize_configurations(mounts: &[(String, String)]) -> TestResult<()> {
+    for (_, folder) in mounts {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let path = entry.path();
+            if path.extension().is_some_and(|it| it == "properties") {
+                let text = fs::read_to_string(&path).unwrap_or_default();
+                let fault = |error| Failure(format!("{}: {error}", path.display()));
+                fs::write(&path, to_local(&text, mounts)).map_err(fault)?;
+            }
+        }
+    }
+    Ok(())
+}
+
 pub(crate) fn to_local(text: &str, mounts: &[(String, String)]) -> String {
     mounts.iter().fold(text.to_owned(), |text, (path, folder)| text.replace(path, folder))
 }
@@ -214,6 +231,7 @@ impl PodRunner for PodProcesses {
     fn start(&mut self, pod: &Value) -> TestResult<String> {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let mounts = self.mount(&name, pod)?;
+        localize_configurations(&real_paths::others(pod, &mounts))?;
         let pod = &crate::strimzi::prepare_start(&self.objects, pod, &mounts)?;
         let log = self.folder.join(format!("{name}.log"));
         for container in pod["spec"]["initContainers"].as_array().into_iter().flatten() {

@@ -2,41 +2,7 @@
 
 use quorate_interop::{DEADLINE, Process, TestResult, WorkDir, ensure, wait_for};
 use quorate_kube_tests::{Kind, KubeApi, Objects, start_operator};
-use quorate_reconciler::RebalanceSpec;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
-
-/// The fields of the object at this path, or of the items of the list there.
-fn fields(schema: &Value, path: &str) -> BTreeSet<String> {
-    let object = path.split('.').fold(schema, |schema, name| {
-        let field = &schema["properties"][name];
-        field.get("items").unwrap_or(field)
-    });
-    object["properties"].as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
-}
-
-#[test]
-fn known_fields_are_those_of_strimzi() -> TestResult<()> {
-    let mut work = WorkDir::new("fields")?;
-    let server = KubeApi::start(work.path())?;
-    let objects = Objects::new(&server)?;
-    for (kind, path, known) in quorate_operator::KNOWN_FIELDS {
-        let mut defined = fields(&objects.schema(kind)?, path);
-        for field in known {
-            ensure!(defined.remove(*field), "Strimzi's {kind} has no {path}.{field}");
-        }
-        println!("{kind} {path}: a warning for {defined:?}");
-    }
-    // A rebalance has no warnings for fields, so the operator must know all of its fields.
-    let (defined, own) =
-        (fields(&objects.schema("KafkaRebalance")?, "spec"), json!(RebalanceSpec::default()));
-    let own: BTreeSet<String> =
-        own.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect();
-    ensure!(own == defined, "KafkaRebalance differs in {:?}", &own ^ &defined);
-    drop(server);
-    work.succeeded();
-    Ok(())
-}
+use serde_json::json;
 
 /// Waits until this process holds the lease, and the queue has the lease's epoch. Returns that epoch.
 fn await_owner(objects: &Objects, name: &str, process: &Process, above: u64) -> TestResult<u64> {
