@@ -64,8 +64,9 @@ usage: cargo xtask TASK
                           the reports and the controllers' logs; --record writes the results to
                           docs/conformance/suites.md
   kube                    a real Kubernetes API server on 127.0.0.1 with Strimzi's resources, until Ctrl-C;
-                          the first time it is built from Go modules, which takes about ten minutes
-  test-kube [FILTER]...   the operator's tests with that server, Kafka's brokers and the balancer; not in CI
+                          the first time it is built from Go modules, which takes ten minutes or more,
+                          or installed from conda-forge in seconds if micromamba is on the PATH
+  test-kube [FILTER]...   the operator's tests with that server, Kafka's brokers and the balancer; CI runs some
   dist [--binary FILE]    the files of a release in target/dist: the program, deb, rpm, container image,
                           checksums; FILE is packed instead of a new build
   tidy                    dependency direction, purity of the core, house rules
@@ -76,6 +77,7 @@ usage: cargo xtask TASK
 environment: QUORATE_CACHE  where jars are kept (default: target/cache)
              QUORATE_BIN    the `quorate` that interop, suites and bench use (default: built in release)
              QUORATE_KUBE_CACHE  where kube's programs are kept (default: ~/.cache/quorate/kube)
+             QUORATE_KUBE_BUILD  if set, they are built with Go even if micromamba is there
              QUORATE_SIGNING_KEY  the private key with which dist signs (PEM, Ed25519)";
 
 /// The folder of the workspace.

@@ -4,8 +4,8 @@ use crate::steps::{cargo, run};
 use crate::test_programs::{self, Job, TestProgram};
 use crate::tools::{self, Purpose};
 use crate::{
-    background, codegen, demo, differential, dist, interop, maven, python_client, real_kafka, sim,
-    suites, tidy, verify_schema,
+    background, codegen, demo, differential, dist, interop, kube, maven, python_client, real_kafka,
+    sim, suites, tidy, verify_schema,
 };
 use std::time::Instant;
 
@@ -151,6 +151,22 @@ const STEPS: &[Step] = &[
         run: |_| suites::slice(),
     },
     Step {
+        name: "kube-programs",
+        what: "Kubernetes' programs and Strimzi's definitions are in the cache",
+        is_quick: false,
+        needs_kafka: true,
+        during: Some("interop"),
+        run: |_| kube::prepare().map(drop),
+    },
+    Step {
+        name: "kube",
+        what: "some of the operator's tests with a real Kubernetes API",
+        is_quick: false,
+        needs_kafka: true,
+        during: None,
+        run: |_| kube::ci(),
+    },
+    Step {
         name: "demo",
         what: "the demo of the README",
         is_quick: false,
@@ -184,6 +200,9 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
     // Check this first, and not after twenty minutes.
     if chosen.iter().any(|step| step.needs_kafka) {
         tools::check(Purpose::Tests, install)?;
+    }
+    if chosen.iter().any(|step| step.name.starts_with("kube")) {
+        kube::check_tools(install)?;
     }
     let start = Instant::now();
     let mut report = Report { count: chosen.len(), ..Report::default() };
@@ -288,7 +307,7 @@ const SEARCHES: [&str; 7] = [
     "reconciler::search",
 ];
 
-/// Runs the chosen files of tests. The tests with Kafka are a later step, those with Kubernetes a task of their own.
+/// Runs the chosen files of tests. The tests with Kafka or Kubernetes are later steps.
 fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> {
     let is_unit = |it: &TestProgram| !interop::needs_kafka(it) && !it.is_in("kube-tests");
     let mut jobs = Vec::new();

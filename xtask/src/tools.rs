@@ -36,17 +36,25 @@ const TESTS: [Tool; 12] = [
     Tool { name: "chromium", apt: "chromium", brew: None, is_optional: true },
 ];
 
-/// What will run: something with real Kafka, or all tests.
+/// Builds Kubernetes. Since version 1.21, Go fetches a newer version of itself if a module needs one.
+const KUBERNETES: [Tool; 1] = [needed("go", "golang-go", Some("go"))];
+
+/// What will run: something with real Kafka, all tests, or the build of Kubernetes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     Kafka,
     Tests,
+    Kubernetes,
 }
 
 /// Succeeds if all needed tools are installed. With `install`, installs the missing ones. Otherwise the error contains
 /// the command to install them.
 pub fn check(purpose: Purpose, install: bool) -> Result<(), String> {
-    let all = KAFKA.iter().chain(TESTS.iter().filter(|_| purpose == Purpose::Tests));
+    let all = KAFKA.iter().chain(match purpose {
+        Purpose::Kafka => &[][..],
+        Purpose::Tests => &TESTS,
+        Purpose::Kubernetes => &KUBERNETES,
+    });
     let missing: Vec<&Tool> = all.filter(|tool| !is_found(tool.name)).collect();
     if install && !missing.is_empty() {
         install_packages(&missing);
