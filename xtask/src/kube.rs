@@ -31,8 +31,14 @@ const CONDA_PACKAGES: [&str; 4] = [
 const BUILD: &str = "QUORATE_KUBE_BUILD";
 
 /// The tests that CI runs, the longest first.
-const IN_CI: [&str; 5] =
-    ["strimzi_10631::", "api_faults::", "api_only::", "kubernetes_controllers::", "packaging::"];
+const IN_CI: [&str; 6] = [
+    "chart::",
+    "strimzi_10631::",
+    "api_faults::",
+    "api_only::",
+    "kubernetes_controllers::",
+    "packaging::",
+];
 /// They mostly wait, but starting a JVM or an API server uses a core for some seconds.
 const AT_ONCE_IN_CI: usize = 2;
 
