@@ -1,21 +1,34 @@
 //! A Kafka cluster named `my` that exists only as resources, with the operator that runs it.
 
-use crate::{Kind, KubeApi, Kubelet, Objects, PodProcesses};
+use crate::{Credentials, Kind, KubeApi, Kubelet, Objects, PodProcesses};
 use quorate_interop::{Failure, Process, TestResult, ensure, wait_for};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
+const POLL_PAUSE: Duration = Duration::from_millis(400);
+
 /// Starts the operator with its own rights, as if it ran in the pod with this name.
 pub fn start_operator(server: &KubeApi, pod: &str) -> TestResult<Process> {
-    let program = std::env::var_os("QUORATE_OPERATOR_BIN");
-    let program = program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))?;
-    let mut command = Command::new(program);
+    let mut command = Command::new(operator_binary()?);
     command.env("KUBECONFIG", server.operator_kubeconfig()).env("POD_NAME", pod);
     command.env("QUORATE_METRICS", "127.0.0.1:0");
     Process::spawn(pod, &mut command, &server.kubeconfig().with_file_name(format!("{pod}.log")))
+}
+
+/// The operator's program under test.
+pub fn operator_binary() -> TestResult<PathBuf> {
+    let program = std::env::var_os("QUORATE_OPERATOR_BIN").map(PathBuf::from);
+    program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))
+}
+
+/// The metrics of a process from [`start_operator`].
+pub fn metrics_of(operator: &Process) -> TestResult<String> {
+    let log = std::fs::read_to_string(operator.log()).unwrap_or_default();
+    let address = log.lines().rev().find_map(|it| it.split_once("metrics are served on "));
+    quorate_interop::http_get(address.ok_or(Failure::new("it does not listen yet"))?.1, "/metrics")
 }
 
 /// The brokers 0, 1 and 2 in the pool `brokers`, and the controllers 3, 4 and 5 in the pool `controllers`.
@@ -50,12 +63,24 @@ impl OperatedCluster {
     /// The same with the listeners of `spec`, and with these numbers of brokers and controllers.
     pub fn start_with(
         folder: &Path,
+        spec: Value,
+        nodes: [u8; 2],
+        has_controller_claims: bool,
+    ) -> TestResult<OperatedCluster> {
+        OperatedCluster::start_after(folder, spec, nodes, has_controller_claims, |_| Ok(()))
+    }
+
+    /// The same, after `prepare` has created other objects.
+    pub fn start_after(
+        folder: &Path,
         mut spec: Value,
         [brokers, controllers]: [u8; 2],
         has_controller_claims: bool,
+        prepare: impl FnOnce(&Objects) -> TestResult<()>,
     ) -> TestResult<OperatedCluster> {
         let server = KubeApi::start(folder)?;
         let objects = Rc::new(Objects::new(&server)?);
+        prepare(&objects)?;
         for (name, value) in [
             ("offsets.topic.num.partitions", 3),
             ("transaction.state.log.num.partitions", 3),
@@ -76,12 +101,20 @@ impl OperatedCluster {
             let spec = json!({ "replicas": replicas, "roles": [role], "storage": storage });
             objects.apply(Kind::KafkaNodePool, json!({ "metadata": metadata, "spec": spec }))?;
         }
-        let operator = start_operator(&server, "operator")?;
-        let kubelet = Kubelet::new(PodProcesses::new(objects.clone(), folder));
-        let mut cluster =
-            OperatedCluster { kubelet, objects, operator, kills: None, changes_before: 0, server };
+        let mut cluster = OperatedCluster::around(server, objects, folder)?;
         cluster.await_ready()?;
         Ok(cluster)
+    }
+
+    /// Starts the operator for objects that exist already, and waits for nothing.
+    pub fn around(
+        server: KubeApi,
+        objects: Rc<Objects>,
+        folder: &Path,
+    ) -> TestResult<OperatedCluster> {
+        let operator = start_operator(&server, "operator")?;
+        let kubelet = Kubelet::new(PodProcesses::new(objects.clone(), folder));
+        Ok(OperatedCluster { kubelet, objects, operator, kills: None, changes_before: 0, server })
     }
 
     fn changes(&self) -> usize {
@@ -118,7 +151,8 @@ impl OperatedCluster {
                 self.kill_operator()?;
             }
             self.kubelet.sync(&self.objects)?;
-            check(&mut self.kubelet.runner)
+            // Each round lists all pods, and the JVMs need the CPU more.
+            check(&mut self.kubelet.runner).inspect_err(|_| std::thread::sleep(POLL_PAUSE))
         });
         result.map_err(|it| Failure(format!("{it}\n{}", self.operator.log_tail())))
     }
@@ -155,8 +189,19 @@ impl OperatedCluster {
         self.await_ready().map(drop)
     }
 
-    /// `host:port` of broker 0.
+    /// `host:port` of broker 0 for clients: the listener `plain`.
     pub fn address(&mut self) -> String {
+        format!("{}:9092", self.kubelet.runner.address("my-brokers-0"))
+    }
+
+    /// `host:port` of broker 0 for other nodes. It needs [`Credentials`].
+    pub fn internal_address(&mut self) -> String {
         format!("{}:9091", self.kubelet.runner.address("my-brokers-0"))
+    }
+
+    /// Sends a request such as `GET state?json=true` to the balancer, as the operator does. Returns the status and the body.
+    pub fn ask_balancer(&mut self, request: &str) -> TestResult<(u16, String)> {
+        let address = self.kubelet.runner.address("my-cruise-control");
+        Credentials::of_operator(&self.objects)?.ask_balancer(&address, request)
     }
 }

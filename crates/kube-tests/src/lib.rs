@@ -2,13 +2,31 @@
 #![forbid(unsafe_code)]
 
 mod api;
+mod clients;
 mod cluster;
+mod commands;
+mod credentials;
+mod forwarder;
+mod images;
 mod kubelet;
 mod objects;
 mod processes;
+mod proxy;
+mod real_paths;
+mod scenario;
+mod secret_volumes;
+mod strimzi;
 
 pub use api::KubeApi;
-pub use cluster::{OperatedCluster, start_operator};
+pub use clients::{BALLAST, Clients, ORDERS};
+pub use cluster::{OperatedCluster, metrics_of, operator_binary, start_operator};
+pub use credentials::Credentials;
+pub use forwarder::Forwarder;
+pub use images::{Image, ImagePods};
 pub use kubelet::{Kubelet, PodRunner};
 pub use objects::{Kind, Objects};
 pub use processes::PodProcesses;
+pub use proxy::{ApiFault, ApiProxy, ApiRequest, Moment};
+pub use real_paths::REAL_PATHS;
+pub use scenario::{BALANCER, conditions, small_moves};
+pub use strimzi::{STRIMZI_CLUSTER_ID, Strimzi};

@@ -2,6 +2,8 @@
 
 use crate::kubelet::PodRunner;
 use crate::objects::{Kind, Objects};
+use crate::real_paths;
+use crate::secret_volumes::SecretVolumes;
 use quorate_interop::{
     DEADLINE, Failure, KafkaVersion, Process, TestResult, Tool, ensure, quorate_binary,
 };
@@ -19,9 +21,12 @@ const DOMAIN: &str = ".default.svc";
 pub struct PodProcesses {
     objects: Rc<Objects>,
     folder: PathBuf,
+    /// The first three numbers of each address. Pods have fixed ports, so no other test may use this network.
+    network: String,
     /// The address of each pod. It stays the same if the pod is created again.
     addresses: BTreeMap<String, String>,
     running: BTreeMap<String, Process>,
+    secrets: SecretVolumes,
     /// How often each claim has lost its volume.
     losses: BTreeMap<String, u32>,
     /// The pods that were stopped, in their order, each with the result of `before_stop`.
@@ -34,11 +39,15 @@ impl PodProcesses {
     /// Keeps volumes and logs in the folder.
     pub fn new(objects: Rc<Objects>, folder: &Path) -> PodProcesses {
         let folder = folder.join("pods");
+        // No other test gets this port.
+        let [high, low] = quorate_interop::free_port().to_be_bytes();
         PodProcesses {
             objects,
             folder,
+            network: format!("127.{high}.{low}"),
             addresses: BTreeMap::new(),
             running: BTreeMap::new(),
+            secrets: SecretVolumes::default(),
             losses: BTreeMap::new(),
             stops: Vec::new(),
             before_stop: |_, _| Ok(()),
@@ -60,10 +69,15 @@ impl PodProcesses {
         *self.losses.entry(claim.to_owned()).or_default() += 1;
     }
 
+    /// The folders of a claim's volumes are in this one.
+    pub fn volumes(&self, claim: &str) -> PathBuf {
+        self.folder.join(claim)
+    }
+
     /// The address of a pod.
     pub fn address(&mut self, pod: &str) -> String {
-        let next = self.addresses.len() + 1;
-        self.addresses.entry(pod.to_owned()).or_insert_with(|| format!("127.0.77.{next}")).clone()
+        let next = format!("{}.{}", self.network, self.addresses.len() + 1);
+        self.addresses.entry(pod.to_owned()).or_insert(next).clone()
     }
 
     /// Replaces names with addresses.
@@ -83,7 +97,7 @@ impl PodProcesses {
     }
 
     /// Creates the folders of the volumes. Returns each path in the container with its folder, the longest path first.
-    fn mount(&mut self, name: &str, pod: &Value) -> TestResult<Vec<(String, String)>> {
+    pub(crate) fn mount(&mut self, name: &str, pod: &Value) -> TestResult<Vec<(String, String)>> {
         let mut folders = BTreeMap::new();
         let own_address = self.address(name);
         for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
@@ -98,15 +112,16 @@ impl PodProcesses {
             fs::create_dir_all(&folder).map_err(fault)?;
             folders.insert(title.to_owned(), folder.display().to_string());
             if let Some(secret) = volume["secret"]["secretName"].as_str() {
-                for (file, text) in self.objects.secret(secret)? {
-                    fs::write(folder.join(file), text).map_err(fault)?;
-                }
+                self.secrets.mount(&self.objects, name, secret, &folder)?;
             }
             let Some(map) = volume["configMap"]["name"].as_str() else { continue };
             let map = self.objects.get(Kind::ConfigMap, map)?;
             for (file, text) in map["data"].as_object().into_iter().flatten() {
                 let text = self.resolve(text.as_str().unwrap_or_default());
                 let text = text.replace("0.0.0.0", &own_address);
+                // No certificate has these addresses. `Credentials::exchange` checks the names.
+                let text =
+                    text.replace("identification.algorithm=HTTPS", "identification.algorithm=");
                 fs::write(folder.join(file), text).map_err(fault)?;
             }
         }
@@ -117,29 +132,24 @@ impl PodProcesses {
         });
         let mut mounts: Vec<(String, String)> = mounts.collect();
         mounts.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
-        for folder in folders.values() {
-            // Configurations name paths in the container.
-            for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-                let path = entry.path();
-                if path.extension().is_some_and(|it| it == "properties") {
-                    let text = fs::read_to_string(&path).unwrap_or_default();
-                    let fault = |error| Failure(format!("{}: {error}", path.display()));
-                    fs::write(&path, to_local(&text, &mounts)).map_err(fault)?;
-                }
-            }
-        }
         Ok(mounts)
     }
 
-    /// The environment of a container: from the pod's labels, and from ConfigMaps.
-    fn environment(&self, pod: &Value, container: &Value) -> TestResult<Vec<(String, String)>> {
+    /// The environment of a container: from the pod, and from ConfigMaps.
+    pub(crate) fn environment(
+        &self,
+        pod: &Value,
+        container: &Value,
+    ) -> TestResult<Vec<(String, String)>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mut variables = Vec::new();
         for variable in container["env"].as_array().into_iter().flatten() {
             let (map, field) =
                 (&variable["valueFrom"]["configMapKeyRef"], &variable["valueFrom"]["fieldRef"]);
             let value = match text(&field["fieldPath"]).split('\'').nth(1) {
+                _ if variable["value"].is_string() => text(&variable["value"]),
                 Some(label) => text(&pod["metadata"]["labels"][label]),
+                None if field["fieldPath"] == "metadata.name" => text(&pod["metadata"]["name"]),
                 None => text(
                     &self.objects.get(Kind::ConfigMap, &text(&map["name"]))?["data"]
                         [text(&map["key"])],
@@ -150,6 +160,22 @@ impl PodProcesses {
         Ok(variables)
     }
 
+    /// The words of a container's command, with the values of variables, and with addresses for names.
+    pub(crate) fn words(
+        &mut self,
+        container: &Value,
+        variables: &[(String, String)],
+    ) -> Vec<String> {
+        let expand = |word: &Value| {
+            let word = word.as_str().unwrap_or_default().to_owned();
+            variables
+                .iter()
+                .fold(word, |word, (name, value)| word.replace(&format!("$({name})"), value))
+        };
+        let words = container["command"].as_array().into_iter().flatten();
+        words.map(|it| self.resolve(&expand(it))).collect()
+    }
+
     /// The command of a container, with a local program.
     fn command(
         &mut self,
@@ -158,15 +184,8 @@ impl PodProcesses {
         mounts: &[(String, String)],
     ) -> TestResult<Command> {
         let variables = self.environment(pod, container)?;
-        let expand = |word: &Value| {
-            let word = word.as_str().unwrap_or_default().to_owned();
-            variables
-                .iter()
-                .fold(word, |word, (name, value)| word.replace(&format!("$({name})"), value))
-        };
-        let words = container["command"].as_array().into_iter().flatten();
-        let words: Vec<String> =
-            words.map(|it| to_local(&self.resolve(&expand(it)), mounts)).collect();
+        let words = self.words(container, &variables);
+        let words: Vec<String> = words.iter().map(|it| to_local(it, mounts)).collect();
         let (program, arguments) = words.split_first().ok_or(Failure::new("no command"))?;
         let is_old = container["image"].as_str().is_some_and(|it| it.ends_with(":4.3.0"));
         let kafka = if is_old { KafkaVersion::V4_3_0 } else { KafkaVersion::V4_4_0 };
@@ -185,11 +204,26 @@ impl PodProcesses {
             _ => return Err(Failure(format!("this kubelet has no program {program}"))),
         };
         command.args(arguments).envs(variables);
-        Ok(command)
+        Ok(real_paths::wrap(command, pod, mounts))
     }
 }
 
-fn to_local(text: &str, mounts: &[(String, String)]) -> String {
+/// Replaces the container's paths in the configurations.
+fn localize_configurations(mounts: &[(String, String)]) -> TestResult<()> {
+    for (_, folder) in mounts {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let path = entry.path();
+            if path.extension().is_some_and(|it| it == "properties") {
+                let text = fs::read_to_string(&path).unwrap_or_default();
+                let fault = |error| Failure(format!("{}: {error}", path.display()));
+                fs::write(&path, to_local(&text, mounts)).map_err(fault)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn to_local(text: &str, mounts: &[(String, String)]) -> String {
     mounts.iter().fold(text.to_owned(), |text, (path, folder)| text.replace(path, folder))
 }
 
@@ -197,6 +231,8 @@ impl PodRunner for PodProcesses {
     fn start(&mut self, pod: &Value) -> TestResult<String> {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let mounts = self.mount(&name, pod)?;
+        localize_configurations(&real_paths::others(pod, &mounts))?;
+        let pod = &crate::strimzi::prepare_start(&self.objects, pod, &mounts)?;
         let log = self.folder.join(format!("{name}.log"));
         for container in pod["spec"]["initContainers"].as_array().into_iter().flatten() {
             let mut command = self.command(pod, container, &mounts)?;
@@ -209,8 +245,13 @@ impl PodRunner for PodProcesses {
         Ok(self.address(&name))
     }
 
+    fn refresh(&mut self) -> TestResult<()> {
+        self.secrets.refresh(&self.objects)
+    }
+
     fn stop(&mut self, pod: &Value) -> TestResult<()> {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+        self.secrets.unmount(name);
         if let Some(mut process) = self.running.remove(name) {
             let checked = (self.before_stop)(name, &self.address(name));
             self.stops.push((name.to_owned(), checked));

@@ -68,6 +68,8 @@ enum Step {
     Confirm(TaskId),
     /// Its record for this running operation is being written.
     WriteChange(TaskId),
+    /// An operator's epoch is being written.
+    WriteFence,
 }
 
 /// What all functions here need.
@@ -161,6 +163,15 @@ impl Clients {
             }
             (ClientRequest::State, _) => {
                 respond(number, Ok(ClientResponse::State(cx.contents.executor_state())), cx);
+            }
+            (ClientRequest::Fence(epoch), _) => {
+                let records = cx.contents.raise_fence(*epoch);
+                if records.is_empty() {
+                    let highest = cx.contents.fences.last().copied().unwrap_or_default();
+                    return respond(number, Ok(ClientResponse::Fence(highest)), cx);
+                }
+                cx.actions.push(Action::Write(number, records));
+                self.requests.insert(number, Pending { step: Step::WriteFence, ..pending });
             }
             (ClientRequest::Stop, _) => self.change_running(number, pending, None, cx),
             (ClientRequest::Limit(limits), _) => {
@@ -293,12 +304,19 @@ impl Clients {
                     if let Some(broker) = stopped_broker(cx.contents, proposal, cluster) {
                         return self.retry(number, pending, no_new_plan(&why, broker), cx);
                     }
+                    if call.only_proposed {
+                        return respond(number, Err(no_other_plan(&why)), cx);
+                    }
                     pending.note.get_or_insert_with(|| new_plan_note(&why));
                     decision = RunDecision::Plan(false);
                 }
             }
+            (RunDecision::Plan(_), _) if call.only_proposed => {
+                return respond(number, Err(no_other_plan("it is too old, or unknown")), cx);
+            }
             (RunDecision::Finished(task), Some(cluster))
-                if !result_holds(cx.contents, task, cluster)
+                if !call.only_proposed
+                    && !result_holds(cx.contents, task, cluster)
                     && !mutated!(cx.settings, TrustsOldResults) =>
             {
                 let why = format!("the cluster has changed since task {task} executed it");
@@ -418,6 +436,11 @@ impl Clients {
                 };
                 respond(number, Ok(response), cx);
             }
+            // Another process may have written a higher one.
+            (WriteResult::Written, Step::WriteFence) => {
+                cx.actions.push(Action::ReadTopic(Waiter::Client(number)));
+                self.requests.insert(number, Pending { step: Step::Read, ..pending });
+            }
             (WriteResult::Written, Step::Write(id)) => {
                 cx.actions.push(Action::ReadTopic(Waiter::Client(number)));
                 pending.step = Step::Confirm(*id);
@@ -460,6 +483,11 @@ impl Clients {
 /// Tells a client that the running plan is not the one that it approved.
 fn new_plan_note(why: &str) -> String {
     format!("The plan that was shown before is no longer valid: {why}. This is a new one.")
+}
+
+/// Refuses a client that wants only the plan that it has seen. The operator reads the first words.
+fn no_other_plan(why: &str) -> Refused {
+    Refused::Impossible { why: format!("The proposal is out of date: {why}.") }
 }
 
 /// Tells a client why no other plan replaces the one that it has approved.

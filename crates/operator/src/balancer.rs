@@ -1,5 +1,6 @@
 //! The client of the balancer's REST API.
 
+use crate::credentials::BalancerLogin;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::Request;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 /// The balancer responds to a request for a plan within 50 seconds.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,12 +27,14 @@ struct Reply {
 }
 
 /// Where the balancer is, and the number that it compares with those of earlier requests.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Balancer {
     /// `host:port`.
     pub address: String,
     /// See `Queue::fence`.
     pub fence: u64,
+    /// How the operator logs in.
+    pub login: BalancerLogin,
 }
 
 /// The newer epoch of the lease, if this message says that the balancer refused a request for its old epoch.
@@ -74,7 +78,7 @@ pub async fn tasks(balancer: Option<&Balancer>, ids: &[TaskId]) -> BalancerState
     BalancerState::Tasks(tasks)
 }
 
-/// Requests a plan, or the execution of the newest one. Returns the summary too, if there is one.
+/// Requests a plan, or the execution of the newest one. Returns the plan too, if it is complete.
 pub async fn plan(
     balancer: &Balancer,
     request: &RebalanceRequest,
@@ -83,7 +87,7 @@ pub async fn plan(
     let path = format!("{}&json=true&verbose=false&dryrun={}", request.path, !executes);
     match send(balancer, "POST", &path, PLAN_TIMEOUT).await {
         Ok(Reply { status: 200 | 202, task: Some(task), body }) => {
-            (Response::Task(task), body.get("summary").cloned())
+            (Response::Task(task), Some(body).filter(|it| it["summary"].is_object()))
         }
         Ok(reply) => {
             let why = message(&reply);
@@ -95,6 +99,19 @@ pub async fn plan(
         }
         Err(why) => (Response::NotYet(why), None),
     }
+}
+
+/// The plan of a task. The response to its request has none if the plan took long, and is lost with the operator's process.
+pub async fn result(balancer: &Balancer, TaskId(task): &TaskId) -> Option<Value> {
+    let path = format!("user_tasks?json=true&fetch_completed_task=true&user_task_ids={task}");
+    let reply = send(balancer, "GET", &path, TIMEOUT).await.ok()?;
+    serde_json::from_str(reply.body["userTasks"][0]["originalResponse"].as_str()?).ok()
+}
+
+/// How far the execution of this task is. `None`: the balancer does not say.
+pub async fn executor(balancer: &Balancer, TaskId(task): &TaskId) -> Option<Value> {
+    let reply = send(balancer, "GET", "state?json=true&substates=executor", TIMEOUT).await.ok()?;
+    reply.body.get("ExecutorState").filter(|it| it["triggeredUserTaskId"] == *task).cloned()
 }
 
 /// Stops the current execution.
@@ -116,15 +133,19 @@ async fn send(
     path: &str,
     limit: Duration,
 ) -> Result<Reply, String> {
-    let Balancer { address, fence } = balancer;
+    let Balancer { address, fence, login } = balancer;
     let sending = async {
         let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+        let stream =
+            TlsConnector::from(login.tls.clone()).connect(login.name.clone(), stream).await;
+        let stream = stream.map_err(|error| error.to_string())?;
         let (mut sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
         let request = Request::builder()
             .method(method)
             .uri(format!("/kafkacruisecontrol/{path}&operator_epoch={fence}"))
             .header("Host", address)
+            .header("Authorization", login.authorization.reveal())
             .body(Empty::<Bytes>::new())
             .map_err(|error| error.to_string())?;
         let exchange = async {

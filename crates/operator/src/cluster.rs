@@ -7,10 +7,11 @@ use crate::kafka_reader::KafkaReader;
 use crate::metrics::Metric;
 use crate::objects::Kind;
 use crate::observe::{Place, Snapshot, observe};
+use crate::replicas::Replicas;
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
-    BalancerState, Change, NodePool, Observed, Phase, Queue, RebalanceRequest, RebalanceStatus,
-    RequestKey, Response, TaskId, events, plan,
+    BalancerState, Change, Event, Mode, NodePool, Observed, Phase, Queue, RebalanceRequest,
+    RebalanceStatus, RequestKey, Response, TaskId, events, notice, plan,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,8 @@ use tracing::{info, warn};
 const BUSY: Duration = Duration::from_secs(1);
 /// The pause while nothing is expected to happen.
 const IDLE: Duration = Duration::from_secs(30);
+/// How long a plan is fresh.
+const FRESH: Duration = Duration::from_secs(15);
 
 /// The balancer's response to a request, with the summary of the proposal.
 type Reply = (RequestKey, Response, Option<Value>);
@@ -31,8 +34,12 @@ type Reply = (RequestKey, Response, Option<Value>);
 /// What the operator remembers of a cluster. It may be lost at any time.
 pub struct Memory {
     started: Instant,
+    /// When it last wrote the status of the `Kafka` resource, or else began.
+    pub status_written: Instant,
+    /// What it has last published about Strimzi.
+    notice: Option<Event>,
     responses: BTreeMap<RequestKey, Response>,
-    /// The balancer's summaries of its proposals.
+    /// The balancer's proposals, with their summaries and loads.
     pub summaries: BTreeMap<TaskId, Value>,
     /// Requests without a response yet.
     pending: BTreeSet<RequestKey>,
@@ -42,25 +49,28 @@ pub struct Memory {
     failure: Option<String>,
     /// The `spec.replicas` of each pool, and when this process first saw that value.
     replicas: BTreeMap<String, (usize, Instant)>,
-    /// Follows Kafka's metadata.
-    pub reader: KafkaReader,
+    /// The summary of Kafka's partitions.
+    pub partitions: Replicas,
     sender: mpsc::UnboundedSender<Reply>,
     replies: mpsc::UnboundedReceiver<Reply>,
     changed: Arc<Notify>,
 }
 
 impl Memory {
-    fn new(changed: Arc<Notify>) -> Memory {
+    /// Knows nothing yet. `changed` wakes the cluster's task.
+    pub fn new(changed: Arc<Notify>) -> Memory {
         let (sender, replies) = mpsc::unbounded_channel();
         Memory {
             started: Instant::now(),
+            status_written: Instant::now(),
+            notice: None,
             responses: BTreeMap::new(),
             summaries: BTreeMap::new(),
             pending: BTreeSet::new(),
             last_plan: Vec::new(),
             failure: None,
             replicas: BTreeMap::new(),
-            reader: KafkaReader::default(),
+            partitions: Replicas::default(),
             sender,
             replies,
             changed,
@@ -108,6 +118,7 @@ impl Memory {
         self.forget_old(&seen.queue);
         seen.responses = self.responses.clone();
         seen.failure = self.failure.take();
+        seen.strimzi.status_age = self.status_written.elapsed();
         let since = |(name, pool): (&String, &mut NodePool)| {
             let known = self.replicas.get(name).filter(|(replicas, _)| *replicas == pool.replicas);
             let since = known.map_or_else(Instant::now, |(_, since)| *since);
@@ -144,6 +155,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
             }
             Ok(None) => {
                 memory = Memory::new(changed.clone());
+                *place.reader.lock().await = KafkaReader::default();
                 changed.notified().await;
                 continue;
             }
@@ -165,6 +177,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
 async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<Duration>, String> {
     memory.take_replies();
     let mut snapshot = observe(place, epoch, memory).await?;
+    let observed = Instant::now();
     if let Some(newer) = newer_epoch(&snapshot.seen) {
         place.tenure.refused_by(newer);
         return Err(format!(
@@ -173,6 +186,7 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
     }
     measure(place, &snapshot);
     memory.complete(&mut snapshot.seen);
+    announce(place, &snapshot, memory).await;
     // All certificates are renewed before the first restart, so that no broker restarts twice.
     match renew_certificates(place, &snapshot, memory.now()).await {
         Ok(true) => return Ok(Some(Duration::ZERO)),
@@ -186,6 +200,9 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
                 "StaleOperatorFenced: epoch {epoch} has ended, so the rest of its plan is dropped"
             ));
         }
+        if change.needs_fresh_plan() && observed.elapsed() > FRESH {
+            return Err(format!("the plan has become too old to {}", describe(change)));
+        }
         if let Err(why) = apply(place, &mut snapshot, memory, change).await {
             let why = format!("cannot {}: {why}", describe(change));
             if !change.is_independent() {
@@ -195,7 +212,7 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
             memory.failure.get_or_insert(why);
         } else if !matches!(change, Change::Request(_)) {
             info!(cluster = place.cluster, "{}", describe(change));
-            publish(place, &snapshot, change, &events(&snapshot.seen, change)).await;
+            publish(place, &snapshot, Some(change), &events(&snapshot.seen, change)).await;
         }
     }
     if let Some(why) = &memory.failure {
@@ -208,6 +225,7 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
     let is_new = changes != memory.last_plan || seen.failure.is_some();
     memory.last_plan = changes;
     let is_busy = seen.queue.removal.is_some()
+        || !seen.queue.volumes.is_empty()
         || seen.pools.values().any(|it| it.status.node_ids.len() != it.replicas)
         || seen.kafka.as_ref().is_none_or(|it| !it.is_ready)
         || seen
@@ -217,9 +235,22 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
             .any(|it| !matches!(it.phase, Phase::Ended(_) | Phase::Proposed(_)));
     Ok(Some(match (memory.last_plan.is_empty(), is_new) {
         (false, true) => Duration::ZERO,
+        (true, _) if seen.is_left_alone() => IDLE,
+        // Nothing tells the operator that one of Strimzi's objects is gone.
+        (true, _) if !seen.is_in_charge() => BUSY,
         (true, _) if !is_busy || seen.spec.is_paused => IDLE,
         _ => BUSY,
     }))
+}
+
+/// Publishes why the operator keeps out of a cluster, whenever that changes.
+async fn announce(place: &Place, snapshot: &Snapshot, memory: &mut Memory) {
+    let notice = notice(&snapshot.seen);
+    if let Some(new) = notice.as_ref().filter(|_| notice != memory.notice) {
+        warn!(cluster = place.cluster, "{}", new.message);
+        publish(place, snapshot, None, notice.as_slice()).await;
+    }
+    memory.notice = notice;
 }
 
 fn measure(place: &Place, snapshot: &Snapshot) {
@@ -228,7 +259,8 @@ fn measure(place: &Place, snapshot: &Snapshot) {
     let not_ready = (!seen.spec.is_deleted).then_some(u64::from(!is_fine));
     metrics.set(Metric::NotReady, cluster, Kind::Kafka.name(), not_ready);
     for purpose in [Purpose::Cluster, Purpose::Clients] {
-        let end = purpose.load(cluster, &snapshot.secrets).ok().map(|it| it.ends);
+        let authority = purpose.load(cluster, &snapshot.kafka.data["spec"], &snapshot.secrets);
+        let end = authority.ok().map(|it| it.certificate.ends);
         metrics.set(Metric::AuthorityEnd, cluster, purpose.field(), end);
     }
 }
@@ -236,7 +268,8 @@ fn measure(place: &Place, snapshot: &Snapshot) {
 /// Writes the Secrets that are missing or due. Returns whether there were any.
 async fn renew_certificates(place: &Place, snapshot: &Snapshot, now: Now) -> Result<bool, String> {
     let seen = &snapshot.seen;
-    if seen.spec.is_deleted || seen.spec.is_paused || !seen.unsupported.required.is_empty() {
+    let is_idle = seen.spec.is_deleted || seen.spec.is_paused || !seen.is_in_charge();
+    if is_idle || !seen.unsupported.required.is_empty() {
         return Ok(false);
     }
     let due = snapshot.spec(place).due_secrets(now.wall_ms.unsigned_abs() / 1000)?;
@@ -270,9 +303,11 @@ fn summary(queue: &Queue) -> String {
     let restarts = queue.restarts.keys().map(|id| format!("restart of {id}"));
     let parts = [format!("epoch {}", queue.epoch)]
         .into_iter()
+        .chain(queue.adoption_phase().map(|it| format!("{it:?}")))
         .chain(removal)
         .chain(rebalances)
-        .chain(restarts);
+        .chain(restarts)
+        .chain(queue.volumes.iter().map(|(id, phases)| format!("volumes of {id} {phases:?}")));
     parts.collect::<Vec<_>>().join(", ")
 }
 
@@ -291,15 +326,32 @@ fn describe(change: &Change) -> String {
         Change::WritePool(name, status) => {
             format!("write the status of pool {name}: nodes {:?}", status.node_ids)
         }
-        Change::ApplyDrain(name, spec) => format!("create {name} to empty {:?}", spec.brokers),
+        Change::ApplyDrain(name, spec) => match spec.mode {
+            Mode::RemoveDisks => {
+                format!("create {name} to empty {:?}", spec.move_replicas_off_volumes)
+            }
+            Mode::AddBrokers => format!("create {name} to fill {:?}", spec.brokers),
+            Mode::RemoveBrokers | Mode::Full => {
+                format!("create {name} to empty {:?}", spec.brokers)
+            }
+        },
+        Change::CordonVolumes { broker, volumes } => {
+            format!("cordon only the volumes {volumes:?} of broker {broker}")
+        }
+        Change::DeleteClaim(node, volume) => {
+            format!("delete the claim of volume {volume} of node {node}")
+        }
+        Change::UpdateListeners => "update the objects of the listeners".to_owned(),
+        Change::RestartBalancer => "delete the pod of the balancer".to_owned(),
         Change::DeleteRebalance(uid) => format!("delete the rebalance {uid}"),
         Change::RemoveCommand(_, command) => format!("remove the command {command:?}"),
         Change::Request(request) => format!("request {request:?}"),
         Change::Cordon { broker, is_cordoned: true } => format!("cordon broker {broker}"),
         Change::Cordon { broker, .. } => format!("uncordon broker {broker}"),
+        Change::Adoption(step) => crate::strimzi::describe(step),
         Change::CreateServices => "create the services".to_owned(),
         Change::CreatePod(node) => format!("create the pod of node {node}"),
-        Change::GrowClaims(node) => format!("grow the volumes of node {node}"),
+        Change::GrowClaims(node) => format!("update the volume claims of node {node}"),
         Change::DeletePod(node) => format!("delete the pod of node {node}"),
         Change::RestartPod(node) => format!("restart node {node}"),
         Change::UnregisterController(node) => format!("unregister controller {node}"),

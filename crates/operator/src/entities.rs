@@ -2,19 +2,20 @@
 
 use crate::apply::{text, write_finalizer, write_status};
 use crate::conditions::entity_json;
-use crate::kafka_reader::{KafkaReader, options};
+use crate::credentials::Credentials;
 use crate::metrics::Metric;
-use crate::objects::{Kind, PAUSE, is_set};
+use crate::objects::{Kind, PAUSE, QUEUE, is_set, queue_name};
 use crate::observe::Place;
 use crate::pods::Pods;
+use crate::topic_store::{StoredTopics, TopicStore};
 use crate::{topics, users};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use kube::api::DynamicObject;
-use quorate_client::{Admin, ClientError, Connection};
+use kube::api::{Api, DynamicObject};
+use quorate_client::{Admin, ClientError, Connection, Options};
 use quorate_metadata::Image;
-use quorate_reconciler::{Entity, EntityStatus, NoMetadata, Step};
+use quorate_reconciler::{AdoptionPhase, Entity, EntityStatus, NoMetadata, Queue, Step};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,17 +41,18 @@ pub struct Pass<'a> {
     epoch: u32,
     /// `host:port` of the brokers that may respond. One that fails is not asked again in this pass.
     brokers: Vec<String>,
+    options: Options,
     admin: Option<Admin>,
     pause: Duration,
 }
 
 /// Works while this process holds the lease. `changed` signals that an object has changed.
-pub async fn run(place: Place, changed: Arc<Notify>) {
-    let (mut reader, mut passwords) = (KafkaReader::default(), users::Passwords::default());
+pub async fn run(place: Place, store: TopicStore, changed: Arc<Notify>) {
+    let (mut stored, mut passwords) = (StoredTopics::new(store), users::Passwords::default());
     let mut last_error = None;
     loop {
         let epoch = place.tenure.held().await;
-        let result = pass(&place, epoch, &mut reader, &mut passwords).await;
+        let result = pass(&place, epoch, &mut stored, &mut passwords).await;
         place.metrics.count_pass(&place.cluster, "topics-and-users", result.is_err());
         let error = result.clone().err();
         if let Some(why) = error.as_ref().filter(|_| error != last_error) {
@@ -68,40 +70,44 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
 async fn pass(
     place: &Place,
     epoch: u32,
-    reader: &mut KafkaReader,
+    stored: &mut StoredTopics,
     passwords: &mut users::Passwords,
 ) -> Result<Option<Duration>, String> {
-    let (topics, users) =
-        tokio::try_join!(place.resources(Kind::KafkaTopic), place.resources(Kind::KafkaUser))?;
-    for (kind, all) in [(Kind::KafkaTopic, &topics), (Kind::KafkaUser, &users)] {
-        let not_ready =
-            all.iter().filter(|it| it.data["status"]["conditions"][0]["status"] != "True");
-        place.metrics.set(
-            Metric::NotReady,
-            &place.cluster,
-            kind.name(),
-            Some(not_ready.count() as u64),
-        );
-    }
-    let mut taken = std::mem::take(reader);
+    let topics = stored.all(&place.cluster).await?;
+    let mut users = place.resources(Kind::KafkaUser).await?;
+    measure(place, Kind::KafkaTopic, topics.iter().map(Arc::as_ref));
+    measure(place, Kind::KafkaUser, users.iter());
     if topics.is_empty() && users.is_empty() {
         return Ok(None);
     }
     let api = Kind::Kafka.api(&place.client, &place.namespace);
     let kafka = api.get_opt(&place.cluster).await.map_err(text)?;
     let kafka = kafka.filter(|it| it.metadata.deletion_timestamp.is_none());
+    if let Some(kafka) = &kafka
+        && !is_in_charge(place, kafka, &mut users).await?
+    {
+        return Ok(Some(IDLE));
+    }
     let pods = Pods::new(&place.list::<Pod>().await?);
     let mut brokers = pods.brokers();
     let mut image = Err(NoMetadata::NoCluster);
+    let mut options = Options::default();
     if kafka.is_some() {
+        let credentials = Credentials::read(&place.cluster, &place.own_secrets().await?);
         let (controllers, addresses) =
             (pods.controllers(), Vec::from_iter(brokers.values().cloned()));
+        let mut reader = place.reader.clone().lock_owned().await;
         let read = spawn_blocking(move || {
-            let running = taken.read(controllers, &addresses, Timestamp::now().as_millisecond());
-            (taken, running.inspect_err(|why| debug!("no metadata: {why}")))
+            let now_ms = Timestamp::now().as_millisecond();
+            let running =
+                credentials.and_then(|it| reader.read(controllers, &addresses, &it, now_ms));
+            running.inspect_err(|why| debug!("no metadata: {why}"))
         });
-        let (taken, running) = read.await.map_err(|error| error.to_string())?;
-        (*reader, image) = (taken, running.map(|it| it.image).or(Err(NoMetadata::NoQuorum)));
+        let running = read.await.map_err(|error| error.to_string())?;
+        if let Ok(running) = &running {
+            options = running.options.clone();
+        }
+        image = running.map(|it| it.image).or(Err(NoMetadata::NoQuorum));
     }
     brokers.retain(|id, _| {
         image.as_ref().is_ok_and(|it| it.cluster.broker(*id).is_some_and(|it| it.is_active()))
@@ -113,11 +119,46 @@ async fn pass(
         image,
         epoch,
         brokers: brokers.into_values().collect(),
+        options,
         admin: None,
     };
     let of_users = users::reconcile(&mut pass, users, passwords).await;
-    topics::reconcile(&mut pass, topics).await.and(of_users)?;
+    topics::reconcile(&mut pass, topics, stored).await.and(of_users)?;
     Ok(Some(pass.pause))
+}
+
+/// Whether the topics and users are this operator's, and not Strimzi's. In a hand-back it removes the finalizer that Strimzi does not
+/// know.
+async fn is_in_charge(
+    place: &Place,
+    kafka: &DynamicObject,
+    users: &mut [DynamicObject],
+) -> Result<bool, String> {
+    let maps: Api<ConfigMap> = Api::namespaced(place.client.clone(), &place.namespace);
+    let map = maps.get_opt(&queue_name(&place.cluster)).await.map_err(text)?;
+    // A cluster of Strimzi has no queue.
+    let stored = map.as_ref().and_then(|it| it.data.as_ref()?.get(QUEUE));
+    let Some(queue) = stored.map(|it| Queue::from_json(it)).transpose()? else { return Ok(false) };
+    if matches!(
+        queue.adoption_phase(),
+        Some(AdoptionPhase::HandingBack | AdoptionPhase::HandedBack)
+    ) {
+        let kind = Kind::KafkaUser;
+        for user in users.iter_mut().filter(|it| entity(kind, it).is_held) {
+            write_finalizer(place, kind, user, marks(kind).0, false).await.map_err(text)?;
+        }
+    }
+    Ok(queue.is_in_charge(is_set(kafka, PAUSE)))
+}
+
+fn measure<'a>(place: &Place, kind: Kind, all: impl Iterator<Item = &'a DynamicObject>) {
+    let not_ready = all.filter(|it| it.data["status"]["conditions"][0]["status"] != "True");
+    place.metrics.set(
+        Metric::NotReady,
+        &place.cluster,
+        kind.name(),
+        Some(not_ready.count() as u64),
+    );
 }
 
 /// The finalizer of a kind, and the field of its status that has the claim.
@@ -149,15 +190,20 @@ impl Pass<'_> {
         is_held.then_some(()).ok_or(format!("StaleOperatorFenced: epoch {} has ended", self.epoch))
     }
 
+    /// Shortens the pause before the next pass, because no watch reports what this one waits for.
+    pub fn look_again_soon(&mut self) {
+        self.pause = self.pause.min(RETRY);
+    }
+
     /// Sends a request to a broker, which checks it and forwards it to the active controller.
     pub async fn send(
         &mut self,
         request: impl FnOnce(&mut Admin) -> Result<(), ClientError> + Send + 'static,
     ) -> Result<(), String> {
         let address = self.brokers.last().cloned().ok_or("No broker responds")?;
-        let admin = self.admin.take();
+        let (admin, options) = (self.admin.take(), self.options.clone());
         let sent = spawn_blocking(move || {
-            let connect = || Connection::connect(&address, options()).map(Admin::over);
+            let connect = || Connection::connect(&address, options).map(Admin::over);
             let mut admin = admin.map_or_else(connect, Ok)?;
             match request(&mut admin) {
                 result @ (Ok(()) | Err(ClientError::Refused { .. })) => Ok((admin, result)),

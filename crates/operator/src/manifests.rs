@@ -1,16 +1,18 @@
 //! The manifests of a cluster's nodes. Pure: the same resources and the same queue always give the same text.
 
+use crate::exposure::Exposure;
 use crate::objects::{
-    BROKER_ROLE, CLUSTER, COMPONENT, CONTROL_PLANE, FILE_SETTINGS, REPLICATION, REVISION,
-    annotation, hash, is_set,
+    BROKER_ROLE, CERTIFICATE_END, CLUSTER, COMPONENT, CONTROL_PLANE, DELETE_CLAIMS, FILE_SETTINGS,
+    Kind, POD_NAME, REPLICATION, REVISION, STRIMZI_REVISION, annotation, hash, is_set,
 };
 use crate::pods::has_ended;
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
 use crate::secrets::Secrets;
-use crate::security::{CERTIFICATES, authentication};
+use crate::security::authentication;
 use crate::services::FORMAT_ARGUMENT;
 use crate::specs::{is_dynamic, quantity, settings};
 use crate::support::rack_label;
+use crate::templates::add_metadata;
 use k8s_openapi::api::core::v1::Pod;
 use quorate_base::{NodeId, Prng, Uuid};
 use quorate_protocol::features::MetadataVersion;
@@ -40,7 +42,7 @@ pub struct Images {
 pub struct ClusterSpec<'a> {
     pub name: &'a str,
     pub namespace: &'a str,
-    /// The uid of the `Kafka` resource. Kafka's cluster id comes from it.
+    /// The uid of the `Kafka` resource. Kafka's cluster id comes from it, unless the cluster was adopted.
     pub uid: &'a str,
     /// `spec` of the `Kafka` resource.
     pub kafka: &'a Value,
@@ -49,35 +51,37 @@ pub struct ClusterSpec<'a> {
     /// Node ids, roles, volumes and the release come from here, because the specs may ask for impossible ones.
     pub seen: &'a Observed,
     pub images: &'a Images,
-    /// The authorities and the brokers' certificates.
+    /// The authorities and what they have issued, without the Secrets of users.
     pub secrets: &'a Secrets,
+    /// The addresses and own certificates of the listeners.
+    pub exposure: &'a Exposure,
 }
 
 impl ClusterSpec<'_> {
     /// The objects of one node, the pod last. `None`: no pool has it, the queue lacks something, or it has no certificate yet.
     pub fn node(&self, id: NodeId) -> Option<Vec<Value>> {
         let (pool, name, roles) = (self.pool_of(id)?, self.node_name(id)?, self.seen.roles(id)?);
-        let disks = &self.seen.queue.shapes.get(pool)?.volumes;
+        let disks = &self.seen.volumes(id);
         let mut properties = self.properties(id, &name, roles, disks);
         let text: String =
             properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         let mut objects = vec![self.configuration(&name, "server.properties", &text)];
         objects.extend(roles.is_controller.then(|| self.voters()));
+        objects.extend(self.empty_address_map(id));
         objects.extend(self.claims(id).into_iter().map(|(claim, _)| claim));
         let mut volumes = vec![json!({ "name": "configuration", "configMap": { "name": name } })];
         let mut mounts = vec![json!({ "name": "configuration", "mountPath": CONFIGURATION })];
         for disk in disks {
             volumes.push(match &disk.claim {
                 None => json!({ "name": disk.name, "emptyDir": {} }),
-                Some(_) => json!({ "name": disk.name, "persistentVolumeClaim": { "claimName": claim_name(disk, &name) } }),
+                Some(_) => json!({ "name": disk.name, "persistentVolumeClaim": { "claimName": claim_name(&disk.name, &name) } }),
             });
-            mounts.push(json!({ "name": disk.name, "mountPath": mount_path(disk) }));
+            mounts.push(json!({ "name": disk.name, "mountPath": Volume::mount_path(&disk.name) }));
         }
-        let mut certificate = 0;
-        if roles.is_broker && self.has_tls() {
-            certificate = self.certificate_revision(&name)?;
-            volumes.push(json!({ "name": "certificates", "secret": { "secretName": name, "defaultMode": 0o440 } }));
-            mounts.push(json!({ "name": "certificates", "mountPath": CERTIFICATES }));
+        let (certificate, certificate_end) = self.certificate_revision(id, roles)?;
+        for (volume, mount) in self.certificate_volumes(&name) {
+            volumes.push(volume);
+            mounts.push(mount);
         }
         let [format, main] = self.containers(pool, roles, &json!(mounts))?;
         // The operator's own settings are never dynamic, whatever Kafka allows.
@@ -87,11 +91,15 @@ impl ClusterSpec<'_> {
         let revision = hash(&json!([main, volumes, properties]).to_string()) ^ certificate;
         let mut labels = self.labels("kafka");
         labels["strimzi.io/pool-name"] = json!(pool);
+        labels[POD_NAME] = json!(name);
         labels[BROKER_ROLE] = json!(roles.is_broker.to_string());
         labels["strimzi.io/controller-role"] = json!(roles.is_controller.to_string());
-        let annotations =
+        let mut annotations =
             json!({ REVISION: format!("{revision:x}"), FILE_SETTINGS: dynamic.join(",") });
-        objects.push(json!({
+        if let Some(seconds) = certificate_end {
+            annotations[CERTIFICATE_END] = json!(seconds.to_string());
+        }
+        let pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": { "name": name, "labels": labels, "annotations": annotations },
@@ -104,18 +112,22 @@ impl ClusterSpec<'_> {
                 "securityContext": pod_security(),
                 "terminationGracePeriodSeconds": 30,
             },
-        }));
+        });
+        objects.push(self.customize_pod(id, pod));
         Some(objects)
     }
 
-    /// Whether a node's pod needs no restart. The operator does not restart a pod that somebody else created, unless a user asks.
+    /// Whether a node's pod needs no restart. The operator restarts only its own pods and those of Strimzi, unless a user asks.
     pub fn is_current(&self, id: NodeId, pod: &Pod) -> bool {
-        if has_ended(pod) || is_set(pod, "strimzi.io/manual-rolling-update") {
+        if has_ended(pod)
+            || is_set(pod, "strimzi.io/manual-rolling-update")
+            || is_set(pod, DELETE_CLAIMS)
+        {
             return false;
         }
         let wanted = self.node(id).and_then(|mut objects| objects.pop());
         let (Some(wanted), Some(revision)) = (wanted, annotation(pod, REVISION)) else {
-            return true;
+            return annotation(pod, STRIMZI_REVISION).is_none();
         };
         // Without its dynamic value, a setting would fall back to the old one in the file.
         let settings = settings(self.kafka);
@@ -137,7 +149,7 @@ impl ClusterSpec<'_> {
             let run = json!(["/usr/local/bin/quorate", "server", file]);
             (self.images.quorate.clone(), vec!["/usr/local/bin/quorate", "storage"], run)
         };
-        let cluster_id = self.cluster_id().to_string();
+        let cluster_id = self.cluster_id();
         format.extend(["format", "--ignore-formatted", "--cluster-id", &cluster_id]);
         format.extend(["--config", &file]);
         let rack = rack_label(self.kafka).filter(|_| roles.is_broker).map(|label| {
@@ -171,11 +183,10 @@ impl ClusterSpec<'_> {
                 .metadata_version
                 .as_deref()
                 .and_then(|it| MetadataVersion::from_name(it).ok());
-            format.extend([
-                "--release-version",
-                wanted.unwrap_or(newest).min(newest).name(),
-                "$(QUORATE_VOTERS)",
-            ]);
+            format.extend(["--release-version", wanted.unwrap_or(newest).min(newest).name()]);
+        }
+        if roles.is_controller && self.seen.queue.static_voters().is_none() {
+            format.push("$(QUORATE_VOTERS)");
             let source = json!({ "configMapKeyRef": { "name": self.voters_name(), "key": FORMAT_ARGUMENT } });
             variables.push(json!({ "name": "QUORATE_VOTERS", "valueFrom": source }));
         }
@@ -183,8 +194,7 @@ impl ClusterSpec<'_> {
     }
 
     /// The claims of a node, each with its size in bytes.
-    fn claims(&self, id: NodeId) -> Vec<(Value, u64)> {
-        let shape = self.pool_of(id).and_then(|it| self.seen.queue.shapes.get(it));
+    pub fn claims(&self, id: NodeId) -> Vec<(Value, u64)> {
         let claim = |volume: &Volume| {
             let claim = volume.claim.as_ref()?;
             let mut spec = json!({
@@ -194,24 +204,19 @@ impl ClusterSpec<'_> {
             if let Some(class) = &claim.class {
                 spec["storageClassName"] = json!(class);
             }
-            let metadata = json!({ "name": claim_name(volume, &self.node_name(id)?), "labels": self.labels("kafka") });
-            Some((
-                json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec }),
-                claim.bytes,
-            ))
+            let mut metadata = json!({ "name": claim_name(&volume.name, &self.node_name(id)?), "labels": self.labels("kafka") });
+            if claim.is_deletable {
+                let kafka = Kind::Kafka.resource();
+                metadata["ownerReferences"] = json!([{ "apiVersion": kafka.api_version, "kind": kafka.kind, "name": self.name, "uid": self.uid }]);
+            }
+            let mut object = json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec });
+            add_metadata(
+                &mut object,
+                &self.template(self.pool_of(id), "persistentVolumeClaim")["metadata"],
+            );
+            Some((object, claim.bytes))
         };
-        shape.into_iter().flat_map(|it| &it.volumes).filter_map(claim).collect()
-    }
-
-    /// The claims of a node that have to grow. `existing` has the requested bytes by name.
-    pub fn small_claims(&self, id: NodeId, existing: &BTreeMap<String, u64>) -> Vec<Value> {
-        let is_small = |(claim, bytes): &(Value, u64)| {
-            claim["metadata"]["name"]
-                .as_str()
-                .and_then(|it| existing.get(it))
-                .is_some_and(|it| it < bytes)
-        };
-        self.claims(id).into_iter().filter(is_small).map(|(claim, _)| claim).collect()
+        self.seen.volumes(id).iter().filter_map(claim).collect()
     }
 
     pub fn configuration(&self, name: &str, file: &str, text: &str) -> Value {
@@ -251,7 +256,8 @@ impl ClusterSpec<'_> {
         nodes.filter_map(|id| Some(format!("{}:{port}", self.host(&self.node_name(id)?)))).collect()
     }
 
-    fn pool_of(&self, id: NodeId) -> Option<&str> {
+    /// The name of a node's pool.
+    pub fn pool_of(&self, id: NodeId) -> Option<&str> {
         self.seen
             .pools
             .iter()
@@ -265,8 +271,9 @@ impl ClusterSpec<'_> {
     }
 
     /// Kafka's id of the cluster.
-    pub fn cluster_id(&self) -> Uuid {
-        self.uuid(u64::MAX)
+    pub fn cluster_id(&self) -> String {
+        let adopted = self.seen.queue.adoption.as_ref().map(|it| it.cluster_id.clone());
+        adopted.unwrap_or_else(|| self.uuid(u64::MAX).to_string())
     }
 
     /// An id that is derived from the uid and the number.
@@ -283,6 +290,7 @@ impl ClusterSpec<'_> {
                 port,
                 is_tls: it["tls"] == true,
                 authentication: authentication(it),
+                spec: it,
             })
         })
     }
@@ -307,15 +315,13 @@ pub struct Listener<'a> {
     pub port: u16,
     pub is_tls: bool,
     pub authentication: Authentication,
+    /// Its entry in `spec.kafka.listeners`.
+    pub spec: &'a Value,
 }
 
-/// Where a pod finds a volume.
-pub fn mount_path(volume: &Volume) -> String {
-    format!("/var/lib/kafka/{}", volume.name)
-}
-
-fn claim_name(volume: &Volume, node: &str) -> String {
-    format!("{}-{node}", volume.name)
+/// The name of the claim of a node's volume.
+pub fn claim_name(volume: &str, node: &str) -> String {
+    format!("{volume}-{node}")
 }
 
 pub fn container_security() -> Value {
@@ -332,13 +338,31 @@ pub fn pod_security() -> Value {
 }
 
 #[cfg(test)]
-mod tests {
+pub mod tests {
     use super::*;
     use crate::specs::shape;
     use quorate_reconciler::{Founding, NodePool};
+    use std::sync::Mutex;
+
+    /// Writes Secrets until none is due on this day. Returns their names.
+    pub fn settle(cluster: &ClusterSpec<'_>, secrets: &mut Secrets, day: u64) -> Vec<String> {
+        let mut names = Vec::new();
+        loop {
+            let due = ClusterSpec { secrets, ..cluster.clone() }.due_secrets(day * 86_400).unwrap();
+            if due.is_empty() {
+                return names;
+            }
+            for content in due {
+                let name = content.name.clone();
+                assert!(!names.contains(&name), "{name} is written twice");
+                secrets.insert(name.clone(), content.into_secret(secrets.get(&name)));
+                names.push(name);
+            }
+        }
+    }
 
     /// Calls the function with a cluster of broker 0 and controllers 1 and 2, after `change` has changed it.
-    fn with_cluster<T>(
+    pub fn with_cluster<T>(
         change: impl Fn(&mut Value, &mut Observed),
         read: impl Fn(&ClusterSpec<'_>) -> T,
     ) -> T {
@@ -346,7 +370,7 @@ mod tests {
             "kafka": {
                 "listeners": [{ "name": "plain", "port": 9092, "type": "internal", "tls": false }],
                 "rack": { "topologyKey": "topology.kubernetes.io/zone" },
-                "config": { "min.insync.replicas": 2, "node.id": 99, "a\nlog.dirs": "x\ny=1" },
+                "config": { "min.insync.replicas": 2, "node.id": 99, "a": "x\ny=1" },
             },
             "cruiseControl": {},
         });
@@ -368,16 +392,27 @@ mod tests {
         let pools = [("b", &brokers), ("c", &controllers)].into();
         let images = Images { quorate: "quorate".into(), kafka: "kafka".into() };
         let (name, namespace, uid) = ("my", "ns", "5f0c");
-        read(&ClusterSpec {
+        let none = Secrets::new();
+        let (kafka, seen, images) = (&kafka, &seen, &images);
+        let cluster = ClusterSpec {
             name,
             namespace,
             uid,
-            kafka: &kafka,
+            kafka,
             pools,
-            seen: &seen,
-            images: &images,
-            secrets: &Secrets::new(),
-        })
+            seen,
+            images,
+            secrets: &none,
+            exposure: &Exposure::default(),
+        };
+        // All tests have the same certificates, so that only `change` changes a pod.
+        static SECRETS: Mutex<Secrets> = Mutex::new(Secrets::new());
+        let secrets = {
+            let mut shared = SECRETS.lock().unwrap();
+            settle(&cluster, &mut shared, 1);
+            shared.clone()
+        };
+        read(&ClusterSpec { secrets: &secrets, ..cluster })
     }
 
     #[test]
@@ -395,10 +430,10 @@ mod tests {
                 for line in [
                     "node.id=0",
                     "min.insync.replicas=2",
-                    "alog.dirs=x y=1",
+                    "a=x\\u000ay=1",
                     "log.dirs=/var/lib/kafka/data-0/kafka-log0",
-                    "advertised.listeners=REPLICATION://my-b-0.my-kafka-brokers.ns.svc:9091,\
-                 PLAIN://my-b-0.my-kafka-brokers.ns.svc:9092",
+                    "advertised.listeners=REPLICATION-9091://my-b-0.my-kafka-brokers.ns.svc:9091,\
+                 PLAIN-9092://my-b-0.my-kafka-brokers.ns.svc:9092",
                     "controller.quorum.bootstrap.servers=my-c-1.my-kafka-brokers.ns.svc:9090,\
                  my-c-2.my-kafka-brokers.ns.svc:9090",
                 ] {
@@ -426,48 +461,8 @@ mod tests {
         );
     }
 
-    #[test]
-    fn certificates_name_their_broker_and_restart_only_brokers() {
-        let secure = |kafka: &mut Value, _: &mut Observed| {
-            kafka["kafka"]["listeners"][0]["tls"] = json!(true)
-        };
-        with_cluster(secure, |cluster| {
-            assert!(
-                cluster.node(NodeId(0)).is_none(),
-                "the broker would start without a certificate"
-            );
-            let mut secrets = Secrets::new();
-            let mut pods_on = |day: u64| {
-                for _ in 0..3 {
-                    let due = ClusterSpec { secrets: &secrets, ..cluster.clone() }
-                        .due_secrets(day * 86_400);
-                    secrets.extend(
-                        due.unwrap().into_iter().map(|it| (it.name.clone(), it.into_secret(None))),
-                    );
-                }
-                let cluster = ClusterSpec { secrets: &secrets, ..cluster.clone() };
-                [0, 1].map(|id| cluster.node(NodeId(id)).unwrap().pop())
-            };
-            let (first, later, renewed) = (pods_on(1), pods_on(300), pods_on(340));
-            assert!(first == later && first[0] != renewed[0] && first[1] == renewed[1]);
-            let text = crate::secrets::file(&secrets["my-b-0"], "my-b-0.crt").unwrap();
-            let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).unwrap();
-            let certificate = pem.parse_x509().unwrap();
-            let names =
-                &certificate.subject_alternative_name().unwrap().unwrap().value.general_names;
-            for host in
-                [cluster.host("my-b-0").as_str(), "my-kafka-bootstrap", "my-kafka-bootstrap.ns.svc"]
-            {
-                assert!(
-                    names.contains(&x509_parser::extensions::GeneralName::DNSName(host)),
-                    "{names:?}"
-                );
-            }
-        });
-    }
-
     /// The nodes among 0 and 1 that need a restart after this change.
-    fn restarted(change: impl Fn(&mut Value, &mut Observed)) -> Vec<i32> {
+    pub fn restarted(change: impl Fn(&mut Value, &mut Observed)) -> Vec<i32> {
         let needs_restart = |id: &i32| {
             let pod = with_cluster(|_, _| {}, |it| it.node(NodeId(*id)).unwrap().pop().unwrap());
             let pod: Pod = serde_json::from_value(pod).unwrap();

@@ -13,6 +13,8 @@ pub struct Pods {
     pub nodes: BTreeMap<NodeId, Pod>,
     /// Whether the balancer has a pod.
     pub has_balancer: bool,
+    /// That pod.
+    pub balancer_pod: Option<Pod>,
     /// `host:port` of the balancer.
     pub balancer: Option<String>,
 }
@@ -24,8 +26,10 @@ impl Pods {
         for pod in pods {
             let label = |key: &str| pod.labels().get(key).map(String::as_str);
             match label(COMPONENT) {
-                Some("cruise-control") => {
+                // Strimzi's Cruise Control has pods with other names.
+                Some(name @ "cruise-control") if pod.name_any().ends_with(name) => {
                     sorted.has_balancer = true;
+                    sorted.balancer_pod = Some(pod.clone());
                     sorted.balancer = sorted.balancer.or_else(|| address(pod, REST_API));
                 }
                 Some("kafka") => {

@@ -1,16 +1,22 @@
 //! The manifests that all nodes of a cluster share: services, the disruption budget, the first voters, and the balancer.
 
+use crate::authority::Purpose;
+use crate::identities::{BALANCER_ACCOUNTS, balancer_name, balancer_secrets};
+use crate::listeners::Access;
 use crate::manifests::{
     CONFIGURATION, CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT, container_security, pod_security,
 };
 use crate::objects::{
     BROKER_ROLE, CLUSTER, COMPONENT, CONTROL_PLANE, REPLICATION, REST_API, REVISION, hash,
 };
+use crate::security::{CHECKS_NAMES, key_store_settings, secret_volume, trust_store_settings};
 use quorate_config::table::row;
 use quorate_reconciler::Founding;
 use serde_json::{Value, json};
 
 const BALANCER_PORT: u16 = 9090;
+/// Where the balancer finds its users.
+const ACCOUNTS: &str = "/etc/accounts";
 /// The key of the argument that tells how an empty controller is formatted.
 pub const FORMAT_ARGUMENT: &str = "argument";
 
@@ -31,7 +37,8 @@ impl ClusterSpec<'_> {
         let mut brokers = selector.clone();
         brokers[BROKER_ROLE] = json!("true");
         let mut ports = vec![port(REPLICATION, REPLICATION_PORT)];
-        ports.extend(self.listeners().map(|it| port(&format!("tcp-{}", it.name), it.port)));
+        let internal = self.listeners().filter(|it| it.access() == Access::Internal);
+        ports.extend(internal.map(|it| port(&format!("tcp-{}", it.name), it.port)));
         let mut objects = vec![
             // Nodes find each other before they are ready.
             service(
@@ -53,55 +60,77 @@ impl ClusterSpec<'_> {
             self.disruption_budget(),
             self.network_policy(),
         ];
-        if self.kafka.get("cruiseControl").is_some() {
-            objects.extend(self.balancer());
+        let has_secrets =
+            balancer_secrets(self.name).iter().all(|it| self.secrets.contains_key(it));
+        if self.kafka.get("cruiseControl").is_some() && has_secrets {
+            objects.extend(self.customize_balancer(self.balancer()));
         }
-        [self.voters()].into_iter().chain(objects.into_iter().map(with_revision)).collect()
+        let objects = objects.into_iter().map(|it| with_revision(self.customize_shared(it)));
+        [self.voters()].into_iter().chain(objects).collect()
     }
 
     /// The part of the `Kafka` resource's status that follows from the specs.
     pub fn status(&self) -> Value {
-        let bootstrap = format!("{}.{}.svc", self.bootstrap_service(), self.namespace);
-        let listeners = self.listeners().map(|it| {
-            json!({
-                "name": it.name,
-                "bootstrapServers": format!("{bootstrap}:{}", it.port),
-                "addresses": [{ "host": bootstrap, "port": it.port }],
-            })
-        });
+        let listeners = self.listeners().map(|it| self.listener_status(&it));
         let pools = self.pools.keys().map(|name| json!({ "name": name }));
         json!({
-            "clusterId": self.cluster_id().to_string(),
+            "clusterId": self.cluster_id(),
             "listeners": listeners.collect::<Vec<_>>(),
             "kafkaNodePools": pools.collect::<Vec<_>>(),
         })
     }
 
     fn balancer(&self) -> [Value; 2] {
-        let name = format!("{}-cruise-control", self.name);
+        let name = balancer_name(self.name);
         let brokers = self.addresses(|it| it.is_broker, REPLICATION_PORT);
         let settings = [
             ("bootstrap.servers", brokers.join(",")),
             ("webserver.http.address", "0.0.0.0".to_owned()),
             ("webserver.http.port", BALANCER_PORT.to_string()),
+            ("webserver.ssl.enable", "true".to_owned()),
+            ("webserver.security.enable", "true".to_owned()),
+            ("webserver.auth.credentials.file", format!("{ACCOUNTS}/{BALANCER_ACCOUNTS}")),
         ];
-        let text = settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
+        let mut text =
+            settings.map(|(name, value)| format!("{}={value}\n", row(name).name)).concat();
+        text.push_str(&format!("security.protocol=SSL\n{}={}\n", CHECKS_NAMES.0, CHECKS_NAMES.1));
+        // The balancer reads these files again when they are renewed.
+        for (name, value) in key_store_settings() {
+            text.push_str(&format!("{name}={value}\nwebserver.{name}={value}\n"));
+        }
+        for (name, value) in trust_store_settings(Purpose::Cluster) {
+            text.push_str(&format!("{name}={value}\n"));
+        }
+        let [certificate, accounts] = balancer_secrets(self.name);
+        let configuration = (
+            json!({ "name": "configuration", "configMap": { "name": name } }),
+            json!({ "name": "configuration", "mountPath": CONFIGURATION }),
+        );
+        let (volumes, mounts): (Vec<Value>, Vec<Value>) =
+            [configuration, secret_volume("accounts", &accounts, ACCOUNTS)]
+                .into_iter()
+                .chain(self.certificate_volumes(&certificate))
+                .unzip();
         let file = format!("{CONFIGURATION}/balancer.properties");
         let container = json!({
             "name": "cruise-control",
             "image": self.images.quorate,
             "command": ["/usr/local/bin/quorate", "balancer", file],
             "ports": [{ "name": REST_API, "containerPort": BALANCER_PORT }],
-            "volumeMounts": [{ "name": "configuration", "mountPath": CONFIGURATION }],
+            "volumeMounts": mounts,
             "securityContext": container_security(),
         });
+        // It reads its users only at its start.
+        let version =
+            self.secrets.get(&accounts).and_then(|it| it.metadata.resource_version.as_deref());
+        let annotations = json!({ "quorate.io/accounts": version.unwrap_or_default() });
         let pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "name": name, "labels": self.labels("cruise-control") },
+            "metadata": { "name": name, "labels": self.labels("cruise-control"), "annotations": annotations },
             "spec": {
                 "containers": [container],
-                "volumes": [{ "name": "configuration", "configMap": { "name": name } }],
+                "volumes": volumes,
                 "securityContext": pod_security(),
             },
         });
@@ -148,8 +177,7 @@ impl ClusterSpec<'_> {
 }
 
 /// Adds the annotation that shows whether the stored object is up to date.
-fn with_revision(mut object: Value) -> Value {
-    object["metadata"]["annotations"] =
-        json!({ REVISION: format!("{:x}", hash(&object.to_string())) });
+pub fn with_revision(mut object: Value) -> Value {
+    object["metadata"]["annotations"][REVISION] = json!(format!("{:x}", hash(&object.to_string())));
     object
 }

@@ -1,70 +1,25 @@
 //! Which fields of Strimzi's resources the operator supports.
 
 use crate::authority::Purpose;
+use crate::fields::{
+    ACL, ACL_RESOURCE, AUTHORITY, AUTHORIZATION, AUTO_DRAIN, BALANCER, BALANCER_TEMPLATE, ENTITIES,
+    Field, JVM, KAFKA, KAFKA_KAFKA, KAFKA_TEMPLATE, LISTENER, LISTENER_BOOTSTRAP, LISTENER_BROKER,
+    LISTENER_SETTINGS, LOGIN, POD, POOL, POOL_TEMPLATE, QUOTAS, RACK, STORAGE, TOPIC, USER,
+    USER_LOGIN, USER_RIGHTS, VOLUME,
+};
+use crate::listeners::Access;
 use crate::security::{authentication, has_authorizer};
+use crate::{balancer_settings, specs};
 use quorate_reconciler::{Authentication, THROTTLE_SETTINGS, UnsupportedFields};
 use serde_json::Value;
-
-/// The fields that have an effect, by resource.
-const KAFKA: &[&str] = &["kafka", "cruiseControl", "clusterCa", "clientsCa", "entityOperator"];
-const KAFKA_KAFKA: &[&str] =
-    &["version", "metadataVersion", "listeners", "config", "authorization", "rack"];
-const POOL: &[&str] = &["replicas", "roles", "storage", "resources"];
-const LISTENER: &[&str] = &["name", "port", "type", "tls", "authentication", "networkPolicyPeers"];
-const STORAGE: &[&str] = &["type", "id", "size", "class", "volumes"];
-const VOLUME: &[&str] = &["type", "id", "size", "class"];
-const BALANCER: &[&str] = &["autoRebalance"];
-const AUTO_DRAIN: &[&str] = &["mode", "template"];
-const RACK: &[&str] = &["topologyKey", "type"];
-const AUTHORITY: &[&str] = &["validityDays", "renewalDays", "generateCertificateAuthority"];
-const AUTHORIZATION: &[&str] = &["type", "superUsers"];
-const LOGIN: &[&str] = &["type"];
-/// The operator always manages topics and users. So these may be there, but their settings have no effect.
-const ENTITIES: &[&str] = &["topicOperator", "userOperator"];
-const TOPIC: &[&str] = &["topicName", "partitions", "replicas", "config"];
-const USER: &[&str] = &["authentication", "authorization", "quotas"];
-const USER_LOGIN: &[&str] = &["type", "password"];
-const USER_RIGHTS: &[&str] = &["type", "acls"];
-const ACL: &[&str] = &["type", "resource", "host", "operations"];
-const ACL_RESOURCE: &[&str] = &["type", "name", "patternType"];
-const QUOTAS: &[&str] =
-    &["producerByteRate", "consumerByteRate", "requestPercentage", "controllerMutationRate"];
-
-/// The fields that the operator knows: the kind, the path of an object in it, and its fields. Any other field of these objects
-/// gets a warning. A test compares this with Strimzi's definitions.
-pub const KNOWN_FIELDS: [(&str, &str, &[&str]); 21] = [
-    ("Kafka", "spec", KAFKA),
-    ("Kafka", "spec.kafka", KAFKA_KAFKA),
-    ("Kafka", "spec.kafka.listeners", LISTENER),
-    ("Kafka", "spec.kafka.rack", RACK),
-    ("Kafka", "spec.cruiseControl", BALANCER),
-    ("Kafka", "spec.cruiseControl.autoRebalance", AUTO_DRAIN),
-    ("KafkaNodePool", "spec", POOL),
-    ("KafkaNodePool", "spec.storage", STORAGE),
-    ("KafkaNodePool", "spec.storage.volumes", VOLUME),
-    ("Kafka", "spec.clusterCa", AUTHORITY),
-    ("Kafka", "spec.clientsCa", AUTHORITY),
-    ("Kafka", "spec.entityOperator", ENTITIES),
-    ("Kafka", "spec.kafka.authorization", AUTHORIZATION),
-    ("Kafka", "spec.kafka.listeners.authentication", LOGIN),
-    ("KafkaTopic", "spec", TOPIC),
-    ("KafkaUser", "spec", USER),
-    ("KafkaUser", "spec.authentication", USER_LOGIN),
-    ("KafkaUser", "spec.authorization", USER_RIGHTS),
-    ("KafkaUser", "spec.authorization.acls", ACL),
-    ("KafkaUser", "spec.authorization.acls.resource", ACL_RESOURCE),
-    ("KafkaUser", "spec.quotas", QUOTAS),
-];
-
-const REMOVE_BROKERS: &str = "remove-brokers";
 
 fn automatic(kafka: &Value) -> impl Iterator<Item = &Value> {
     kafka["cruiseControl"]["autoRebalance"].as_array().into_iter().flatten()
 }
 
-/// The entry of `autoRebalance` with which the operator empties brokers before a scale-down.
-pub fn auto_drain(kafka: &Value) -> Option<&Value> {
-    automatic(kafka).find(|it| it["mode"] == REMOVE_BROKERS)
+/// The entry of `autoRebalance` with this mode.
+pub fn auto_rebalance<'a>(kafka: &'a Value, mode: &str) -> Option<&'a Value> {
+    automatic(kafka).find(|it| it["mode"] == mode)
 }
 
 /// The label of Kubernetes' nodes that names a broker's rack. Kubernetes copies only the labels of the zone and the region to pods.
@@ -74,9 +29,12 @@ pub fn rack_label(kafka: &Value) -> Option<&str> {
 }
 
 /// The fields of an object that are not known, with their place.
-fn unknown(place: &str, object: &Value, known: &[&str]) -> Vec<String> {
+fn unknown(place: &str, object: &Value, known: &[Field]) -> Vec<String> {
     let fields = object.as_object().into_iter().flatten().map(|(name, _)| name);
-    fields.filter(|it| !known.contains(&it.as_str())).map(|it| format!("{place}.{it}")).collect()
+    fields
+        .filter(|it| known.iter().all(|field| field.name != *it))
+        .map(|it| format!("{place}.{it}"))
+        .collect()
 }
 
 /// The fields in the spec of a `KafkaTopic` that have no effect.
@@ -120,13 +78,14 @@ pub fn unsupported<'a>(
             Authentication::Tls => listener["tls"] == true,
             Authentication::None | Authentication::ExternalTls => false,
         };
-        // A client without a login has the same name as the nodes, and so all their rights.
-        if has_authorizer(kafka) && listener["authentication"].is_null() {
-            found.required.push(format!("spec.kafka.authorization together with spec.kafka.listeners[{index}], which has no authentication,"));
-        }
         let wrong = [
-            ("networkPolicyPeers", !listener["networkPolicyPeers"].is_null()),
-            ("type", listener["type"] != "internal"),
+            ("type", Access::of(listener).is_none()),
+            // Only a load balancer enforces them.
+            (
+                "configuration.loadBalancerSourceRanges",
+                Access::of(listener) != Some(Access::LoadBalancer)
+                    && !listener["configuration"]["loadBalancerSourceRanges"].is_null(),
+            ),
             ("authentication", !listener["authentication"].is_null() && !has_login),
         ];
         for (field, _) in wrong.iter().filter(|(_, is_wrong)| *is_wrong) {
@@ -134,13 +93,9 @@ pub fn unsupported<'a>(
         }
     }
     let authorities = [Purpose::Cluster, Purpose::Clients].map(Purpose::field);
-    for field in
-        authorities.iter().filter(|it| kafka[**it]["generateCertificateAuthority"] == false)
-    {
-        found.required.push(format!("spec.{field}.generateCertificateAuthority"));
-    }
+    found.ignored.extend(crate::user_settings::ignored(kafka));
     let ignored = &mut found.ignored;
-    let mut ignore = |place: &str, object: &Value, known: &[&str]| {
+    let mut ignore = |place: &str, object: &Value, known: &[Field]| {
         ignored.extend(unknown(place, object, known));
     };
     ignore("spec", kafka, KAFKA);
@@ -148,12 +103,12 @@ pub fn unsupported<'a>(
         ignore(&format!("spec.{field}"), &kafka[field], AUTHORITY);
     }
     ignore("spec.entityOperator", &kafka["entityOperator"], ENTITIES);
-    for field in ENTITIES {
+    for field in ENTITIES.iter().map(|it| it.name) {
         ignore(&format!("spec.entityOperator.{field}"), &kafka["entityOperator"][field], &[]);
     }
     ignore("spec.kafka.authorization", &kafka["kafka"]["authorization"], AUTHORIZATION);
     ignore("spec.kafka", &kafka["kafka"], KAFKA_KAFKA);
-    let known: &[&str] = if rack_label(kafka).is_some() { RACK } else { &[] };
+    let known: &[Field] = if rack_label(kafka).is_some() { RACK } else { &[] };
     ignore("spec.kafka.rack", &kafka["kafka"]["rack"], known);
     for (index, listener) in listeners.into_iter().flatten().enumerate() {
         ignore(&format!("spec.kafka.listeners[{index}]"), listener, LISTENER);
@@ -166,19 +121,88 @@ pub fn unsupported<'a>(
     ignore("spec.cruiseControl", &kafka["cruiseControl"], BALANCER);
     for (index, rebalance) in automatic(kafka).enumerate() {
         let place = format!("spec.cruiseControl.autoRebalance[{index}]");
-        // The operator does not fill new brokers automatically yet.
-        let known: &[&str] = if rebalance["mode"] == REMOVE_BROKERS { AUTO_DRAIN } else { &[] };
-        ignore(&place, rebalance, known);
+        ignore(&place, rebalance, AUTO_DRAIN);
     }
+    let mut more = Vec::new();
+    for (index, listener) in listeners.into_iter().flatten().enumerate() {
+        more.extend(ignored_in_listener(
+            &format!("spec.kafka.listeners[{index}].configuration"),
+            listener,
+        ));
+    }
+    more.extend(ignored_in_template("spec.kafka", &kafka["kafka"], KAFKA_TEMPLATE));
+    more.extend(ignored_in_template(
+        "spec.cruiseControl",
+        &kafka["cruiseControl"],
+        BALANCER_TEMPLATE,
+    ));
+    let settings = kafka["cruiseControl"]["config"].as_object().into_iter().flatten();
+    more.extend(
+        settings
+            .filter(|(it, _)| !balancer_settings::is_allowed(it))
+            .map(|(it, _)| format!("spec.cruiseControl.config.{it}")),
+    );
     for (name, spec) in pools {
         ignore(&format!("KafkaNodePool {name}: spec"), spec, POOL);
+        more.extend(ignored_in_template(
+            &format!("KafkaNodePool {name}: spec"),
+            spec,
+            POOL_TEMPLATE,
+        ));
+        // Quorate's controllers have no JVM.
+        let options = if specs::roles(spec).is_broker { JVM } else { &[] };
+        ignore(&format!("KafkaNodePool {name}: spec.jvmOptions"), &spec["jvmOptions"], options);
         let (place, storage) = (format!("KafkaNodePool {name}: spec.storage"), &spec["storage"]);
         ignore(&place, storage, STORAGE);
         for (index, volume) in storage["volumes"].as_array().into_iter().flatten().enumerate() {
             ignore(&format!("{place}.volumes[{index}]"), volume, VOLUME);
         }
     }
+    found.ignored.extend(more);
     found
+}
+
+/// The fields in a listener's `configuration` that have no effect with its type.
+fn ignored_in_listener(place: &str, listener: &Value) -> Vec<String> {
+    let (access, configuration) =
+        (Access::of(listener).unwrap_or(Access::Internal), &listener["configuration"]);
+    let until = |all: &[Field], first_unknown: &str| -> Vec<Field> {
+        all.iter().copied().take_while(|it| it.name != first_unknown).collect()
+    };
+    let (setting, of_service) = match access {
+        Access::Internal => ("ipFamilyPolicy", "annotations"),
+        Access::ClusterIp => ("externalTrafficPolicy", "nodePort"),
+        Access::NodePort => ("class", "loadBalancerIP"),
+        Access::LoadBalancer => ("", ""),
+    };
+    let mut known = until(LISTENER_SETTINGS, setting);
+    known.retain(|it| match it.name {
+        "brokerCertChainAndKey" => listener["tls"] == true,
+        "useServiceDnsDomain" => matches!(access, Access::Internal | Access::ClusterIp),
+        "preferredNodePortAddressType" => access == Access::NodePort,
+        _ => true,
+    });
+    let mut all = unknown(place, configuration, &known);
+    all.extend(unknown(
+        &format!("{place}.bootstrap"),
+        &configuration["bootstrap"],
+        &until(LISTENER_BOOTSTRAP, of_service),
+    ));
+    for (index, broker) in configuration["brokers"].as_array().into_iter().flatten().enumerate() {
+        all.extend(unknown(
+            &format!("{place}.brokers[{index}]"),
+            broker,
+            &until(LISTENER_BROKER, of_service),
+        ));
+    }
+    all
+}
+
+/// The fields in the `template` of an object that have no effect.
+fn ignored_in_template(place: &str, object: &Value, known: &[Field]) -> Vec<String> {
+    let (place, template) = (format!("{place}.template"), &object["template"]);
+    [unknown(&place, template, known), unknown(&format!("{place}.pod"), &template["pod"], POD)]
+        .concat()
 }
 
 #[cfg(test)]
@@ -189,27 +213,26 @@ mod tests {
     #[test]
     fn security_is_required_and_the_rest_is_ignored() {
         let listeners = json!([
-            { "name": "plain", "port": 9092, "type": "internal", "tls": false },
-            { "name": "tls", "port": 9093, "type": "nodeport", "tls": false, "authentication": { "type": "tls" } },
+            { "name": "plain", "port": 9092, "type": "nodeport", "tls": false, "configuration": { "class": "a", "bootstrap": { "nodePort": 31_000 } } },
+            { "name": "tls", "port": 9093, "type": "route", "tls": false, "authentication": { "type": "tls" } },
         ]);
         let kafka = json!({
             "kafka": { "listeners": listeners, "authorization": { "type": "simple" }, "rack": { "topologyKey": "row" } },
             "entityOperator": { "topicOperator": {}, "template": {} },
             "cruiseControl": { "autoRebalance": [{ "mode": "add-brokers" }, { "mode": "remove-brokers" }] },
         });
-        assert!(auto_drain(&kafka).is_some());
-        let pool = json!({ "replicas": 3, "jvmOptions": {}, "storage": { "volumes": [{ "id": 0, "deleteClaim": true }] } });
+        assert!(auto_rebalance(&kafka, "add-brokers").is_some());
+        let pool = json!({ "replicas": 3, "jvmOptions": { "-Xmx": "1g" }, "storage": { "volumes": [{ "id": 0, "selector": {} }] } });
         let found = unsupported(&kafka, [("a", &pool)].into_iter());
         let of_listener = ["type", "authentication"];
         let of_listener = of_listener.map(|it| format!("spec.kafka.listeners[1].{it}"));
-        assert!(found.required[0].contains("listeners[0], which has no authentication"));
-        assert_eq!(found.required[1..], of_listener);
+        assert_eq!(found.required, of_listener);
         let ignored = [
             "spec.entityOperator.template",
             "spec.kafka.rack.topologyKey",
-            "spec.cruiseControl.autoRebalance[0].mode",
-            "KafkaNodePool a: spec.jvmOptions",
-            "KafkaNodePool a: spec.storage.volumes[0].deleteClaim",
+            "KafkaNodePool a: spec.jvmOptions.-Xmx",
+            "KafkaNodePool a: spec.storage.volumes[0].selector",
+            "spec.kafka.listeners[0].configuration.class",
         ];
         assert_eq!(found.ignored, ignored);
     }

@@ -4,6 +4,8 @@ use crate::entities::{Pass, entity};
 use crate::kafka_requests::{TIMEOUT_MS, alter_settings};
 use crate::objects::{Kind, annotation};
 use crate::support::ignored_in_topic;
+use crate::topic_replicas::{self, ReplicasChanges};
+use crate::topic_store::{StoredTopics, is_current};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_client::{Admin, ClientError, NewTopic};
@@ -16,23 +18,50 @@ use quorate_reconciler::{
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tracing::info;
 
 /// Takes one step for each resource.
-pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Result<(), String> {
-    let topics: Vec<KafkaTopic> = objects.iter().map(read).collect();
+pub async fn reconcile(
+    pass: &mut Pass<'_>,
+    objects: Vec<Arc<DynamicObject>>,
+    stored: &mut StoredTopics,
+) -> Result<(), String> {
+    let (changes, has_balancer) =
+        (ReplicasChanges::read(pass.place).await?, pass.kafka.get("cruiseControl").is_some());
+    let read = |it: &DynamicObject| KafkaTopic {
+        has_balancer,
+        replicas_change: changes.of(it),
+        ..read(it)
+    };
+    let topics: Vec<KafkaTopic> = objects.iter().map(|it| read(it)).collect();
     let names = topics.iter().flat_map(|it| it.entity.claim.iter().chain([&it.topic]));
     let kafka = pass.image.as_ref().map_err(|it| *it).map(|image| {
         BTreeMap::from_iter(names.filter_map(|it| Some((it.clone(), existing(image, it)?))))
     });
     let steps = plan_topics(&topics, kafka.as_ref().map_err(|it| *it));
-    for ((mut object, topic), step) in objects.into_iter().zip(topics).zip(steps) {
+    for ((before, topic), step) in objects.into_iter().zip(topics).zip(steps) {
+        // Most topics need no request, and the lease must be renewed meanwhile.
+        tokio::task::coop::consume_budget().await;
+        let sends = matches!(step, Step::Send(_));
+        // The watch brings the newer version, and begins another pass.
+        if stored.is_replaced(&before) || (sends && !is_current(pass.place, &before).await?) {
+            continue;
+        }
         pass.check_lease()?;
+        let mut object = DynamicObject::clone(&before);
         let mut sent = Vec::new();
         if let Step::Send(requests) = &step {
             for request in requests {
                 let (own, copy) = (topic.clone(), request.clone());
-                sent.push(pass.send(move |admin| send(admin, own, copy)).await.inspect(|()| {
+                let result = match request {
+                    TopicRequest::BeginReplicasChange(replicas) => {
+                        topic_replicas::begin(pass.place, &object, &topic.topic, *replicas).await
+                    }
+                    TopicRequest::EndReplicasChange => changes.end(pass.place, &object).await,
+                    _ => pass.send(move |admin| send(admin, own, copy)).await,
+                };
+                sent.push(result.inspect(|()| {
                     info!(
                         cluster = pass.place.cluster,
                         "KafkaTopic {}: {request:?}", topic.entity.name
@@ -46,10 +75,14 @@ pub async fn reconcile(pass: &mut Pass<'_>, objects: Vec<DynamicObject>) -> Resu
                 Ok(kafka) if !topic.entity.is_deleted => kafka.get(name).map(|it| it.id),
                 _ => topic.id,
             });
-            json!({ "topicId": id.map(|it| it.to_string()) })
+            json!({ "topicId": id.map(|it| it.to_string()), "replicasChange": topic.replicas_change.as_ref().map(topic_replicas::status) })
         };
+        if topic.replicas_change.is_some() {
+            pass.look_again_soon();
+        }
         let ignored = ignored_in_topic(&object.data["spec"]);
         pass.finish((Kind::KafkaTopic, &mut object), (step, sent), &ignored, fields).await;
+        stored.note_write(&before, &object);
     }
     Ok(())
 }
@@ -68,6 +101,7 @@ fn read(object: &DynamicObject) -> KafkaTopic {
         partitions: spec["partitions"].as_i64().map(|it| it.try_into().unwrap_or(i32::MAX)),
         replicas: spec["replicas"].as_i64().map(|it| it.try_into().unwrap_or(i16::MAX)),
         settings: settings.map(|(name, it)| (name.clone(), setting(it))).collect(),
+        ..KafkaTopic::default()
     }
 }
 
@@ -116,6 +150,9 @@ fn send(admin: &mut Admin, topic: KafkaTopic, request: TopicRequest) -> Result<(
                 let what = || format!("add partitions to {}", it.name);
                 ClientError::check(what, it.error_code, it.error_message.as_ref())
             })
+        }
+        TopicRequest::BeginReplicasChange(_) | TopicRequest::EndReplicasChange => {
+            Err(ClientError::Unexpected("Kafka has no KafkaRebalance".to_owned()))
         }
         TopicRequest::Delete(topic_id) => {
             let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];

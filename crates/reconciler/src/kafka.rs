@@ -3,9 +3,10 @@
 use crate::observed::{BalancerState, Observed};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
-use crate::status::{PoolStatus, unavailable};
-use crate::{pools, restarts, settings, versions, voters};
+use crate::status::{PoolStatus, missing_targets, unavailable};
+use crate::{adoption, auto_fill, limits, listeners, pools, restarts, settings, versions, voters};
 use quorate_base::NodeId;
+use std::collections::BTreeSet;
 
 /// The status of a `Kafka` resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -24,6 +25,24 @@ pub struct KafkaStatus {
     pub kafka_version: Option<String>,
     /// The name of the metadata version.
     pub metadata_version: Option<String>,
+    /// What the operator's own rebalances have to do. `None`: the resource has no `autoRebalance`.
+    pub auto_rebalance: Option<AutoRebalanceStatus>,
+}
+
+/// The brokers that the operator empties or fills by itself.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct AutoRebalanceStatus {
+    /// Those of the scale-down. They come first.
+    pub emptied: BTreeSet<NodeId>,
+    /// The new ones.
+    pub filled: BTreeSet<NodeId>,
+}
+
+fn auto_rebalance(seen: &Observed) -> Option<AutoRebalanceStatus> {
+    let drain = seen.spec.auto_drain.as_ref();
+    drain.or(seen.spec.auto_fill.as_ref())?;
+    let emptied = drain.map(|_| seen.queue.leaving_brokers().clone()).unwrap_or_default();
+    Some(AutoRebalanceStatus { emptied, filled: auto_fill::wanted(&seen.queue) })
 }
 
 /// Fields of the resources that this operator does not support.
@@ -41,8 +60,10 @@ pub(crate) fn status<'a>(
     seen: &Observed,
     pools: impl Iterator<Item = &'a PoolStatus>,
 ) -> KafkaStatus {
-    let (reason, message) = state(seen);
-    let mut warnings: Vec<Warning> = pools.flat_map(|it| it.warnings.clone()).collect();
+    let pools: Vec<&PoolStatus> = pools.collect();
+    let ids = pools.iter().flat_map(|it| &it.node_ids);
+    let (reason, message) = state(seen, &join(ids.filter(|id| seen.nodes().all(|it| it != **id))));
+    let mut warnings: Vec<Warning> = pools.iter().flat_map(|it| it.warnings.clone()).collect();
     warnings.extend(own_warnings(seen));
     let before = seen.kafka.as_ref();
     let is_rolled = reason == Reason::Completed || reason == Reason::Reconfiguring;
@@ -61,16 +82,27 @@ pub(crate) fn status<'a>(
         metadata_version: versions::current(seen)
             .map(|it| it.name().to_owned())
             .or_else(|| before?.metadata_version.clone()),
+        auto_rebalance: auto_rebalance(seen),
     }
 }
 
-fn state(seen: &Observed) -> (Reason, String) {
+/// `new` lists the nodes that get their ids in this plan.
+fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if let Some(why) = &seen.unreadable_queue {
         return (Reason::UnreadableQueue, format!("The operator changes nothing, because {why}."));
     }
+    if let Some(why) = limits::shared_node(seen) {
+        return (Reason::InvalidSpec, why);
+    }
+    if let Some(state) = adoption::state(seen) {
+        return state;
+    }
     if seen.spec.is_paused {
-        let message = "The operator changes nothing. Remove the annotation strimzi.io/pause-reconciliation to resume.";
-        return (Reason::PausedByUser, message.to_owned());
+        let message = format!(
+            "The operator changes nothing. Remove the annotation {} to resume.",
+            seen.pause_annotation()
+        );
+        return (Reason::PausedByUser, message);
     }
     if !seen.unsupported.required.is_empty() {
         let message = format!(
@@ -84,6 +116,9 @@ fn state(seen: &Observed) -> (Reason, String) {
         versions::warning(seen).filter(|_| seen.queue.kafka_version.is_none())
     {
         return (reason, message);
+    }
+    if !new.is_empty() {
+        return (Reason::WaitingForBroker, format!("The pods of nodes [{new}] are being created."));
     }
     let is_broker =
         |id: &NodeId| seen.roles(*id).is_some_and(|it| it.is_broker) && !seen.is_leaving(*id);
@@ -100,6 +135,17 @@ fn state(seen: &Observed) -> (Reason, String) {
             "No KafkaNodePool of this cluster has controllers.".to_owned(),
         );
     }
+    if let Some(waiting) = listeners::status(seen) {
+        return waiting;
+    }
+    // A restart may be waiting for this.
+    let ending = join(seen.ending_claims.iter().filter(|id| !seen.pods.contains_key(id)));
+    if !ending.is_empty() {
+        let message = format!(
+            "Volume claims of nodes [{ending}] are being deleted. The nodes get new claims and pods when those are gone."
+        );
+        return (Reason::WaitingForBroker, message);
+    }
     if let Some(restart) = restarts::status(seen).filter(|_| seen.metadata.is_some()) {
         return restart;
     }
@@ -111,7 +157,7 @@ fn state(seen: &Observed) -> (Reason, String) {
         );
         return (Reason::WaitingForBroker, message);
     }
-    if !missing.is_empty() {
+    if missing.iter().any(|id| auto_fill::may_start(seen, *id)) {
         return (
             Reason::WaitingForBroker,
             format!("The pods of nodes [{}] are being created.", join(&missing)),
@@ -124,6 +170,10 @@ fn state(seen: &Observed) -> (Reason, String) {
     };
     let joining = join(&voters::joining(seen));
     let down = join(brokers.iter().filter(|id| seen.broker(**id).is_none_or(|it| it.is_fenced)));
+    // The pod decides too: a voter that is behind for a moment must not change the status.
+    let voters = metadata.quorum.voters.iter();
+    let voters = voters.filter(|(id, it)| !it.is_caught_up && seen.pods.contains_key(id));
+    let silent = join(voters.map(|(id, _)| id).filter(|id| !seen.has_ready_pod(**id)));
     if !joining.is_empty() {
         let message = match metadata.quorum.is_static {
             true => format!(
@@ -134,11 +184,19 @@ fn state(seen: &Observed) -> (Reason, String) {
         (Reason::WaitingForQuorum, message)
     } else if !down.is_empty() {
         (Reason::WaitingForBroker, format!("Brokers [{down}] do not work yet."))
+    } else if !silent.is_empty() {
+        let message = format!(
+            "Controllers [{silent}] are down, and the quorum works without them. Look at their pods."
+        );
+        (Reason::WaitingForQuorum, message)
     } else if settings::changes(seen).next().is_some() || versions::change(seen).is_some() {
         (
             Reason::Reconfiguring,
             "Kafka gets new settings or a new metadata version. No node is restarted.".to_owned(),
         )
+    } else if let Some(removal) = seen.queue.deleting() {
+        let nodes = join(&removal.nodes().collect::<Vec<_>>());
+        (Reason::Completed, format!("Nodes [{nodes}] are being removed. All others work."))
     } else {
         (Reason::Completed, "All nodes exist, and all brokers work.".to_owned())
     }
@@ -146,7 +204,14 @@ fn state(seen: &Observed) -> (Reason, String) {
 
 fn own_warnings(seen: &Observed) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = versions::warning(seen).into_iter().collect();
+    warnings.extend(limits::full_queue(seen));
+    warnings.extend(auto_fill::warning(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
+    // The operator's own restarts are no reason to warn.
+    let running = seen.queue.running().filter(|_| seen.queue.restarts.is_empty());
+    if let Some((entry, why)) = running.and_then(|it| Some((it, missing_targets(seen, it)?))) {
+        warn(Reason::MoveTargetUnavailable, format!("KafkaRebalance {}: {why}", entry.name));
+    }
     if let Some(why) = &seen.failure {
         warn(Reason::ChangeFailed, format!("The operator {why}. It keeps trying."));
     }

@@ -21,17 +21,22 @@
 //! Topics and users have planners of their own, [`plan_topics`] and [`plan_user`].
 #![forbid(unsafe_code)]
 
+mod adoption;
 mod auto_drain;
+mod auto_fill;
 mod change;
 mod commands;
 mod entity;
 mod events;
 mod kafka;
 mod lease;
+mod limits;
+mod listeners;
 mod metadata;
 mod mutant;
 mod named_brokers;
 mod observed;
+mod obstacles;
 mod plan;
 mod pools;
 mod queue;
@@ -47,31 +52,40 @@ mod topics;
 mod turns;
 mod users;
 mod versions;
+mod volumes;
 mod voters;
 
+pub use adoption::{
+    Adoption, AdoptionCommand, AdoptionPhase, AdoptionStep, SILENCE, Strimzi, Workload, notice,
+};
 pub use change::{BalancerRequest, Change};
 pub use entity::{Entity, EntityStatus, NoMetadata, Step};
 pub use events::{Event, events};
-pub use kafka::{KafkaStatus, UnsupportedFields};
-pub use lease::{Elector, LEASE_DURATION, Lease};
-pub use metadata::{Broker, Metadata, Quorum, Voter};
+pub use kafka::{AutoRebalanceStatus, KafkaStatus, UnsupportedFields};
+pub use lease::{EPOCH_MAX, Elector, LEASE_DURATION, Lease};
+pub use listeners::Listeners;
+pub use metadata::{Broker, Disk, Metadata, Quorum, Voter};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use observed::{
-    AutoDrain, BalancerState, Command, KafkaRebalance, KafkaSpec, NodePool, Observed, Pod,
-    RequestKey, Response, TaskStatus,
+    AutoRebalance, BalancerPod, BalancerState, Command, KafkaRebalance, KafkaSpec, NodePool,
+    Observed, Pod, RequestKey, Response, TaskStatus,
 };
+pub use obstacles::{DryRun, dry_run};
 pub use plan::plan;
 pub use queue::{
     AfterStop, Founding, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, Restart,
-    TaskId, VERSION,
+    TaskId, VERSION, VolumePhase,
 };
 pub use reason::{Reason, Warning};
 pub use request::{Mode, RebalanceRequest, RebalanceSpec, VolumesOfBroker};
 pub use restarts::stop_questions;
 pub use shape::{Claim, Roles, Shape, Volume};
 pub use status::{PoolStatus, RebalanceState, RebalanceStatus};
-pub use topics::{ExistingTopic, KafkaTopic, THROTTLE_SETTINGS, TopicRequest, plan_topics};
+pub use topics::{
+    ExistingTopic, KafkaTopic, ReplicasChange, THROTTLE_SETTINGS, TopicRequest, plan_topics,
+};
 pub use users::{
     Acl, Authentication, ExistingUser, KafkaUser, SecretState, UserRequest, plan_user,
 };
+pub use volumes::disk_questions;

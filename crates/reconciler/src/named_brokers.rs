@@ -5,7 +5,7 @@ use crate::observed::{KafkaRebalance, Observed};
 use crate::queue::{Outcome, Phase, QueuedRebalance};
 use crate::reason::Reason;
 use crate::rebalances::{fail, has_emptied};
-use crate::request::{RebalanceSpec, join};
+use crate::request::join;
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
@@ -14,9 +14,11 @@ pub(crate) fn registered(seen: &Observed) -> Option<BTreeSet<NodeId>> {
     Some(seen.metadata.as_ref()?.brokers.keys().copied().collect())
 }
 
-/// The brokers that a rebalance fills and that do not work yet.
+/// The brokers that a rebalance fills and that do not work yet. A new broker may have the cordon of an earlier one with its id.
 pub(crate) fn awaited(seen: &Observed, entry: &QueuedRebalance) -> Vec<NodeId> {
-    let is_down = |id: &NodeId| seen.broker(*id).is_none_or(|it| it.is_fenced);
+    let is_down = |id: &NodeId| {
+        seen.broker(*id).is_none_or(|it| it.is_fenced) || seen.queue.cordoned.contains(id)
+    };
     entry.filled_brokers().iter().copied().filter(is_down).collect()
 }
 
@@ -86,8 +88,8 @@ pub(crate) fn check(
         );
         fail(entry, Reason::ReplicationFactorUnreachable, &why, now_ms);
     } else if !removed.is_empty() {
-        let brokers = named.difference(&removed).copied().collect();
-        entry.request = RebalanceSpec { brokers, ..resource.spec.clone() }.request().ok();
+        let spec = &resource.spec;
+        entry.request = spec.for_brokers(spec.mode, &(&named - &removed)).request().ok();
         entry.attempt = entry.attempt.wrapping_add(1);
         entry.ignored.extend(removed);
     }

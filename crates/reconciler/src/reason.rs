@@ -23,6 +23,16 @@ pub enum Reason {
     RollingBackMoves,
     /// Brokers do not exist or work yet.
     WaitingForBroker,
+    /// A listener has no address or certificate yet.
+    WaitingForAddress,
+    /// Volumes that should be removed may still have replicas.
+    VolumeRemovalBlocked,
+    /// The balancer responds again, and continues its execution.
+    BalancerRestarted,
+    /// A scale-down has more brokers now, and its drain is planned again.
+    DrainExtended,
+    /// Moves may need a broker that is down.
+    MoveTargetUnavailable,
     /// No active controller responds, or controllers do not vote yet.
     WaitingForQuorum,
     /// A user has paused the resource.
@@ -101,6 +111,16 @@ pub enum Reason {
     NotSupported,
     /// A user has told the operator to leave a topic alone.
     Unmanaged,
+    /// Strimzi runs the cluster, or may do so.
+    RunByStrimzi,
+    /// The cluster is being taken over from Strimzi.
+    Adopting,
+    /// The cluster cannot be taken over now.
+    AdoptionBlocked,
+    /// The cluster cannot go back to Strimzi now.
+    HandBackBlocked,
+    /// Strimzi can resume.
+    HandedBack,
     /// A reason that another operator or version wrote.
     #[serde(other)]
     Other,

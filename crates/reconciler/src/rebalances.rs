@@ -7,7 +7,7 @@ use crate::queue::{AfterStop, Outcome, Phase, Queue, QueuedRebalance, TaskId};
 use crate::reason::Reason;
 use crate::request::join;
 use crate::status::RebalanceState;
-use crate::{named_brokers, removal};
+use crate::{limits, named_brokers, removal, volumes};
 use std::collections::BTreeSet;
 
 impl QueuedRebalance {
@@ -37,7 +37,7 @@ impl QueuedRebalance {
         self.generation = resource.generation;
         self.attempt = self.attempt.wrapping_add(1);
         self.ignored.clear();
-        match resource.spec.request() {
+        match resource.spec.request().and_then(limits::check_request) {
             Ok(request) => {
                 self.request = Some(request);
                 self.enter(Phase::Proposing(None), now_ms);
@@ -75,13 +75,22 @@ impl QueuedRebalance {
     }
 }
 
+/// How the balancer begins its refusal to execute a proposal that no longer fits the cluster.
+const OUT_OF_DATE: &str = "The proposal is out of date";
+
 const UNKNOWN_TASK: &str = "The balancer does not know the task of this rebalance. The annotation \
                             strimzi.io/rebalance=refresh starts again.";
 
 /// Applies the actions of users and of the balancer.
 pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
+    let mut is_full = false;
     for (uid, resource) in &seen.rebalances {
-        if queue.rebalances.iter().all(|it| it.uid != *uid) {
+        if queue.rebalances.iter().any(|it| it.uid == *uid) {
+            continue;
+        }
+        is_full = is_full || limits::is_full(queue);
+        // A scale-down does not wait for room.
+        if !is_full || seen.spec.auto_drain.as_ref().is_some_and(|it| it.name == resource.name) {
             queue.rebalances.extend(adopt(seen, uid, resource, now_ms));
         }
     }
@@ -159,6 +168,9 @@ fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<Q
         (None, _) => return None,
     }
     match entry.phase.clone() {
+        Phase::Proposing(None) if volumes::has_emptied(seen, &entry) => {
+            entry.enter(Phase::Ended(Outcome::NothingToDo), now_ms);
+        }
         Phase::Proposing(None) => match seen.responses.get(&entry.key(false)) {
             Some(Response::Task(task)) => entry.phase = Phase::Proposing(Some(task.clone())),
             Some(Response::Refused(why)) => fail(&mut entry, Reason::of_refusal(why), why, now_ms),
@@ -180,6 +192,13 @@ fn advance(seen: &Observed, mut entry: QueuedRebalance, now_ms: i64) -> Option<Q
         }
         Phase::Running(None) => match seen.responses.get(&entry.key(true)) {
             Some(Response::Task(task)) => entry.phase = Phase::Running(Some(task.clone())),
+            // The balancer has noticed a change that did not go through the queue.
+            Some(Response::Refused(why)) if why.contains(OUT_OF_DATE) => {
+                entry.attempt = entry.attempt.wrapping_add(1);
+                entry.enter(Phase::Proposing(None), now_ms);
+                entry.stale =
+                    why.find(OUT_OF_DATE).map(|at| why[at..].trim_end_matches("'.").to_owned());
+            }
             Some(Response::Refused(why)) => {
                 end_unsuccessful(seen, &mut entry, Reason::of_refusal(why), why, now_ms)
             }
@@ -263,7 +282,13 @@ pub(crate) fn has_emptied(seen: &Observed, entry: &QueuedRebalance) -> bool {
 /// The balancer reports success. The cluster decides: a drain is complete only if its brokers are empty.
 fn end_successful(seen: &Observed, entry: &mut QueuedRebalance, now_ms: i64) {
     let holders = join(entry.emptied_brokers().iter().filter(|it| !removal::is_empty(seen, **it)));
-    if holders.is_empty() || mutated!(seen, TrustsCompletion) {
+    let disks = volumes::holders(seen, entry.emptied_disks().copied());
+    if !disks.is_empty() {
+        let why = format!(
+            "All moves are done, but {disks}, for example of a new topic. The annotation strimzi.io/rebalance=refresh moves them too."
+        );
+        fail(entry, Reason::BrokersNotEmpty, &why, now_ms);
+    } else if holders.is_empty() || mutated!(seen, TrustsCompletion) {
         entry.enter(Phase::Ended(Outcome::Completed), now_ms);
     } else if seen.metadata.is_some() {
         let why = format!(
@@ -285,7 +310,9 @@ fn end_unsuccessful(
     if !entry.emptied_brokers().is_empty() && seen.metadata.is_none() {
         return;
     }
-    if has_emptied(seen, entry) && !mutated!(seen, TrustsTasks) {
+    if (has_emptied(seen, entry) || volumes::has_emptied(seen, entry))
+        && !mutated!(seen, TrustsTasks)
+    {
         entry.enter(Phase::Ended(Outcome::Completed), now_ms);
     } else {
         fail(entry, reason, why, now_ms);

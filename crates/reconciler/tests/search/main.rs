@@ -3,17 +3,22 @@
 //! cluster.
 #![forbid(unsafe_code)]
 
+mod adoption;
 mod balancer;
+mod disks;
 mod execute;
 mod explore;
 mod faults;
+mod hostile;
 mod node_changes;
 mod nodes;
 mod rows_of_commands;
 mod rows_of_faults;
 mod rows_of_scaling;
+mod scale_up;
 mod script;
 mod steps;
+mod volumes;
 mod world;
 
 use UserAction::{
@@ -102,6 +107,8 @@ fn late_changes_do_no_harm() {
 #[test]
 fn frozen_operator_does_no_harm() {
     is_correct(drain(TAKEOVER));
+    let restart = Mishaps { balancer_restarts: 1, ..TAKEOVER };
+    is_correct(with(&[FULL], &[Refresh(FULL)], restart));
     is_correct(manual(with(&[FULL], &[Approve(FULL), Refresh(FULL)], TAKEOVER)));
 }
 

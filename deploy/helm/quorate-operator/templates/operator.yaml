@@ -12,7 +12,10 @@ rules:
     resources: [kafkas]
     verbs: [get, list, watch]
   - apiGroups: [kafka.strimzi.io]
-    resources: [kafkanodepools, kafkatopics, kafkausers]
+    resources: [kafkatopics]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [kafka.strimzi.io]
+    resources: [kafkanodepools, kafkausers]
     verbs: [list, watch, patch]
   - apiGroups: [kafka.strimzi.io]
     resources: [kafkarebalances]
@@ -28,13 +31,23 @@ rules:
     verbs: [get, list, create, patch]
   - apiGroups: [""]
     resources: [services, persistentvolumeclaims]
-    verbs: [list, create, patch]
+    verbs: [list, create, patch, delete]
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, list, watch, create, update, delete]
+  # For an adoption from Strimzi, and for the hand-back.
+  - apiGroups: [core.strimzi.io]
+    resources: [strimzipodsets]
+    verbs: [list, delete]
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [list, delete]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [list, create, patch]
@@ -61,6 +74,29 @@ subjects:
   - kind: ServiceAccount
     name: quorate-operator
 ---
+# A broker with a node port advertises the address of its node.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: quorate-operator-{{ .Release.Namespace }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: quorate-operator-{{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: quorate-operator-{{ .Release.Namespace }}
+subjects:
+  - kind: ServiceAccount
+    name: quorate-operator
+    namespace: {{ .Release.Namespace }}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -74,6 +110,8 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: quorate-operator
+        # Strimzi's network policies admit only pods with this label.
+        strimzi.io/kind: cluster-operator
     spec:
       serviceAccountName: quorate-operator
       securityContext:
