@@ -1,9 +1,10 @@
 //! Runs `kubectl` and `helm` as a user does, and the transcripts of the guide.
 
 use crate::api::{KubeApi, programs};
-use quorate_interop::{Failure, Process, TestResult, blocks, ensure, read_page, wait_for};
+use quorate_interop::{Process, TestResult, blocks, ensure, read_page, wait_for};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 /// Longer than the timeouts in the guide.
@@ -29,8 +30,10 @@ impl KubeApi {
         mut meanwhile: impl FnMut() -> TestResult<()>,
     ) -> TestResult<String> {
         let home = self.kubeconfig().with_file_name("home");
-        let log = self.kubeconfig().with_file_name("command.log");
-        std::fs::write(&log, "").map_err(|it| Failure(format!("{}: {it}", log.display())))?;
+        // `meanwhile` may run commands too, so each has its own file.
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let log = self.kubeconfig().with_file_name(format!("command-{number}.log"));
         let path =
             format!("{}:{}", programs()?.display(), std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new("bash");
