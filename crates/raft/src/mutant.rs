@@ -55,11 +55,11 @@ pub enum Mutant {
     StaleImageAfterResigning,
 }
 
-/// Whether a bug is switched on. Without the feature this is `false` at compile time.
+/// Whether one of these bugs is switched on. Without the feature this is `false` at compile time.
 macro_rules! mutated {
-    ($raft:expr, $bug:ident) => {{
+    ($raft:expr, $($bug:ident)|+) => {{
         #[cfg(feature = "mutants")]
-        let mutated = $raft.config.mutant == Some(crate::Mutant::$bug);
+        let mutated = matches!($raft.config.mutant, Some($(crate::Mutant::$bug)|+));
         #[cfg(not(feature = "mutants"))]
         let mutated = false;
         mutated

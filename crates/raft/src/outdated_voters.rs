@@ -111,9 +111,8 @@ impl AsCandidate<'_> {
         let epoch = self.log.epoch_before(had).unwrap_or(0);
         let counts = end.offset >= had && end.epoch >= epoch
             || self.voters_of_all_lists().all(|id| checked.contains(&id));
-        // This rule would hide these two bugs from the simulator.
-        let is_off = mutated!(self, EmptyDiskVotes) || mutated!(self, ForgetsLostRecords);
-        if counts || is_off || mutated!(self, CountsOutdatedVoters) {
+        // This rule would hide the other two bugs from the simulator.
+        if counts || mutated!(self, CountsOutdatedVoters | EmptyDiskVotes | ForgetsLostRecords) {
             return false;
         }
         let unlisted = self.voters_of_all_lists().any(|id| self.voters().get(id).is_none());

@@ -112,7 +112,8 @@ fn dry_run_names_what_blocks_the_adoption() {
     let report = dry_run(&of_strimzi(&[]).truth);
     assert!(report.is_adoption && report.obstacles.is_empty(), "{report:?}");
     says(&report.steps.join("\n"), "restart nodes [10,11,12] of pool controllers with Quorate");
-    let cases: [(fn(&mut World), &str); 9] = [
+    type Case = (fn(&mut World), &'static str);
+    let cases: [Case; 9] = [
         (|it| it.break_node(1), "Nodes [1] do not work"),
         (|it| it.truth.metadata = None, "No active controller"),
         (|it| it.truth.strimzi.cluster_id = None, "no cluster id"),
