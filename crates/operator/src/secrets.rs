@@ -3,6 +3,7 @@
 use crate::apply::text;
 use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
+use crate::ownership;
 use crate::pods::selector;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -128,6 +129,10 @@ impl Place {
             Some(_) => api.replace(&name, &parameters, &secret).await,
             None => api.create(&parameters, &secret).await,
         };
+        if written.is_err() && kind == Kind::Kafka {
+            let is_own = ownership::check(&api, &name, &self.cluster).await;
+            is_own.map_err(|why| format!("cannot write the Secret {name}: {why}"))?;
+        }
         written.map(drop).map_err(|it| format!("cannot write the Secret {name}: {}", text(it)))
     }
 }
