@@ -153,6 +153,15 @@ impl Objects {
         self.run(self.client.request_text(request)).map(drop)
     }
 
+    /// Changes fields of the object at any path of the API. It does not read the result.
+    pub fn merge_text(&self, path: &str, json: String) -> TestResult<()> {
+        let request = http::Request::patch(path)
+            .header("Content-Type", "application/merge-patch+json")
+            .body(json.into_bytes())
+            .map_err(|error| Failure(error.to_string()))?;
+        self.run(self.client.request_text(request)).map(drop)
+    }
+
     /// Sends a definition as it is: YAML.
     fn install(&self, plural: &str) -> TestResult<()> {
         let file = format!("{}.yaml", plural.trim_end_matches('s'));

@@ -239,6 +239,17 @@ pub fn text(error: kube::Error) -> String {
     text.lines().next().unwrap_or_default().to_owned()
 }
 
+/// The object whose name a user has given. Kubernetes would refuse to look for an impossible name.
+pub async fn find<K>(api: &Api<K>, name: &str) -> Result<Option<K>, String>
+where
+    K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
+{
+    let is_possible = name.len() <= 253
+        && name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || ".-".contains(it));
+    if is_possible { api.get_opt(name).await.map_err(text) } else { Ok(None) }
+}
+
 fn already_exists(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.reason == "AlreadyExists")
 }

@@ -1,7 +1,12 @@
 //! The connection to Kubernetes, with time limits.
 
+use crate::readable::Readable;
+use http_body_util::BodyExt;
+use hyper::Response;
+use kube::client::{ClientBuilder, DynBody};
 use kube::{Client, Config};
 use std::time::Duration;
+use tower::util::MapResponseLayer;
 
 /// Kubernetes ends a watch after this many seconds, and the operator continues it. So a watch that stays silent for longer is broken.
 pub const WATCH_SECONDS: u32 = 25;
@@ -16,5 +21,10 @@ pub async fn connect() -> Result<Client, String> {
     config.reset_reader_on_write = true;
     // The library would repeat a request for minutes. By then its reason may be gone, so the operator plans again instead.
     config.default_retry = false;
-    Client::try_from(config).map_err(|error| error.to_string())
+    let readable = MapResponseLayer::new(|response: Response<Box<DynBody>>| {
+        let mut stream = Readable::default();
+        response.map(|body| body.map_frame(move |it| it.map_data(|part| stream.filter(&part))))
+    });
+    let builder = ClientBuilder::try_from(config).map_err(|error| error.to_string())?;
+    Ok(builder.with_layer(&readable).build())
 }

@@ -10,7 +10,7 @@ use crate::observe::{Place, Snapshot, observe};
 use crate::replicas::Replicas;
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
-    BalancerState, Change, Event, Mode, NodePool, Observed, Phase, Queue, RebalanceRequest,
+    BalancerState, Change, Event, Mode, NodePool, Observed, Phase, Queue, Reason, RebalanceRequest,
     RebalanceStatus, RequestKey, Response, TaskId, events, notice, plan,
 };
 use serde_json::Value;
@@ -27,6 +27,9 @@ const BUSY: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_secs(30);
 /// How long a plan is fresh.
 const FRESH: Duration = Duration::from_secs(15);
+/// How long failures around a rebalance delay the rest of its cluster. A tenant can make a resource too large for a status, and the
+/// balancer may need a broker whose pod is missing.
+const REBALANCE_PATIENCE: Duration = Duration::from_secs(15);
 
 /// The balancer's response to a request, with the summary of the proposal.
 type Reply = (RequestKey, Response, Option<Value>);
@@ -47,6 +50,8 @@ pub struct Memory {
     last_plan: Vec<Change>,
     /// Why an independent change of the last plan failed.
     failure: Option<String>,
+    /// Since when each plan has had a failure around a rebalance.
+    blocked_since: Option<Instant>,
     /// The `spec.replicas` of each pool, and when this process first saw that value.
     replicas: BTreeMap<String, (usize, Instant)>,
     /// The summary of Kafka's partitions.
@@ -69,6 +74,7 @@ impl Memory {
             pending: BTreeSet::new(),
             last_plan: Vec::new(),
             failure: None,
+            blocked_since: None,
             replicas: BTreeMap::new(),
             partitions: Replicas::default(),
             sender,
@@ -140,7 +146,7 @@ impl Memory {
     }
 }
 
-/// Works on a cluster while this process holds the lease. `changed` signals that an object has changed.
+/// Works on a cluster while this process holds the lease, until nothing is left of it. `changed` signals that an object has changed.
 pub async fn run(place: Place, changed: Arc<Notify>) {
     let mut memory = Memory::new(changed.clone());
     let mut last_error = String::new();
@@ -154,10 +160,8 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
                 pause
             }
             Ok(None) => {
-                memory = Memory::new(changed.clone());
                 *place.reader.lock().await = KafkaReader::default();
-                changed.notified().await;
-                continue;
+                return;
             }
             Err(why) => {
                 // A repeated error is logged only once.
@@ -194,7 +198,14 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         Err(why) => memory.failure = Some(format!("cannot issue certificates: {why}")),
     }
     let changes = plan(&snapshot.seen, memory.now());
+    // A plan that stores the queue writes nothing else.
+    let only_stores = matches!(changes.as_slice(), [Change::StoreQueue(_)]);
+    let blocked_since = memory.blocked_since.take_if(|_| !only_stores).unwrap_or(observed);
+    let mut keeps_pods = false;
     for change in &changes {
+        if keeps_pods && matches!(change, Change::DeletePod(_)) {
+            continue;
+        }
         if place.tenure.epoch() != Some(epoch) {
             return Err(format!(
                 "StaleOperatorFenced: epoch {epoch} has ended, so the rest of its plan is dropped"
@@ -205,7 +216,14 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         }
         if let Err(why) = apply(place, &mut snapshot, memory, change).await {
             let why = format!("cannot {}: {why}", describe(change));
-            if !change.is_independent() {
+            if change.is_about_a_rebalance() {
+                memory.blocked_since = Some(blocked_since);
+            }
+            // A drain is `Ready` before its brokers are deleted.
+            keeps_pods |= matches!(change, Change::WriteRebalance(_, it) if it.reason == Reason::CompletedBrokersRemoved);
+            let is_given_up =
+                change.is_about_a_rebalance() && observed - blocked_since > REBALANCE_PATIENCE;
+            if !change.is_independent() && !is_given_up {
                 memory.failure = snapshot.seen.failure;
                 return Err(why);
             }
@@ -265,7 +283,7 @@ fn measure(place: &Place, snapshot: &Snapshot) {
     }
 }
 
-/// Writes the Secrets that are missing or due. Returns whether there were any.
+/// Writes the Secrets that are missing or due. Returns whether it has written any.
 async fn renew_certificates(place: &Place, snapshot: &Snapshot, now: Now) -> Result<bool, String> {
     let seen = &snapshot.seen;
     let is_idle = seen.spec.is_deleted || seen.spec.is_paused || !seen.is_in_charge();
@@ -273,13 +291,19 @@ async fn renew_certificates(place: &Place, snapshot: &Snapshot, now: Now) -> Res
         return Ok(false);
     }
     let due = snapshot.spec(place).due_secrets(now.wall_ms.unsigned_abs() / 1000)?;
-    let has_any = !due.is_empty();
+    let (mut has_written, mut failure) = (false, None);
+    // A user's Secret may have the name of a new node. That must not stop the renewal of the others.
     for content in due {
         let name = content.name.clone();
-        place.write_secret(content, &snapshot.secrets, (Kind::Kafka, &snapshot.kafka)).await?;
-        info!(cluster = place.cluster, "write the Secret {name}");
+        match place.write_secret(content, &snapshot.secrets, (Kind::Kafka, &snapshot.kafka)).await {
+            Ok(()) => {
+                has_written = true;
+                info!(cluster = place.cluster, "write the Secret {name}");
+            }
+            Err(why) => failure = failure.or(Some(why)),
+        }
     }
-    Ok(has_any)
+    failure.filter(|_| !has_written).map_or(Ok(has_written), Err)
 }
 
 /// The newer epoch, if the queue or the balancer refuses this process.

@@ -1,6 +1,7 @@
 //! The task that manages the topics and users of one cluster. It is separate, so that many topics delay no restart.
 
 use crate::apply::{text, write_finalizer, write_status};
+use crate::broker_line::BrokerLine;
 use crate::conditions::entity_json;
 use crate::credentials::Credentials;
 use crate::metrics::Metric;
@@ -39,20 +40,18 @@ pub struct Pass<'a> {
     /// At least as new as the resources.
     pub image: Result<Image, NoMetadata>,
     epoch: u32,
-    /// `host:port` of the brokers that may respond. One that fails is not asked again in this pass.
-    brokers: Vec<String>,
+    brokers: BrokerLine<Admin>,
     options: Options,
-    admin: Option<Admin>,
     pause: Duration,
 }
 
-/// Works while this process holds the lease. `changed` signals that an object has changed.
+/// Works while this process holds the lease, until the cluster has no topic or user. `changed` signals that an object has changed.
 pub async fn run(place: Place, store: TopicStore, changed: Arc<Notify>) {
     let (mut stored, mut passwords) = (StoredTopics::new(store), users::Passwords::default());
-    let mut last_error = None;
+    let (mut last_error, mut failures) = (None, 0);
     loop {
         let epoch = place.tenure.held().await;
-        let result = pass(&place, epoch, &mut stored, &mut passwords).await;
+        let result = pass(&place, epoch, &mut stored, &mut passwords, &mut failures).await;
         place.metrics.count_pass(&place.cluster, "topics-and-users", result.is_err());
         let error = result.clone().err();
         if let Some(why) = error.as_ref().filter(|_| error != last_error) {
@@ -61,7 +60,7 @@ pub async fn run(place: Place, store: TopicStore, changed: Arc<Notify>) {
         last_error = error;
         match result.unwrap_or(Some(RETRY)) {
             Some(pause) => drop(timeout(pause, changed.notified()).await),
-            None => changed.notified().await,
+            None => return,
         }
     }
 }
@@ -72,6 +71,7 @@ async fn pass(
     epoch: u32,
     stored: &mut StoredTopics,
     passwords: &mut users::Passwords,
+    failures: &mut usize,
 ) -> Result<Option<Duration>, String> {
     let topics = stored.all(&place.cluster).await?;
     let mut users = place.resources(Kind::KafkaUser).await?;
@@ -118,12 +118,13 @@ async fn pass(
         pause: if image.is_ok() { IDLE } else { RETRY },
         image,
         epoch,
-        brokers: brokers.into_values().collect(),
+        brokers: BrokerLine::new(brokers.into_values().collect(), *failures),
         options,
-        admin: None,
     };
     let of_users = users::reconcile(&mut pass, users, passwords).await;
-    topics::reconcile(&mut pass, topics, stored).await.and(of_users)?;
+    let of_topics = topics::reconcile(&mut pass, topics, stored).await;
+    *failures = pass.brokers.failures;
+    of_topics.and(of_users)?;
     Ok(Some(pass.pause))
 }
 
@@ -200,27 +201,15 @@ impl Pass<'_> {
         &mut self,
         request: impl FnOnce(&mut Admin) -> Result<(), ClientError> + Send + 'static,
     ) -> Result<(), String> {
-        let address = self.brokers.last().cloned().ok_or("No broker responds")?;
-        let (admin, options) = (self.admin.take(), self.options.clone());
+        let mut brokers = std::mem::replace(&mut self.brokers, BrokerLine::new(Vec::new(), 0));
+        let options = self.options.clone();
         let sent = spawn_blocking(move || {
-            let connect = || Connection::connect(&address, options).map(Admin::over);
-            let mut admin = admin.map_or_else(connect, Ok)?;
-            match request(&mut admin) {
-                result @ (Ok(()) | Err(ClientError::Refused { .. })) => Ok((admin, result)),
-                Err(error) => Err(error),
-            }
+            let connect = |it: &str| Connection::connect(it, options.clone()).map(Admin::over);
+            (brokers.send(connect, request), brokers)
         });
-        let result = match sent.await.map_err(|error| error.to_string())? {
-            Ok((admin, result)) => {
-                self.admin = Some(admin);
-                result
-            }
-            Err(error) => {
-                self.brokers.pop();
-                Err(error)
-            }
-        };
-        result.map_err(|error| error.to_string())
+        let result;
+        (result, self.brokers) = sent.await.map_err(|error| error.to_string())?;
+        result
     }
 
     /// Does the part of a step that changes the resource. `sent` has the results of the step's requests. `fields` makes the fields of

@@ -3,7 +3,7 @@
 //! A broker with a node port advertises the address of its Kubernetes node. Only the scheduler knows that node. So the pod takes the
 //! address from a ConfigMap, which is empty when the pod is created, and which the operator fills when the pod has a node.
 
-use crate::apply::{create, only, text};
+use crate::apply::{create, find, only, text};
 use crate::listeners::{Access, render};
 use crate::manifests::{ClusterSpec, Listener};
 use crate::objects::{BROKER_ROLE, CLUSTER, COMPONENT, POD_NAME, REVISION};
@@ -106,7 +106,7 @@ pub async fn observe(
     let mut exposure = Exposure { services, ..Exposure::default() };
     for listener in spec.listeners() {
         let Some([name, chain, key]) = listener.own_certificate() else { continue };
-        let secret = place.secret_api().get_opt(name).await.map_err(text)?;
+        let secret = find(&place.secret_api(), name).await?;
         // Kafka reads no other format, and would not start.
         let secret =
             secret.filter(|it| file(it, key).is_some_and(|it| it.contains("BEGIN PRIVATE KEY")));

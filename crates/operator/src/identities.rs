@@ -5,12 +5,13 @@
 //! stop trusting the old one.
 
 use crate::authority::{Authority, Purpose};
-use crate::certificate::Certificate;
+use crate::certificate::{Certificate, Key};
 use crate::manifests::ClusterSpec;
 use crate::objects::{REVISION, annotation, hash, is_set};
 use crate::secrets::{Content, FORCE_RENEW, Secrets, file, password};
 use quorate_base::NodeId;
 use quorate_reconciler::Roles;
+use rcgen::PublicKeyData;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -95,16 +96,25 @@ pub fn balancer_password<'a>(cluster: &str, user: &str, secrets: &'a Secrets) ->
 impl ClusterSpec<'_> {
     /// The Secrets that have to be written before the next plan. `now` is in seconds since 1970.
     pub fn due_secrets(&self, now: u64) -> Result<Vec<Content>, String> {
-        let mut due = Vec::new();
-        for purpose in [Purpose::Cluster, Purpose::Clients] {
-            due.extend(purpose.next_secret(self.name, self.kafka, self.secrets, now)?);
-        }
+        let next = |it: Purpose| it.next_secret(self.name, self.kafka, self.secrets, now);
+        let mut due = Vec::from_iter(next(Purpose::Cluster)?);
+        // Nodes need no more of the clients' authority than the bundle has. Without a renewal they would stop.
+        let kept = trusted(self.name, Purpose::Clients, self.secrets);
+        let fault = match next(Purpose::Clients) {
+            Ok(secret) => {
+                due.extend(secret);
+                None
+            }
+            Err(why) if kept.is_some() => Some(why),
+            Err(why) => return Err(why),
+        };
         if !due.is_empty() {
             return Ok(due);
         }
         let identities = self.identities();
         // Whether the pods trust an authority shows only after the bundle has it.
-        if let Some(bundle) = self.next_trust_bundle(&identities) {
+        if let Some(bundle) = self.next_trust_bundle(&identities, kept.filter(|_| fault.is_some()))
+        {
             return Ok(vec![bundle]);
         }
         let authority = Purpose::Cluster.load(self.name, self.kafka, self.secrets)?;
@@ -112,7 +122,7 @@ impl ClusterSpec<'_> {
             due.extend(self.next_certificate(identity, &authority, now)?);
         }
         due.extend(self.next_accounts()?);
-        Ok(due)
+        fault.filter(|_| due.is_empty()).map_or(Ok(due), Err)
     }
 
     fn identities(&self) -> Vec<Identity> {
@@ -144,9 +154,14 @@ impl ClusterSpec<'_> {
         Certificate::all(trusted(self.name, purpose, self.secrets).unwrap_or_default()).collect()
     }
 
-    fn next_trust_bundle(&self, identities: &[Identity]) -> Option<Content> {
+    /// `clients`: what the bundle keeps of that authority, because its Secrets are wrong.
+    fn next_trust_bundle(&self, identities: &[Identity], clients: Option<&str>) -> Option<Content> {
         let (mut content, mut is_due) = (Content::new(trust_bundle(self.name)), false);
         for purpose in [Purpose::Cluster, Purpose::Clients] {
+            if let (Purpose::Clients, Some(kept)) = (purpose, clients) {
+                content = content.with(&trust_store(purpose), kept);
+                continue;
+            }
             let secret = self.secrets.get(&purpose.secrets(self.name)[1])?;
             let keys =
                 secret.data.iter().flat_map(|it| it.keys()).filter(|it| it.ends_with(".crt"));
@@ -180,6 +195,7 @@ impl ClusterSpec<'_> {
         let (secret, files) = (self.secrets.get(&identity.secret), identity.files(self.secrets));
         if let (Some(secret), Some(files), Some(old)) =
             (secret, files, identity.certificate(self.secrets))
+            && Key::parse(files[1]).is_some_and(|it| it.der_bytes() == old.public_key)
         {
             let is_up_to_date = match annotation(secret, ISSUED_BY) {
                 Some(NO_GENERATION) => annotation(secret, REVISION) == Some(&revision),
@@ -327,5 +343,63 @@ mod tests {
             }
         };
         with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn broken_clients_authority_stops_no_renewal_of_nodes() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let mut secrets = cluster.secrets.clone();
+            // An administrator has restored the wrong Secret.
+            secrets.insert("my-clients-ca-cert".into(), secrets["my-cluster-ca-cert"].clone());
+            let why = loop {
+                match (ClusterSpec { secrets: &secrets, ..cluster.clone() })
+                    .due_secrets(340 * 86_400)
+                {
+                    Ok(due) => {
+                        assert!(!due.is_empty(), "the fault is not reported");
+                        secrets.extend(
+                            due.into_iter().map(|it| (it.name.clone(), it.into_secret(None))),
+                        );
+                    }
+                    Err(why) => break why,
+                }
+            };
+            assert!(why.contains("my-clients-ca does not belong"), "{why}");
+            let own = cluster.identity(NodeId(0)).unwrap().certificate(&secrets).unwrap();
+            assert_eq!(own.ends, 705 * 86_400);
+            let clients = |secrets| trusted("my", Purpose::Clients, secrets);
+            assert_eq!(clients(&secrets), clients(cluster.secrets));
+        };
+        with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn certificate_with_a_wrong_key_is_replaced() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let (operator, node) = (Identity::operator("my"), cluster.identity(NodeId(0)).unwrap());
+            let [[certificate, _], [_, other]] =
+                [&operator, &node].map(|it| it.files(cluster.secrets).unwrap());
+            for key in [other, "damaged"] {
+                let mut secrets = cluster.secrets.clone();
+                let wrong =
+                    operator.content([certificate, key]).into_secret(secrets.get(&operator.secret));
+                secrets.insert(operator.secret.clone(), wrong);
+                settle(cluster, &mut secrets, 1);
+                assert_eq!(crate::credentials::Credentials::read("my", &secrets).err(), None);
+            }
+        };
+        with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn super_users_are_read_as_they_were_named() {
+        let name = "CN=Müller\\, Anna";
+        let authorization = json!({ "type": "simple", "superUsers": [name] });
+        let line = with_cluster(
+            |it, _| it["kafka"]["authorization"] = authorization.clone(),
+            |it| format!("a={}", it.security_settings(Roles::default())["super.users"]),
+        );
+        let file = quorate_config::Properties::parse(line.as_bytes(), "file").unwrap();
+        assert_eq!(file.get("a").unwrap().value.rsplit(";User:").next(), Some(name));
     }
 }

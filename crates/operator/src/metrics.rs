@@ -80,6 +80,11 @@ impl Metrics {
         };
     }
 
+    /// Removes all values of a cluster.
+    pub fn forget(&self, cluster: &str) {
+        self.values().retain(|(_, name, _), _| name != cluster);
+    }
+
     /// Counts a pass of a task.
     pub fn count_pass(&self, cluster: &str, task: &'static str, has_failed: bool) {
         for (metric, step) in [(Metric::Passes, 1), (Metric::FailedPasses, u64::from(has_failed))] {

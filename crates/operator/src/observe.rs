@@ -1,6 +1,6 @@
 //! Reads everything that a plan depends on.
 
-use crate::apply::text;
+use crate::apply::{find, text};
 use crate::balancer::{self, Balancer};
 use crate::claims::{self, Claims};
 use crate::cluster::Memory;
@@ -18,7 +18,7 @@ use crate::objects::{
 use crate::pods::{Pods, is_ready, selector};
 use crate::secrets::Secrets;
 use crate::strimzi::{self, Workloads};
-use crate::{progress, specs, support};
+use crate::{progress, specs, support, topic_replicas};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -184,6 +184,9 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
         rebalances.filter(|it| !specs::is_template(it)).map(|it| (uid(&it), it)).collect();
     seen.rebalances =
         rebalances.iter().map(|(uid, it)| (uid.clone(), specs::rebalance(it))).collect();
+    for resource in seen.rebalances.values_mut() {
+        topic_replicas::check(place, resource).await?;
+    }
     let (pods, claims) = (Pods::default(), BTreeMap::new());
     Ok(Snapshot {
         seen,
@@ -211,12 +214,9 @@ async fn auto_rebalance(
     let template = match entry["template"]["name"].as_str() {
         None => Ok(RebalanceSpec::default()),
         Some(name) => {
-            let object = Kind::KafkaRebalance
-                .api(&place.client, &place.namespace)
-                .get_opt(name)
-                .await
-                .map_err(text)?;
-            object
+            let api = Kind::KafkaRebalance.api(&place.client, &place.namespace);
+            find(&api, name)
+                .await?
                 .filter(specs::is_template)
                 .map(|it| specs::rebalance_spec(&it))
                 .filter(|it| it.unreadable.is_none())

@@ -5,6 +5,7 @@ use crate::identities::{KEY_STORE, OPERATOR, trust_bundle, trust_store};
 use crate::manifests::{ClusterSpec, Listener};
 use crate::objects::CLUSTER;
 use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
+use crate::user_settings::escape;
 use quorate_reconciler::{Authentication, Roles};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -123,7 +124,7 @@ impl ClusterSpec<'_> {
             let users = own
                 .chain([OPERATOR.to_owned()])
                 .map(|it| format!("CN={it},O={ORGANIZATION}"))
-                .chain(named.map(|it| it.replace('\\', "\\\\").replace(['\n', '\r'], " ")))
+                .chain(named.map(escape))
                 .map(|it| format!("User:{it}"));
             let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
             all.insert("authorizer.class.name".to_owned(), class.to_owned());

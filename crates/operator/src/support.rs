@@ -78,7 +78,14 @@ pub fn unsupported<'a>(
             Authentication::Tls => listener["tls"] == true,
             Authentication::None | Authentication::ExternalTls => false,
         };
+        let repeats = |field: &str| {
+            listeners.into_iter().flatten().take(index).any(|it| it[field] == listener[field])
+        };
         let wrong = [
+            // A restarted broker would not come back.
+            ("name (another listener has it)", repeats("name")),
+            ("port (another listener has it)", repeats("port")),
+            ("port (it is too high)", listener["port"].as_u64() > Some(u16::MAX.into())),
             ("type", Access::of(listener).is_none()),
             // Only a load balancer enforces them.
             (
@@ -235,5 +242,16 @@ mod tests {
             "spec.kafka.listeners[0].configuration.class",
         ];
         assert_eq!(found.ignored, ignored);
+    }
+
+    #[test]
+    fn no_broker_restarts_with_impossible_listeners() {
+        let listeners = [("a", 9092), ("a", 9093), ("b", 9092), ("c", 99_999)]
+            .map(|(name, port)| json!({ "name": name, "port": port, "type": "internal" }));
+        let found = unsupported(&json!({ "kafka": { "listeners": listeners } }), [].into_iter());
+        let fields = found.required.iter().map(|it| it.split(' ').next().unwrap());
+        let wanted =
+            ["[1].name", "[2].port", "[3].port"].map(|it| format!("spec.kafka.listeners{it}"));
+        assert_eq!(Vec::from_iter(fields), wanted);
     }
 }

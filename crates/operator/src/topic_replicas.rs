@@ -1,18 +1,20 @@
 //! The `KafkaRebalance` that changes the number of a topic's replicas. Strimzi's definition has no field for that, so an annotation
 //! names the topic and the number.
 
-use crate::apply::{only, text};
+use crate::apply::{find, only, text};
 use crate::conditions::rebalance_status;
 use crate::objects::{CLUSTER, Kind, annotation, uid};
 use crate::observe::Place;
 use kube::api::{DynamicObject, PostParams};
 use kube::{Resource, ResourceExt};
-use quorate_reconciler::{RebalanceState, ReplicasChange};
+use quorate_reconciler::{KafkaRebalance, RebalanceState, ReplicasChange};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The annotation, with a value such as `orders=3`.
 const TARGET: &str = "quorate.io/topic-replicas";
+/// What the name of such a rebalance adds to that of its `KafkaTopic`.
+const SUFFIX: &str = "-replicas";
 
 /// The topic and the replicas that a `KafkaRebalance` names. `None`: it is an ordinary rebalance.
 pub fn target(rebalance: &DynamicObject) -> Option<Result<(String, i16), String>> {
@@ -23,7 +25,27 @@ pub fn target(rebalance: &DynamicObject) -> Option<Result<(String, i16), String>
 }
 
 fn name_for(topic: &DynamicObject) -> String {
-    format!("{}-replicas", topic.name_any())
+    format!("{}{SUFFIX}", topic.name_any())
+}
+
+/// Refuses a change that its `KafkaTopic` does not want. Whoever may write a rebalance can write the annotation, and the balancer
+/// reads the topic as a regular expression.
+pub async fn check(place: &Place, rebalance: &mut KafkaRebalance) -> Result<(), String> {
+    let Some((topic, replicas)) = &rebalance.spec.topic_replicas else { return Ok(()) };
+    let api = Kind::KafkaTopic.api(&place.client, &place.namespace);
+    let owner = find(&api, rebalance.name.strip_suffix(SUFFIX).unwrap_or_default()).await?;
+    let is_wanted = owner.is_some_and(|it| {
+        it.labels().get(CLUSTER) == Some(&place.cluster)
+            && it.data["status"]["topicName"] == *topic
+            && it.data["spec"]["replicas"] == *replicas
+    });
+    // The status has a name before Kafka has accepted it.
+    let is_plain = topic.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
+    if !is_wanted || !is_plain {
+        rebalance.spec.unreadable =
+            Some(format!("no KafkaTopic wants what the annotation {TARGET} says"));
+    }
+    Ok(())
 }
 
 /// The cluster's rebalances, by name.

@@ -1,6 +1,6 @@
 //! The Secret of a `KafkaUser`, with Strimzi's name and keys.
 
-use crate::apply::{only, text};
+use crate::apply::{find, only, text};
 use crate::authority::{Authority, CERTIFICATE, Purpose};
 use crate::certificate::{Certificate, store};
 use crate::objects::{Kind, is_set};
@@ -20,6 +20,8 @@ const LOGIN: &str = "sasl.jaas.config";
 const USER_CERTIFICATE: &str = "user.crt";
 const USER_KEY: &str = "user.key";
 const STORE_PASSWORD: &str = "user.password";
+/// The types of Secrets from which a user may get its password.
+const PASSWORD_TYPES: [&str; 2] = ["Opaque", "kubernetes.io/basic-auth"];
 
 /// What happens to a user's Secret.
 pub enum SecretChange {
@@ -58,7 +60,8 @@ pub async fn next_change(
     let content = match authentication(spec) {
         Authentication::Scram => {
             let source = &spec["authentication"]["password"]["valueFrom"]["secretKeyRef"];
-            with_password(name, old, given_password(place, source).await?)?
+            let given = given_password(place, source, &name).await?;
+            with_password(name, old, given)?
         }
         Authentication::Tls => {
             let authority = Purpose::Clients.load(&place.cluster, kafka, secrets)?;
@@ -71,15 +74,37 @@ pub async fn next_change(
     Ok(content.map(SecretChange::Write))
 }
 
-async fn given_password(place: &Place, source: &Value) -> Result<Option<String>, String> {
+async fn given_password(
+    place: &Place,
+    source: &Value,
+    user: &str,
+) -> Result<Option<String>, String> {
     if source.is_null() {
         return Ok(None);
     }
     let [name, key] = ["name", "key"].map(|it| source[it].as_str().unwrap_or_default());
-    let secret = place.secret_api().get_opt(name).await.map_err(text)?;
-    let password = secret.as_ref().and_then(|it| file(it, key));
+    let secret = find(&place.secret_api(), name).await?;
+    password_in(secret.as_ref(), [name, key], user).map(Some)
+}
+
+fn password_in(
+    secret: Option<&Secret>,
+    [name, key]: [&str; 2],
+    user: &str,
+) -> Result<String, String> {
+    // Otherwise whoever may write a user could read the key of an authority, and so become a super user.
+    let is_forbidden = |it: &Secret| {
+        belongs_to(it, Kind::Kafka)
+            || (belongs_to(it, Kind::KafkaUser) && name != user)
+            || it.type_.as_deref().is_some_and(|it| !PASSWORD_TYPES.contains(&it))
+    };
+    if secret.is_some_and(is_forbidden) {
+        return Err(format!(
+            "the Secret {name} belongs to a cluster or to another user, or its type is not for passwords. Use a Secret of your own"
+        ));
+    }
     let missing = || format!("the Secret {name} has no password under the key {key}. Add it");
-    password.map(|it| Some(it.to_owned())).ok_or_else(missing)
+    secret.and_then(|it| file(it, key)).map(str::to_owned).ok_or_else(missing)
 }
 
 fn with_password(
@@ -139,5 +164,20 @@ mod tests {
         let second = next(Some(&first), Some("a\"b\\")).unwrap().into_secret(None);
         let login = file(&second, LOGIN).unwrap();
         assert!(login.ends_with(r#"username="alice" password="a\"b\\";"#), "{login}");
+    }
+
+    #[test]
+    fn no_key_or_foreign_password_becomes_a_password() {
+        let is_given = |name: &str, owner: &str, kind: &str| {
+            let mut secret = Content::new(name.to_owned()).with("it", "hidden").into_secret(None);
+            secret.labels_mut().insert("strimzi.io/kind".to_owned(), owner.to_owned());
+            secret.type_ = Some(kind.to_owned());
+            password_in(Some(&secret), [name, "it"], "alice").is_ok()
+        };
+        assert!(is_given("given", "", "Opaque") && is_given("alice", "KafkaUser", "Opaque"));
+        assert!(!is_given("my-cluster-ca", "Kafka", "Opaque"));
+        assert!(!is_given("bob", "KafkaUser", "Opaque"));
+        assert!(!is_given("token", "", "kubernetes.io/service-account-token"));
+        assert!(!is_given("listener", "", "kubernetes.io/tls"));
     }
 }

@@ -150,7 +150,7 @@ fn acls(rule: &Value) -> Vec<Acl> {
     let resource = &rule["resource"];
     let is_cluster = resource["type"] == "cluster";
     let name = if is_cluster { Some("kafka-cluster") } else { resource["name"].as_str() };
-    let acl = |operation: &Value| Acl {
+    let acl = |operation: i8| Acl {
         permission: number(&PERMISSIONS, rule["type"].as_str().or(Some("allow"))),
         resource_type: number(&RESOURCE_TYPES, resource["type"].as_str()),
         resource_name: name.unwrap_or_default().to_owned(),
@@ -160,9 +160,12 @@ fn acls(rule: &Value) -> Vec<Acl> {
             LITERAL
         },
         host: rule["host"].as_str().unwrap_or("*").to_owned(),
-        operation: number(&OPERATIONS, operation.as_str()),
+        operation,
     };
-    rule["operations"].as_array().into_iter().flatten().map(acl).collect()
+    // Each ACL has a copy of the name. A list may repeat an operation a hundred thousand times.
+    let operations = rule["operations"].as_array().into_iter().flatten();
+    let operations: BTreeSet<i8> = operations.map(|it| number(&OPERATIONS, it.as_str())).collect();
+    operations.into_iter().map(acl).collect()
 }
 
 fn acls_by_user(image: &Image) -> BTreeMap<String, BTreeSet<Acl>> {
@@ -204,5 +207,12 @@ mod tests {
         let cluster = json!({ "type": "cluster" });
         let rule = json!({ "type": "deny", "host": "h", "resource": cluster, "operations": ["IdempotentWrite"] });
         assert_eq!(numbers(rule), "2 4 kafka-cluster 3 h 12");
+    }
+
+    #[test]
+    fn repeated_operations_do_not_copy_a_long_name() {
+        let resource = json!({ "type": "topic", "name": "x".repeat(1000) });
+        let rule = json!({ "resource": resource, "operations": vec!["Read"; 1000] });
+        assert_eq!(acls(&rule).len(), 1);
     }
 }

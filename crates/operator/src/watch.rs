@@ -10,8 +10,8 @@ use crate::metrics::Metrics;
 use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
 use crate::topic_store::{self, TopicStore};
-use futures::stream::{BoxStream, select_all};
-use futures::{Stream, StreamExt};
+use futures::stream::{BoxStream, FuturesUnordered, select_all};
+use futures::{FutureExt, Stream, StreamExt};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, DynamicObject};
 use kube::runtime::WatchStreamExt;
@@ -29,12 +29,6 @@ use tracing::{info, warn};
 enum Work {
     Nodes,
     TopicsAndUsers,
-}
-
-/// A task, and how it is woken.
-struct Running {
-    changed: Arc<Notify>,
-    task: tokio::task::JoinHandle<()>,
 }
 
 /// Runs the Kafka clusters of a namespace while this process holds the lease, under the name `identity`. It ends only if Kubernetes
@@ -65,34 +59,53 @@ pub async fn run(
         watch(Api::<Pod>::namespaced(client.clone(), namespace), false, &[Work::Nodes]),
         watch(Api::<Secret>::namespaced(client.clone(), namespace), false, both),
     ]);
-    let mut tasks: BTreeMap<(String, Work), Running> = BTreeMap::new();
+    // How each task is woken.
+    let mut tasks: BTreeMap<(String, Work), Arc<Notify>> = BTreeMap::new();
     let mut readers: BTreeMap<String, Arc<Mutex<KafkaReader>>> = BTreeMap::new();
-    while let Some(key) = events.next().await {
-        let known = tasks.get(&key).filter(|it| !it.task.is_finished());
-        if let Some(running) = known {
-            running.changed.notify_one();
-        } else {
-            // Also without a `Kafka` resource: its pools, topics and users may still have a finalizer.
-            let changed = Arc::new(Notify::new());
-            let (client, namespace) = (client.clone(), namespace.to_owned());
-            let images = images.clone();
-            let place = Place {
-                client,
-                namespace,
-                cluster: key.0.clone(),
-                images,
-                tenure: tenure.clone(),
-                metrics: metrics.clone(),
-                reader: readers.entry(key.0.clone()).or_default().clone(),
-            };
-            let task = match key.1 {
-                Work::Nodes => tokio::spawn(cluster::run(place, changed.clone())),
-                Work::TopicsAndUsers => {
-                    tokio::spawn(entities::run(place, store.clone(), changed.clone()))
+    let mut running = FuturesUnordered::new();
+    loop {
+        let key = tokio::select! {
+            key = events.next() => match key {
+                Some(key) => key,
+                None => return,
+            },
+            Some(key) = running.next() => {
+                // An object may have changed after the task's last look.
+                if tasks.remove(&key).is_none_or(|it| it.notified().now_or_never().is_none()) {
+                    // A tenant can name any number of clusters that do not exist.
+                    let (cluster, _): (String, Work) = key;
+                    if both.iter().all(|it| !tasks.contains_key(&(cluster.clone(), *it))) {
+                        readers.remove(&cluster);
+                        metrics.forget(&cluster);
+                    }
+                    continue;
                 }
-            };
-            tasks.insert(key, Running { changed, task });
+                key
+            }
+        };
+        if let Some(changed) = tasks.get(&key) {
+            changed.notify_one();
+            continue;
         }
+        // Also without a `Kafka` resource: its pools, topics and users may still have a finalizer.
+        let changed = Arc::new(Notify::new());
+        let place = Place {
+            client: client.clone(),
+            namespace: namespace.to_owned(),
+            cluster: key.0.clone(),
+            images: images.clone(),
+            tenure: tenure.clone(),
+            metrics: metrics.clone(),
+            reader: readers.entry(key.0.clone()).or_default().clone(),
+        };
+        let task = match key.1 {
+            Work::Nodes => tokio::spawn(cluster::run(place, changed.clone())),
+            Work::TopicsAndUsers => {
+                tokio::spawn(entities::run(place, store.clone(), changed.clone()))
+            }
+        };
+        tasks.insert(key.clone(), changed);
+        running.push(task.map(|_| key));
     }
 }
 

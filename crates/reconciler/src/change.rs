@@ -90,6 +90,18 @@ impl Change {
         )
     }
 
+    /// Whether it writes a `KafkaRebalance` or asks the balancer. If that keeps failing, the driver executes the rest of the plan.
+    pub fn is_about_a_rebalance(&self) -> bool {
+        matches!(
+            self,
+            Change::WriteRebalance(..)
+                | Change::RemoveCommand(..)
+                | Change::ApplyDrain(..)
+                | Change::DeleteRebalance(_)
+                | Change::Request(_)
+        )
+    }
+
     /// Whether the rest of the plan is executed even if this change fails. So a node that exceeds a quota, or a setting that Kafka
     /// refuses, blocks nothing else.
     pub fn is_independent(&self) -> bool {

@@ -48,7 +48,7 @@ fn auto_rebalance(seen: &Observed) -> Option<AutoRebalanceStatus> {
 /// Fields of the resources that this operator does not support.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct UnsupportedFields {
-    /// Fields without which the cluster would be less secure than its resources say. If there are any, nothing is
+    /// Fields without which the cluster would fail, or be less secure than its resources say. If there are any, nothing is
     /// created.
     pub required: Vec<String>,
     /// Fields that have no effect.
@@ -106,8 +106,8 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     }
     if !seen.unsupported.required.is_empty() {
         let message = format!(
-            "This operator does not support {} yet. It creates and restarts no node, because the cluster would be less secure than \
-             its resources say. Remove these fields to continue without them.",
+            "This operator does not support {} yet. It creates and restarts no node, because the cluster would fail, or be less \
+             secure than its resources say. Change or remove these fields.",
             seen.unsupported.required.join(", ")
         );
         return (Reason::Unsupported, message);

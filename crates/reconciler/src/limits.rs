@@ -1,9 +1,11 @@
 //! What a mistaken or hostile resource may cost. It must stop neither its cluster nor the operator.
 
 use crate::observed::{NodePool, Observed};
-use crate::queue::Queue;
+use crate::queue::{Queue, QueuedRebalance};
 use crate::reason::{Reason, Warning};
+use crate::rebalances::fail;
 use crate::request::RebalanceRequest;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The most nodes of a pool.
@@ -12,6 +14,8 @@ const REPLICAS_MAX: usize = 1000;
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// A larger queue takes no new rebalance. Kubernetes refuses a ConfigMap of 1 MiB, and then nothing could be stored any more.
 const QUEUE_BYTES_MAX: usize = 512 * 1024;
+/// Rebalances can grow after they have got their place. Above this size, the largest ones fail.
+const GROWN_BYTES_MAX: usize = 640 * 1024;
 
 /// Why a pool gets no new nodes.
 pub(crate) fn too_many_replicas(pool: &NodePool) -> Option<Warning> {
@@ -32,11 +36,42 @@ pub(crate) fn check_request(request: RebalanceRequest) -> Result<RebalanceReques
     }
 }
 
+/// How many bytes the queue has above this limit.
+fn excess(queue: &Queue, limit: usize) -> usize {
+    // An entry has its request, and its brokers in a set and in a message. Few entries need no measuring.
+    match queue.rebalances.len() * 4 * REQUEST_BYTES_MAX > limit {
+        true => queue.to_json().len().saturating_sub(limit),
+        false => 0,
+    }
+}
+
 /// Whether the queue has no room for another rebalance.
 pub(crate) fn is_full(queue: &Queue) -> bool {
-    // An entry has its request, and its brokers in a set and in a message. Few entries need no measuring.
-    queue.rebalances.len() * 4 * REQUEST_BYTES_MAX > QUEUE_BYTES_MAX
-        && queue.to_json().len() > QUEUE_BYTES_MAX
+    excess(queue, QUEUE_BYTES_MAX) > 0
+}
+
+/// Keeps the queue storable. Only entries that differ from the stored ones can have grown, and running ones do not grow.
+pub(crate) fn shrink(stored: &Queue, queue: &mut Queue, now_ms: i64) {
+    let mut excess = excess(queue, GROWN_BYTES_MAX);
+    if excess == 0 {
+        return;
+    }
+    let bytes = |it: &QueuedRebalance| serde_json::to_string(it).map_or(0, |it| it.len());
+    let mut entries: Vec<&mut QueuedRebalance> = queue.rebalances.iter_mut().collect();
+    let stored: BTreeMap<_, _> = stored.rebalances.iter().map(|it| (&it.uid, it)).collect();
+    entries
+        .retain(|it| !it.phase.is_running() && stored.get(&it.uid).is_none_or(|old| **old != **it));
+    entries.sort_by_cached_key(|it| Reverse(bytes(it)));
+    for entry in entries {
+        let mut failed = QueuedRebalance { request: None, ignored: [].into(), ..entry.clone() };
+        let why = "the queue has no room for this spec; shorten it, or delete other rebalances";
+        fail(&mut failed, Reason::InvalidSpec, why, now_ms);
+        let saved = bytes(entry).saturating_sub(bytes(&failed));
+        if excess == 0 || saved == 0 {
+            return;
+        }
+        (*entry, excess) = (failed, excess.saturating_sub(saved));
+    }
 }
 
 /// Says that rebalances wait for room in the queue.

@@ -62,6 +62,7 @@ fn next_queue(seen: &Observed, now_ms: i64) -> Queue {
         auto_fill::update(seen, &mut queue, now_ms);
         turns::give_way(seen, &mut queue, now_ms);
         turns::start_next(seen, &mut queue, now_ms);
+        limits::shrink(&seen.queue, &mut queue, now_ms);
     }
     if queue == seen.queue && may_change_nodes(seen) {
         restarts::update(seen, &mut queue);

@@ -10,6 +10,15 @@ use std::collections::BTreeMap;
 pub const THROTTLE_SETTINGS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
+/// The topics that brokers create for themselves. All tenants depend on them, and on those of the balancer.
+const INTERNAL: [&str; 5] = [
+    "__consumer_offsets",
+    "__transaction_state",
+    "__share_group_state",
+    "__remote_log_metadata",
+    "__CruiseControlMetrics",
+];
+
 /// A `KafkaTopic`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KafkaTopic {
@@ -127,6 +136,14 @@ fn managed(
         let may_delete = has_claim && owner.is_deleted && !name.starts_with("__");
         let own = existing.filter(|it| may_delete && resource.id.is_none_or(|id| id == it.id));
         return own.map_or(Step::Release, |it| Step::Send(vec![TopicRequest::Delete(it.id)]));
+    }
+    // Kafka refuses a topic whose name differs from an existing one only in dots and underscores.
+    let unified = name.replace('.', "_");
+    if INTERNAL.contains(&unified.as_str()) || unified.starts_with("__quorate_") {
+        let message = format!(
+            "The topic {name} belongs to Kafka or the balancer, so the operator does not change it. Delete this resource: the topic stays."
+        );
+        return Step::Report(EntityStatus { reason: Reason::NotSupported, message, claim: None });
     }
     if owner.name != entity.name {
         let message = format!(
@@ -362,5 +379,20 @@ mod tests {
             assert!(writers <= 1, "{both:?}");
         }
         assert!(deletions > 0);
+    }
+
+    #[test]
+    fn internal_topics_are_never_changed() {
+        let next = |name: &str, exists: bool| {
+            let mut topic = resource("a", true);
+            (topic.topic, topic.entity.claim) = (name.into(), Some(name.into()));
+            topic.settings.insert("retention.ms".into(), "1".into());
+            let kafka = kafka().into_values().filter(|_| exists).map(|it| (name.to_owned(), it));
+            reason(&plan_topics(&[topic], Ok(&kafka.collect()))[0])
+        };
+        for name in ["__consumer_offsets", "__transaction_state", "__quorate.operations"] {
+            assert_eq!([next(name, true), next(name, false)], [Some(Reason::NotSupported); 2]);
+        }
+        assert_eq!(next("__heartbeat", true), None);
     }
 }

@@ -47,6 +47,24 @@ fn many_rebalances_leave_the_queue_storable() {
 }
 
 #[test]
+fn rebalances_that_grow_later_leave_the_queue_storable() {
+    let mut world = started(&[]);
+    for name in (0..80).map(|it| format!("r{it}")) {
+        let small = rebalance(&name, spec(Mode::RemoveBrokers, &[77]), false);
+        world.truth.rebalances.insert(name, small);
+    }
+    world.settle();
+    for resource in world.truth.rebalances.values_mut() {
+        resource.spec.excluded_topics = Some("x".repeat(15_000));
+        resource.generation += 1;
+    }
+    world.settle();
+    assert!(world.truth.queue.to_json().len() < 700_000);
+    let mut statuses = world.truth.rebalances.values().flat_map(|it| &it.status);
+    assert!(statuses.any(|it| it.message.contains("the queue has no room")));
+}
+
+#[test]
 fn broker_with_old_cordon_is_not_filled() {
     let mut world = started(&[]);
     world.broker(LAST).replicas = 0;

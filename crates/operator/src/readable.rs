@@ -1,0 +1,86 @@
+//! Removes from Kubernetes' responses what Kubernetes stores and our libraries cannot read. One such object would fail the whole
+//! list of its kind, and any tenant can write one.
+
+use bytes::Bytes;
+
+/// `serde_json` reads 128 levels, and Kubernetes stores 10,000. No field that the operator reads is nearly this deep.
+const DEPTH_MAX: usize = 64;
+/// The operator never reads this list, and a write without it keeps it. Its times come from clients, and may be impossible.
+const MANAGED_FIELDS: &[u8] = b"\"managedFields\":[";
+
+/// Replaces those arrays and objects with `null` in a stream of JSON. An empty list in a write would clear the managed fields.
+#[derive(Default)]
+pub struct Readable {
+    depth: usize,
+    /// The depth of the array or object that is dropped now.
+    dropped: Option<usize>,
+    is_in_text: bool,
+    is_escaped: bool,
+    /// How many bytes of [`MANAGED_FIELDS`] came last.
+    matched: usize,
+}
+
+impl Readable {
+    /// The next part of the stream. It may end anywhere.
+    pub fn filter(&mut self, part: &[u8]) -> Bytes {
+        let mut kept = Vec::with_capacity(part.len());
+        for byte in part {
+            let was_dropping = self.dropped.is_some();
+            self.follow(*byte);
+            match (was_dropping, self.dropped) {
+                (false, None) => kept.push(*byte),
+                (false, Some(_)) => kept.extend(b"null"),
+                (true, _) => {}
+            }
+        }
+        kept.into()
+    }
+
+    fn follow(&mut self, byte: u8) {
+        self.matched = match MANAGED_FIELDS.get(self.matched) {
+            Some(next) if *next == byte => self.matched + 1,
+            _ => usize::from(byte == b'"'),
+        };
+        match byte {
+            _ if self.is_escaped => self.is_escaped = false,
+            b'\\' => self.is_escaped = self.is_in_text,
+            b'"' => self.is_in_text = !self.is_in_text,
+            _ if self.is_in_text => {}
+            b'[' | b'{' => {
+                self.depth += 1;
+                let is_unwanted = self.depth == DEPTH_MAX || self.matched == MANAGED_FIELDS.len();
+                if is_unwanted && self.dropped.is_none() {
+                    self.dropped = Some(self.depth);
+                }
+            }
+            b']' | b'}' => {
+                self.dropped.take_if(|it| *it == self.depth);
+                self.depth = self.depth.saturating_sub(1);
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filtered(text: &str, part_length: usize) -> String {
+        let mut filter = Readable::default();
+        let parts = text.as_bytes().chunks(part_length).flat_map(|it| filter.filter(it));
+        String::from_utf8(parts.collect()).unwrap()
+    }
+
+    #[test]
+    fn only_deep_values_and_managed_fields_go() {
+        let nested = |depth, inner| format!("{}{inner}{}", "[".repeat(depth), "]".repeat(depth));
+        let plain = format!(r#"{{"a\\":"\"managedFields\":[1]{}","ü":[{{}}]}}"#, "[".repeat(99));
+        let managed = |inner| format!(r#"{{"managedFields":{inner},"name":"a"}}"#);
+        let stream = [nested(500, r#""]""#), managed(r#"[{"time":"]\"","b":[]}]"#), plain.clone()];
+        let wanted = [nested(DEPTH_MAX - 1, "null"), managed("null"), plain];
+        for part_length in [1, 7, 10_000] {
+            assert_eq!(filtered(&stream.join("\n"), part_length), wanted.join("\n"));
+        }
+    }
+}
