@@ -191,6 +191,7 @@ impl PodProcesses {
         let kafka = if is_old { KafkaVersion::V4_3_0 } else { KafkaVersion::V4_4_0 };
         let mut command = match program.rsplit('/').next().unwrap_or_default() {
             "quorate" => Command::new(quorate_binary()?),
+            "rm" => Command::new("rm"),
             "kafka-storage.sh" => {
                 let mut command = kafka.java(128, "ERROR")?;
                 command.arg(Tool::Storage.class(kafka));

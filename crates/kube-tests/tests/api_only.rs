@@ -58,6 +58,14 @@ fn standby_takes_over_and_survives_a_lost_lease() -> TestResult<()> {
         ensure!(objects.get(Kind::KafkaNodePool, "pool")?.is_null(), "{}", third.log_tail());
         Ok(())
     })?;
+    // No garbage collector runs here, so the old queue stays.
+    let spec = json!({ "kafka": { "listeners": listeners } });
+    objects.apply(Kind::Kafka, json!({ "metadata": { "name": "my" }, "spec": spec }))?;
+    wait_for("a new cluster does not take the old queue", DEADLINE, || {
+        let status = objects.get(Kind::Kafka, "my")?["status"].to_string();
+        ensure!(status.contains("ConfigMap my-quorate-queue"), "{status}");
+        Ok(())
+    })?;
     drop((third, server));
     work.succeeded();
     Ok(())

@@ -71,6 +71,25 @@ fn create_cluster(objects: &Objects) -> TestResult<()> {
     Ok(())
 }
 
+/// As after a restore from a backup, the resources have new uids and no statuses. One more pool must not take the old ids.
+fn new_resources_find_the_old_claims(test: &mut Test, cluster_id: &Value) -> TestResult<()> {
+    let metadata = json!({ "name": "added", "labels": { "strimzi.io/cluster": "my" } });
+    let spec = json!({ "replicas": 1, "roles": ["broker"], "storage": { "type": "ephemeral" } });
+    test.objects.apply(Kind::KafkaNodePool, json!({ "metadata": metadata, "spec": spec }))?;
+    create_cluster(&test.objects)?;
+    test.wait("the nodes have their old ids, and the old cluster id", |test| {
+        for name in PODS.into_iter().chain(["my-added-3"]) {
+            let pod = test.objects.get(Kind::Pod, name)?;
+            let format = pod["spec"]["initContainers"][0]["command"].as_array();
+            ensure!(format.is_some_and(|it| it.contains(cluster_id)), "{name} is {pod}");
+        }
+        Ok(())
+    })?;
+    let founding = &test.objects.queue("my")?["founding"];
+    ensure!(founding == "Done", "the old controller would found a second quorum: {founding}");
+    Ok(())
+}
+
 #[test]
 fn evictions_take_turns_and_deletion_keeps_the_volumes() -> TestResult<()> {
     let mut work = WorkDir::new("controllers")?;
@@ -99,6 +118,7 @@ fn evictions_take_turns_and_deletion_keeps_the_volumes() -> TestResult<()> {
     for name in ["secret/my-cluster-ca", "pod/my-cruise-control", "configmap/my-quorate-queue"] {
         ensure!(before.iter().any(|it| it == name), "there is no {name}: {before:?}");
     }
+    let cluster_id = test.objects.get(Kind::Kafka, "my")?["status"]["clusterId"].take();
     test.objects.delete(Kind::Kafka, "my")?;
     // As in Strimzi, an authority goes with its cluster unless the resource says otherwise.
     let mut kept = vec!["secret/my-clients-ca".to_owned(), "secret/my-clients-ca-cert".to_owned()];
@@ -114,7 +134,8 @@ fn evictions_take_turns_and_deletion_keeps_the_volumes() -> TestResult<()> {
             metadata["deletionTimestamp"].is_null() && metadata["ownerReferences"].is_null();
         ensure!(stays, "{metadata}");
     }
-    test.server.run("kubectl delete kafkanodepools,persistentvolumeclaims --all --timeout=2m")?;
+    test.server.run("kubectl delete kafkanodepools --all --timeout=2m")?;
+    new_resources_find_the_old_claims(&mut test, &cluster_id)?;
     drop(test);
     work.succeeded();
     Ok(())

@@ -2,13 +2,14 @@
 
 use crate::apply::{only, text};
 use crate::manifests::{ClusterSpec, claim_name};
-use crate::objects::node_of;
+use crate::objects::{CLUSTER_ID, annotation, node_of};
 use crate::observe::{Place, Snapshot};
 use crate::specs::bytes;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use quorate_base::NodeId;
+use quorate_reconciler::Volume;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -37,9 +38,22 @@ pub fn observe(place: &Place, snapshot: &mut Snapshot) {
         spec.claims(*id).iter().any(|(it, _)| stored(it, claims).is_some_and(is_ending))
     };
     let ending = spec.seen.nodes().filter(needs_ending).collect();
+    let names = || claims.iter().filter(|(_, it)| !is_ending(it)).map(|(name, _)| name);
+    let nodes = names().filter_map(|it| node_of(it)).collect();
+    let of_pools = names().filter_map(|it| spec.pool_of_claim(it)).collect();
     let seen = &mut snapshot.seen;
-    seen.claims = snapshot.claims.keys().filter_map(|it| node_of(it)).collect();
+    (seen.claims, seen.pool_claims) = (nodes, of_pools);
     (seen.small_claims, seen.volume_claims, seen.ending_claims) = (outdated, live, ending);
+}
+
+/// The cluster id of most claims. A single one may come from a backup of an earlier cluster.
+pub fn cluster_id(claims: &Claims) -> Option<String> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    let live = claims.values().filter(|it| !is_ending(it));
+    for id in live.filter_map(|it| annotation(it, CLUSTER_ID)) {
+        *counts.entry(id).or_default() += 1;
+    }
+    counts.into_iter().max_by_key(|(_, count)| *count).map(|(id, _)| id.to_owned())
 }
 
 fn stored<'a>(manifest: &Value, claims: &'a Claims) -> Option<&'a PersistentVolumeClaim> {
@@ -47,6 +61,16 @@ fn stored<'a>(manifest: &Value, claims: &'a Claims) -> Option<&'a PersistentVolu
 }
 
 impl ClusterSpec<'_> {
+    /// The pool and the node in the name of a claim, even if that pool does not list the node.
+    fn pool_of_claim(&self, claim: &str) -> Option<(String, NodeId)> {
+        let id = node_of(claim)?;
+        let is_own = |pool: &&&str| {
+            let volume = claim.strip_suffix(&format!("-{}-{pool}-{id}", self.name));
+            volume.is_some_and(Volume::is_name)
+        };
+        self.pools.keys().find(is_own).map(|it| ((*it).to_owned(), id))
+    }
+
     /// The merge patches that a node's claims need, each with the claim's name. A new owner has a patch of its own, because
     /// Kubernetes may refuse the growth.
     fn claim_patches(&self, id: NodeId, claims: &Claims) -> Vec<(String, Value)> {
@@ -54,12 +78,12 @@ impl ClusterSpec<'_> {
         for (wanted, wanted_bytes) in self.claims(id) {
             let Some(claim) = stored(&wanted, claims).filter(|it| !is_ending(it)) else { continue };
             let owner = wanted["metadata"]["ownerReferences"].get(0);
-            // Strimzi makes the pool the owner.
+            // Strimzi makes the pool the owner. Then a deletion of the pool in the foreground would take the claims before the drain.
             let (own, others): (Vec<_>, Vec<_>) = claim
                 .owner_references()
                 .iter()
                 .partition(|it| it.api_version.starts_with("kafka.strimzi.io/"));
-            if own.is_empty() == owner.is_some() {
+            if !own.iter().map(|it| it.uid.as_str()).eq(owner.map(|_| self.uid)) {
                 let owners: Vec<Value> =
                     others.iter().map(|it| json!(it)).chain(owner.cloned()).collect();
                 let metadata = json!({ "resourceVersion": claim.resource_version(), "ownerReferences": owners });
@@ -102,4 +126,62 @@ pub async fn delete(
         claim_name(volume, &snapshot.spec(place).node_name(id).ok_or("no pool has this node")?);
     let Some(uid) = snapshot.claims.get(&name).and_then(ResourceExt::uid) else { return Ok(()) };
     api(place).delete(&name, &only(&uid)).await.map(drop).map_err(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifests::tests::with_cluster;
+    use quorate_reconciler::Observed;
+
+    fn stored_claims(cluster: &ClusterSpec<'_>, edit: impl Fn(&mut Value)) -> Claims {
+        let (mut claim, _) = cluster.claims(NodeId(0)).remove(0);
+        edit(&mut claim);
+        let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
+        [(claim.name_any(), claim)].into()
+    }
+
+    #[test]
+    fn new_kafka_resource_keeps_the_cluster_id_of_its_claims() {
+        let check = |old: &ClusterSpec<'_>| {
+            let new = ClusterSpec { uid: "another", ..old.clone() };
+            assert_ne!(new.cluster_id(), old.cluster_id());
+            let id = cluster_id(&stored_claims(old, |_| {}));
+            let new = ClusterSpec { formatted_id: id.as_deref(), ..new };
+            assert_eq!(new.node(NodeId(0)), old.node(NodeId(0)));
+            let end = |it: &mut Value| {
+                it["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z")
+            };
+            assert_eq!(cluster_id(&stored_claims(old, end)), None);
+        };
+        with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn no_claim_goes_with_its_pool() {
+        let deletable = |_: &mut Value, seen: &mut Observed| {
+            let volume = &mut seen.queue.shapes.get_mut("b").unwrap().volumes[0];
+            volume.claim.as_mut().unwrap().is_deletable = true;
+        };
+        with_cluster(deletable, |cluster| {
+            assert!(cluster.claim_patches(NodeId(0), &stored_claims(cluster, |_| {})).is_empty());
+            let of_strimzi = stored_claims(cluster, |it| {
+                let owner = &mut it["metadata"]["ownerReferences"][0];
+                (owner["kind"], owner["uid"]) = (json!("KafkaNodePool"), json!("pool"));
+            });
+            let (_, patch) = cluster.claim_patches(NodeId(0), &of_strimzi).pop().expect("a patch");
+            let owners = patch["metadata"]["ownerReferences"].as_array().unwrap();
+            assert!(owners.iter().map(|it| &it["kind"]).eq(["Kafka"]), "{patch}");
+        });
+    }
+
+    #[test]
+    fn name_of_a_claim_tells_its_pool() {
+        let names = ["data-my-b-7", "data-12-my-c-0", "data-my-my-b-7", "data-my-other-1"];
+        let pools = with_cluster(|_, _| {}, |cluster| names.map(|it| cluster.pool_of_claim(it)));
+        assert_eq!(
+            pools,
+            [Some(("b".into(), NodeId(7))), Some(("c".into(), NodeId(0))), None, None]
+        );
+    }
 }

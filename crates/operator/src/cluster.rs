@@ -269,7 +269,7 @@ fn measure(place: &Place, snapshot: &Snapshot) {
 async fn renew_certificates(place: &Place, snapshot: &Snapshot, now: Now) -> Result<bool, String> {
     let seen = &snapshot.seen;
     let is_idle = seen.spec.is_deleted || seen.spec.is_paused || !seen.is_in_charge();
-    if is_idle || !seen.unsupported.required.is_empty() {
+    if is_idle || !seen.unsupported.required.is_empty() || !seen.leftovers.is_empty() {
         return Ok(false);
     }
     let due = snapshot.spec(place).due_secrets(now.wall_ms.unsigned_abs() / 1000)?;

@@ -140,6 +140,7 @@ impl RunningKafka {
             let broker = brokers.entry(*id).or_insert_with(unregistered);
             broker.replicas = held.count;
             broker.offline_partition.clone_from(&held.offline_partition);
+            broker.only_copy.clone_from(&held.only_copy);
         }
         let settings = image.configs.get(&ConfigResource::default_broker()).into_iter().flatten();
         Metadata {

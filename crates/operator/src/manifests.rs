@@ -2,8 +2,9 @@
 
 use crate::exposure::Exposure;
 use crate::objects::{
-    BROKER_ROLE, CERTIFICATE_END, CLUSTER, COMPONENT, CONTROL_PLANE, DELETE_CLAIMS, FILE_SETTINGS,
-    Kind, POD_NAME, REPLICATION, REVISION, STRIMZI_REVISION, annotation, hash, is_set,
+    BROKER_ROLE, CERTIFICATE_END, CLUSTER, CLUSTER_ID, COMPONENT, CONTROL_PLANE, DELETE_CLAIMS,
+    FILE_CONTROLLERS, FILE_SETTINGS, Kind, POD_NAME, REPLICATION, REVISION, STRIMZI_REVISION,
+    annotation, hash, is_set,
 };
 use crate::pods::has_ended;
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
@@ -42,8 +43,10 @@ pub struct Images {
 pub struct ClusterSpec<'a> {
     pub name: &'a str,
     pub namespace: &'a str,
-    /// The uid of the `Kafka` resource. Kafka's cluster id comes from it, unless the cluster was adopted.
+    /// The uid of the `Kafka` resource. Kafka's cluster id comes from it, unless the cluster was adopted or has claims.
     pub uid: &'a str,
+    /// The cluster id that the claims have. They can outlive the `Kafka` resource and its uid.
+    pub formatted_id: Option<&'a str>,
     /// `spec` of the `Kafka` resource.
     pub kafka: &'a Value,
     /// `spec` of each `KafkaNodePool`, by name.
@@ -84,6 +87,7 @@ impl ClusterSpec<'_> {
             mounts.push(mount);
         }
         let [format, main] = self.containers(pool, roles, &json!(mounts))?;
+        let cleaner = metadata_cleaner(&format, id, roles, disks);
         // The operator's own settings are never dynamic, whatever Kafka allows.
         let mut dynamic: Vec<String> = settings(self.kafka).into_keys().collect();
         dynamic.retain(|it| is_dynamic(it) && properties.contains_key(it));
@@ -96,6 +100,12 @@ impl ClusterSpec<'_> {
         labels["strimzi.io/controller-role"] = json!(roles.is_controller.to_string());
         let mut annotations =
             json!({ REVISION: format!("{revision:x}"), FILE_SETTINGS: dynamic.join(",") });
+        if self.seen.queue.static_voters().is_none() {
+            let is_controller =
+                |id: &NodeId| self.seen.roles(*id).is_some_and(|it| it.is_controller);
+            let ids = self.seen.nodes().filter(is_controller).map(|it| it.to_string());
+            annotations[FILE_CONTROLLERS] = json!(Vec::from_iter(ids).join(","));
+        }
         if let Some(seconds) = certificate_end {
             annotations[CERTIFICATE_END] = json!(seconds.to_string());
         }
@@ -106,7 +116,7 @@ impl ClusterSpec<'_> {
             "spec": {
                 "hostname": name,
                 "subdomain": self.nodes_service(),
-                "initContainers": [format],
+                "initContainers": Vec::from_iter([format].into_iter().chain(cleaner)),
                 "containers": [main],
                 "volumes": volumes,
                 "securityContext": pod_security(),
@@ -205,6 +215,7 @@ impl ClusterSpec<'_> {
                 spec["storageClassName"] = json!(class);
             }
             let mut metadata = json!({ "name": claim_name(&volume.name, &self.node_name(id)?), "labels": self.labels("kafka") });
+            metadata["annotations"] = json!({ CLUSTER_ID: self.cluster_id() });
             if claim.is_deletable {
                 let kafka = Kind::Kafka.resource();
                 metadata["ownerReferences"] = json!([{ "apiVersion": kafka.api_version, "kind": kafka.kind, "name": self.name, "uid": self.uid }]);
@@ -273,7 +284,8 @@ impl ClusterSpec<'_> {
     /// Kafka's id of the cluster.
     pub fn cluster_id(&self) -> String {
         let adopted = self.seen.queue.adoption.as_ref().map(|it| it.cluster_id.clone());
-        adopted.unwrap_or_else(|| self.uuid(u64::MAX).to_string())
+        let known = adopted.or_else(|| self.formatted_id.map(str::to_owned));
+        known.unwrap_or_else(|| self.uuid(u64::MAX).to_string())
     }
 
     /// An id that is derived from the uid and the number.
@@ -307,6 +319,17 @@ impl ClusterSpec<'_> {
         }
         json!(ports)
     }
+}
+
+/// The container that deletes a broker's old copies of the metadata log. Kafka does not start if it finds one on another volume than
+/// the first. That happens when the first volume is removed, and then added again.
+fn metadata_cleaner(format: &Value, id: NodeId, roles: Roles, disks: &[Volume]) -> Option<Value> {
+    let others = disks.get(1..).filter(|it| !it.is_empty() && !roles.is_controller)?;
+    let log = |it: &Volume| format!("{}/__cluster_metadata-0", Volume::log_directory(&it.name, id));
+    let command = ["/bin/rm", "-rf"].map(str::to_owned).into_iter().chain(others.iter().map(log));
+    let mut container = format.clone();
+    (container["name"], container["command"]) = (json!("clean"), command.collect());
+    Some(container)
 }
 
 /// A listener for clients.
@@ -398,6 +421,7 @@ pub mod tests {
             name,
             namespace,
             uid,
+            formatted_id: None,
             kafka,
             pools,
             seen,
@@ -426,6 +450,7 @@ pub mod tests {
                 assert_eq!(names, ["my-b-0", "data-0-my-b-0", "my-b-0"]);
                 assert_eq!(objects[1]["spec"]["storageClassName"], "fast");
                 assert_eq!(objects[2]["spec"]["containers"][0]["image"], "kafka:4.4.0");
+                assert_eq!(objects[2]["metadata"]["annotations"][FILE_CONTROLLERS], "1,2");
                 let text = objects[0]["data"]["server.properties"].as_str().expect("it is text");
                 for line in [
                     "node.id=0",
@@ -459,6 +484,27 @@ pub mod tests {
             with_cluster(|_, seen| seen.queue.founding = Founding::Done, argument),
             "--no-initial-controllers"
         );
+    }
+
+    #[test]
+    fn only_brokers_delete_old_copies_of_the_metadata_log() {
+        let with_second_volume = |_: &mut Value, seen: &mut Observed| {
+            for shape in seen.queue.shapes.values_mut() {
+                shape.volumes.push(Volume { name: Volume::name_of(1), claim: None });
+            }
+        };
+        let command = |cluster: &ClusterSpec<'_>, id| {
+            let mut pod = cluster.node(NodeId(id)).unwrap().pop().unwrap();
+            pod["spec"]["initContainers"]
+                .as_array_mut()
+                .unwrap()
+                .get(1)
+                .map(|it| it["command"].clone())
+        };
+        let old = "/var/lib/kafka/data-1/kafka-log0/__cluster_metadata-0";
+        let commands = with_cluster(with_second_volume, |it| [0, 1].map(|id| command(it, id)));
+        assert_eq!(commands, [Some(json!(["/bin/rm", "-rf", old])), None]);
+        assert_eq!(with_cluster(|_, _| {}, |it| command(it, 0)), None);
     }
 
     /// The nodes among 0 and 1 that need a restart after this change.

@@ -22,6 +22,10 @@ pub const REVISION: &str = "quorate.io/revision";
 pub const FILE_SETTINGS: &str = "quorate.io/file-settings";
 /// The annotation of a pod with the end of the certificate that it read at its start, in seconds since 1970.
 pub const CERTIFICATE_END: &str = "quorate.io/certificate-end";
+/// The annotation of a pod with the ids of the controllers whose addresses its file has.
+pub const FILE_CONTROLLERS: &str = "quorate.io/file-controllers";
+/// The annotation of a claim with the cluster id that its volume is formatted with.
+pub const CLUSTER_ID: &str = "quorate.io/cluster-id";
 /// The finalizer that keeps a deleted pool until its nodes are removed.
 pub const FINALIZER: &str = "quorate.io/remove-nodes";
 /// The name of the port of the balancer's REST API.

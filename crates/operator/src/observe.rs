@@ -12,20 +12,20 @@ use crate::lease::Tenure;
 use crate::manifests::{ClusterSpec, Images};
 use crate::metrics::Metrics;
 use crate::objects::{
-    BROKER_ROLE, CERTIFICATE_END, DELETE_CLAIMS, Kind, QUEUE, REVISION, annotation,
-    auto_rebalance_name, is_set, queue_name, uid,
+    BROKER_ROLE, CERTIFICATE_END, DELETE_CLAIMS, FILE_CONTROLLERS, Kind, QUEUE, REVISION,
+    STRIMZI_REVISION, annotation, auto_rebalance_name, is_set, queue_name, uid,
 };
-use crate::pods::{Pods, is_ready, selector};
+use crate::pods::{Pods, data_volumes, is_ready, selector};
 use crate::secrets::Secrets;
 use crate::strimzi::{self, Workloads};
-use crate::{progress, specs, support};
+use crate::{ownership, progress, specs, support};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, Resource, ResourceExt};
-use quorate_base::Now;
+use quorate_base::{NodeId, Now};
 use quorate_reconciler::{
     AutoRebalance, BalancerState, Observed, Phase, Queue, RebalanceSpec, TaskId, Volume,
     stop_questions,
@@ -87,6 +87,8 @@ pub struct Snapshot {
     pub rebalances: BTreeMap<String, DynamicObject>,
     pub pods: Pods,
     pub claims: Claims,
+    /// The cluster id that the claims have.
+    pub formatted_id: Option<String>,
     pub exposure: Exposure,
     /// What the balancer says about the running execution.
     pub executor: Option<Value>,
@@ -106,6 +108,7 @@ impl Snapshot {
             name: &place.cluster,
             namespace: &place.namespace,
             uid: self.kafka.metadata.uid.as_deref().unwrap_or_default(),
+            formatted_id: self.formatted_id.as_deref(),
             kafka: &self.kafka.data["spec"],
             pools: self.pools.iter().map(|(name, it)| (name.as_str(), &it.data["spec"])).collect(),
             seen: &self.seen,
@@ -193,6 +196,7 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
         rebalances,
         pods,
         claims,
+        formatted_id: None,
         exposure: Exposure::default(),
         executor: None,
         workloads: Workloads::new(),
@@ -240,6 +244,8 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     snapshot.pods = Pods::new(&pods);
     strimzi::observe(place, snapshot, &pods).await?;
     snapshot.claims = claims.into_iter().map(|it| (it.name_any(), it)).collect();
+    snapshot.formatted_id = claims::cluster_id(&snapshot.claims);
+    snapshot.seen.leftovers = ownership::leftovers(snapshot);
     // The next comparisons need to know which nodes have a pod.
     snapshot.seen.pods = snapshot.pods.nodes.keys().map(|id| (*id, Default::default())).collect();
     exposure::observe(place, snapshot, &services, &maps).await?;
@@ -262,8 +268,14 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     let has_old_details =
         details.as_object().into_iter().flatten().any(|(key, it)| stored[key] != *it);
     let pods = snapshot.pods.nodes.iter().map(|(id, pod)| {
+        let (name, volumes) = (pod.name_any(), data_volumes(pod));
+        let pool =
+            name.strip_prefix(&format!("{}-", place.cluster)).and_then(|it| it.rsplit_once('-'));
+        // Strimzi mounts several volumes in the order of the spec.
+        let is_ordered = volumes.len() == 1 || annotation(pod, STRIMZI_REVISION).is_none();
         let seen = quorate_reconciler::Pod {
             uid: pod.uid().unwrap_or_default(),
+            pool: pool.map(|(it, _)| it.to_owned()).unwrap_or_default(),
             is_ending: pod.metadata.deletion_timestamp.is_some(),
             is_ready: is_ready(pod),
             is_current: spec.is_current(*id, pod),
@@ -272,14 +284,11 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
                 .is_some_and(|it: i64| it < now.wall_ms / 1000),
             is_broker: pod.labels().get(BROKER_ROLE).is_some_and(|it| it == "true"),
             loses_claims: is_set(pod, DELETE_CLAIMS),
-            volumes: pod
-                .spec
-                .iter()
-                .flat_map(|it| it.containers.iter().take(1))
-                .flat_map(|it| it.volume_mounts.iter().flatten())
-                .filter(|it| it.mount_path == Volume::mount_path(&it.name))
-                .filter_map(|it| Volume::id_in(&it.name))
-                .collect(),
+            volumes: volumes.iter().filter_map(|it| Volume::id_in(it)).collect(),
+            controllers: annotation(pod, FILE_CONTROLLERS).map(|ids| {
+                ids.split(',').filter_map(|it| it.parse().ok().and_then(NodeId::known)).collect()
+            }),
+            log_volume: volumes.first().filter(|_| is_ordered).map(|it| (*it).to_owned()),
         };
         (*id, seen)
     });

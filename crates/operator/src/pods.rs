@@ -4,6 +4,7 @@ use crate::objects::{CLUSTER, COMPONENT, CONTROL_PLANE, REPLICATION, REST_API, n
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_base::NodeId;
+use quorate_reconciler::Volume;
 use std::collections::BTreeMap;
 
 /// The pods of one cluster.
@@ -61,6 +62,15 @@ pub fn is_ready(pod: &Pod) -> bool {
 /// Whether the kubelet has given up on a pod, for example after an eviction. Its containers never start again.
 pub fn has_ended(pod: &Pod) -> bool {
     matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Failed" | "Succeeded"))
+}
+
+/// The names of the volumes with a node's logs, in the order of their mounts.
+pub fn data_volumes(pod: &Pod) -> Vec<&str> {
+    let main = pod.spec.iter().flat_map(|it| it.containers.iter().take(1));
+    main.flat_map(|it| it.volume_mounts.iter().flatten())
+        .filter(|it| Volume::is_name(&it.name) && it.mount_path == Volume::mount_path(&it.name))
+        .map(|it| it.name.as_str())
+        .collect()
 }
 
 /// `host:port` of a named port.

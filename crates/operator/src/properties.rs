@@ -9,7 +9,7 @@ use quorate_config::table::{is_ignored, row};
 use quorate_reconciler::{Roles, Volume};
 use std::collections::BTreeMap;
 
-/// The setting that lists the controllers. A running node learns of other ones from the log, so it needs no restart.
+/// The setting that lists the controllers. A change restarts a node only if none of those that it knows stays.
 pub const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 /// The listener of controllers. The quorum stores this name, and Strimzi has the same.
 pub const CONTROLLER_LISTENER: &str = "CONTROLPLANE-9090";

@@ -10,6 +10,8 @@ pub struct HeldReplicas {
     pub count: u64,
     /// The name of one of them that has no leader.
     pub offline_partition: Option<String>,
+    /// The name of one of them that has no other replica in sync.
+    pub only_copy: Option<String>,
 }
 
 /// A summary of the partitions of an image.
@@ -47,6 +49,9 @@ impl Replicas {
                 for id in partition.replicas() {
                     let held = all.by_broker.entry(*id).or_default();
                     held.count += 1;
+                    if held.only_copy.is_none() && partition.isr().iter().all(|it| it == id) {
+                        held.only_copy = Some(format!("{}-{index}", topic.name));
+                    }
                     if partition.leader().is_none() && held.offline_partition.is_none() {
                         held.offline_partition = Some(format!("{}-{index}", topic.name));
                     }
@@ -83,7 +88,9 @@ mod tests {
             image.apply(&partition.into()).unwrap();
             assert!(replicas.update(&image) && !replicas.update(&image));
         }
-        let held = HeldReplicas { count: 2, offline_partition: Some("t-1".to_owned()) };
+        let held =
+            HeldReplicas { count: 2, offline_partition: Some("t-1".to_owned()), only_copy: None };
+        assert_eq!(replicas.by_broker[&NodeId(1)].only_copy.as_deref(), Some("t-0"));
         assert_eq!(replicas.by_broker[&NodeId(2)], held);
         assert_eq!(replicas.widest_topic, Some(("t".to_owned(), 2)));
     }

@@ -2,7 +2,8 @@
 
 use crate::conditions::{pool_status, rebalance_status};
 use crate::objects::{
-    AUTO_APPROVAL, COMMAND, FINALIZER, PAUSE, annotation, auto_rebalance_name, is_set, node_ids,
+    AUTO_APPROVAL, CLUSTER, COMMAND, FINALIZER, PAUSE, annotation, auto_rebalance_name, is_set,
+    node_ids,
 };
 use crate::topic_replicas;
 use crate::user_settings::is_allowed;
@@ -93,7 +94,15 @@ pub fn pool(object: &DynamicObject) -> NodePool {
         scale_down_delay: Duration::from_secs(delay.unwrap_or_default()),
         unchanged_for: Duration::ZERO,
         status: pool_status(&object.data["status"]),
+        other_cluster: other_cluster(object),
     }
+}
+
+/// The cluster in a pool's status, if its label names another one.
+fn other_cluster(pool: &DynamicObject) -> Option<String> {
+    let mut parts = pool.data["status"]["labelSelector"].as_str()?.split(',');
+    let cluster = parts.find_map(|it| it.strip_prefix(CLUSTER)?.strip_prefix('='))?;
+    (pool.labels().get(CLUSTER)? != cluster).then(|| cluster.to_owned())
 }
 
 /// The roles in the spec or status of a `KafkaNodePool`.
@@ -190,6 +199,19 @@ mod tests {
         assert!(rebalance_spec(&object).request().is_ok());
         let object = object.data(serde_json::json!({ "spec": { "mode": "demote-brokers" } }));
         assert!(rebalance_spec(&object).request().unwrap_err().contains("demote-brokers"));
+    }
+
+    #[test]
+    fn status_of_a_pool_tells_that_it_has_moved() {
+        let status =
+            serde_json::json!({ "labelSelector": "strimzi.io/cluster=a,strimzi.io/pool-name=it" });
+        let with_label = |cluster: &str| {
+            let mut object =
+                DynamicObject::new("it", &crate::objects::Kind::KafkaNodePool.resource());
+            object.labels_mut().insert(CLUSTER.to_owned(), cluster.to_owned());
+            pool(&object.data(serde_json::json!({ "status": status }))).other_cluster
+        };
+        assert_eq!(["a", "b"].map(with_label), [None, Some("a".to_owned())]);
     }
 
     #[test]

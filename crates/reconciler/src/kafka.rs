@@ -1,10 +1,13 @@
 //! The status of the `Kafka` resource.
 
 use crate::observed::{BalancerState, Observed};
+use crate::queue::Founding;
 use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, missing_targets, unavailable};
-use crate::{adoption, auto_fill, limits, listeners, pools, restarts, settings, versions, voters};
+use crate::{
+    adoption, auto_fill, erasure, limits, listeners, pools, restarts, settings, versions, voters,
+};
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
@@ -91,8 +94,15 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if let Some(why) = &seen.unreadable_queue {
         return (Reason::UnreadableQueue, format!("The operator changes nothing, because {why}."));
     }
-    if let Some(why) = limits::shared_node(seen) {
+    if let Some(why) = limits::moved_pool(seen) {
         return (Reason::InvalidSpec, why);
+    }
+    if let Some(first) = seen.leftovers.first() {
+        let message = format!(
+            "The operator waits until Kubernetes has deleted what belongs to an earlier Kafka resource with this name, such as \
+             the {first}."
+        );
+        return (Reason::WaitingForBroker, message);
     }
     if let Some(state) = adoption::state(seen) {
         return state;
@@ -164,10 +174,24 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         );
     }
     let Some(metadata) = &seen.metadata else {
-        let message = "No active controller responds. The operator keeps trying. If most controllers lost their volumes, use \
-                       quorate recover.";
-        return (Reason::WaitingForQuorum, message.to_owned());
+        let message = match &seen.queue.founding {
+            Founding::Voters(ids) => format!(
+                "No active controller responds yet. The first controllers [{}] must start, and no change of the pools replaces \
+                 them. Look at their pods. To begin again, delete the Kafka resource and its claims.",
+                join(ids)
+            ),
+            _ => "No active controller responds. The operator keeps trying. If most controllers lost their volumes, use quorate \
+                  recover."
+                .to_owned(),
+        };
+        return (Reason::WaitingForQuorum, message);
     };
+    let is_abandoned = |id: &&NodeId| seen.roles(**id).is_none() && !seen.pods.contains_key(id);
+    let holders = metadata
+        .brokers
+        .iter()
+        .filter(|(_, it)| it.is_registered && it.is_fenced && it.replicas > 0);
+    let abandoned = join(holders.map(|(id, _)| id).filter(is_abandoned));
     let joining = join(&voters::joining(seen));
     let down = join(brokers.iter().filter(|id| seen.broker(**id).is_none_or(|it| it.is_fenced)));
     // The pod decides too: a voter that is behind for a moment must not change the status.
@@ -184,6 +208,12 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         (Reason::WaitingForQuorum, message)
     } else if !down.is_empty() {
         (Reason::WaitingForBroker, format!("Brokers [{down}] do not work yet."))
+    } else if !abandoned.is_empty() {
+        let message = format!(
+            "Brokers [{abandoned}] have replicas, but no pod and no pool. Create their pool again, or name them in its annotation \
+             strimzi.io/next-node-ids and raise spec.replicas. If their claims are gone, move their replicas."
+        );
+        (Reason::NodesWithoutPool, message)
     } else if !silent.is_empty() {
         let message = format!(
             "Controllers [{silent}] are down, and the quorum works without them. Look at their pods."
@@ -206,6 +236,7 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = versions::warning(seen).into_iter().collect();
     warnings.extend(limits::full_queue(seen));
     warnings.extend(auto_fill::warning(seen));
+    warnings.extend(erasure::warning(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     // The operator's own restarts are no reason to warn.
     let running = seen.queue.running().filter(|_| seen.queue.restarts.is_empty());

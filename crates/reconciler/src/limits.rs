@@ -50,8 +50,20 @@ pub(crate) fn full_queue(seen: &Observed) -> Option<Warning> {
     })
 }
 
-/// Why nothing may change: two pools list one node. Its pod would get the name and the empty volumes of the wrong pool.
-pub(crate) fn shared_node(seen: &Observed) -> Option<String> {
+/// Why nothing may change: a pool has come from another cluster. Its nodes would get replicas and votes, and lose their pool when the
+/// label is set back.
+pub(crate) fn moved_pool(seen: &Observed) -> Option<String> {
+    let mut used = seen.pools.iter().filter(|(_, it)| !it.status.node_ids.is_empty());
+    let moved = used.find_map(|(name, it)| Some((name, it.other_cluster.as_ref()?)));
+    let why = moved.map(|(pool, other)| format!("pool {pool} has nodes of cluster {other}"));
+    Some(format!(
+        "The operator changes nothing, because {}. A pool cannot move to another cluster: set its label strimzi.io/cluster back.",
+        why.or_else(|| shared_node(seen))?
+    ))
+}
+
+/// Two pools list one node. Its pod would get the name and the empty volumes of the wrong pool.
+fn shared_node(seen: &Observed) -> Option<String> {
     let mut owners = BTreeMap::new();
     let mut nodes = seen
         .pools
@@ -59,9 +71,6 @@ pub(crate) fn shared_node(seen: &Observed) -> Option<String> {
         .flat_map(|(name, it)| it.status.node_ids.iter().map(move |id| (id, name)));
     nodes.find_map(|(id, pool)| {
         let other = owners.insert(id, pool)?;
-        Some(format!(
-            "The operator changes nothing, because the pools {other} and {pool} both list node {id}. A pool cannot move to \
-             another cluster: set its label strimzi.io/cluster back."
-        ))
+        Some(format!("the pools {other} and {pool} both list node {id}"))
     })
 }

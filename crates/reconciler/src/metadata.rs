@@ -37,6 +37,8 @@ pub struct Broker {
     pub rack: Option<String>,
     /// One of its partitions that has no leader.
     pub offline_partition: Option<String>,
+    /// One of its partitions that has no other replica in sync.
+    pub only_copy: Option<String>,
     /// Whether a reassignment moves a replica to it or away from it.
     pub has_moves: bool,
     /// The ids of the JBOD volumes that its setting `cordoned.log.dirs` names.

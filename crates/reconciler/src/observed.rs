@@ -37,8 +37,12 @@ pub struct Observed {
     pub rebalances: BTreeMap<String, KafkaRebalance>,
     /// The pods of the nodes. A pod that is being deleted counts.
     pub pods: BTreeMap<NodeId, Pod>,
-    /// The nodes that have a volume claim. Claims outlive their node.
+    /// The nodes that have a volume claim which is not being deleted. Claims outlive their node.
     pub claims: BTreeSet<NodeId>,
+    /// The same with the pool in the claim's name, if that pool exists.
+    pub pool_claims: BTreeSet<(String, NodeId)>,
+    /// Objects of an earlier `Kafka` resource with this name, such as `Pod a-b-0`. Kubernetes is about to delete them.
+    pub leftovers: Vec<String>,
     /// The claims that are not being deleted: the node, and the name of the volume.
     pub volume_claims: BTreeSet<(NodeId, String)>,
     /// The nodes with a claim that is being deleted. A new pod would never start with it.
@@ -157,6 +161,8 @@ pub struct NodePool {
     pub unchanged_for: Duration,
     /// Its status as it is stored.
     pub status: PoolStatus,
+    /// The cluster that this status describes, if the pool's label has changed since.
+    pub other_cluster: Option<String>,
 }
 
 impl NodePool {
@@ -171,6 +177,8 @@ impl NodePool {
 pub struct Pod {
     /// Its uid. A pod that is created again has another one.
     pub uid: String,
+    /// The pool in its name.
+    pub pool: String,
     /// Whether it is being deleted.
     pub is_ending: bool,
     /// Whether Kubernetes finds it ready.
@@ -185,6 +193,10 @@ pub struct Pod {
     pub loses_claims: bool,
     /// The ids of its JBOD volumes.
     pub volumes: BTreeSet<u32>,
+    /// The name of the volume with its metadata log. `None`: the pod does not tell.
+    pub log_volume: Option<String>,
+    /// The controllers whose addresses its file has. `None`: the pod does not tell, or the quorum is static.
+    pub controllers: Option<BTreeSet<NodeId>>,
 }
 
 /// A `KafkaRebalance` resource.

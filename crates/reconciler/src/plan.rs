@@ -5,8 +5,8 @@ use crate::mutant::mutated;
 use crate::observed::{BalancerPod, BalancerState, Observed, Response, TaskStatus};
 use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
 use crate::{
-    adoption, auto_drain, auto_fill, kafka, limits, named_brokers, pools, rebalances, removal,
-    restarts, settings, shape, status, turns, versions, volumes, voters,
+    adoption, auto_drain, auto_fill, kafka, limits, named_brokers, pools, rebalances, recovery,
+    removal, restarts, settings, shape, status, turns, versions, volumes, voters,
 };
 use quorate_base::{NodeId, Now};
 
@@ -22,11 +22,18 @@ pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
     if let Some(changes) = adoption::plan(seen) {
         return changes;
     }
-    let is_confused = seen.unreadable_queue.is_some() || limits::shared_node(seen).is_some();
+    let is_confused = seen.unreadable_queue.is_some()
+        || limits::moved_pool(seen).is_some()
+        || !seen.leftovers.is_empty();
     if is_confused || seen.spec.is_paused {
         let mut changes = rebalance_statuses(seen);
         changes.extend(kafka_status(seen, seen.pools.values().map(|it| &it.status)));
         return changes;
+    }
+    // All other decisions rely on the nodes of the pools.
+    let found = recovery::lost_nodes(seen);
+    if !found.is_empty() {
+        return found;
     }
     // Kubernetes stores whole seconds.
     let queue = next_queue(seen, now.wall_ms - now.wall_ms.rem_euclid(1000));

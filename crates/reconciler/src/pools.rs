@@ -15,14 +15,11 @@ pub(crate) fn statuses(seen: &Observed) -> BTreeMap<&str, PoolStatus> {
     let mut used: BTreeSet<NodeId> = seen.nodes().collect();
     // Also the nodes of a pool that was deleted.
     used.extend(seen.pods.keys());
-    used.extend(
-        seen.metadata.iter().flat_map(|it| it.brokers.keys().chain(it.quorum.voters.keys())),
-    );
     // An id that is being removed is free only when nothing is left of its node.
     used.extend(seen.queue.removal.iter().flat_map(Removal::nodes));
     let mut statuses = BTreeMap::new();
     for (name, pool) in &seen.pools {
-        let node_ids = node_ids(seen, pool, &mut used);
+        let node_ids = node_ids(seen, name, pool, &mut used);
         let roles = seen.queue.shapes.get(name).map(|it| it.roles).unwrap_or_default();
         let (warnings, generation) = (warnings(seen, name, pool), pool.generation);
         statuses.insert(name.as_str(), PoolStatus { node_ids, warnings, roles, generation });
@@ -30,7 +27,12 @@ pub(crate) fn statuses(seen: &Observed) -> BTreeMap<&str, PoolStatus> {
     statuses
 }
 
-fn node_ids(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+fn node_ids(
+    seen: &Observed,
+    name: &str,
+    pool: &NodePool,
+    used: &mut BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
     let mut ids = pool.status.node_ids.clone();
     ids.retain(|id| !seen.is_leaving(*id) || !removal::is_gone(seen, *id));
     // A new node would run a broker that the scale-down does not include.
@@ -38,11 +40,17 @@ fn node_ids(seen: &Observed, pool: &NodePool, used: &mut BTreeSet<NodeId>) -> BT
     {
         return ids;
     }
+    let has_own_claim = |id: &NodeId| seen.pool_claims.contains(&(name.to_owned(), *id));
+    // A node with empty volumes must not take the place of one that has data.
+    let may_have_data = |id: &NodeId| match &seen.metadata {
+        Some(it) => it.brokers.contains_key(id) || it.quorum.voters.contains_key(id),
+        None => seen.claims.contains(id) && !has_own_claim(id),
+    };
     while ids.len() < pool.wanted() {
-        let preferred = pool.add_first.iter().copied().find(|id| !used.contains(id));
-        let Some(id) = preferred.or_else(|| (0..).map(NodeId).find(|id| !used.contains(id))) else {
-            break;
-        };
+        let preferred = pool.add_first.iter().copied();
+        let preferred = preferred.filter(|id| has_own_claim(id) || !may_have_data(id));
+        let others = (0..).map(NodeId).filter(|id| !may_have_data(id));
+        let Some(id) = preferred.chain(others).find(|id| !used.contains(id)) else { break };
         used.insert(id);
         ids.insert(id);
     }

@@ -87,6 +87,8 @@ pub enum Reason {
     ForeignCordon,
     /// Nodes belong to no pool.
     NodesWithoutPool,
+    /// Somebody has deleted claims that a pod still uses.
+    ClaimsDeleted,
     /// A change of roles or volumes would lose data.
     ChangeRefused,
     /// The wanted version cannot read the cluster's metadata.

@@ -82,13 +82,15 @@ pub(crate) fn refusal(seen: &Observed, pool: &NodePool, roles: Roles) -> Option<
         let is_kept = |name: &String| seen.queue.shapes.get(name).is_some_and(|it| has(it.roles));
         seen.pools.iter().any(|(name, it)| it.wanted() > 0 && has(it.shape.roles) && is_kept(name))
     };
-    let is_static = seen.metadata.as_ref().is_some_and(|it| it.quorum.is_static);
+    let fixed = seen.metadata.as_ref().map(|it| &it.quorum).filter(|it| it.is_static);
+    let loses_fixed_voter =
+        fixed.is_some_and(|it| surplus(pool).iter().any(|id| it.voters.contains_key(id)));
     let (reason, why) = if loses_nodes && roles.is_controller && !remains(|it| it.is_controller) {
         (
             Reason::QuorumWouldBreak,
             "they are the last controllers. Add another pool, or delete the Kafka resource",
         )
-    } else if loses_nodes && roles.is_controller && is_static {
+    } else if loses_fixed_voter {
         (Reason::QuorumWouldBreak, "the quorum is static. Raise kraft.version to 1 first")
     } else if loses_brokers && !remains(|it| it.is_broker) && !seen.spec.skips_check {
         (

@@ -6,11 +6,11 @@
 
 use crate::change::Change;
 use crate::mutant::mutated;
-use crate::observed::Observed;
+use crate::observed::{Observed, Pod};
 use crate::queue::{Queue, Restart};
 use crate::reason::Reason;
 use crate::request::join;
-use crate::voters;
+use crate::{erasure, voters};
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
@@ -62,20 +62,24 @@ fn is_down(seen: &Observed, id: NodeId) -> bool {
 /// Whether a restart can only help. It does not wait for other nodes, because they may be waiting for this one.
 fn is_harmless(seen: &Observed, id: NodeId) -> bool {
     // A restarted broker cannot copy records from a leader whose certificate has expired. So that leader would never get its turn.
-    seen.pods.get(&id).is_some_and(|it| it.has_expired)
+    (seen.pods.get(&id).is_some_and(|it| it.has_expired) && !erasure::erases(seen, id))
         || (is_down(seen, id) && (seen.metadata.is_none() || may_stop(seen, &[id].into())))
+}
+
+/// The pod of a node, if it has to be replaced.
+fn outdated_pod(seen: &Observed, id: NodeId) -> Option<&Pod> {
+    let pod = seen.pods.get(&id).filter(|it| !it.is_ending && !seen.is_leaving(id))?;
+    (!pod.is_current || voters::lacks_addresses(seen, id)).then_some(pod)
 }
 
 /// The nodes that need a restart which the queue does not have yet.
 fn stale(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
     seen.nodes().filter(move |id| {
-        let Some(pod) = seen.pods.get(id).filter(|it| !it.is_current && !it.is_ending) else {
-            return false;
-        };
+        let Some(pod) = outdated_pod(seen, *id) else { return false };
         // Its next pod would lack a listener, and need another restart.
         let waits = seen.listeners.incomplete.contains_key(id) && !is_down(seen, *id);
         !waits
-            && !seen.is_leaving(*id)
+            && erasure::obstacle(seen, *id).is_none()
             && seen.queue.restarts.get(id).is_none_or(|it| it.pod != pod.uid)
     })
 }
@@ -133,7 +137,9 @@ fn candidates(seen: &Observed) -> Vec<Nodes> {
 fn is_back(seen: &Observed, id: NodeId, before: &Restart) -> bool {
     let (Some(metadata), Some(roles)) = (&seen.metadata, seen.roles(id)) else { return false };
     let has_broker = seen.broker(id).is_some_and(|it| !it.is_fenced);
-    let has_controller = metadata.quorum.voters.get(&id).is_some_and(|it| it.is_caught_up);
+    // A static quorum never takes another voter.
+    let voter = metadata.quorum.voters.get(&id);
+    let has_controller = voter.map_or(metadata.quorum.is_static, |it| it.is_caught_up);
     seen.pods.get(&id).is_some_and(|it| it.uid != before.pod)
         && (has_broker || !roles.is_broker)
         && (has_controller || !roles.is_controller)
@@ -176,14 +182,29 @@ pub(crate) fn changes(seen: &Observed) -> Vec<Change> {
     if next.is_empty() && is_known && waiting.len() == all.len() {
         next.extend(waiting.first().filter(|id| may_stop(seen, &[**id].into())));
     }
+    next.retain(|id| erasure::obstacle(seen, *id).is_none());
     next.into_iter().map(Change::RestartPod).collect()
+}
+
+/// Why one of these nodes is not restarted although its pod is out of date.
+fn last_copy(seen: &Observed, nodes: impl IntoIterator<Item = NodeId>) -> Option<(Reason, String)> {
+    let mut old = nodes.into_iter().filter(|id| outdated_pod(seen, *id).is_some());
+    let (id, why) = old.find_map(|id| Some((id, erasure::obstacle(seen, id)?)))?;
+    let message = format!(
+        "Node {id} would restart with empty volumes, but {why}. The operator waits. To accept the loss, delete the node's claims \
+         and its pod yourself."
+    );
+    Some((Reason::RestartBlocked, message))
 }
 
 /// What the restart does, or why it waits. `None`: there is none.
 pub(crate) fn status(seen: &Observed) -> Option<(Reason, String)> {
     let (current, next) = (join(seen.queue.restarts.keys()), stale(seen).collect::<Vec<_>>());
     if current.is_empty() && next.is_empty() {
-        return None;
+        return last_copy(seen, seen.nodes());
+    }
+    if let Some(blocked) = last_copy(seen, not_deleted(seen)) {
+        return Some(blocked);
     }
     let mut refusals =
         seen.may_stop.iter().filter_map(|(nodes, it)| Some((nodes, it.as_ref().err()?)));

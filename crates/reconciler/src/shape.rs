@@ -2,12 +2,13 @@
 
 use crate::observed::{NodePool, Observed};
 use crate::queue::{Queue, VolumePhase};
+use crate::recovery;
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The size of a claim that exists, and that no spec describes any more.
-const UNKNOWN_BYTES: u64 = 0;
+pub(crate) const UNKNOWN_BYTES: u64 = 0;
 
 /// The roles and volumes of each node of a pool.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -58,6 +59,11 @@ impl Volume {
     /// The id of the JBOD volume with this name.
     pub fn id_in(name: &str) -> Option<u32> {
         name.strip_prefix("data-")?.parse().ok()
+    }
+
+    /// Whether a volume of a node can have this name.
+    pub fn is_name(name: &str) -> bool {
+        name == "data" || Volume::id_in(name).is_some()
     }
 
     /// The name of the JBOD volume with this id.
@@ -139,45 +145,44 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
 
 /// The ids of the volumes that a pool's nodes have, and that they lose when these are empty.
 pub(crate) fn leaving_volumes(seen: &Observed, name: &str, pool: &NodePool) -> BTreeSet<u32> {
-    let wanted = &pool.shape.volumes;
-    let is_jbod = !wanted.is_empty() && wanted.iter().all(|it| it.id().is_some());
-    let Some(old) = seen.queue.shapes.get(name).filter(|_| is_jbod) else { return BTreeSet::new() };
+    seen.queue.shapes.get(name).map(|old| leaving(old, &pool.shape)).unwrap_or_default()
+}
+
+fn leaving(old: &Shape, wanted: &Shape) -> BTreeSet<u32> {
+    let is_jbod = !wanted.volumes.is_empty() && wanted.volumes.iter().all(|it| it.id().is_some());
     // A broker fetches the metadata log again, but a controller would forget its votes.
     let removable = old.volumes.iter().skip(usize::from(old.roles.is_controller));
     removable
-        .filter(|old| wanted.iter().all(|it| it.name != old.name))
+        .filter(|it| is_jbod && !wanted.has(it))
+        .filter(|it| it.claim.is_none() || !keeps_ephemeral(old, wanted))
         .filter_map(Volume::id)
         .collect()
 }
 
-/// The shape of the spec, with the other JBOD volumes of the pool's pods. A lost queue must not detach them with their replicas.
-fn with_mounted_volumes(seen: &Observed, pool: &NodePool) -> Shape {
-    let mut shape = pool.shape.clone();
-    for id in &pool.status.node_ids {
-        for volume in seen.pods.get(id).into_iter().flat_map(|it| &it.volumes) {
-            let name = Volume::name_of(*volume);
-            if shape.volumes.iter().all(|it| it.name != name) {
-                let claim = Claim { bytes: UNKNOWN_BYTES, class: None, is_deletable: false };
-                let claim = seen.volume_claims.contains(&(*id, name.clone())).then_some(claim);
-                shape.volumes.push(Volume { name, claim });
-            }
-        }
+/// Whether the replicas of a removed volume could move to one that the restart empties.
+fn keeps_ephemeral(old: &Shape, wanted: &Shape) -> bool {
+    old.volumes.iter().chain(&wanted.volumes).any(|it| it.claim.is_none() && wanted.has(it))
+}
+
+impl Shape {
+    fn has(&self, volume: &Volume) -> bool {
+        self.volumes.iter().any(|it| it.name == volume.name)
     }
-    shape
 }
 
 /// The shape that a pool can get, and why it differs from the spec.
 pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec<String>) {
     let wanted = &pool.shape;
-    let Some(old) = seen.queue.shapes.get(name).filter(|_| !pool.status.node_ids.is_empty()) else {
-        return (with_mounted_volumes(seen, pool), Vec::new());
-    };
+    if pool.status.node_ids.is_empty() {
+        return (wanted.clone(), Vec::new());
+    }
+    let old = &recovery::shape(seen, name, pool);
     let (mut shape, mut refused) = (old.clone(), Vec::new());
     if old.roles != wanted.roles && !drops_brokers(old.roles, wanted.roles) {
         refused.push("the roles cannot change".to_owned());
     }
     let mut refused_volumes = Vec::new();
-    let leaving = leaving_volumes(seen, name, pool);
+    let leaving = leaving(old, wanted);
     let stays = |it: &Volume| it.id().is_none_or(|it| !leaving.contains(&it));
     for volume in shape.volumes.iter_mut().filter(|it| stays(it)) {
         let new = wanted.volumes.iter().find(|it| it.name == volume.name);
@@ -187,6 +192,9 @@ pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec
         }
         let why = match (&mut volume.claim, new.map(|it| &it.claim)) {
             (_, None) if old.roles.is_controller => "cannot be removed from a controller",
+            (Some(_), None) if keeps_ephemeral(old, wanted) => {
+                "cannot be removed, because an ephemeral volume would get its replicas"
+            }
             (_, None) => "cannot be removed",
             (None, Some(None)) => continue,
             (Some(old), Some(Some(new))) if old.bytes == UNKNOWN_BYTES => {
@@ -205,8 +213,7 @@ pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec
     }
     // A renamed volume is not a new one.
     if refused_volumes.is_empty() {
-        let is_new = |it: &&Volume| old.volumes.iter().all(|old| old.name != it.name);
-        shape.volumes.extend(wanted.volumes.iter().filter(is_new).cloned());
+        shape.volumes.extend(wanted.volumes.iter().filter(|it| !old.has(it)).cloned());
     }
     let first = shape.volumes.iter().find(|it| stays(it)).filter(|_| refused_volumes.is_empty());
     if let Some(first) =

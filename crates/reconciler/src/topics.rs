@@ -95,6 +95,9 @@ pub fn plan_topics(
         });
     }
     let step = |resource: &KafkaTopic| {
+        if has_unwanted_change(resource) {
+            return Step::Send(vec![TopicRequest::EndReplicasChange]);
+        }
         if resource.is_unmanaged {
             return unmanaged(&resource.entity);
         }
@@ -104,6 +107,16 @@ pub fn plan_topics(
         first.unwrap_or_else(|| managed(resource, &name, &owner.entity, existing(&name)))
     };
     resources.iter().map(step).collect()
+}
+
+/// Such a change may still delete replicas. So it ends first, whatever else is wrong with the resource or with Kafka.
+fn has_unwanted_change(resource: &KafkaTopic) -> bool {
+    let Some(ReplicasChange { target, .. }) = &resource.replicas_change else { return false };
+    let is_wanted = target.0 == resource.topic && Some(target.1) == resource.replicas;
+    // The garbage collector deletes it with its resource.
+    !resource.entity.is_deleted
+        && !resource.entity.is_paused
+        && (resource.is_unmanaged || !is_wanted)
 }
 
 fn unmanaged(entity: &Entity) -> Step<TopicRequest> {
@@ -183,8 +196,7 @@ fn replicas(resource: &KafkaTopic, existing: &ExistingTopic) -> Option<Step<Topi
     if let Some(ReplicasChange { name, target, status }) = &resource.replicas_change {
         let (state, why) =
             status.as_ref().map_or((None, ""), |it| (Some(it.state), it.message.as_str()));
-        let is_wanted = target.0 == *topic && Some(target.1) == resource.replicas;
-        if !is_wanted || state == Some(RebalanceState::Ready) {
+        if state == Some(RebalanceState::Ready) {
             return Some(Step::Send(vec![TopicRequest::EndReplicasChange]));
         }
         let (reason, verb) = match state {
@@ -316,6 +328,24 @@ mod tests {
         );
         for over in [(3, RebalanceState::Ready), (2, RebalanceState::Rebalancing)] {
             assert_eq!(with(3, Some(over)), Step::Send(vec![TopicRequest::EndReplicasChange]));
+        }
+    }
+
+    #[test]
+    fn unwanted_change_of_replicas_ends_first() {
+        let edits: [fn(&mut KafkaTopic); 3] = [
+            |it| it.is_unmanaged = true,
+            |it| (it.replicas, it.settings) = (Some(3), [("wrong".into(), "1".into())].into()),
+            |it| it.topic = "other".into(),
+        ];
+        for edit in edits {
+            let next = step(|it| {
+                let (name, target) = ("r".into(), ("t".into(), 1));
+                it.replicas_change = Some(ReplicasChange { name, target, status: None });
+                (it.has_balancer, it.replicas) = (true, Some(1));
+                edit(it);
+            });
+            assert_eq!(next, Step::Send(vec![TopicRequest::EndReplicasChange]));
         }
     }
 

@@ -19,6 +19,11 @@ pub(crate) fn current(seen: &Observed) -> Option<MetadataVersion> {
 
 /// Stores the release of the spec, if it can read the cluster's metadata.
 pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
+    // If the queue was lost, the status has the release that the nodes ran last.
+    if queue.kafka_version.is_none() {
+        let last = seen.kafka.as_ref().and_then(|it| it.kafka_version.clone());
+        queue.kafka_version = last.filter(|it| newest(it).is_some());
+    }
     let Some(readable) = newest(&seen.spec.version) else { return };
     // Without a look at the cluster, only an upgrade is safe.
     let needed = current(seen).or_else(|| newest(queue.kafka_version.as_ref()?));

@@ -75,6 +75,21 @@ fn joining_except(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Vec<NodeId> {
     controllers(seen).filter(|id| !leaving.contains(id) && is_joining(id)).collect()
 }
 
+/// Whether a node's file has none of the controllers that stay. After the failure of the active controller, Kafka's broker looks for
+/// the next one only there, even while it runs.
+pub(crate) fn lacks_addresses(seen: &Observed, id: NodeId) -> bool {
+    lacks_addresses_without(seen, id, &leaving(seen))
+}
+
+fn lacks_addresses_without(seen: &Observed, id: NodeId, leaving: &BTreeSet<NodeId>) -> bool {
+    let Some(known) = seen.pods.get(&id).and_then(|it| it.controllers.as_ref()) else {
+        return false;
+    };
+    let stays =
+        |it: &NodeId| !leaving.contains(it) && seen.roles(*it).is_some_and(|it| it.is_controller);
+    !leaving.contains(&id) && !known.iter().any(stays) && seen.nodes().any(|it| stays(&it))
+}
+
 /// Why these controllers cannot be removed now.
 pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<String> {
     let quorum = &seen.metadata.as_ref()?.quorum;
@@ -84,6 +99,12 @@ pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<St
     let joining = joining_except(seen, leaving);
     if !joining.is_empty() {
         return Some(format!("controllers [{}] do not vote yet", join(&joining)));
+    }
+    let unaware = join(&Vec::from_iter(
+        seen.nodes().filter(|id| lacks_addresses_without(seen, *id, leaving)),
+    ));
+    if !unaware.is_empty() {
+        return Some(format!("nodes [{unaware}] know no others until they are restarted"));
     }
     let down =
         quorum.voters.keys().filter(|it| !leaving.contains(it) && !counts(seen, quorum, **it));

@@ -97,8 +97,9 @@ impl World {
         let is_right = |id: &NodeId| {
             let has_claim = truth.volume_claims.contains(&(*id, Volume::name_of(SECOND)));
             self.has_second_volume(*id) == is_wanted
-                && (has_claim == is_wanted || !self.can_cordon)
-                && truth.broker(*id).is_none_or(|it| it.cordoned_volumes.is_empty())
+                && (has_claim == is_wanted || !self.can_cordon || self.has_lost_queue)
+                // Only the queue tells the operator's cordon from an administrator's.
+                && (truth.broker(*id).is_none_or(|it| it.cordoned_volumes.is_empty()) || (is_wanted && self.has_lost_queue))
         };
         truth.spec.disk_drain.is_none()
             || (truth.queue.volumes.is_empty()

@@ -64,7 +64,10 @@ impl World {
                 self.rebalance(uid).status = Some(status.clone());
             }
             Change::RemoveCommand(uid, _) => self.rebalance(uid).command = None,
-            Change::WritePool(name, status) => self.pool(name).status = status.clone(),
+            Change::WritePool(name, status) => {
+                self.pool(name).status = status.clone();
+                self.compare_pods();
+            }
             Change::HoldPool(name, is_held) => {
                 self.pool(name).is_held = *is_held;
                 self.truth.pools.retain(|_, it| it.is_held || !it.is_deleted);

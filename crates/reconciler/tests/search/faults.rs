@@ -68,7 +68,7 @@ pub fn check(world: &World) -> Result<(), Fault> {
         let is_own = it.request.as_ref().is_some_and(|it| it.path == running);
         is_own && (it.phase.is_running() || is_done)
     });
-    match has_owner || is_drained || world.operator != Operator::Idle {
+    match has_owner || is_drained || world.has_lost_queue || world.operator != Operator::Idle {
         true => Ok(()),
         false => Err(Fault::MovesWithoutOwner),
     }

@@ -10,6 +10,7 @@ mod execute;
 mod explore;
 mod faults;
 mod hostile;
+mod mistakes;
 mod node_changes;
 mod nodes;
 mod rows_of_commands;

@@ -77,8 +77,19 @@ impl World {
         let is_broker = node.recipe.1.is_some_and(|it| it.is_broker);
         let uid = node.pods.to_string();
         // A port can be open before the process works.
-        let pod =
-            Pod { uid, is_broker, is_ready: true, volumes: self.mount(seen, id), ..Pod::default() };
+        let pool = seen.pools.iter().find(|(_, it)| it.status.node_ids.contains(&id));
+        let is_controller = |id: &NodeId| seen.roles(*id).is_some_and(|it| it.is_controller);
+        let pod = Pod {
+            uid,
+            pool: pool.map(|(name, _)| name.clone()).unwrap_or_default(),
+            is_broker,
+            is_ready: true,
+            volumes: self.mount(seen, id),
+            log_volume: seen.volumes(id).first().map(|it| it.name.clone()),
+            controllers: Some(seen.nodes().filter(is_controller).collect()),
+            ..Pod::default()
+        };
+        self.truth.pool_claims.insert((pod.pool.clone(), id));
         self.truth.pods.insert(id, pod);
         self.compare_pods();
     }

@@ -6,8 +6,8 @@ use crate::nodes::{Node, Process};
 use quorate_base::{NodeId, Now};
 use quorate_reconciler::{
     AutoRebalance, Broker, Change, Claim, Command, Founding, KafkaRebalance, Metadata, Mode,
-    Mutant, NodePool, Observed, Reason, RebalanceSpec, RebalanceState, RequestKey, Response, Roles,
-    Shape, Volume, Voter, plan, stop_questions,
+    Mutant, NodePool, Observed, PoolStatus, Queue, Reason, RebalanceSpec, RebalanceState,
+    RequestKey, Response, Roles, Shape, Volume, Voter, plan, stop_questions,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -51,6 +51,10 @@ pub enum UserAction {
     RemoveVolume,
     /// Adds it again.
     RestoreVolume,
+    /// Deletes the queue. The balancer then refuses the operator, which takes a new epoch.
+    DeleteQueue,
+    /// Restores the pools from a backup without their statuses.
+    RestorePools,
 }
 
 /// What may go wrong, and how often.
@@ -141,6 +145,8 @@ pub struct World {
     pub was_cancelled_in_time: bool,
     /// A node failed after the operator's last look. No operator could have known that.
     pub is_excused: bool,
+    /// The user has deleted the queue, which was the owner of the moves.
+    pub has_lost_queue: bool,
 }
 
 /// A `KafkaRebalance` without a status.
@@ -315,6 +321,13 @@ impl World {
             UserAction::ScaleUp => self.pool(POOL).replicas = 4,
             UserAction::RemoveVolume => self.pool(POOL).shape.volumes.truncate(1),
             UserAction::RestoreVolume => self.pool(POOL).shape.volumes.push(second_volume()),
+            UserAction::DeleteQueue => {
+                (self.truth.queue, self.has_lost_queue) = (Queue::default(), true);
+                self.replace_operator();
+            }
+            UserAction::RestorePools => {
+                self.truth.pools.values_mut().for_each(|it| it.status = PoolStatus::default());
+            }
             UserAction::ScaleControllers(replicas) => self.pool(CONTROLLERS).replicas = replicas,
         }
     }
@@ -354,6 +367,11 @@ impl World {
         use RebalanceState as S;
         let (truth, pool) = (&self.truth, &self.truth.pools[POOL]);
         let Some(metadata) = &truth.metadata else { return false };
+        // Nobody knows any more whether that execution had begun. The status asks for a refresh.
+        let mut statuses = truth.rebalances.values().filter_map(|it| it.status.as_ref());
+        if self.has_lost_queue && statuses.any(|it| it.reason == Reason::BalancerChanged) {
+            return true;
+        }
         let is_emptied = self.replicas(LAST) == 0;
         let is_blocked = pool.replicas == 2 && !is_emptied;
         let all_ended = truth.rebalances.values().all(|it| {

@@ -1,0 +1,51 @@
+//! Restarts after which a node has empty volumes. They wait while that node has the last copy of something.
+
+use crate::observed::Observed;
+use crate::queue::Founding;
+use crate::reason::{Reason, Warning};
+use crate::request::join;
+use quorate_base::NodeId;
+use quorate_ops::majority;
+
+fn loses_claims(seen: &Observed, id: NodeId) -> bool {
+    // Kubernetes deletes a claim when its pod is gone.
+    seen.ending_claims.contains(&id) || seen.pods.get(&id).is_some_and(|it| it.loses_claims)
+}
+
+/// Whether a restart takes a node's claims, or the log of a controller. The records of an ephemeral broker are not protected.
+pub(crate) fn erases(seen: &Observed, id: NodeId) -> bool {
+    let has_ephemeral_log = seen.roles(id).is_some_and(|it| it.is_controller)
+        && seen.volumes(id).first().is_some_and(|it| it.claim.is_none());
+    seen.queue.founding == Founding::Done && (loses_claims(seen, id) || has_ephemeral_log)
+}
+
+/// Why the restart of a node would lose data for good.
+pub(crate) fn obstacle(seen: &Observed, id: NodeId) -> Option<String> {
+    if !erases(seen, id) {
+        return None;
+    }
+    let Some(metadata) = &seen.metadata else {
+        return Some("no active controller tells who else has its data".to_owned());
+    };
+    let voters = &metadata.quorum.voters;
+    let others = voters.iter().filter(|(other, it)| **other != id && it.is_caught_up).count();
+    // Unlike after an ordinary restart, a quorum of one or two would never work again.
+    if voters.contains_key(&id) && others < majority(voters.len()) {
+        return Some("the quorum cannot work without its log. It needs more controllers".into());
+    }
+    let broker = seen.broker(id).filter(|_| loses_claims(seen, id))?;
+    let partition = broker.only_copy.as_ref().or(broker.offline_partition.as_ref())?;
+    Some(format!("partitions such as {partition} have no other replica in sync"))
+}
+
+/// Says that running nodes are about to lose their volumes.
+pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
+    let is_used =
+        |id: &&NodeId| seen.pods.get(id).is_some_and(|it| !it.is_ending && !it.loses_claims);
+    let nodes = join(seen.ending_claims.iter().filter(is_used));
+    let message = format!(
+        "Volume claims of nodes [{nodes}] were deleted. Their data is lost when their pods end. To keep it, set \
+         persistentVolumeReclaimPolicy: Retain in their PersistentVolumes now."
+    );
+    (!nodes.is_empty()).then_some(Warning { reason: Reason::ClaimsDeleted, message })
+}

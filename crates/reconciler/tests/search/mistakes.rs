@@ -1,0 +1,271 @@
+//! An administrator deletes, restores or edits the wrong object.
+
+use crate::disks::second_volume;
+use crate::script::{running, says, started, warning};
+use crate::world::UserAction::{
+    DeleteQueue, Reconfigure, RemoveVolume, RestorePools, RestoreVolume, ScaleControllers,
+    ScaleDown,
+};
+use crate::world::{CONTROLLERS, LAST, POOL, Scenario, World, pool};
+use crate::{FAILURE, NONE, TOPIC, is_correct, nodes, with};
+use quorate_base::NodeId;
+use quorate_reconciler::{Change, Founding, Queue, Reason, Shape, Volume};
+
+fn with_controllers(controllers: i32) -> World {
+    running(&Scenario { controllers, ..Scenario::default() })
+}
+
+/// `strimzi.io/delete-pod-and-pvc` on the pod of a node that has a claim.
+fn annotate(world: &mut World, id: i32) {
+    world.truth.volume_claims.insert((NodeId(id), Volume::name_of(0)));
+    world.node(NodeId(id)).recipe.0 = 9;
+    world.truth.pods.get_mut(&NodeId(id)).expect("it has one").loses_claims = true;
+}
+
+#[test]
+fn roll_survives_lost_records() {
+    for loss in [DeleteQueue, RestorePools] {
+        is_correct(nodes(3, &[Reconfigure, loss], NONE));
+    }
+}
+
+#[test]
+fn scaling_survives_lost_records() {
+    for loss in [RestorePools, DeleteQueue] {
+        is_correct(nodes(3, &[ScaleControllers(2), loss], NONE));
+        is_correct(Scenario { has_auto_drain: true, ..with(&[], &[ScaleDown, loss], NONE) });
+    }
+}
+
+#[test]
+fn removal_of_a_volume_survives_lost_records() {
+    for loss in [RestorePools, DeleteQueue] {
+        is_correct(Scenario { has_two_volumes: true, ..with(&[], &[RemoveVolume, loss], NONE) });
+    }
+}
+
+#[test]
+fn roll_survives_both_losses_and_a_failure() {
+    is_correct(nodes(3, &[Reconfigure, DeleteQueue, RestorePools], NONE));
+    is_correct(nodes(0, &[Reconfigure, DeleteQueue], FAILURE));
+}
+
+#[test]
+fn volume_survives_a_lost_queue_and_a_new_topic() {
+    let user = [RemoveVolume, DeleteQueue];
+    is_correct(Scenario { has_two_volumes: true, ..with(&[], &user, TOPIC) });
+}
+
+#[test]
+fn restored_volume_survives_a_lost_queue() {
+    let user = [RemoveVolume, RestoreVolume, DeleteQueue];
+    is_correct(Scenario { has_two_volumes: true, ..with(&[], &user, NONE) });
+}
+
+#[test]
+fn pool_without_its_status_keeps_its_nodes() {
+    let mut world = with_controllers(3);
+    let done = world.after(RestorePools);
+    assert_eq!((world.ids(POOL), world.ids(CONTROLLERS)), (vec![0, 1, 2], vec![10, 11, 12]));
+    assert!(done.is_only_status() && world.kafka().is_ready, "{done:?}");
+    // An old backup lacks the newest node.
+    world.when(|it| it.pool(POOL).status.node_ids.retain(|id| *id != LAST));
+    assert_eq!(world.ids(POOL), [0, 1, 2]);
+}
+
+#[test]
+fn restored_pools_find_their_claims() {
+    let mut world = World { has_slow_nodes: true, ..World::default() };
+    world.truth.spec.version = "4.4.0".to_owned();
+    for (name, is_broker, id) in [(POOL, true, 0), (CONTROLLERS, false, 7)] {
+        world.truth.pools.insert(name.to_owned(), pool(1, is_broker, !is_broker));
+        world.truth.claims.insert(NodeId(id));
+        world.truth.pool_claims.insert((name.to_owned(), NodeId(id)));
+    }
+    world.settle();
+    assert_eq!((world.ids(POOL), world.ids(CONTROLLERS)), (vec![0], vec![7]));
+    assert_eq!(world.truth.queue.founding, Founding::Done);
+}
+
+#[test]
+fn new_pool_takes_no_id_with_data_during_an_election() {
+    let mut world = with_controllers(3);
+    world.truth.pools.remove(POOL);
+    world.truth.claims.insert(NodeId(0));
+    world.delete_pod(NodeId(0));
+    world.truth.metadata = None;
+    world.when(|it| drop(it.truth.pools.insert("new".to_owned(), pool(1, true, false))));
+    assert_eq!(world.ids("new"), [3]);
+}
+
+#[test]
+fn broker_without_pool_and_pod_is_named_and_can_return() {
+    let mut world = started(&[]);
+    world.delete_pod(LAST);
+    world.fail(LAST);
+    world.pool(POOL).replicas = 2;
+    world.when(|it| it.pool(POOL).status.node_ids.retain(|id| *id != LAST));
+    assert_eq!((world.kafka().is_ready, world.kafka().reason), (false, Reason::NodesWithoutPool));
+    world.when(|it| (it.pool(POOL).replicas, it.pool(POOL).add_first) = (3, vec![LAST]));
+    assert!(world.ids(POOL) == [0, 1, 2] && world.kafka().is_ready);
+}
+
+#[test]
+fn lost_queue_accepts_no_refused_change() {
+    type Edit = fn(&mut Shape);
+    let edits: [(Edit, &str); 4] = [
+        (|it| it.volumes[0].claim = None, "cannot change its type"),
+        (|it| it.volumes.swap(0, 1), "stays on volume data-0"),
+        (|it| drop(it.volumes.remove(0)), "cannot be removed from a controller"),
+        (|it| it.roles.is_controller = false, "roles cannot change"),
+    ];
+    for (edit, why) in edits {
+        let scenario = Scenario { is_combined: true, has_two_volumes: true, ..Scenario::default() };
+        let mut world = running(&scenario);
+        world.truth.volume_claims.extend((0..3).map(|id| (NodeId(id), Volume::name_of(0))));
+        world.when(|it| edit(&mut it.pool(POOL).shape));
+        assert!(world.after(DeleteQueue).restarts().is_empty(), "{why}");
+        says(world.pool_warning(Reason::ChangeRefused), why);
+    }
+}
+
+#[test]
+fn lost_queue_takes_no_role_from_a_full_broker() {
+    let mut world = running(&Scenario { is_combined: true, ..Scenario::default() });
+    world.when(|it| drop(it.truth.pools.insert("other".to_owned(), pool(1, true, false))));
+    world.when(|it| it.pool(POOL).shape.roles.is_broker = false);
+    assert!(world.after(DeleteQueue).restarts().is_empty());
+    says(world.pool_warning(Reason::ScaleDownBlocked), "add the role broker again");
+}
+
+#[test]
+fn lost_queue_accepts_no_refused_downgrade() {
+    let mut world = started(&[]);
+    world.when(|it| it.truth.spec.version = "4.3.1".to_owned());
+    world.truth.metadata = None;
+    world.after(DeleteQueue);
+    assert_eq!(world.truth.queue.kafka_version.as_deref(), Some("4.4.0"));
+}
+
+#[test]
+fn replicas_never_move_to_an_ephemeral_volume() {
+    let mut world = started(&[]);
+    let ephemeral = Volume { claim: None, ..second_volume() };
+    assert!(world.when(|it| it.pool(POOL).shape.volumes = vec![ephemeral]).is_only_status());
+    says(world.pool_warning(Reason::ChangeRefused), "an ephemeral volume");
+}
+
+#[test]
+fn annotation_erases_no_last_copy() {
+    let mut world = started(&[]);
+    world.broker(LAST).only_copy = Some("alone-0".to_owned());
+    assert!(world.when(|it| annotate(it, LAST.0)).is_only_status());
+    says(&world.kafka().message, "alone-0");
+    assert_eq!(world.when(|it| it.broker(LAST).only_copy = None).restarts(), [2]);
+}
+
+#[test]
+fn annotation_erases_no_broker_that_a_partition_waits_for() {
+    let mut world = started(&[]);
+    world.break_node(LAST.0);
+    world.broker(LAST).offline_partition = Some("t-0".to_owned());
+    assert!(world.when(|it| annotate(it, LAST.0)).is_only_status());
+    assert_eq!(world.kafka().reason, Reason::RestartBlocked);
+}
+
+#[test]
+fn annotation_erases_no_quorum() {
+    for controllers in [1, 2] {
+        let mut world = with_controllers(controllers);
+        assert!(world.when(|it| annotate(it, 10)).is_only_status());
+        says(&world.kafka().message, "quorum");
+    }
+    let mut world = with_controllers(3);
+    (10..13).for_each(|id| world.break_node(id));
+    world.truth.metadata = None;
+    assert!(world.when(|it| (10..13).for_each(|id| annotate(it, id))).is_only_status());
+}
+
+#[test]
+fn expired_certificates_erase_one_broker_at_a_time() {
+    let mut world = started(&[]);
+    world.has_slow_nodes = true;
+    world.truth.pods.values_mut().for_each(|it| it.has_expired = true);
+    assert_eq!(world.when(|it| (0..3).for_each(|id| annotate(it, id))).restarts(), [0]);
+}
+
+#[test]
+fn restart_completes_no_deletion_of_a_last_copy() {
+    let mut world = with_controllers(1);
+    world.truth.ending_claims.insert(NodeId(10));
+    assert_eq!(world.after(Reconfigure).restarts(), [0, 1, 2]);
+    says(warning(&world.kafka().warnings, Reason::ClaimsDeleted), "nodes [10]");
+}
+
+#[test]
+fn only_controller_keeps_its_ephemeral_log() {
+    let mut world = with_controllers(1);
+    world.pool(CONTROLLERS).shape.volumes[0].claim = None;
+    world.truth.queue.shapes.get_mut(CONTROLLERS).expect("it has one").volumes[0].claim = None;
+    assert_eq!(world.after(Reconfigure).restarts(), [0, 1, 2]);
+    assert_eq!(world.kafka().reason, Reason::RestartBlocked);
+}
+
+#[test]
+fn new_cluster_waits_for_the_end_of_the_old_one() {
+    let mut world = with_controllers(1);
+    (world.truth.queue, world.truth.metadata) = (Queue::default(), None);
+    world.truth.leftovers = vec!["Pod my-pool-0".to_owned()];
+    assert!(world.settle().is_only_status());
+    says(&world.kafka().message, "Pod my-pool-0");
+    world.truth.leftovers.clear();
+    world.when(|it| it.truth.pods.clear()).at(&Change::CreatePod(NodeId(10)));
+    assert_eq!(world.truth.queue.founding, Founding::Voters([NodeId(10)].into()));
+    says(&world.kafka().message, "first controllers [10]");
+}
+
+#[test]
+fn old_queue_and_old_spec_detach_no_full_volume() {
+    let mut world = running(&Scenario { has_two_volumes: true, ..Scenario::default() });
+    world.act(RemoveVolume);
+    let restore =
+        |it: &mut World| it.truth.queue.shapes.values_mut().for_each(|it| it.volumes.truncate(1));
+    assert_eq!(world.when(restore).restarts(), [0, 1]);
+    says(world.pool_warning(Reason::VolumeRemovalBlocked), "volume 1 of broker 2 has 1 replicas");
+}
+
+#[test]
+fn brokers_know_the_new_controllers_before_the_old_ones_go() {
+    let mut world = with_controllers(3);
+    world.pool(CONTROLLERS).is_deleted = true;
+    let done = world.when(|it| drop(it.truth.pools.insert("new".to_owned(), pool(3, false, true))));
+    assert_eq!((done.restarts(), world.voters()), (vec![0, 1, 2], vec![3, 4, 5]));
+    assert!(
+        done.at(&Change::CreatePod(LAST)) < done.first(|it| matches!(it, Change::RemoveVoter(..)))
+    );
+}
+
+#[test]
+fn controllers_of_another_cluster_get_no_vote() {
+    let mut world = with_controllers(1);
+    let mut moved = pool(2, false, true);
+    moved.status.node_ids = [20, 21].map(NodeId).into();
+    moved.other_cluster = Some("other".to_owned());
+    assert!(
+        world.when(|it| drop(it.truth.pools.insert("moved".to_owned(), moved))).is_only_status()
+    );
+    says(&world.kafka().message, "cluster other");
+}
+
+#[test]
+fn controller_that_a_static_quorum_cannot_take_blocks_nothing() {
+    let mut world = with_controllers(3);
+    world.metadata().quorum.is_static = true;
+    world.pool(CONTROLLERS).add_first = vec![NodeId(13)];
+    world.after(ScaleControllers(4));
+    let mut rolled = world.clone();
+    assert_eq!(rolled.after(Reconfigure).restarts(), [13, 11, 12, 0, 1, 2, 10]);
+    world.after(ScaleControllers(3));
+    assert_eq!(world.ids(CONTROLLERS), [10, 11, 12]);
+    assert!(world.after(ScaleControllers(2)).is_only_status());
+}
