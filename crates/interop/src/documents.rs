@@ -23,7 +23,7 @@ impl Block {
 
     /// Whether the block has commands after `$`, each with its output. `kube-tests` runs these blocks.
     pub fn is_transcript(&self) -> bool {
-        self.language.as_deref() == Some("console")
+        self.language.as_deref() == Some("console") && self.text.starts_with("$ ")
     }
 }
 
@@ -204,7 +204,7 @@ mod tests {
                     Some("sh") if !tests.contains(&format!("\"{page}\"")) => {
                         problems.push(format!("{at}: no test gives {page} to run_guide"));
                     }
-                    Some("console") if page != "docs/guide/kubernetes.md" => {
+                    _ if block.is_transcript() && page != "docs/guide/kubernetes.md" => {
                         problems.push(format!("{at}: no test follows the transcripts of {page}"));
                     }
                     Some("bash" | "shell" | "zsh") => {
