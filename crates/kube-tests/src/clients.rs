@@ -13,6 +13,8 @@ use quorate_protocol::messages::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+type ReplicasAndIsr = (Vec<i32>, Vec<i32>);
+
 /// The topic that takes the traffic.
 pub const ORDERS: &str = "orders";
 /// A topic that takes long to move.
@@ -104,7 +106,7 @@ impl Clients {
     }
 
     /// The replicas and the ISR of each partition, by its name.
-    pub fn partitions(&self) -> TestResult<BTreeMap<String, (Vec<i32>, Vec<i32>)>> {
+    pub fn partitions(&self) -> TestResult<BTreeMap<String, ReplicasAndIsr>> {
         let mut all = BTreeMap::new();
         for topic in self.admin()?.metadata(None)?.topics {
             let name = topic.name.map(|it| it.to_string()).unwrap_or_default();
