@@ -527,6 +527,7 @@ fn work_of_placement_is_limited() {
 
 /// For each topic, each directory of each broker was compared with all cordoned ones. This test took minutes.
 #[test]
+#[expect(clippy::disallowed_types, reason = "this test measures time")]
 fn cordoned_directories_do_not_slow_down_placement() {
     let mut desk = Desk::at(30);
     for broker_id in 100..150 {

@@ -212,7 +212,7 @@ impl Test {
         for numbers in Vec::from_iter(numbers).chunks(500) {
             let new = |it: &usize| NewTopic {
                 configs: vec![("retention.ms".to_owned(), "1000".to_owned())],
-                ..NewTopic::new(&name(*it), 3, 3)
+                ..NewTopic::new(name(*it), 3, 3)
             };
             let new = Vec::from_iter(numbers.iter().map(new));
             for created in admin.create_topics(&new, 60_000, false)?.topics {

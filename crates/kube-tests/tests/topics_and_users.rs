@@ -182,7 +182,7 @@ impl Client {
             (test.internal_address(), Credentials::of_operator(&test.objects)?);
         test.wait("the client is refused", |_| {
             ensure!(self.topics().is_err(), "it logs in");
-            Ok(operator.admin(&address).map(drop)?)
+            operator.admin(&address).map(drop)
         })
     }
 }
