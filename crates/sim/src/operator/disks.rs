@@ -108,9 +108,10 @@ impl World {
         let others: Vec<NodeId> = self.options.voter_ids().filter(|other| *other != id).collect();
         let cluster = self.invariants.cluster();
         let harms = !cluster.all_have(&others, id);
-        let is_awaited = harms && self.options.seed % 4 == 2;
+        let is_awaited = others.len() == 2 && self.options.seed % 4 == 2;
         let awaited = is_awaited.then(|| self.voter_to_wait_for(id, &copy, &others)).flatten();
-        let is_too_early = harms && self.options.seed.is_multiple_of(2) && awaited.is_none();
+        let waits = is_awaited || harms && self.options.seed.is_multiple_of(2);
+        let is_too_early = waits && awaited.is_none();
         if !cluster.none_is_behind(&others, id) || is_too_early {
             self.operator.copy = Some((id, copy));
             return Some(Duration::from_millis(50));
@@ -137,11 +138,14 @@ impl World {
         None
     }
 
-    /// Of the two other voters, the one that has all records of `id`. The second must have saved that `id` had more than the copy.
+    /// Of the two other voters, the one that has all records of `id`. The second must be down, and have saved that `id` had more than the copy.
     fn voter_to_wait_for(&self, id: NodeId, copy: &MemDisk, others: &[NodeId]) -> Option<NodeId> {
         let [first, second] = *others else { return None };
         let has_all = |other| self.invariants.cluster().all_have(&[other], id);
         let (ahead, behind) = if has_all(first) { (first, second) } else { (second, first) };
+        if self.hosts[&behind].process.is_some() || has_all(behind) {
+            return None;
+        }
         let mark = self.saved_mark(behind)?;
         let had = mark.held().min(*mark.acknowledged.get(&id)?);
         (has_all(ahead) && self.log_end_on(id, copy)? < had).then_some(ahead)
