@@ -233,6 +233,18 @@ fn balancer_is_replaced(test: &mut OperatedCluster) -> TestResult<()> {
 fn broker_gets_new_volumes(test: &mut OperatedCluster) -> TestResult<()> {
     let (objects, pod) = (test.objects.clone(), "my-disks-2");
     objects.annotate(Kind::Pod, pod, "strimzi.io/delete-pod-and-pvc", Some("true"))?;
+    // The transaction state has one replica. The operator waits until those of this broker have moved away.
+    let address = address(test);
+    test.wait("the last copies on broker 2 begin to move", |_| {
+        let mut admin = Admin::connect(&address)?;
+        let mut moves = BTreeMap::new();
+        for topic in admin.metadata(None)?.topics {
+            let name = topic.name.map(|it| it.to_string()).unwrap_or_default();
+            let alone = topic.partitions.iter().filter(|it| it.replica_nodes == [2]);
+            moves.extend(alone.map(|it| ((name.clone(), it.partition_index), Some(vec![1]))));
+        }
+        Ok(admin.reassign(&moves)?)
+    })?;
     test.await_condition(Kind::Kafka, "my", "claims of nodes [2] are being deleted")?;
     ensure!(objects.get(Kind::Pod, pod)?.is_null(), "the new pod has the old claims");
     // Kubernetes does this when no pod uses a claim.
