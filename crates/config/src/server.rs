@@ -176,6 +176,10 @@ pub struct ControllerSettings {
     pub mutation_burst: Duration,
     /// `unstable.feature.versions.enable`.
     pub unstable_features: bool,
+    /// `quorate.topic.configs.max.bytes`.
+    pub topic_configs_max_bytes: u64,
+    /// `quorate.group.configs.max.bytes`.
+    pub group_configs_max_bytes: u64,
     /// `num.partitions`.
     pub num_partitions: i32,
     /// `default.replication.factor`.
@@ -415,6 +419,8 @@ fn read_controller(v: &mut Values<'_>, properties: &Properties) -> ControllerSet
                 * v.number::<u64>("controller.quota.window.size.seconds"),
         ),
         unstable_features: v.boolean("unstable.feature.versions.enable"),
+        topic_configs_max_bytes: v.number("quorate.topic.configs.max.bytes"),
+        group_configs_max_bytes: v.number("quorate.group.configs.max.bytes"),
         num_partitions: v.number("num.partitions"),
         default_replication_factor: v.number("default.replication.factor"),
         min_insync_replicas: v.number("min.insync.replicas"),

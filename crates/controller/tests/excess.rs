@@ -449,6 +449,23 @@ fn users_wait_while_too_many_bytes_are_uncommitted() {
     assert!(world.ask(request(12)).error_codes().iter().all(|it| *it == 0));
 }
 
+#[test]
+fn configurations_cannot_fill_the_memory() {
+    let mut config = world::config(30);
+    config.settings.group_configs_max_bytes = 100_000;
+    let mut world = World::active_with(config);
+    let mut ask = |request| world.ask(request).error_codes();
+    let (none, full) = (ErrorCode::None.code(), ErrorCode::PolicyViolation.code());
+    assert_eq!(ask(configure_groups((0..4).map(long_name), 1)), [none, none, none, full]);
+    let resources = vec![alter_configs_request::AlterConfigsResource {
+        resource_type: 32,
+        resource_name: long_name(0).into(),
+        ..Default::default()
+    }];
+    assert_eq!(ask(AlterConfigsRequest { resources, ..Default::default() }.into()), [none]);
+    assert_eq!(ask(configure_groups((2..5).map(long_name), 1)), [none, none, full]);
+}
+
 /// A request of 430 kB had a response of 100 MB.
 #[test]
 fn long_unknown_name_is_not_repeated_for_each_partition() {

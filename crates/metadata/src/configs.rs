@@ -107,6 +107,13 @@ impl fmt::Display for ConfigResource {
 #[derive(Clone, Debug, Default)]
 pub struct Configs {
     pub(crate) by_resource: PMap<ConfigResource, Arc<BTreeMap<Str, Str>>>,
+    topic_bytes: u64,
+    group_bytes: u64,
+}
+
+/// About what one value costs in memory or in a snapshot, whichever is more. Its record has a copy of the resource's name.
+pub fn config_bytes(resource: &ConfigResource, name: &str, value: &str) -> u64 {
+    (256 + resource.name.len() + name.len() + value.len()) as u64
 }
 
 impl Configs {
@@ -131,6 +138,15 @@ impl Configs {
         self.by_resource.iter().map(|(resource, values)| (resource, values.as_ref()))
     }
 
+    /// The sum of [`config_bytes`] for all topics, or for all groups. Other kinds are not counted, and have 0.
+    pub fn bytes(&self, kind: ConfigResourceKind) -> u64 {
+        match kind {
+            ConfigResourceKind::Topic => self.topic_bytes,
+            ConfigResourceKind::Group => self.group_bytes,
+            _ => 0,
+        }
+    }
+
     pub(crate) fn apply(&mut self, record: &ConfigRecord) -> Result<(), ApplyErrorKind> {
         let kind = ConfigResourceKind::from_i8(record.resource_type).ok_or(
             ApplyErrorKind::MeaninglessValue {
@@ -139,6 +155,14 @@ impl Configs {
             },
         )?;
         let resource = ConfigResource { kind, name: Str::from(&record.resource_name) };
+        let bytes = |value: &str| config_bytes(&resource, &record.name, value);
+        let removed = self.value(&resource, &record.name).map_or(0, |it| bytes(it));
+        let total = self.bytes(kind) + record.value.as_deref().map_or(0, bytes);
+        match kind {
+            ConfigResourceKind::Topic => self.topic_bytes = total - removed,
+            ConfigResourceKind::Group => self.group_bytes = total - removed,
+            _ => {}
+        }
         match &record.value {
             Some(value) => {
                 let values = self.by_resource.get_or_insert_with(resource, Arc::default);
@@ -158,7 +182,10 @@ impl Configs {
     }
 
     pub(crate) fn remove_topic(&mut self, name: &Str) {
-        self.by_resource.remove(&ConfigResource::topic(name.clone()));
+        let topic = ConfigResource::topic(name.clone());
+        let values = self.get(&topic).into_iter().flatten();
+        self.topic_bytes -= values.map(|(name, it)| config_bytes(&topic, name, it)).sum::<u64>();
+        self.by_resource.remove(&topic);
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
@@ -177,4 +204,34 @@ pub fn config_record(resource: &ConfigResource, name: &Str, value: Option<&Str>)
         value: value.map(KStr::from),
         ..Default::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ConfigResourceKind::{Broker, Group, Topic};
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn counted_bytes_are_those_of_the_values(
+            changes in prop::collection::vec((0..3usize, 1..3usize, 1..3usize, 0..6usize), 0..60),
+        ) {
+            let text = |length| Str::from("x".repeat(length));
+            let mut configs = Configs::default();
+            for (kind, resource, name, value) in changes {
+                let resource = ConfigResource::new([Topic, Group, Broker][kind], text(resource));
+                match config_record(&resource, &text(name), (value > 1).then(|| text(value)).as_ref()) {
+                    MetadataRecord::Config(record) if value > 0 => configs.apply(&record).unwrap(),
+                    _ => configs.remove_topic(&resource.name),
+                }
+                for kind in [Topic, Group] {
+                    let all = configs.iter().filter(|(it, _)| it.kind == kind).flat_map(|(it, values)| {
+                        values.iter().map(move |(name, value)| config_bytes(it, name, value))
+                    });
+                    prop_assert_eq!(configs.bytes(kind), all.sum::<u64>());
+                }
+            }
+        }
+    }
 }

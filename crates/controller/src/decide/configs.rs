@@ -1,6 +1,7 @@
 //! IncrementalAlterConfigs and AlterConfigs (KIP-133, 339, 714, 848).
 
 use crate::decide::config_checks::{self, check};
+use crate::decide::config_room::check_room;
 use crate::decide::describe_configs::target;
 use crate::decide::refusal::{ApiError, code_and_text};
 use crate::decide::topic_policy::{check_config, check_policy};
@@ -39,7 +40,7 @@ type Values = BTreeMap<Str, Str>;
 /// Errors: POLICY_VIOLATION for all if there are more than 10,000 records. For a resource, in this order:
 /// INVALID_REQUEST (named twice), CLUSTER_-, TOPIC_-, GROUP_AUTHORIZATION_FAILED, UNSUPPORTED_VERSION (unknown type),
 /// INVALID_CONFIG (not a list, ELR, too long), INVALID_REQUEST, INVALID_TOPIC_EXCEPTION, INVALID_CONFIG (values),
-/// UNKNOWN_TOPIC_OR_PARTITION, BROKER_ID_NOT_REGISTERED.
+/// UNKNOWN_TOPIC_OR_PARTITION, BROKER_ID_NOT_REGISTERED, POLICY_VIOLATION (no room).
 pub fn incremental_alter_configs(
     env: &mut Env<'_>,
     draft: &mut Draft,
@@ -102,7 +103,7 @@ pub fn alter_configs(
 
 /// Sets the configs of a topic that the same draft creates.
 ///
-/// Errors: INVALID_CONFIG.
+/// Errors: INVALID_CONFIG, POLICY_VIOLATION (no room).
 pub fn set_new_topic_configs(
     env: &Env<'_>,
     draft: &mut Draft,
@@ -464,6 +465,7 @@ fn write(
     if from != ChangeOrigin::NewTopic {
         check_exists(env, draft.image(), resource)?;
     }
+    check_room(&env.config.settings, draft.image(), resource, &records)?;
     for record in records {
         draft.push(record);
     }
