@@ -38,10 +38,10 @@ impl Life {
         Ok(())
     }
 
-    /// Each of these nodes restarts once during `cause`, and no partition has fewer than two replicas in sync at any moment.
+    /// Each of these brokers restarts once during `cause`, rack by rack, and no partition has fewer than two replicas in sync at any moment.
     fn roll(
         &mut self,
-        brokers: &[i32],
+        racks: &[&[i32]],
         cause: impl FnOnce(&mut OperatedCluster) -> TestResult<()>,
     ) -> TestResult<Vec<String>> {
         let Life { test, kafka, log, .. } = self;
@@ -51,13 +51,17 @@ impl Life {
         test.kills = Some(0);
         cause(test)?;
         let (kills, stops) = (test.kills.take(), test.take_stops());
+        let brokers = racks.concat();
         ensure!(kills >= Some(brokers.len()), "the operator was killed too seldom: {kills:?}");
         let mut once = stops.clone();
         once.sort();
         once.dedup();
-        let restarted =
-            stops.iter().filter_map(|it| it.strip_prefix("my-brokers-")?.parse::<i32>().ok());
-        ensure!(once.len() == stops.len() && restarted.eq(brokers.iter().copied()), "{stops:?}");
+        let mut restarted: Vec<i32> =
+            stops.iter().filter_map(|it| it.strip_prefix("my-brokers-")?.parse().ok()).collect();
+        // Within a rack, the first broker that may stop is next.
+        let rack = |id: &i32| racks.iter().position(|it| it.contains(id));
+        restarted.chunk_by_mut(|a, b| rack(a) == rack(b)).for_each(<[i32]>::sort);
+        ensure!(once.len() == stops.len() && restarted == brokers, "{stops:?}");
         let log = test.until("the log is read", || CommonLog::of_directory(log, committed()?))?;
         let sizes = log.isr_sizes(from)?;
         ensure!(sizes.iter().min() == Some(&2), "the ISRs had the sizes {sizes:?}");
@@ -115,7 +119,7 @@ impl Life {
             task()
         })?;
         let (leader, _) = self.kafka.quorum()?;
-        let stops = self.roll(&[0, 1, 2, 6, 7], |test| {
+        let stops = self.roll(&[&[0, 1], &[2, 6, 7]], |test| {
             let config = json!({ "controller.quorum.request.timeout.ms": 3000 });
             let status = test.change(json!({ "version": "4.4.0", "config": config }))?;
             let versions = [&status["kafkaVersion"], &status["kafkaMetadataVersion"]];
@@ -165,7 +169,7 @@ impl Life {
     fn renew_certificates(&mut self) -> TestResult<()> {
         let objects = self.test.objects.clone();
         let before = objects.secret("my-cluster-ca-cert")?;
-        self.roll(&[0, 1, 2], |test| {
+        self.roll(&[&[0, 1], &[2]], |test| {
             let pause = "strimzi.io/pause-reconciliation";
             objects.annotate(Kind::Kafka, "my", pause, Some("true"))?;
             test.await_condition(Kind::Kafka, "my", "ReconciliationPaused")?;
@@ -180,7 +184,7 @@ impl Life {
     }
 
     fn roll_by_hand(&mut self) -> TestResult<()> {
-        self.roll(&[1], |test| {
+        self.roll(&[&[1]], |test| {
             let command = "strimzi.io/manual-rolling-update";
             test.objects.annotate(Kind::Pod, "my-brokers-1", command, Some("true"))?;
             test.await_condition(Kind::Kafka, "my", "RollingRestart")?;
