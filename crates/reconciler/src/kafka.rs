@@ -6,7 +6,8 @@ use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, missing_targets, unavailable};
 use crate::{
-    adoption, auto_fill, erasure, limits, listeners, pools, restarts, settings, versions, voters,
+    adoption, auto_fill, erasure, limits, listeners, pools, restarts, settings, versions, volumes,
+    voters,
 };
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
@@ -237,6 +238,7 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     warnings.extend(limits::full_queue(seen));
     warnings.extend(auto_fill::warning(seen));
     warnings.extend(erasure::warning(seen));
+    warnings.extend(volumes::foreign_cordons(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     // The operator's own restarts are no reason to warn.
     let running = seen.queue.running().filter(|_| seen.queue.restarts.is_empty());

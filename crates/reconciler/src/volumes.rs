@@ -275,3 +275,20 @@ pub(crate) fn warning(seen: &Observed, pool: &NodePool) -> Option<Warning> {
     };
     Some(Warning { reason: Reason::VolumeRemovalBlocked, message })
 }
+
+/// Names the cordoned volumes that the queue does not know. They are an administrator's, or the queue was lost.
+pub(crate) fn foreign_cordons(seen: &Observed) -> Option<Warning> {
+    let brokers = seen.metadata.iter().flat_map(|it| &it.brokers);
+    let cordoned = brokers.flat_map(|(id, it)| it.cordoned_volumes.iter().map(|it| (*id, *it)));
+    let foreign: Vec<String> = cordoned
+        .filter(|(id, volume)| seen.queue.volume_phase(*id, *volume).is_none())
+        .map(|(id, volume)| format!("volume {volume} of broker {id}"))
+        .collect();
+    (!foreign.is_empty() && seen.unreadable_queue.is_none()).then(|| Warning {
+        reason: Reason::ForeignCordon,
+        message: format!(
+            "No new replicas go to {}, and no removal needs that. If it is not intended, delete the broker's setting cordoned.log.dirs.",
+            foreign.join(", ")
+        ),
+    })
+}

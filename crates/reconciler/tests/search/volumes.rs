@@ -2,8 +2,8 @@
 
 use crate::disks::{DISK_DRAIN, second_volume};
 use crate::faults::Fault;
-use crate::script::{COMPLETED, MOVING, QUEUED, running, says};
-use crate::world::UserAction::{RemoveVolume, RestoreVolume, ScaleBack, ScaleDown};
+use crate::script::{COMPLETED, MOVING, QUEUED, running, says, warning};
+use crate::world::UserAction::{DeleteQueue, RemoveVolume, RestoreVolume, ScaleBack, ScaleDown};
 use crate::world::{FULL, LAST, Mishaps, POOL, Scenario, UserAction, World};
 use crate::{CRASH, LATE, NONE, TOPIC, finds, is_correct, with};
 use quorate_base::NodeId;
@@ -61,6 +61,15 @@ fn restored_volume_keeps_its_replicas() {
     world.after(RemoveVolume);
     assert_eq!(world.after(RestoreVolume).restarts(), [0, 1]);
     assert!(world.node(LAST).uses_second_volume && world.is_good_end());
+}
+
+#[test]
+fn cordon_of_a_lost_queue_is_reported() {
+    let mut world = cluster();
+    world.after(RemoveVolume);
+    assert!(world.kafka().warnings.iter().all(|it| it.reason != Reason::ForeignCordon));
+    world.when(|it| [RestoreVolume, DeleteQueue].into_iter().for_each(|action| it.act(action)));
+    says(warning(&world.kafka().warnings, Reason::ForeignCordon), "volume 1 of broker 2");
 }
 
 #[test]
