@@ -49,6 +49,15 @@ impl Process {
         self.child.id()
     }
 
+    /// The most memory that it has had, with its code.
+    pub fn peak_mib(&self) -> TestResult<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()));
+        let status = status.map_err(|it| Failure(format!("the process has ended: {it}")))?;
+        let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
+        let kib = line.and_then(|it| it.trim().trim_end_matches(" kB").parse::<u64>().ok());
+        Ok(kib.ok_or_else(|| Failure(status.clone()))?.div_ceil(1024))
+    }
+
     /// The file with its output.
     pub fn log(&self) -> &Path {
         &self.log

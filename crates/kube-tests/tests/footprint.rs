@@ -165,23 +165,14 @@ impl Test {
         ready.map_err(|it| Failure(format!("{it}\n{}", self.operator.log_tail())))
     }
 
-    /// The most memory that the process has had, with its code.
-    fn peak_mib(&self) -> TestResult<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.operator.pid()));
-        let status = status.map_err(|it| Failure(format!("the operator has ended: {it}")))?;
-        let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
-        let kib = line.and_then(|it| it.trim().trim_end_matches(" kB").parse::<u64>().ok());
-        Ok(kib.ok_or_else(|| Failure(status.clone()))?.div_ceil(1024))
-    }
-
     /// Measures the process that has made everything ready, and another one that finds it so.
     fn measure(&mut self, case: &str, clusters: usize, has_topics: bool) -> TestResult<()> {
         self.await_ready(clusters, has_topics)?;
-        let first = self.peak_mib()?;
+        let first = self.operator.peak_mib()?;
         let start = Instant::now();
         self.restart()?;
         self.await_ready(clusters, has_topics)?;
-        let (seconds, peak) = (start.elapsed().as_secs_f64(), first.max(self.peak_mib()?));
+        let (seconds, peak) = (start.elapsed().as_secs_f64(), first.max(self.operator.peak_mib()?));
         ensure!(peak < LIMIT_MIB, "with {case} the operator takes {peak} MiB");
         report_result("operator.md", &[case], &[format!("{peak} MiB"), format!("{seconds:.1} s")])
     }

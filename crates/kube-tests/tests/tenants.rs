@@ -73,6 +73,17 @@ fn deep_topic_blocks_no_other(test: &Test) -> TestResult<()> {
     test.await_condition(Kind::KafkaTopic, "plain", "UnknownCluster")
 }
 
+/// Such a topic took 560 MiB.
+fn huge_spec_is_not_read(test: &Test) -> TestResult<()> {
+    let spec = json!({ "config": { "a": vec![json!({ "": 0 }); 150_000] } });
+    test.objects.apply(Kind::KafkaTopic, labelled("huge", "nowhere", spec))?;
+    test.await_condition(Kind::KafkaTopic, "huge", "The spec is too large")?;
+    let mib = test.operator.peak_mib()?;
+    ensure!(mib < 128, "the operator has taken {mib} MiB");
+    test.objects.merge(Kind::KafkaTopic, "huge", json!({ "spec": { "config": null } }))?;
+    test.await_condition(Kind::KafkaTopic, "huge", "UnknownCluster")
+}
+
 fn late_rebalance_blocks_no_node(test: &Test) -> TestResult<()> {
     create(&test.objects, "a", 1)?;
     test.await_pod("a-a-0")
@@ -213,6 +224,7 @@ fn no_tenant_stops_the_operator() -> TestResult<()> {
     create_unreadable_objects(&objects)?;
     let test = Test { operator: start_operator(&server, "operator")?, objects };
     deep_topic_blocks_no_other(&test)?;
+    huge_spec_is_not_read(&test)?;
     late_rebalance_blocks_no_node(&test)?;
     rebalance_without_room_for_a_status_blocks_no_node(&test)?;
     only_a_topic_changes_its_replicas(&test)?;

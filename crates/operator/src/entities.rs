@@ -8,6 +8,7 @@ use crate::metrics::Metric;
 use crate::objects::{Kind, PAUSE, QUEUE, is_set, queue_name};
 use crate::observe::Place;
 use crate::pods::Pods;
+use crate::spec_limit::is_too_large;
 use crate::topic_store::{StoredTopics, TopicStore};
 use crate::{topics, users};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -179,6 +180,7 @@ pub fn entity(kind: Kind, object: &DynamicObject) -> Entity {
         is_deleted: object.metadata.deletion_timestamp.is_some(),
         is_held: object.finalizers().iter().any(|it| it == finalizer),
         is_paused: is_set(object, PAUSE),
+        is_too_large: is_too_large(object),
         is_reported: status["observedGeneration"].as_i64() == object.metadata.generation,
         claim: status[claim].as_str().map(str::to_owned),
     }

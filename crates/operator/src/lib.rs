@@ -39,6 +39,7 @@ mod replicas;
 mod secrets;
 mod security;
 mod services;
+mod spec_limit;
 mod specs;
 mod strimzi;
 mod support;

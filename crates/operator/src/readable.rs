@@ -1,6 +1,7 @@
 //! Removes from Kubernetes' responses what Kubernetes stores and our libraries cannot read. One such object would fail the whole
 //! list of its kind, and any tenant can write one.
 
+use crate::spec_limit::{SpecLimit, matched_after};
 use bytes::Bytes;
 
 /// `serde_json` reads 128 levels, and Kubernetes stores 10,000. No field that the operator reads is nearly this deep.
@@ -18,29 +19,38 @@ pub struct Readable {
     is_escaped: bool,
     /// How many bytes of [`MANAGED_FIELDS`] came last.
     matched: usize,
+    specs: Option<SpecLimit>,
 }
 
 impl Readable {
+    /// A filter for the response to a request with this path.
+    pub fn for_path(path: &str) -> Readable {
+        Readable { specs: SpecLimit::for_path(path), ..Readable::default() }
+    }
+
     /// The next part of the stream. It may end anywhere.
     pub fn filter(&mut self, part: &[u8]) -> Bytes {
         let mut kept = Vec::with_capacity(part.len());
         for byte in part {
             let was_dropping = self.dropped.is_some();
             self.follow(*byte);
-            match (was_dropping, self.dropped) {
-                (false, None) => kept.push(*byte),
-                (false, Some(_)) => kept.extend(b"null"),
-                (true, _) => {}
+            let readable = match (was_dropping, self.dropped) {
+                (false, None) => std::slice::from_ref(byte),
+                (false, Some(_)) => b"null",
+                (true, _) => continue,
+            };
+            match &mut self.specs {
+                Some(specs) => {
+                    readable.iter().for_each(|it| specs.push(*it, self.is_in_text, &mut kept))
+                }
+                None => kept.extend(readable),
             }
         }
         kept.into()
     }
 
     fn follow(&mut self, byte: u8) {
-        self.matched = match MANAGED_FIELDS.get(self.matched) {
-            Some(next) if *next == byte => self.matched + 1,
-            _ => usize::from(byte == b'"'),
-        };
+        self.matched = matched_after(MANAGED_FIELDS, self.matched, byte);
         match byte {
             _ if self.is_escaped => self.is_escaped = false,
             b'\\' => self.is_escaped = self.is_in_text,
@@ -65,9 +75,13 @@ impl Readable {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spec_limit::is_too_large;
+    use kube::api::DynamicObject;
+    use serde_json::{Value, json};
 
-    fn filtered(text: &str, part_length: usize) -> String {
-        let mut filter = Readable::default();
+    fn filtered(plural: &str, text: &str, part_length: usize) -> String {
+        let mut filter =
+            Readable::for_path(&format!("/apis/kafka.strimzi.io/v1/namespaces/kafkas/{plural}"));
         let parts = text.as_bytes().chunks(part_length).flat_map(|it| filter.filter(it));
         String::from_utf8(parts.collect()).unwrap()
     }
@@ -80,7 +94,26 @@ mod tests {
         let stream = [nested(500, r#""]""#), managed(r#"[{"time":"]\"","b":[]}]"#), plain.clone()];
         let wanted = [nested(DEPTH_MAX - 1, "null"), managed("null"), plain];
         for part_length in [1, 7, 10_000] {
-            assert_eq!(filtered(&stream.join("\n"), part_length), wanted.join("\n"));
+            assert_eq!(filtered("kafkatopics", &stream.join("\n"), part_length), wanted.join("\n"));
+        }
+    }
+
+    #[test]
+    fn only_large_specs_of_tenants_go() {
+        let object = |value: Value| {
+            let metadata = json!({ "annotations": { "a": "\"spec\":{", "spec": ":{" } });
+            json!({ "metadata": metadata, "spec": { "config": { "spec": value } }, "status": { "a": 1 } })
+        };
+        let small = object(json!({ "a": "}]\"{".repeat(1000) }));
+        for large in
+            [json!(vec![json!({ "": 0 }); 200]), json!(vec![0; 2000]), json!("x".repeat(140_000))]
+        {
+            let list = json!([object(large), small]).to_string();
+            assert_eq!(filtered("kafkas/kafkatopics", &list, 7), list);
+            let read: Vec<DynamicObject> =
+                serde_json::from_str(&filtered("kafkatopics/a/status", &list, 7)).unwrap();
+            assert!(is_too_large(&read[0]) && read[0].data["status"] == small["status"]);
+            assert!(!is_too_large(&read[1]) && read[1].data["spec"] == small["spec"]);
         }
     }
 }

@@ -163,6 +163,9 @@ pub fn quantity(bytes: u64) -> String {
 /// The spec of a `KafkaRebalance`. The definition of the resource allows more than the operator reads, such as huge numbers.
 pub fn rebalance_spec(object: &DynamicObject) -> RebalanceSpec {
     let read = || {
+        if crate::spec_limit::is_too_large(object) {
+            return Err("it is too large".to_owned());
+        }
         let spec = object.data.get("spec").cloned().map(serde_json::from_value).transpose();
         let spec: RebalanceSpec = spec.map_err(|why| why.to_string())?.unwrap_or_default();
         Ok(RebalanceSpec { topic_replicas: topic_replicas::target(object).transpose()?, ..spec })

@@ -15,6 +15,8 @@ pub struct Entity {
     pub is_held: bool,
     /// A user has paused it.
     pub is_paused: bool,
+    /// Its spec is so large that the operator has not read it.
+    pub is_too_large: bool,
     /// Its status describes its present spec.
     pub is_reported: bool,
     /// The name in Kafka that its status has. The operator stores the name there before it changes anything in Kafka.
@@ -73,6 +75,10 @@ impl Entity {
         Some(match missing {
             _ if self.is_deleted && !self.is_held => Step::Wait,
             Some(NoMetadata::NoCluster) if self.is_held => Step::Release,
+            _ if self.is_too_large && !self.is_deleted => self.report(
+                Reason::InvalidSpec,
+                "The spec is too large, so the operator does not read it and changes nothing in Kafka. Shorten it.",
+            ),
             Some(NoMetadata::NoCluster) => self.report(
                 Reason::UnknownCluster,
                 "The label strimzi.io/cluster names no Kafka resource of this namespace. Create it, or correct the label.",

@@ -216,6 +216,17 @@ mod tests {
     }
 
     #[test]
+    fn unread_spec_revokes_nothing_until_it_is_deleted() {
+        let (alice, has) = alice();
+        let entity = Entity { is_too_large: true, ..alice.entity };
+        let mut user = KafkaUser { entity, ..KafkaUser::default() };
+        let step = plan_user(&user, Ok(&has), true);
+        assert!(matches!(step, Step::Report(it) if it.reason == Reason::InvalidSpec));
+        user.entity.is_deleted = true;
+        assert!(matches!(plan_user(&user, Ok(&has), true), Step::Send(_)));
+    }
+
+    #[test]
     fn acls_without_an_authorizer_are_not_ready() {
         let (user, has) = alice();
         let reason = |has_authorizer| match plan_user(&user, Ok(&has), has_authorizer) {
