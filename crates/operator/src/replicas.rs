@@ -2,6 +2,7 @@
 
 use quorate_base::NodeId;
 use quorate_metadata::Image;
+use quorate_reconciler::BALANCER_TOPIC_PREFIX;
 use std::collections::BTreeMap;
 
 /// The replicas on one broker.
@@ -21,7 +22,8 @@ pub struct Replicas {
     image: Option<Image>,
     /// Also for brokers that are not registered.
     pub by_broker: BTreeMap<NodeId, HeldReplicas>,
-    /// The topic with the most replicas in one partition, and their number.
+    /// The topic with the most replicas in one partition, and their number. The balancer's own topics do not count: a drain reduces
+    /// their replicas if too few brokers remain.
     pub widest_topic: Option<(String, usize)>,
 }
 
@@ -41,9 +43,10 @@ impl Replicas {
     fn count(image: &Image) -> Replicas {
         let mut all = Replicas::default();
         for topic in image.topics.iter_by_name() {
+            let is_fixed = !topic.name.starts_with(BALANCER_TOPIC_PREFIX);
             for (index, partition) in image.topics.partitions(topic.id) {
                 let width = partition.replicas().len().saturating_sub(partition.removing().len());
-                if all.widest_topic.as_ref().is_none_or(|(_, most)| width > *most) {
+                if is_fixed && all.widest_topic.as_ref().is_none_or(|(_, most)| width > *most) {
                     all.widest_topic = Some((topic.name.to_string(), width));
                 }
                 for id in partition.replicas() {
@@ -93,5 +96,30 @@ mod tests {
         assert_eq!(replicas.by_broker[&NodeId(1)].only_copy.as_deref(), Some("t-0"));
         assert_eq!(replicas.by_broker[&NodeId(2)], held);
         assert_eq!(replicas.widest_topic, Some(("t".to_owned(), 2)));
+    }
+
+    #[test]
+    fn topics_of_the_balancer_need_no_brokers() {
+        let (mut image, mut random) = (Image::empty(), Prng::new(1));
+        for (name, replicas) in [("__quorate_operations", vec![1, 2, 3]), ("t", vec![1, 2])] {
+            let topic_id = Uuid::random(&mut random);
+            let topic = TopicRecord { name: name.into(), topic_id, ..Default::default() };
+            image.apply(&topic.into()).unwrap();
+            let isr = replicas.clone();
+            let partition = PartitionRecord {
+                partition_id: 0,
+                topic_id,
+                leader: 1,
+                leader_epoch: 0,
+                partition_epoch: 0,
+                replicas,
+                isr,
+                ..Default::default()
+            };
+            image.apply(&partition.into()).unwrap();
+        }
+        let replicas = Replicas::count(&image);
+        assert_eq!(replicas.widest_topic, Some(("t".to_owned(), 2)));
+        assert_eq!(replicas.by_broker[&NodeId(3)].count, 1, "the broker is not empty");
     }
 }

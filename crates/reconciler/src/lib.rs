@@ -85,7 +85,8 @@ pub use restarts::stop_questions;
 pub use shape::{Claim, Roles, Shape, Volume};
 pub use status::{PoolStatus, RebalanceState, RebalanceStatus};
 pub use topics::{
-    ExistingTopic, KafkaTopic, ReplicasChange, THROTTLE_SETTINGS, TopicRequest, plan_topics,
+    BALANCER_TOPIC_PREFIX, ExistingTopic, KafkaTopic, ReplicasChange, THROTTLE_SETTINGS,
+    TopicRequest, plan_topics,
 };
 pub use users::{
     Acl, Authentication, ExistingUser, KafkaUser, SecretState, UserRequest, plan_user,

@@ -16,7 +16,7 @@ pub struct Metadata {
     pub settings: BTreeMap<String, String>,
     /// Some of the partitions that are being reassigned.
     pub reassigning: Vec<String>,
-    /// The topic with the most replicas per partition, and their number.
+    /// The topic with the most replicas per partition, and their number. The balancer's own topics do not count.
     pub widest_topic: Option<(String, usize)>,
     /// How many partitions have all their replicas in sync on the brokers of the scale-down.
     pub stranded_partitions: u64,

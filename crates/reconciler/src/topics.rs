@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 pub const THROTTLE_SETTINGS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
+/// How the names of the balancer's own topics begin.
+pub const BALANCER_TOPIC_PREFIX: &str = "__quorate_";
+
 /// The topics that brokers create for themselves. All tenants depend on them, and on those of the balancer.
 const INTERNAL: [&str; 5] = [
     "__consumer_offsets",
@@ -152,7 +155,7 @@ fn managed(
     }
     // Kafka refuses a topic whose name differs from an existing one only in dots and underscores.
     let unified = name.replace('.', "_");
-    if INTERNAL.contains(&unified.as_str()) || unified.starts_with("__quorate_") {
+    if INTERNAL.contains(&unified.as_str()) || unified.starts_with(BALANCER_TOPIC_PREFIX) {
         let message = format!(
             "The topic {name} belongs to Kafka or the balancer, so the operator does not change it. Delete this resource: the topic stays."
         );
