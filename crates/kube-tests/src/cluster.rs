@@ -24,9 +24,14 @@ pub fn operator_binary() -> TestResult<PathBuf> {
     program.ok_or_else(|| Failure("use `cargo xtask test-kube`".to_owned()))
 }
 
+/// All that a process has written, and the processes with its name before it.
+pub fn log_of(process: &Process) -> String {
+    std::fs::read_to_string(process.log()).unwrap_or_default()
+}
+
 /// The metrics of a process from [`start_operator`].
 pub fn metrics_of(operator: &Process) -> TestResult<String> {
-    let log = std::fs::read_to_string(operator.log()).unwrap_or_default();
+    let log = log_of(operator);
     let address = log.lines().rev().find_map(|it| it.split_once("metrics are served on "));
     quorate_interop::http_get(address.ok_or(Failure::new("it does not listen yet"))?.1, "/metrics")
 }
@@ -118,7 +123,7 @@ impl OperatedCluster {
     }
 
     fn changes(&self) -> usize {
-        let text = std::fs::read_to_string(self.operator.log()).unwrap_or_default();
+        let text = log_of(&self.operator);
         let parts = ["cluster", "topics", "users"].map(|it| format!("INFO quorate_operator::{it}"));
         let is_change = |line: &str| parts.iter().any(|it| line.contains(it));
         text.lines().filter(|it| is_change(it)).count()

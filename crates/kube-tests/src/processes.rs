@@ -16,6 +16,8 @@ use std::rc::Rc;
 
 /// The end of a pod's name in the cluster's DNS.
 const DOMAIN: &str = ".default.svc";
+/// The variables with options of a broker's JVM.
+const JAVA_VARIABLES: [&str; 3] = ["KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS"];
 
 /// Runs pods with the real programs. Volumes are folders, and names become addresses.
 pub struct PodProcesses {
@@ -199,6 +201,10 @@ impl PodProcesses {
             }
             "kafka-server-start.sh" => {
                 let mut command = kafka.java(256, "INFO")?;
+                // Kafka's script passes these on. The JVM takes the last value of an option.
+                let options =
+                    variables.iter().filter(|(name, _)| JAVA_VARIABLES.contains(&name.as_str()));
+                command.args(options.flat_map(|(_, it)| it.split_whitespace()));
                 command.arg("kafka.Kafka");
                 command
             }

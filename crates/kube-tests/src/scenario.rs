@@ -29,6 +29,11 @@ pub fn conditions(status: &Value) -> String {
     status["conditions"].as_array().into_iter().flatten().map(line).collect()
 }
 
+/// A resource with the label of a cluster.
+pub fn labelled(name: &str, cluster: &str, spec: Value) -> Value {
+    json!({ "metadata": { "name": name, "labels": { "strimzi.io/cluster": cluster } }, "spec": spec })
+}
+
 impl Objects {
     /// Sets an annotation, or removes it.
     pub fn annotate(&self, kind: Kind, name: &str, key: &str, to: Option<&str>) -> TestResult<()> {
@@ -47,9 +52,9 @@ impl Objects {
     }
 
     fn apply_rebalance(&self, name: &str, annotations: Value, spec: Value) -> TestResult<()> {
-        let labels = json!({ "strimzi.io/cluster": "my" });
-        let metadata = json!({ "name": name, "labels": labels, "annotations": annotations });
-        self.apply(Kind::KafkaRebalance, json!({ "metadata": metadata, "spec": spec }))
+        let mut rebalance = labelled(name, "my", spec);
+        rebalance["metadata"]["annotations"] = annotations;
+        self.apply(Kind::KafkaRebalance, rebalance)
     }
 
     /// Changes `spec.replicas` of a pool.
@@ -62,6 +67,19 @@ impl Objects {
         let map = self.get(Kind::ConfigMap, &format!("{cluster}-quorate-queue"))?;
         Ok(serde_json::from_str(map["data"]["queue"].as_str().unwrap_or_default())
             .unwrap_or_default())
+    }
+
+    /// Fails unless the [`conditions`] of a resource have this text. Returns its status.
+    pub fn has_condition(&self, kind: Kind, name: &str, text: &str) -> TestResult<Value> {
+        let status = self.get(kind, name)?["status"].take();
+        ensure!(conditions(&status).contains(text), "it says {}", conditions(&status));
+        Ok(status)
+    }
+
+    /// Whether a resource with this name has had an event with this reason.
+    pub fn has_event(&self, name: &str, reason: &str) -> TestResult<bool> {
+        let events = self.list(Kind::Event)?;
+        Ok(events.iter().any(|it| it["involvedObject"]["name"] == name && it["reason"] == reason))
     }
 
     /// Fails unless a pod exists and is not being deleted.
@@ -86,9 +104,19 @@ impl OperatedCluster {
     /// Replaces the operator with one behind a proxy.
     pub fn proxy(&mut self) -> TestResult<ApiProxy> {
         let proxy = ApiProxy::start(&self.server)?;
-        self.operator.kill();
-        self.operator = start_operator(&self.server, "operator")?;
+        self.restart_operator(|_| Ok(()))?;
         Ok(proxy)
+    }
+
+    /// Kills the operator, and starts another one after `meanwhile`.
+    pub fn restart_operator(
+        &mut self,
+        meanwhile: impl FnOnce(&Objects) -> TestResult<()>,
+    ) -> TestResult<()> {
+        self.operator.kill();
+        meanwhile(&self.objects)?;
+        self.operator = start_operator(&self.server, "operator")?;
+        Ok(())
     }
 
     /// `kill -9` of a pod's process. It starts again after [`Kubelet::resume`](crate::Kubelet::resume).
@@ -114,11 +142,7 @@ impl OperatedCluster {
     /// Waits until the [`conditions`] of a resource have this text, and returns its status.
     pub fn await_condition(&mut self, kind: Kind, name: &str, text: &str) -> TestResult<Value> {
         let objects = self.objects.clone();
-        self.until(&format!("{name} says {text:?}"), || {
-            let status = objects.get(kind, name)?["status"].take();
-            ensure!(conditions(&status).contains(text), "it says {}", conditions(&status));
-            Ok(status)
-        })
+        self.until(&format!("{name} says {text:?}"), || objects.has_condition(kind, name, text))
     }
 
     /// Changes `spec.kafka`, and waits until the cluster is ready with it.

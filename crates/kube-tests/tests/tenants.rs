@@ -1,24 +1,14 @@
 //! Somebody who may write only topics, users and rebalances tries to stop the operator, and so do mistakes. No pod runs.
 
-use quorate_interop::{DEADLINE, Failure, Process, TestResult, WorkDir, ensure, wait_for};
-use quorate_kube_tests::{Kind, KubeApi, Objects, conditions, metrics_of, start_operator};
+use quorate_interop::{Failure, TestResult, WorkDir, ensure};
+use quorate_kube_tests::{Kind, KubeApi, LoneOperator, Objects, labelled, metrics_of};
 use quorate_security::settings::{StoreSource, TlsSettings};
 use quorate_security::{Secret, tls};
 use rustls::{ServerConnection, StreamOwned};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
-
-struct Test {
-    operator: Process,
-    objects: Objects,
-}
-
-fn labelled(name: &str, cluster: &str, spec: Value) -> Value {
-    json!({ "metadata": { "name": name, "labels": { "strimzi.io/cluster": cluster } }, "spec": spec })
-}
 
 /// Creates a cluster with a pool of the same name.
 fn create(objects: &Objects, cluster: &str, replicas: u32) -> TestResult<()> {
@@ -30,27 +20,11 @@ fn create(objects: &Objects, cluster: &str, replicas: u32) -> TestResult<()> {
     objects.apply(Kind::KafkaNodePool, labelled(cluster, cluster, spec))
 }
 
-impl Test {
-    fn until(&self, what: &str, check: impl Fn() -> TestResult<()>) -> TestResult<()> {
-        let paced = || check().inspect_err(|_| std::thread::sleep(Duration::from_millis(300)));
-        let result = wait_for(what, DEADLINE, paced);
-        result.map_err(|it| Failure(format!("{it}\n{}", self.operator.log_tail())))
-    }
-
-    fn await_pod(&self, name: &str) -> TestResult<()> {
-        self.until(&format!("the pod {name} exists"), || {
-            ensure!(!self.objects.get(Kind::Pod, name)?.is_null(), "it does not");
-            Ok(())
-        })
-    }
-
-    fn await_condition(&self, kind: Kind, name: &str, text: &str) -> TestResult<()> {
-        self.until(&format!("{name} says {text:?}"), || {
-            let said = conditions(&self.objects.get(kind, name)?["status"]);
-            ensure!(said.contains(text), "it says {said}");
-            Ok(())
-        })
-    }
+fn await_pod(test: &LoneOperator, name: &str) -> TestResult<()> {
+    test.until(&format!("the pod {name} exists"), || {
+        ensure!(!test.objects.get(Kind::Pod, name)?.is_null(), "it does not");
+        Ok(())
+    })
 }
 
 /// Kubernetes stores these objects, and the operator's libraries cannot read them. One of them would fail the whole list.
@@ -68,28 +42,28 @@ fn create_unreadable_objects(objects: &Objects) -> TestResult<()> {
     objects.merge_text(&path("kafkarebalances/late"), late.to_string())
 }
 
-fn deep_topic_blocks_no_other(test: &Test) -> TestResult<()> {
+fn deep_topic_blocks_no_other(test: &LoneOperator) -> TestResult<()> {
     test.objects.apply(Kind::KafkaTopic, labelled("plain", "nowhere", json!({})))?;
     test.await_condition(Kind::KafkaTopic, "plain", "UnknownCluster")
 }
 
-fn late_rebalance_blocks_no_node(test: &Test) -> TestResult<()> {
+fn late_rebalance_blocks_no_node(test: &LoneOperator) -> TestResult<()> {
     create(&test.objects, "a", 1)?;
-    test.await_pod("a-a-0")
+    await_pod(test, "a-a-0")
 }
 
 /// Its status would repeat the command, and then the object would be too large for Kubernetes.
-fn rebalance_without_room_for_a_status_blocks_no_node(test: &Test) -> TestResult<()> {
+fn rebalance_without_room_for_a_status_blocks_no_node(test: &LoneOperator) -> TestResult<()> {
     let mut full = labelled("full", "b", json!({ "excludedTopics": "x".repeat(1_200_000) }));
     full["metadata"]["annotations"] = json!({ "strimzi.io/rebalance": "x".repeat(250_000) });
     test.objects.apply(Kind::KafkaRebalance, full)?;
     create(&test.objects, "b", 1)?;
-    test.await_pod("b-b-0")?;
+    await_pod(test, "b-b-0")?;
     test.await_condition(Kind::Kafka, "b", "too large")?;
     test.objects.delete(Kind::KafkaRebalance, "full")
 }
 
-fn only_a_topic_changes_its_replicas(test: &Test) -> TestResult<()> {
+fn only_a_topic_changes_its_replicas(test: &LoneOperator) -> TestResult<()> {
     create(&test.objects, "c", 1)?;
     // Without Kafka, the operator leaves the claims as they are.
     for (name, topic) in [("all", "[a-z]+"), ("own", "own")] {
@@ -112,16 +86,16 @@ fn only_a_topic_changes_its_replicas(test: &Test) -> TestResult<()> {
 }
 
 /// The operator makes such a Secret for a `KafkaUser` with the name of a node that comes later.
-fn taken_secret_blocks_no_other(test: &Test) -> TestResult<()> {
+fn taken_secret_blocks_no_other(test: &LoneOperator) -> TestResult<()> {
     let labels = json!({ "strimzi.io/cluster": "d", "strimzi.io/kind": "KafkaUser" });
     test.objects
         .apply(Kind::Secret, json!({ "metadata": { "name": "d-d-0", "labels": labels } }))?;
     create(&test.objects, "d", 2)?;
-    test.await_pod("d-d-1")?;
+    await_pod(test, "d-d-1")?;
     test.await_condition(Kind::Kafka, "d", "the Secret d-d-0")
 }
 
-fn invented_clusters_are_forgotten(test: &Test) -> TestResult<()> {
+fn invented_clusters_are_forgotten(test: &LoneOperator) -> TestResult<()> {
     for cluster in (0..10).map(|it| format!("invented-{it}")) {
         test.objects.apply(Kind::KafkaUser, labelled("wanderer", &cluster, json!({})))?;
         test.objects.apply(Kind::KafkaRebalance, labelled("wanderer", &cluster, json!({})))?;
@@ -139,7 +113,7 @@ fn invented_clusters_are_forgotten(test: &Test) -> TestResult<()> {
 }
 
 /// This is an administrator's mistake. Kubernetes refuses to look for such a name.
-fn impossible_name_of_a_secret_gets_a_condition(test: &Test) -> TestResult<()> {
+fn impossible_name_of_a_secret_gets_a_condition(test: &LoneOperator) -> TestResult<()> {
     create(&test.objects, "e", 1)?;
     let own = json!({ "secretName": "other/secret", "certificate": "c", "key": "k" });
     let listener = json!({ "name": "tls", "port": 9093, "type": "internal", "tls": true, "configuration": { "brokerCertChainAndKey": own } });
@@ -178,7 +152,7 @@ fn stubborn_balancer(objects: &Objects, listener: TcpListener) -> TestResult<Rec
     Ok(stops)
 }
 
-fn failing_stop_blocks_no_node(test: &Test) -> TestResult<()> {
+fn failing_stop_blocks_no_node(test: &LoneOperator) -> TestResult<()> {
     let (objects, kind) = (&test.objects, Kind::KafkaRebalance);
     objects.apply(kind, labelled("running", "f", json!({})))?;
     let conditions = json!([{ "type": "Rebalancing", "status": "True" }]);
@@ -186,8 +160,8 @@ fn failing_stop_blocks_no_node(test: &Test) -> TestResult<()> {
     objects.merge_status(kind, "running", status)?;
     create(objects, "f", 1)?;
     objects.merge(Kind::Kafka, "f", json!({ "spec": { "cruiseControl": {} } }))?;
-    test.await_pod("f-cruise-control")?;
-    test.await_pod("f-f-0")?;
+    await_pod(test, "f-cruise-control")?;
+    await_pod(test, "f-f-0")?;
     let bind =
         |it: u8| TcpListener::bind((format!("127.255.254.{it}"), 9090)).ok().map(|own| (it, own));
     let (host, listener) = (1..255).find_map(bind).ok_or(Failure::new("no address is free"))?;
@@ -202,7 +176,7 @@ fn failing_stop_blocks_no_node(test: &Test) -> TestResult<()> {
         stops.try_recv().map_err(|it| Failure(it.to_string()))
     })?;
     objects.remove_pod("f-f-0")?;
-    test.await_pod("f-f-0")
+    await_pod(test, "f-f-0")
 }
 
 #[test]
@@ -211,7 +185,7 @@ fn no_tenant_stops_the_operator() -> TestResult<()> {
     let server = KubeApi::start(work.path())?;
     let objects = Objects::new(&server)?;
     create_unreadable_objects(&objects)?;
-    let test = Test { operator: start_operator(&server, "operator")?, objects };
+    let test = LoneOperator::start(&server, objects)?;
     deep_topic_blocks_no_other(&test)?;
     late_rebalance_blocks_no_node(&test)?;
     rebalance_without_room_for_a_status_blocks_no_node(&test)?;

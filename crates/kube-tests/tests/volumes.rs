@@ -86,13 +86,6 @@ fn await_claims(test: &mut OperatedCluster, names: &[&str]) -> TestResult<()> {
     test.await_ready().map(drop)
 }
 
-fn has_event(objects: &Objects, name: &str, reason: &str) -> TestResult<bool> {
-    Ok(objects
-        .list(Kind::Event)?
-        .iter()
-        .any(|it| it["involvedObject"]["name"] == name && it["reason"] == reason))
-}
-
 fn set_replicas(test: &mut OperatedCluster, replicas: usize) -> TestResult<()> {
     let (objects, address) = (test.objects.clone(), address(test));
     objects.apply(
@@ -312,7 +305,7 @@ fn volumes_and_brokers_come_and_go_without_a_loss() -> TestResult<()> {
     set_replicas(&mut test, 2)?;
     set_replicas(&mut test, 1)?;
     ensure!(
-        has_event(&objects, "orders-replicas", "Completed")?,
+        objects.has_event("orders-replicas", "Completed")?,
         "the change has bypassed the queue"
     );
     set_replicas(&mut test, 2)?;
