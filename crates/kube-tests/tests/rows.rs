@@ -12,6 +12,8 @@ const PAUSE: &str = "strimzi.io/pause-reconciliation";
 const NEW_POD: &str = "my-brokers-6";
 /// A topic with a replica on broker 6.
 const PINNED: &str = "pinned";
+/// A topic that another administrator moves.
+const FOREIGN: &str = "foreign";
 
 fn rows_12_15_impossible_rebalances_move_nothing(my: &mut Rebalancing) -> TestResult<()> {
     let objects = my.test.objects.clone();
@@ -233,18 +235,20 @@ fn rows_17_18_49_55_own_drain_is_cancelled(my: &mut Rebalancing) -> TestResult<(
     set(Value::Null)
 }
 
+/// The balancer would cancel a move that equals one of its own cancelled ones. So the topic is new.
 fn row_31_foreign_reassignment_is_left_alone(my: &mut Rebalancing) -> TestResult<()> {
-    let (objects, partition) = (my.test.objects.clone(), (BALLAST.to_owned(), 0));
-    my.kafka.throttle(BALLAST, 6, Some(THROTTLE))?;
+    let (objects, partition) = (my.test.objects.clone(), (FOREIGN.to_owned(), 0));
+    my.kafka.create_filled(FOREIGN, &[&[0, 1, 2]], 2)?;
+    my.kafka.throttle(FOREIGN, 6, Some(THROTTLE))?;
     my.test.until("the throttle is known", || {
         ensure!(my.kafka.restrictions()?.len() == 2, "it is not");
         Ok(())
     })?;
     my.kafka.admin()?.reassign(&[(partition.clone(), Some(vec![0, 1, 6]))].into())?;
     objects.rebalance("polite", json!({}))?;
-    my.says("polite", "reassignments that somebody else has begun: ballast-0")?;
-    my.kafka.is_moving(BALLAST)?;
-    my.kafka.throttle(BALLAST, 6, None)?;
+    my.says("polite", "reassignments that somebody else has begun: foreign-0")?;
+    my.kafka.is_moving(FOREIGN)?;
+    my.kafka.throttle(FOREIGN, 6, None)?;
     my.says("polite", "Ready Completed")?;
     my.test.until("nothing is left", || my.kafka.is_clean())
 }
