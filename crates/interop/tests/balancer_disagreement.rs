@@ -2,8 +2,10 @@
 //! configured as its message says.
 
 use crate::balancer::Balancer;
+use crate::balancer_failures::wait_until_fenced;
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, ensure, wait_for};
+use quorate_operations::OPERATIONS_TOPIC;
 
 const SETTING: &str = "transaction.state.log.num.partitions";
 const REPLICAS: &str = "transaction.state.log.replication.factor";
@@ -37,6 +39,22 @@ fn balancer_only_plans_while_kafka_has_no_transactions() -> TestResult<()> {
     ensure!(run.status == 500 && run.body.to_string().contains(REPLICAS), "{run:?}");
     let topic = cluster.topic(1, "orders")?;
     ensure!(topic.partitions.iter().all(|it| it.replicas == [1]), "{topic:?}");
+    balancer.stop()?;
+    cluster.discard();
+    Ok(())
+}
+
+/// A broker of a new cluster registers, and is fenced until it has read the metadata.
+#[test]
+fn balancers_topic_gets_a_replica_on_a_broker_that_does_not_run_yet() -> TestResult<()> {
+    let mut cluster =
+        Cluster::builder("balancer-early").brokers(2, KafkaVersion::V4_4_0).start()?;
+    cluster.broker(2).stop(DEADLINE)?;
+    wait_until_fenced(&cluster, 2)?;
+    let balancer = Balancer::start(&cluster, "balancer", "")?;
+    cluster.await_topic(1, OPERATIONS_TOPIC, "has two replicas", DEADLINE, |it| {
+        it.partitions.first().is_some_and(|it| it.replicas == [1, 2])
+    })?;
     balancer.stop()?;
     cluster.discard();
     Ok(())
@@ -78,7 +96,7 @@ fn balancer_names_setting_that_brokers_disagree_about() -> TestResult<()> {
 fn deleted_topic_is_created_again(cluster: &Cluster, balancer: &Balancer) -> TestResult<()> {
     let propose = || balancer.run("POST rebalance?json=true&dryrun=true");
     let old = wait_for("the balancer has a plan", DEADLINE, propose)?;
-    Admin::connect(&cluster.brokers[&1].address())?.delete_topic("__quorate_operations")?;
+    Admin::connect(&cluster.brokers[&1].address())?.delete_topic(OPERATIONS_TOPIC)?;
     wait_for("a new process responds", DEADLINE, || {
         ensure!(balancer.status(&old)?.is_none(), "it knows the old task\n{}", balancer.log());
         Ok(())

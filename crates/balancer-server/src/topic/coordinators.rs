@@ -11,7 +11,7 @@ use quorate_protocol::messages::describe_configs_request::DescribeConfigsResourc
 use std::collections::BTreeMap;
 
 const SETTING: &str = "transaction.state.log.num.partitions";
-const TOPIC: &str = "__transaction_state";
+pub(super) const TOPIC: &str = "__transaction_state";
 const BROKER: i8 = 4;
 
 /// Compares the setting of all brokers. Returns `None` if they are equal, or if too few brokers respond.

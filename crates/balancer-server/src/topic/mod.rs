@@ -73,7 +73,10 @@ fn create_compacted(brokers: &Brokers, name: &str) -> Result<(), ClientError> {
     if exists(brokers, name)? {
         return Ok(());
     }
-    create_with(brokers, name, brokers.ids().count().clamp(1, REPLICAS_MAX))
+    // In a new cluster, brokers that have registered may not run yet. Kafka has given them replicas of its own topic.
+    let transactions = metadata(brokers, coordinators::TOPIC)?.unwrap_or_default().partitions;
+    let expected = transactions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0);
+    create_with(brokers, name, brokers.ids().count().max(expected).clamp(1, REPLICAS_MAX))
 }
 
 fn create_with(brokers: &Brokers, name: &str, replicas: usize) -> Result<(), ClientError> {
