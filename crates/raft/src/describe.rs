@@ -91,7 +91,7 @@ impl Raft {
         }
         let nodes = self.voters().iter().filter(|_| version >= 2).map(|voter| {
             let listeners =
-                if voter.key.id == me { &self.config.listeners } else { &voter.listeners };
+                if voter.key.id == me { self.announced_listeners() } else { &voter.listeners };
             Node {
                 node_id: voter.key.id.0,
                 listeners: listeners

@@ -88,7 +88,7 @@ impl AsLeader<'_> {
         let listed = self.voters().get(voter).and_then(|v| v.key.directory_id);
         let directory = listed.or(unconfirmed);
         let pass = self.passes_mut().issue(voter);
-        let endpoints = self.config.listeners.iter().map(|e| begin_request::LeaderEndpoint {
+        let endpoints = self.announced_listeners().iter().map(|e| begin_request::LeaderEndpoint {
             name: e.name.as_str().into(),
             host: e.host.as_str().into(),
             port: e.port,

@@ -41,7 +41,7 @@ impl AsLeader<'_> {
         }
         self.must_be_free_to_change()?;
         let mut reported = self.reported_voters.clone();
-        reported.insert(self.config.node_id, self.own_voter());
+        reported.insert(self.config.node_id, self.own_voter_at_listed_address());
         let mut voters = Vec::new();
         for id in self.voters().ids() {
             // It may have been reported by another process, before the voter's own directory was known.
@@ -61,7 +61,7 @@ impl AsLeader<'_> {
                 None => {
                     return invalid(format!(
                         "voter {id} has not reported its directory id and endpoints: it is offline, or its release \
-                         does not support this; try again when it is online"
+                         does not support this; try again when it is online. If it is, check its advertised.listeners"
                     ));
                 }
             }

@@ -6,6 +6,7 @@ use crate::handler::AsLeader;
 use crate::identity::Claim;
 use crate::mutant::mutated;
 use crate::observers::Observers;
+use crate::own_address::OwnAddress;
 use crate::pass::Pass;
 use crate::peers::Purpose;
 use crate::quorum::majority_offset;
@@ -44,6 +45,7 @@ pub(crate) struct LeaderState {
     pub change: Option<VoterChange>,
     /// The transfer of leadership that waits for its successor to catch up.
     pub pending_transfer: Option<LeadershipTransfer>,
+    pub own_address: OwnAddress,
 }
 
 /// How far another replica has fetched.
@@ -72,7 +74,7 @@ pub(crate) struct Progress {
     pub claims: BTreeMap<Uuid, Claim>,
     pub proving: Option<Uuid>,
     pub copies: Copies,
-    /// A new address that this voter reports, at which a controller has responded.
+    /// A new address that this voter reports, at which it has responded.
     pub responds_at: Option<crate::PeerAddress>,
 }
 
@@ -170,6 +172,7 @@ impl Raft {
             large_batches: LargeBatches::default(),
             change: None,
             pending_transfer: None,
+            own_address: OwnAddress::CallListed,
         };
         self.enter_leader(cx, state);
         cx.push(Action::BecameLeader { epoch: self.epoch, start_offset });
@@ -184,14 +187,14 @@ impl Raft {
     }
 
     /// Writes the voter set to the log if only the bootstrap checkpoint has it, which no replica can fetch, or if this
-    /// leader's own entry is out of date.
+    /// leader's own entry is out of date. A new address has to wait (`own_address.rs`).
     fn voters_to_write_at_epoch_start(&self) -> Vec<ControlRecord> {
         let level = self.history.kraft_version();
         let set = self.history.last();
         if level == 0 {
             return Vec::new();
         }
-        let own = self.own_voter();
+        let own = self.own_voter_at_listed_address();
         // An entry with this id and another directory belongs to another disk.
         let stale = set.contains(own.key) && set.get(own.key.id) != Some(&own);
         if !self.history.is_bootstrap() && !stale {
@@ -512,6 +515,7 @@ impl AsLeader<'_> {
         let now = cx.now.time;
         self.poll_lone_leader(cx);
         self.poll_voter_change(cx);
+        self.poll_own_address(cx);
         self.poll_pending_transfer(cx);
         let receives_until = self.majority_is_receiving(now);
         let Some(state) = self.state_mut() else {

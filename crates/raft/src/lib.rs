@@ -31,6 +31,7 @@ mod mutant;
 mod observers;
 mod outcome;
 mod outdated_voters;
+mod own_address;
 mod pass;
 mod peers;
 mod quorum;

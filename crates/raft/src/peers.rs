@@ -39,6 +39,8 @@ pub(crate) enum Purpose {
     ProbeVoter,
     /// The leader calls the new address that a voter reports.
     ProbeAddress,
+    /// The leader calls itself, to see which of its addresses works (`own_address.rs`).
+    ProbeOwnAddress,
 }
 
 impl Purpose {
@@ -58,7 +60,7 @@ impl Purpose {
             Purpose::UpdateVoter => "UpdateRaftVoter",
             Purpose::JoinAdd => "AddRaftVoter",
             Purpose::JoinRemove => "RemoveRaftVoter",
-            Purpose::ProbeVoter | Purpose::ProbeAddress => "ApiVersions",
+            Purpose::ProbeVoter | Purpose::ProbeAddress | Purpose::ProbeOwnAddress => "ApiVersions",
         }
     }
 }

@@ -44,7 +44,7 @@ impl Raft {
     fn endpoint_for(&self, id: NodeId, listener: &str) -> Option<(&str, u16)> {
         let named = |e: &&crate::Endpoint| e.name.eq_ignore_ascii_case(listener);
         let endpoint = if id == self.config.node_id {
-            self.config.listeners.iter().find(named)
+            self.announced_listeners().iter().find(named)
         } else {
             let told = self.epoch_leader == Some(id);
             let told = told.then(|| self.leader_endpoints.iter().find(named)).flatten();

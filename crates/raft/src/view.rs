@@ -98,7 +98,7 @@ impl Raft {
             member.listeners.clone_from(&voter.listeners);
             if voter.key.id == me.id && self.is_voter() {
                 member.key = me;
-                member.listeners.clone_from(&self.config.listeners);
+                member.listeners = self.announced_listeners().to_vec();
                 member.log_end = Some(self.log.persisted());
             }
             member

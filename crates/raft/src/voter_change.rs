@@ -7,18 +7,17 @@
 use crate::handler::AsLeader;
 use crate::leader::{LeaderState, voters_record};
 use crate::mutant::mutated;
+use crate::outcome::error_of;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::responses::respond;
 use crate::role::RoleState;
 use crate::voter_set::known_directory;
-use crate::{
-    Endpoint, PeerAddress, PeerRequest, PeerResponse, RequestId, RpcFailure, Voter, VoterSet,
-};
+use crate::voter_update::probe_request;
+use crate::{Endpoint, PeerAddress, PeerResponse, RequestId, RpcFailure, Voter, VoterSet};
 use quorate_base::{NodeId, Offset, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::{
-    AddRaftVoterRequest, AddRaftVoterResponse, ApiVersionsRequest, RemoveRaftVoterRequest,
-    RemoveRaftVoterResponse,
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use quorate_protocol::{AnyResponse, ErrorCode, KStr};
 use std::collections::BTreeMap;
@@ -162,7 +161,8 @@ impl AsLeader<'_> {
             deadline: cx.now.time + timeout.min(MAX_TIMEOUT),
         };
         self.set_change(Some(change));
-        self.send(cx, to, Purpose::ProbeVoter, api_versions_request());
+        let probe = probe_request(&self.config.cluster_id, key.id);
+        self.send(cx, to, Purpose::ProbeVoter, probe);
         Ok(())
     }
 
@@ -211,6 +211,12 @@ impl AsLeader<'_> {
                     )),
                 }
             }
+            Ok(it) if error_of(&it) == ErrorCode::RebootstrapRequired.code() => Some((
+                ErrorCode::InvalidRequest,
+                format!(
+                    "another node than {id} responds at {place}. Check its advertised.listeners"
+                ),
+            )),
             Ok(_) => Some((
                 ErrorCode::RequestTimedOut,
                 format!(
@@ -510,15 +516,6 @@ impl Raft {
             )),
         }
     }
-}
-
-/// A request that every controller answers.
-pub(crate) fn api_versions_request() -> PeerRequest {
-    PeerRequest::ApiVersions(ApiVersionsRequest {
-        client_software_name: "quorate".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..Default::default()
-    })
 }
 
 pub(crate) fn voter_key(id: NodeId, directory: Uuid) -> Result<ReplicaKey, Refusal> {

@@ -1,16 +1,17 @@
 //! A voter reports its endpoints and the kraft.version levels that it supports (UpdateRaftVoter, KIP-853).
 
 use crate::handler::AsLeader;
+use crate::outcome::error_of;
 use crate::pass::Pass;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::Cx;
 use crate::responses::respond;
 use crate::role::RoleState;
-use crate::voter_change::{api_versions_request, endpoints, voter_key};
-use crate::{PeerAddress, PeerResponse, RequestId, RpcFailure, Voter};
+use crate::voter_change::{endpoints, voter_key};
+use crate::{PeerAddress, PeerRequest, PeerResponse, RequestId, RpcFailure, Voter};
 use quorate_base::{NodeId, Now, ReplicaKey};
 use quorate_protocol::messages::{
-    UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response,
+    ApiVersionsRequest, UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response,
 };
 use quorate_protocol::{AnyResponse, ErrorCode};
 
@@ -113,7 +114,7 @@ impl AsLeader<'_> {
         !fetches && proven.is_none_or(|directory| key.directory_id == Some(*directory))
     }
 
-    /// Whether a controller responds at the address that a voter reports. A new address is called first, and the voter
+    /// Whether a voter responds at the address that it reports. A new address is called first, and the voter
     /// reports it again a little later. With a wrong one in the voter set, no node would find the voter after the next
     /// restart of the leader.
     fn responds_at(&mut self, cx: &mut Cx, id: NodeId, address: &PeerAddress) -> bool {
@@ -126,7 +127,8 @@ impl AsLeader<'_> {
             return true;
         }
         if self.peers.is_ready(address, cx.now.time) {
-            self.send(cx, address.clone(), Purpose::ProbeAddress, api_versions_request());
+            let probe = probe_request(&self.config.cluster_id, id);
+            self.send(cx, address.clone(), Purpose::ProbeAddress, probe);
         }
         false
     }
@@ -138,9 +140,10 @@ impl AsLeader<'_> {
         result: &Result<PeerResponse, RpcFailure>,
     ) {
         let Some(id) = call.to.node else { return };
-        if result.is_err() {
+        if !is_of_wanted_node(result) {
+            let who = if result.is_ok() { "another node" } else { "no controller" };
             let why = format!(
-                "voter {id} reports a new address, but no controller responds there. The voter set keeps the former address. Check \
+                "voter {id} reports a new address, but {who} responds there. The voter set keeps the former address. Check \
                  advertised.listeners on node {id}"
             );
             return self.handle_bad_response(cx, call, &why);
@@ -152,4 +155,20 @@ impl AsLeader<'_> {
             progress.responds_at = Some(call.to.clone());
         }
     }
+}
+
+/// A request that every controller answers. Another node than this one refuses it (KIP-1242), unless it runs Kafka before 4.4.
+pub(crate) fn probe_request(cluster_id: &str, node: NodeId) -> PeerRequest {
+    PeerRequest::ApiVersions(ApiVersionsRequest {
+        client_software_name: "quorate".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        cluster_id: Some(cluster_id.into()),
+        node_id: node.0,
+        ..Default::default()
+    })
+}
+
+/// Whether the node that [`probe_request`] has named responded.
+pub(crate) fn is_of_wanted_node(result: &Result<PeerResponse, RpcFailure>) -> bool {
+    result.as_ref().is_ok_and(|it| error_of(it) == 0)
 }

@@ -4,6 +4,7 @@
 mod replica;
 mod support;
 
+mod advertised;
 mod copied_voter;
 mod endpoints;
 mod fast_failover;

@@ -477,9 +477,13 @@ impl World {
     }
 
     fn incoming(&mut self, to: NodeId, token: RequestId, api_version: i16, request: PeerRequest) {
-        if let PeerRequest::ApiVersions(_) = request {
+        if let PeerRequest::ApiVersions(probe) = &request {
             let range = self.nodes[&to].config.kraft_version_range;
-            return self.answer(to, token, api_versions(range));
+            return self.answer(
+                to,
+                token,
+                api_versions(range, [-1, to.0].contains(&probe.node_id)),
+            );
         }
         let event = Event::Request {
             token,

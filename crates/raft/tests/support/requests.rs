@@ -63,11 +63,16 @@ pub fn newest_version(request: &PeerRequest) -> i16 {
     }
 }
 
-/// The response of a node that supports kraft.version `range.0` to `range.1`.
-pub fn api_versions(range: (u16, u16)) -> AnyResponse {
+/// The response of a node that supports kraft.version `range.0` to `range.1`, and may not be the wanted one.
+pub fn api_versions(range: (u16, u16), is_wanted: bool) -> AnyResponse {
     use quorate_protocol::messages::ApiVersionsResponse;
     use quorate_protocol::messages::api_versions_response::SupportedFeatureKey;
     AnyResponse::ApiVersions(ApiVersionsResponse {
+        error_code: if is_wanted {
+            0
+        } else {
+            quorate_protocol::ErrorCode::RebootstrapRequired.code()
+        },
         supported_features: vec![SupportedFeatureKey {
             name: "kraft.version".into(),
             min_version: range.0 as i16,
