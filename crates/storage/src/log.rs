@@ -5,7 +5,7 @@
 //! for all waiting batches, then `sync` once.
 
 mod damaged_files;
-mod removed_files;
+pub(crate) mod removed_files;
 
 use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_file};
 use crate::epochs::EpochCache;
@@ -230,11 +230,11 @@ impl LogWriter {
         while let Some(segment) = shared.segments.pop() {
             if segment.size > 0 {
                 let name = file_name(segment.base_offset);
-                keep_file(self.disk.as_ref(), &self.dir, &name, id)?;
+                keep_file(&self.disk, &self.dir, &name, id)?;
             }
             self.remove_segment(Some(segment))?;
         }
-        keep_snapshots(self.disk.as_ref(), &self.dir, id)?;
+        keep_snapshots(&self.disk, &self.dir, id)?;
         shared.segments.push(Segment::create(self.disk.as_ref(), &self.dir, id.offset)?);
         self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
         self.remove_stale_snapshots_of_java(id.offset)?;

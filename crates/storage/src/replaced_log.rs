@@ -6,10 +6,13 @@
 
 use crate::disk::{Disk, remove_if_there};
 use crate::error::{At, StorageError};
+use crate::log::removed_files::copy;
 use crate::snapshot::parse_snapshot_file_name;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 
 const PREFIX: &str = "quorate.replaced.";
 
@@ -20,16 +23,22 @@ pub fn replaced_prefix(by: OffsetAndEpoch) -> String {
 
 /// Moves a file of the replaced log. `dir` is the metadata log's folder, which the caller syncs.
 pub(crate) fn keep_file(
-    disk: &dyn Disk,
+    disk: &Arc<dyn Disk>,
     dir: &Path,
     name: &str,
     by: OffsetAndEpoch,
 ) -> Result<(), StorageError> {
     let Some(root) = dir.parent() else { return Ok(()) };
-    let from = dir.join(name);
-    match disk.rename(&from, &root.join(replaced_prefix(by) + name)) {
+    let (from, to) = (dir.join(name), root.join(replaced_prefix(by) + name));
+    match disk.rename(&from, &to) {
         // Somebody has deleted an old segment that the log no longer needed.
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        // The folder is a mount point, or a link to another disk.
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+            let file = disk.open_read(&from).at("open", &from)?;
+            copy(disk, &file, file.len().at("look at", &from)?, &to)?;
+            remove_if_there(disk.as_ref(), &from)?;
+        }
         renamed => renamed.at("rename", &from)?,
     }
     disk.sync_dir(root).at("sync", root)
@@ -37,7 +46,7 @@ pub(crate) fn keep_file(
 
 /// Moves the snapshots that belonged to the replaced log, and deletes one that was replaced before if there are more than three.
 pub(crate) fn keep_snapshots(
-    disk: &dyn Disk,
+    disk: &Arc<dyn Disk>,
     dir: &Path,
     by: OffsetAndEpoch,
 ) -> Result<(), StorageError> {
@@ -58,7 +67,7 @@ pub(crate) fn keep_snapshots(
     // controller replaces when it catches up are in between.
     let kept = [Some(this), others.first().copied(), others.last().copied()];
     for (_, name) in replaced.filter(|(by, _)| !kept.contains(&Some(*by))) {
-        remove_if_there(disk, &root.join(name))?;
+        remove_if_there(disk.as_ref(), &root.join(name))?;
     }
     Ok(())
 }

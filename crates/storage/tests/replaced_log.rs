@@ -44,3 +44,28 @@ fn three_replaced_logs_are_kept() {
     let names = disk.list(root).unwrap();
     assert!(names.iter().any(|name| name.starts_with("quorate.replaced.7-6.")), "{names:?}");
 }
+
+/// A file cannot be renamed from one file system to another. Linux has a second one in `/dev/shm`.
+#[cfg(target_os = "linux")]
+#[test]
+fn log_on_another_file_system_is_kept() {
+    let (home, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
+    let (disk, root): (Arc<dyn Disk>, _) = (Arc::new(quorate_storage::FileDisk), home.path());
+    let spec = FormatSpec::new("Kb3vZ0aYTnWq1g7cQ2m5xA", 1.into(), root);
+    format(&disk, &spec, 0, &mut Prng::new(5)).unwrap();
+    std::os::unix::fs::symlink(other.path(), root.join("__cluster_metadata-0")).unwrap();
+    let config = NodeDirConfig {
+        root: root.to_owned(),
+        other_roots: Vec::new(),
+        node_id: 1.into(),
+        cluster_id: None,
+        log: LogConfig::default(),
+    };
+    let mut dir = open_node_dir(disk, &config, &mut Prng::new(1), 0).unwrap();
+    let batch = encode_data_batch(0, 1, 1, &[Bytes::from_static(b"x")]);
+    dir.log.append(&batch, 0).unwrap();
+    dir.log.reset_to_snapshot(OffsetAndEpoch { offset: 10, epoch: 1 }).unwrap();
+    let kept = root.join("quorate.replaced.10-1.00000000000000000000.log");
+    assert_eq!(std::fs::read(kept).unwrap(), batch);
+    assert!(!other.path().join("00000000000000000000.log").exists());
+}

@@ -224,7 +224,7 @@ fn missing(file: &Path) -> impl FnOnce(StorageError) -> StorageError {
 }
 
 /// Writes a file durably.
-fn copy(
+pub(crate) fn copy(
     disk: &Arc<dyn Disk>,
     from: &Arc<dyn DiskFile>,
     size: u64,
