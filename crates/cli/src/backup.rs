@@ -37,7 +37,7 @@ pub fn command() -> Command {
             option("cluster-id", "ID", "Needed only with controllers older than Kafka 3.7"),
         ])
         .after_help(
-            "Exit codes: 0 done, 1 failed, or a snapshot differs from the log, 2 wrong usage, 3 DIR belongs to something \
+            "Exit codes: 0 done, 1 failed, the copy is behind at the end, or a snapshot differs from the log, 2 wrong usage, 3 DIR belongs to something \
              else, the quorum has lost records that DIR still has, or --bootstrap names several quorums",
         )
 }
@@ -46,6 +46,9 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
 /// With `--once`: how long to wait while no controller responds.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// An outage that is shorter than this is only an election.
+const ELECTION: Duration = Duration::from_secs(10);
+const WARN_AGAIN: Duration = Duration::from_secs(60);
 
 /// Runs `quorate backup`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
@@ -65,16 +68,21 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     };
     let (mut looked, mut answered) = (None::<Instant>, Instant::now());
     let mut goal: Option<Offset> = None;
+    let mut outage = Outage::default();
     loop {
         if stop.load(Ordering::Relaxed) || until.is_some_and(|it| Instant::now() >= it) {
             break;
         }
         match backup.shadow.step(&mut backup.source, wall_ms()) {
-            Ok(_) => answered = Instant::now(),
+            Ok(_) => {
+                answered = Instant::now();
+                outage.end();
+            }
             Err(error) if error.is_transient() => {
                 if parsed.has("once") && answered.elapsed() >= PATIENCE {
                     return Err(error.into());
                 }
+                outage.note(error.to_string(), answered.elapsed());
                 pause(&stop);
                 continue;
             }
@@ -94,7 +102,40 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             break;
         }
     }
-    backup.finish()
+    let end = backup.shadow.tip().end();
+    let is_complete = goal.is_some_and(|goal| end.offset >= goal);
+    let why = match outage.why {
+        Some(why) if outage.told.is_some() || !is_complete => why,
+        _ if !is_complete => "it was stopped before it had caught up".to_owned(),
+        _ => return backup.finish(),
+    };
+    Err(Failure::failed(format!(
+        "the backup in {dir} ends at {end}, and may lack later changes: {why}"
+    )))
+}
+
+/// A time in which no leader responds.
+#[derive(Default)]
+struct Outage {
+    why: Option<String>,
+    /// When it was last reported.
+    told: Option<Instant>,
+}
+
+impl Outage {
+    fn note(&mut self, why: String, length: Duration) {
+        if length >= ELECTION && self.told.is_none_or(|at| at.elapsed() >= WARN_AGAIN) {
+            eprintln!("WARNING: nothing has been copied for {} s: {why}", length.as_secs());
+            self.told = Some(Instant::now());
+        }
+        self.why = Some(why);
+    }
+
+    fn end(&mut self) {
+        if std::mem::take(self).told.is_some() {
+            eprintln!("a leader responds again, and the copy continues");
+        }
+    }
 }
 
 struct Backup {

@@ -1,10 +1,11 @@
-//! The controllers that a node's configuration names.
+//! The controllers that a node's configuration or its metadata names.
 
 use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::host_port;
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_voter;
+use quorate_metadata::Image;
 use quorate_storage::read_properties;
 use std::path::Path;
 
@@ -37,4 +38,14 @@ pub fn others(file: &Path, config: &StorageConfig) -> Result<Vec<Peer>, Failure>
     let mut peers = configured(file)?;
     peers.retain(|it| it.id != Some(config.node_id) && Some(&it.address) != own.as_ref());
     Ok(peers)
+}
+
+/// The controllers that have registered. Only this shows where the voters of a static quorum were, if the operator has already
+/// edited `controller.quorum.voters`.
+pub fn registered(image: &Image) -> Vec<Peer> {
+    let peers = image.cluster.controllers().filter_map(|it| {
+        let listener = it.listeners.first()?;
+        Some(Peer { id: Some(it.id), address: host_port(&listener.host, listener.port) })
+    });
+    peers.collect()
 }

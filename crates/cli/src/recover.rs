@@ -196,6 +196,14 @@ fn ask(parsed: &Parsed, plan: &Plan, request: &Request) -> Result<Vec<ProbeResul
             exit_code: 3,
         });
     }
+    let kept =
+        plan.source().inspection.log.image.as_ref().filter(|_| plan.old_addresses.is_empty());
+    for it in kept.iter().flat_map(|it| peers::registered(&it.image)) {
+        let is_voter = plan.old_voters.iter().any(|voter| Some(voter.id) == it.id);
+        if is_voter && addresses.iter().all(|(_, known)| *known != it.address) {
+            addresses.push((it.id, it.address));
+        }
+    }
     let cluster = plan.source().inspection.meta().map(|meta| meta.cluster_id.clone());
     let client = Options { client_id: "quorate-recover".to_owned(), ..Options::default() };
     let asked: Vec<String> = addresses.iter().map(|(_, address)| address.clone()).collect();

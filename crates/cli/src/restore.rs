@@ -34,7 +34,7 @@ pub fn command() -> Command {
         .about("Create a new quorum from a backup")
         .long_about(
             "Formats the directories of one controller as FILE says, and writes the metadata as of an offset or a time into \
-             them as a snapshot. Run it for each controller, with its own FILE and otherwise the same arguments. Then start \
+             them as a snapshot. Run it for each voter of the new quorum, with its own FILE and otherwise the same arguments. Then start \
              Quorate or Kafka on them. It overwrites nothing. First it contacts all controllers that FILE and the backup \
              name, and refuses while one of them is running.\n\n\
              For one lost disk of a quorum that works, use `quorate quorum replace-controller`.",
@@ -135,11 +135,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }]),
         other => other,
     };
+    let is_alone = match &voters {
+        InitialVoters::Explicit(all) => all.len() == 1,
+        _ => config.static_voters.len() == 1,
+    };
     if let Some(why) = locked_out(file, &restored) {
-        let is_alone = match &voters {
-            InitialVoters::Explicit(all) => all.len() == 1,
-            _ => config.static_voters.len() == 1,
-        };
         if !is_alone {
             let message = format!("refused, nothing was written: {why}");
             return Err(Failure { message, exit_code: 3 });
@@ -147,14 +147,20 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         outln!("\nWARNING: no second controller could join: {why}");
     }
     write(&restored, &config, &cluster_id, voters)?;
-    outln!(
-        "\nrestored into {}; start a controller with {file}. Restore every controller from the same backup (it ends at offset \
-         {}), with --offset {} --attempt {} and otherwise the same arguments. If they differ, any of their states may be elected",
-        config.metadata_dir.display(),
-        restored.backup_end.offset,
-        restored.target.offset,
-        attempt.number()
-    );
+    let next = match is_alone {
+        true => "It is the only voter. Do not restore another controller: that would be a second quorum. Add the others when \
+                 this one leads"
+            .to_owned(),
+        false => format!(
+            "Restore every controller from the same backup (it ends at offset {}), with --offset {} --attempt {} and otherwise \
+             the same arguments. If they differ, any of their states may be elected",
+            restored.backup_end.offset,
+            restored.target.offset,
+            attempt.number()
+        ),
+    };
+    let dir = config.metadata_dir.display();
+    outln!("\nrestored into {dir}; start a controller with {file}. {next}");
     if !parsed.has("no-probe") {
         running_brokers::warn(&restored.image);
     }
@@ -218,12 +224,15 @@ fn check_nobody_is_alive(
     cluster_id: &str,
 ) -> Result<(), Failure> {
     let mut addresses: Vec<(Option<NodeId>, String)> = Vec::new();
-    let known = inspect(&InspectOptions::of(from)).log.voters;
+    let log = inspect(&InspectOptions::of(from)).log;
+    let (known, image) = (&log.voters, log.image.as_ref().filter(|_| log.voters.is_none()));
+    let registered = image.into_iter().flat_map(|it| peers::registered(&it.image));
     let voters = known.iter().flat_map(|it| &it.voters).flat_map(|voter| {
         let address = |it: &VoterEndpoint| quorate_client::host_port(&it.host, it.port);
         voter.endpoints.iter().map(move |it| (Some(voter.key.id), address(it)))
     });
-    let configured = peers::configured(file)?.into_iter().map(|it| (it.id, it.address));
+    let configured =
+        peers::configured(file)?.into_iter().chain(registered).map(|it| (it.id, it.address));
     for (id, address) in voters.chain(configured) {
         if !addresses.iter().any(|(_, known)| *known == address) {
             addresses.push((id, address));

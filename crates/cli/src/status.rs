@@ -100,6 +100,8 @@ fn await_leader(quorum: &Quorum, json: bool) -> Result<DescribedQuorum, Failure>
 
 fn examine(quorum: &Quorum, observed: &ObservedQuorum, described: &mut DescribedQuorum) -> Health {
     let mut health = health(observed, &questions::reports(observed, quorum.options()));
+    let failed = questions::failed_calls(observed, quorum.options());
+    health.problems.splice(..0, quorate_ops::calls::problems(&failed));
     health.problems.splice(..0, several::warning_for(quorum, observed));
     let hint = raise::hint(described, &quorum.addresses().join(","));
     health.facts.extend(hint.map(|it| ("upgrade", it)));

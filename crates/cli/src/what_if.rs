@@ -4,6 +4,7 @@ use crate::args::{Parsed, bootstrap, command_config, flag, option};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::quorum::observe::observe;
+use crate::quorum::questions::{check_stop, reports};
 use crate::shadow::arguments::{Bootstrap, rules};
 use clap::{ArgGroup, Command};
 use quorate_base::{NodeId, OffsetAndEpoch};
@@ -105,7 +106,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                 return Err(Failure::usage("--stop-controller takes one id"));
             };
             state.check_controller(*id)?;
-            Answer::of_controller(&state.stop_controller(*id)?)
+            state.answer_for_controller(*id)?
         }
     };
     let at = state.at;
@@ -160,6 +161,7 @@ struct State {
     at: OffsetAndEpoch,
     /// `None` if the metadata was read from a directory.
     quorum: Option<ObservedQuorum>,
+    client: Options,
 }
 
 impl State {
@@ -179,30 +181,46 @@ impl State {
         let mut live = LiveImage::new(LiveOptions::anonymous(addresses.clone(), client.clone()));
         live.catch_up(TIMEOUT)?;
         let client = Options { connect_timeout: CONNECT_TIMEOUT, ..client };
-        let quorum = Some(observe(&Quorum::new(addresses, client, TIMEOUT))?);
-        Ok(State { image: live.image().clone(), at: live.applied(), quorum })
+        let quorum = Some(observe(&Quorum::new(addresses, client.clone(), TIMEOUT))?);
+        Ok(State { image: live.image().clone(), at: live.applied(), quorum, client })
     }
 
     fn of_directory(dir: &Path) -> Result<State, Failure> {
         let found = inspect(&InspectOptions::of(dir));
+        let end = found.log_end().offset.max(found.committed_end());
         let Some(loaded) = found.log.image else {
             return Err(Failure::failed(format!(
                 "no metadata can be read from {}; `quorate fsck` says why",
                 dir.display()
             )));
         };
-        Ok(State { image: loaded.image, at: loaded.at, quorum: None })
+        let ends_early = found.log.damaged.is_some() || loaded.at.offset < end;
+        if ends_early && found.findings.iter().any(|it| it.severity().is_problem()) {
+            return Err(Failure::failed(format!(
+                "the log in {} can be read only up to {}, so the answer would ignore later changes; `quorate fsck` says why",
+                dir.display(),
+                loaded.at
+            )));
+        }
+        Ok(State { image: loaded.image, at: loaded.at, quorum: None, client: Options::default() })
     }
 
     fn voters(&self) -> impl Iterator<Item = NodeId> {
         self.quorum.iter().flat_map(|it| it.voters.keys().copied())
     }
 
-    fn stop_controller(&self, id: NodeId) -> Result<StopController, InvalidQuestion> {
+    fn answer_for_controller(&self, id: NodeId) -> Result<Answer, InvalidQuestion> {
         let unknown = || {
             InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned())
         };
-        Ok(stop_controller(self.quorum.as_ref().ok_or_else(unknown)?, id))
+        let observed = self.quorum.as_ref().ok_or_else(unknown)?;
+        let mut answer = Answer::of_controller(&stop_controller(observed, id));
+        if let Err(why) = check_stop(observed, &reports(observed, &self.client), &self.client, id) {
+            answer.fine = false;
+            answer.text += &format!("BUT DO NOT STOP IT NOW: {why}\n");
+            answer.json["obstacle"] = json!(why);
+        }
+        Ok(answer)
     }
 
     /// Voters, and controllers that registered (metadata.version 3.7 and later).
@@ -311,7 +329,7 @@ impl Answer {
         match controllers.as_slice() {
             [] => {}
             [id] => {
-                let of_controller = Answer::of_controller(&state.stop_controller(*id)?);
+                let of_controller = state.answer_for_controller(*id)?;
                 answer.fine &= of_controller.fine;
                 answer.text += &format!("as a controller: {}", of_controller.text);
                 answer.json["controller"] = of_controller.json;

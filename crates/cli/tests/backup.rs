@@ -4,8 +4,10 @@ use crate::support;
 use crate::support::{Answer, Node, Server, quorate, wait_for};
 use quorate_client::{LiveOptions, Quorum};
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 /// A controller that is a quorum of its own. All of them have the same cluster id.
 fn lone_quorum(id: i32) -> (Node, Server) {
@@ -82,6 +84,7 @@ fn later_restore_has_higher_epoch_and_belongs_to_the_service() {
         let options = ["--config", &file, "--attempt", attempt, "--standalone", "--no-probe"];
         let answer = quorate(&[&["restore", "--from", &from][..], &options].concat());
         assert_eq!(answer.exit_code, 0, "{answer:?}");
+        answer.assert_out(0, "Do not restore another controller");
         let metadata = new.dir().join("__cluster_metadata-0");
         let owner = fs::metadata(&metadata).expect("it was restored").uid();
         assert!(!is_root || owner == USER, "the service cannot open {}", metadata.display());
@@ -93,4 +96,22 @@ fn later_restore_has_higher_epoch_and_belongs_to_the_service() {
         wait_for("a committed record", || committed(&server));
     }
     assert!(epochs[0] > 1_000_000 && epochs[1] > epochs[0], "{epochs:?}");
+}
+
+#[test]
+fn backup_without_a_leader_says_so_and_fails() {
+    let (node, server) = lone_quorum(1);
+    let (to, address) = (node.dir().with_file_name("backup"), server.await_active());
+    let mut command = support::binary();
+    command.args(["backup", "--bootstrap", &address, "--to"]).arg(&to).stderr(Stdio::piped());
+    let mut process = support::Process(command.spawn().expect("the binary runs"));
+    wait_for("it has copied something", || fs::metadata(to.join("quorate.committed")).ok());
+    drop(server);
+    let mut log = BufReader::new(process.0.stderr.take().expect("a pipe"));
+    let mut line = String::new();
+    log.read_line(&mut line).expect("a line");
+    assert!(line.starts_with("WARNING: nothing has been copied for"), "{line}");
+    let sent = Command::new("kill").arg(process.0.id().to_string()).status();
+    assert!(sent.expect("kill runs").success());
+    assert_eq!(process.exit_code(), Some(1));
 }

@@ -1,7 +1,8 @@
 //! Somebody deletes or empties the metadata log of a running controller.
 
 use crate::support::requests::quota;
-use crate::support::{Node, decides, wait_for};
+use crate::support::three::{Controller, three_with};
+use crate::support::{Node, decides, quorate, wait_for};
 use quorate_client::Admin;
 use std::cell::RefCell;
 use std::fs;
@@ -78,4 +79,20 @@ fn changes_survive_emptied_and_deleted_files() {
     let [snapshot] = &files("checkpoint")[..] else { panic!("{:?}", files("checkpoint")) };
     let records = fs::read(snapshot).expect("readable");
     assert_eq!(records.windows(8).filter(|bytes| bytes == b"precious").count(), rounds.len());
+}
+
+/// As after `chown -R`, or without free inodes. Permissions would not stop root, so a folder has the name of the next file.
+#[test]
+fn controller_that_cannot_create_files_stops_a_roll() {
+    let all = three_with(&[], &[]);
+    let _servers: Vec<_> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let obstacle = all[0].node.dir().join("quorate.committed.tmp");
+    wait_for("the name is free", || fs::create_dir(&obstacle).ok());
+    let ask = |line: &[&str]| quorate(&[line, &["-b", &all[0].address]].concat());
+    let why = "Controller 1 could not save a vote";
+    wait_for("status names it", || ask(&["status"]).out.contains(why).then_some(()));
+    ask(&["quorum", "safe-to-stop", "2"]).assert_out(3, "no: ");
+    fs::remove_dir(&obstacle).expect("removed");
+    ask(&["quorum", "safe-to-stop", "2", "--wait"]).assert_out(0, "yes: ");
 }

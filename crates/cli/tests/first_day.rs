@@ -157,6 +157,7 @@ fn questions_need_their_permissions() {
     let mut admin = Admin::connect(&it.address).unwrap();
     for question in [
         Question::Report,
+        Question::Call { voter: 1.into() },
         Question::Hash,
         Question::AuditFiles,
         Question::AuditLines { file: 1, from: 0 },

@@ -192,3 +192,33 @@ fn wrong_usage_ends_with_2_and_says_what_is_missing() {
         assert!(answer.err.contains(hint), "{args:?}: {answer:?}");
     }
 }
+
+#[test]
+fn directory_with_a_damaged_snapshot_is_replaced() {
+    use crate::support::three::{Controller, three};
+    let all = three("metadata.log.max.record.bytes.between.snapshots=1");
+    let mut servers: Vec<_> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let newest = || {
+        let files = std::fs::read_dir(all[2].node.dir().join("__cluster_metadata-0")).unwrap();
+        let paths = files.map(|it| it.unwrap().path());
+        paths.filter(|it| it.extension().is_some_and(|it| it == "checkpoint")).max()
+    };
+    support::wait_for("a snapshot", newest);
+    drop(servers.pop());
+    let snapshot = newest().unwrap();
+    std::fs::remove_file(&snapshot).unwrap();
+    std::fs::write(&snapshot, "damage").unwrap();
+    let answer = quorate(&["quorum", "replace-controller", "-c", &all[2].node.file(), "--dry-run"]);
+    answer.assert_out(0, "is damaged: no controller starts on its snapshot");
+}
+
+#[test]
+fn leader_with_a_wrong_advertised_address_is_found() {
+    let wrong =
+        format!("advertised.listeners=CONTROLLER://127.0.0.1:{}", support::free_ports(1)[0]);
+    let it = support::running::alone(&[&wrong]);
+    let mut admin = quorate_client::Admin::connect(&it.address).unwrap();
+    support::wait_for("it is registered", || admin.describe_cluster(2).unwrap().brokers.pop());
+    quorate(&["quorum", "status", "-b", &it.address]).assert_out(0, "LeaderId");
+}

@@ -1,7 +1,9 @@
 //! `quorate recover` that is interrupted, and `quorate restore` from a copy of a backup that is not complete.
 
 use crate::support::killed::voter;
-use crate::support::{Answer, DEADLINE, binary, quorate};
+use crate::support::three::{Controller, three_with};
+use crate::support::{Answer, DEADLINE, Node, binary, quorate, wait_for};
+use quorate_client::Admin;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -116,4 +118,27 @@ fn restore_from_half_a_backup_is_refused_and_changes_nothing() {
     let part = quorate(&["restore", "--from", from, "--dry-run", "--offset", end.expect("named")]);
     assert_eq!(part.exit_code, 0, "{}", text(&part));
     assert!(content(&backup) == before, "a dry run has changed the backup");
+}
+
+/// The operator has edited the list first, so it names no controller that still works.
+#[test]
+fn working_static_quorum_is_found_without_its_list() {
+    let all = three_with(&[], &[]);
+    let mut servers: Vec<_> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let (first, bootstrap) = (&all[0], all[1].address.as_str());
+    wait_for("all have registered", || {
+        let cluster = Admin::connect(&first.address).ok()?.describe_cluster(2).ok()?;
+        (cluster.brokers.len() == 3).then_some(())
+    });
+    let backup = first.node.dir().with_file_name("backup").display().to_string();
+    quorate(&["backup", "-b", bootstrap, "--to", &backup, "--once"]).assert_out(0, "everything");
+    drop(servers.remove(0));
+
+    let alone = Node::voter(1, &format!("1@{}", first.address));
+    let (dir, file) = (first.node.dir().display().to_string(), alone.file());
+    for line in [&["recover", &dir][..], &["restore", "--from", &backup]] {
+        let answer = quorate(&[line, &["--config", &file]].concat());
+        answer.assert_out(3, bootstrap);
+    }
 }

@@ -1,8 +1,8 @@
 //! Three static controllers, restarted one after the other with a configuration that names no voters. Each comes back
-//! without its vote, and the last restart would end the quorum: the first one has to stop the roll.
+//! without its vote, and the last restart would end the quorum: the first one has to stop the roll. So do wrong addresses.
 
 use crate::support::three::{Controller, three_with};
-use crate::support::{Server, quorate, wait_until};
+use crate::support::{Server, free_ports, quorate, wait_until};
 use serde_json::Value;
 
 fn restart(voter: &Controller, server: &mut Option<Server>, settings: &[String]) {
@@ -86,4 +86,35 @@ fn static_voter_restarted_without_its_setting_stops_the_roll() {
     last.signal("KILL");
     let log = last.end().1;
     assert!(!log.contains("only observes"), "as a voter it has nothing to warn of: {log}");
+}
+
+/// Followers call only their leader, and it tells them where it is. So they work with a list whose ports are all wrong.
+#[test]
+fn leader_is_not_stopped_while_followers_cannot_call_each_other() {
+    let all = three_with(&[], &[]);
+    let bootstrap = all.iter().map(|it| it.address.as_str()).collect::<Vec<_>>().join(",");
+    let mut servers: Vec<Option<Server>> = all.iter().map(|it| Some(it.start())).collect();
+    all.iter().for_each(Controller::await_ready);
+    let ask = |line: &[&str]| quorate(&[line, &["-b", &bootstrap]].concat());
+    let status: Value = serde_json::from_str(&ask(&["status", "--json"]).out).expect("JSON");
+    let leader = status["leaderId"].to_string();
+    ask(&["quorum", "safe-to-stop", &leader, "--wait"]).assert_out(0, "yes");
+
+    let wrong = all.iter().zip(free_ports(3)).map(|(it, port)| match it.id.to_string() == leader {
+        true => format!("{}@{}", it.id, it.address),
+        false => format!("{}@127.0.0.1:{port}", it.id),
+    });
+    let wrong = [format!("controller.quorum.voters={}", wrong.collect::<Vec<_>>().join(","))];
+    for (voter, server) in
+        all.iter().zip(&mut servers).filter(|(it, _)| it.id.to_string() != leader)
+    {
+        restart(voter, server, &wrong);
+        voter.await_ready();
+    }
+    let why = "cannot call controller";
+    let no =
+        wait_until("no", || ask(&["quorum", "safe-to-stop", &leader]), |it| it.out.contains(why));
+    no.assert_out(3, "no: the other voters may be unable to elect a leader");
+    ask(&["what-if", "--stop", &leader]).assert_out(1, why);
+    ask(&["status"]).assert_out(0, why);
 }

@@ -1,5 +1,6 @@
 //! `quorate what-if` over a running controller with a broker.
 
+use crate::support::running::alone;
 use crate::support::{Node, active_broker, quorate};
 use quorate_client::{Admin, NewTopic};
 
@@ -28,4 +29,35 @@ fn stopping_a_node_is_judged_by_what_it_is() {
         assert_eq!(answer.exit_code, 2, "{question:?}: {answer:?}");
         assert!(answer.err.contains(hint), "{question:?}: {answer:?}");
     }
+}
+
+/// The topic that would go offline is after the damage.
+#[test]
+fn damaged_directory_gets_no_answer() {
+    let node = Node::standalone(1);
+    let server = node.start_with(&["broker.session.timeout.ms=600000".to_owned()]);
+    let address = server.await_active();
+    let _broker = active_broker(&address);
+    let topic = NewTopic::new("orders", 1, 1);
+    Admin::connect(&address).expect("a connection").create_topic(topic).expect("created");
+    server.signal("TERM");
+    server.end();
+    let ask = || quorate(&["what-if", "--dir", &node.dir().display().to_string(), "--stop", "11"]);
+    ask().assert_out(1, "orders-0");
+    let segment = node.dir().join("__cluster_metadata-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&segment).expect("a log");
+    let name = bytes.windows(6).position(|it| it == b"orders").expect("the topic");
+    bytes[name] ^= 1;
+    std::fs::write(&segment, bytes).expect("written");
+    ask().assert_err(1, "the answer would ignore later changes");
+}
+
+/// Brokers of an older release may still want to join.
+#[test]
+fn controller_that_observes_is_no_reason_to_raise_the_level() {
+    let leader = alone(&[]);
+    let _observer = leader.observer(2);
+    leader.status_with("observer");
+    let answer = quorate(&["quorum", "status", "-b", &leader.address]);
+    assert!(answer.exit_code == 0 && !answer.err.contains("To raise it"), "{answer:?}");
 }

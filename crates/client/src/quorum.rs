@@ -189,15 +189,23 @@ impl Quorum {
                 _ => error,
             })?;
         let node = cluster.brokers.iter().find(|node| node.broker_id == cluster.controller_id);
-        let mut leader = match node {
-            Some(node) if cluster.controller_id >= 0 => {
-                self.connect(&host_port(&node.host, node.port))?
-            }
-            // A controller that knows no leader may be the leader itself.
-            _ => admin,
+        let describe = |mut leader: Admin| {
+            let (quorum, nodes) = describe_quorum(&mut leader)?;
+            Ok(DescribedQuorum {
+                leader,
+                cluster_id: cluster.cluster_id.to_string(),
+                quorum,
+                nodes,
+            })
         };
-        let (quorum, nodes) = describe_quorum(&mut leader)?;
-        Ok(DescribedQuorum { leader, cluster_id: cluster.cluster_id.to_string(), quorum, nodes })
+        // This controller may be the leader itself: it knows none, or it advertises a wrong address.
+        match node.filter(|_| cluster.controller_id >= 0) {
+            Some(node) => {
+                let named = self.connect(&host_port(&node.host, node.port)).and_then(describe);
+                named.or_else(|error| describe(admin).map_err(|_| error))
+            }
+            None => describe(admin),
+        }
     }
 }
 

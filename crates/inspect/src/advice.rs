@@ -25,6 +25,9 @@ const REBUILD: &str = "if other voters hold the metadata, take this node out of 
      the directory again and add the node; if this is the only copy, `quorate recover` keeps \
      everything before this place";
 const RESTORE: &str = "put the missing file back from a copy; or, if other voters hold the metadata, format the directory again";
+const OTHER_SNAPSHOT: &str = "move it away if an older snapshot and the log from there on are whole. Otherwise run `quorate quorum \
+     replace-controller` if the other voters have a leader. If this is the only copy, do not format it: give `quorate recover` the \
+     directories of brokers, or restore a backup";
 const NOTHING: &str = "nothing";
 const NEXT_START: &str = "nothing: the next start does it";
 const REMOVE: &str = "move it out of the directory";
@@ -204,7 +207,7 @@ impl Kind {
                 match file {
                     BatchFile::Segment => (Problem, code, what, meaning, REBUILD),
                     BatchFile::Snapshot => (Problem, code, format!("in a snapshot: {what}"), meaning,
-                        "if an older snapshot and the log from there on are whole, move this one away; else format the directory again"),
+                        OTHER_SNAPSHOT),
                 }
             }
             Kind::HugeBatch { bytes } => (Problem, "huge-batch",
@@ -344,19 +347,19 @@ impl Kind {
             Kind::EmptySnapshot => (Problem, "empty-snapshot",
                 "the snapshot is empty".into(),
                 "a snapshot gets its name when it is complete: the disk lost its bytes",
-                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
+                OTHER_SNAPSHOT),
             Kind::NoSnapshotHeader => (Problem, "no-snapshot-header",
                 "it does not start with a header record".into(),
                 "this is no snapshot, or its beginning is lost",
-                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
+                OTHER_SNAPSHOT),
             Kind::NoSnapshotFooter => (Problem, "no-snapshot-footer",
                 "it ends without a footer record".into(),
                 "its end is lost: it does not hold everything",
-                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
+                OTHER_SNAPSHOT),
             Kind::BehindFooter => (Problem, "behind-footer",
                 "there are batches after the footer record".into(),
                 "two files were put together",
-                "move it away if an older snapshot and the log from there on are whole; else format the directory again"),
+                OTHER_SNAPSHOT),
             Kind::SnapshotBatchEpoch { found, name } => (Warning, "snapshot-batch-epoch",
                 format!("a batch has epoch {found}, the file's name says {name}"),
                 "the file was renamed",

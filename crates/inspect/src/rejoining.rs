@@ -32,6 +32,12 @@ impl Rejoining {
                 "is damaged: its log can be read up to offset {end}, but records up to {committed} are committed"
             )));
         }
+        if let Some(newest) = found.log.snapshots.last().filter(|it| !it.is_whole) {
+            return Ok(Some(format!(
+                "is damaged: no controller starts on its snapshot with {}",
+                newest.id
+            )));
+        }
         let has_batches = found.log.segments.iter().any(|it| it.batches > 0);
         if !has_batches && !self.is_known && found.log.voters.is_some() {
             return Ok(Some("was formatted with first voters, as if the quorum were new".into()));

@@ -166,6 +166,7 @@ impl Health {
                      quorate.audit.total.bytes"
                 ));
             }
+            self.problems.extend(crate::stop_node::cannot_vote(*id, it));
             let why = it.report.unusable_file.iter();
             self.problems.extend(
                 why.map(|why| format!("Controller {id} runs, but could not start again: {why}")),

@@ -3,6 +3,7 @@
 //! the result.
 #![forbid(unsafe_code)]
 
+pub mod calls;
 pub mod changes;
 mod findings;
 pub mod hashes;

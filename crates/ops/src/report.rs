@@ -37,6 +37,8 @@ pub fn tagged(content: &impl Serialize) -> UnknownTags {
 pub enum Question {
     /// Its [`NodeReport`]. Needs DESCRIBE_CONFIGS on the cluster.
     Report,
+    /// Why it cannot call this voter now, if it cannot. Needs DESCRIBE_CONFIGS on the cluster.
+    Call { voter: NodeId },
     /// An offset, and the hash of its metadata there. Needs CLUSTER_ACTION, because secrets are part of the hash.
     Hash,
     /// The list of its [`AuditFile`]s, the oldest first. Needs CLUSTER_ACTION, like the metadata log.
@@ -104,6 +106,8 @@ pub struct NodeReport {
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.
     pub unusable_file: Option<String>,
+    /// Why it cannot create files in its log directory.
+    pub unwritable: Option<String>,
     /// The newest refused logins and registrations, each with its time in milliseconds since 1970.
     pub refusals: Vec<(i64, String)>,
     /// The settings of its file that must be the same on all controllers, by subject.

@@ -17,6 +17,21 @@ pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
     failing.map_or(Ok(()), |(other, why)| Err(format!("controller {other} says: {why}")))
 }
 
+/// A sentence about a controller that cannot create files. It still appends to its open log, so it looks healthy.
+pub(crate) fn cannot_vote(id: NodeId, report: &TimedReport) -> Option<String> {
+    let why = report.report.unwritable.as_ref()?;
+    Some(format!(
+        "Controller {id} could not save a vote, and would exit in the next election: {why}. Check the owner of its log directory, and \
+         the free space and inodes"
+    ))
+}
+
+/// Fails if another controller would exit in an election.
+pub fn others_can_vote(reports: &Reports, id: NodeId) -> Result<(), String> {
+    let mut others = reports.iter().filter(|(other, _)| **other != id);
+    others.find_map(|(other, it)| cannot_vote(*other, it.as_ref().ok()?)).map_or(Ok(()), Err)
+}
+
 /// Fails if this controller could not start again.
 pub fn can_return(reports: &Reports, id: NodeId) -> Result<(), String> {
     let why = reports.get(&id).and_then(|it| it.as_ref().ok()?.report.unusable_file.as_ref());

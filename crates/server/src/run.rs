@@ -23,6 +23,7 @@ use crate::net::members::Members;
 use crate::net::peer::Peers;
 use crate::net::questions::Questions;
 use crate::net::security::{Security, SecurityError, SharedCredentials, load_tls};
+use crate::net::voter_calls::VoterCalls;
 use crate::node_config::{authorizer_config, node_config, topic_defaults};
 use crate::observations::{ObservationsFile, ObservationsWriter};
 use crate::risks::Risks;
@@ -410,6 +411,7 @@ impl Server {
         };
         let audit_dir = config.audit.dir.as_ref().unwrap_or(&config.metadata_dir);
         let observations = observations.keep_writing(state.clone())?;
+        let calls = VoterCalls::new(config, &state.identity.cluster_id, security.outgoing.clone());
         let context = ConnectionContext::new(queue.clone(), source, clock, config.network.clone())
             .with_telemetry(telemetry.clone())
             .with_security(security)
@@ -417,7 +419,7 @@ impl Server {
             .knowing(members)
             .with_quotas(quotas)
             .with_reads(reads_seen)
-            .with_questions(Questions::new(state, audit_dir.clone()))
+            .with_questions(Questions::new(state, audit_dir.clone(), calls))
             .with_broker_watch(image_seen, config.node_id, config.controller.fast_fencing);
         let context = Arc::new(context);
         let core = std::thread::Builder::new()

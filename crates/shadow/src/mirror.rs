@@ -376,7 +376,12 @@ fn adopt(
     });
     let path = dir.join(COPY_MANIFEST);
     let text = format!("{text:#}\n");
-    std::fs::write(&path, text).map_err(|source| storage_at(&path, source))?;
+    let write = || {
+        let file = disk.create(&path)?;
+        file.write_at(text.as_bytes(), 0)?;
+        file.sync()
+    };
+    write().map_err(|source| storage_at(&path, source))?;
     disk.sync_dir(dir).map_err(|source| storage_at(dir, source))
 }
 

@@ -2,9 +2,12 @@
 
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};
+use quorate_ops::calls::{FailedCalls, can_elect, electors};
 use quorate_ops::health::{Reports, TimedReport};
+use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question, field, tagged};
-use quorate_ops::{Controller, ObservedQuorum};
+use quorate_ops::stop_node::{can_return, others_can_log_in, others_can_vote};
+use quorate_ops::{Controller, ObservedQuorum, majority};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_server::driver::clock::wall_ms;
 use serde::de::DeserializeOwned;
@@ -38,6 +41,38 @@ pub fn reports(observed: &ObservedQuorum, client: &Options) -> Reports {
         let report = ask(connection, Question::Report)?;
         Ok(TimedReport { report, asked_ms, received_ms: wall_ms() })
     })
+}
+
+/// Lets the followers that have caught up call each other.
+pub fn failed_calls(observed: &ObservedQuorum, client: &Options) -> FailedCalls {
+    let electors = electors(observed);
+    let pairs = electors.iter().flat_map(|from| electors.iter().map(move |to| (*from, *to)));
+    let failure = |(from, voter): (NodeId, NodeId)| {
+        let mut connection = connect(&observed.controllers.get(&from)?.address, client).ok()?;
+        ask::<Option<String>>(&mut connection, Question::Call { voter }).ok()?
+    };
+    let all = at_once(pairs.filter(|(from, to)| from != to), |pair| (pair, failure(pair)));
+    all.into_iter().filter_map(|(pair, why)| Some((pair, printable(&why?)))).collect()
+}
+
+/// Fails if the controllers report a reason not to stop this voter.
+pub fn check_stop(
+    observed: &ObservedQuorum,
+    reports: &Reports,
+    client: &Options,
+    id: NodeId,
+) -> Result<(), String> {
+    if !observed.voters.contains_key(&id) {
+        return Ok(());
+    }
+    others_can_log_in(reports, id)?;
+    others_can_vote(reports, id)?;
+    can_return(reports, id)?;
+    if id != observed.leader_id {
+        return Ok(());
+    }
+    let needed = majority(observed.voters.len());
+    can_elect(&electors(observed), needed, &failed_calls(observed, client))
 }
 
 /// Asks the voters, and the other controllers that run, all at the same time.

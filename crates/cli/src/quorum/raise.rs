@@ -1,5 +1,6 @@
 //! Whether all nodes accept a higher `metadata.version`, and what that would add.
 
+use quorate_base::NodeId;
 use quorate_client::{CONTROLLERS, ClientError, DescribedQuorum};
 use quorate_protocol::features::{Feature, MetadataVersion};
 use quorate_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -18,7 +19,8 @@ const ALTER: i32 = 1 << 7;
 /// user may raise the level. Any other user would be refused, and that would appear in the audit log.
 pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> {
     // A cluster without brokers accepts every level, and may be waiting for older ones.
-    let is_controller = |id| described.nodes.iter().any(|node| node.node_id == id);
+    let controllers = super::observe::addresses(described);
+    let is_controller = |id| controllers.contains_key(&NodeId(id));
     if described.quorum.observers.iter().all(|it| is_controller(it.replica_id)) {
         return None;
     }

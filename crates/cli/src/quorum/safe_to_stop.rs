@@ -9,7 +9,7 @@ use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum};
 use quorate_config::StorageConfig;
 use quorate_controller::ControllerConfig;
-use quorate_ops::stop_node::{can_return, may_stop_broker, others_can_log_in, own_brokers};
+use quorate_ops::stop_node::{may_stop_broker, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
 use quorate_storage::read_properties;
 use serde_json::json;
@@ -63,10 +63,7 @@ fn beyond_vote(
     accept_outage: bool,
 ) -> Result<String, String> {
     let reports = questions::reports(observed, quorum.options());
-    if observed.voters.contains_key(&id) {
-        others_can_log_in(&reports, id)?;
-        can_return(&reports, id)?;
-    }
+    questions::check_stop(observed, &reports, quorum.options(), id)?;
     let brokers = own_brokers(observed, &reports);
     let Some(&broker) = brokers.get(&id) else { return Ok(String::new()) };
     let time =

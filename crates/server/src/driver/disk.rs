@@ -73,7 +73,7 @@ impl DiskThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<(DiskThread, JoinHandle<()>)> {
         let (jobs, queue) = channel();
-        let mut marks = MarkThread::start(committed)?;
+        let mut marks = MarkThread::start(committed, telemetry.clone())?;
         let handle = DiskThread { jobs, generation: Arc::default(), telemetry: telemetry.clone() };
         let thread =
             std::thread::Builder::new().name("quorate-disk".to_owned()).spawn(move || {

@@ -1,8 +1,10 @@
 //! The mark thread: saves the committed mark. That takes two syncs, once per second. On the disk thread they would delay
 //! appends, and a follower on a slow disk would fetch too rarely to keep its leader.
 
+use crate::telemetry::Telemetry;
 use quorate_base::CommittedMark;
 use quorate_storage::CommittedStore;
+use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
 enum Job {
@@ -18,12 +20,17 @@ pub(super) struct MarkThread {
 }
 
 impl MarkThread {
-    pub(super) fn start(store: CommittedStore) -> std::io::Result<MarkThread> {
+    pub(super) fn start(
+        store: CommittedStore,
+        telemetry: Arc<Telemetry>,
+    ) -> std::io::Result<MarkThread> {
         MarkThread::start_with(move |mark| {
             // The mark may be out of date: the next one is written within a second.
-            if let Err(error) = store.save(mark) {
+            let failure = store.save(mark).err().map(|error| error.to_string());
+            if let Some(error) = &failure {
                 tracing::warn!("the committed offset could not be saved: {error}");
             }
+            telemetry.unwritable.send_replace(failure);
         })
     }
 

@@ -39,6 +39,7 @@ impl HttpState {
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
                 .iter()
                 .find_map(|it| it.borrow().clone()),
+            unwritable: telemetry.unwritable.borrow().clone(),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }

@@ -23,6 +23,7 @@ pub mod resolver;
 pub mod responses;
 pub mod security;
 mod turns;
+pub mod voter_calls;
 
 use crate::audit::Audit;
 use crate::driver::clock::Clock;

@@ -1,5 +1,6 @@
 //! Responds to the questions of Quorate's own commands ([`quorate_ops::report`]). The core thread is not needed for them.
 
+use super::voter_calls::VoterCalls;
 use crate::audit::reading;
 use crate::http::state::HttpState;
 use quorate_controller::{Operation, ReadView, RequestContext};
@@ -23,12 +24,13 @@ pub struct Questions {
     audit_dir: PathBuf,
     /// One read of the audit at a time. If the disk hangs, only one thread waits for it.
     reading: Arc<Semaphore>,
+    calls: VoterCalls,
 }
 
 impl Questions {
     /// `audit_dir` has the audit files.
-    pub fn new(state: Arc<HttpState>, audit_dir: PathBuf) -> Questions {
-        Questions { state, audit_dir, reading: Arc::new(Semaphore::new(1)) }
+    pub fn new(state: Arc<HttpState>, audit_dir: PathBuf, calls: VoterCalls) -> Questions {
+        Questions { state, audit_dir, reading: Arc::new(Semaphore::new(1)), calls }
     }
 
     /// The question in a request, if it has one.
@@ -58,7 +60,9 @@ impl Questions {
         let question = serde_json::from_slice(question)
             .map_err(|_| "its release does not know this question")?;
         let (operation, name) = match question {
-            Question::Report => (Operation::DescribeConfigs, "DescribeConfigs"),
+            Question::Report | Question::Call { .. } => {
+                (Operation::DescribeConfigs, "DescribeConfigs")
+            }
             Question::Hash | Question::AuditFiles | Question::AuditLines { .. } => {
                 (Operation::ClusterAction, "ClusterAction")
             }
@@ -72,6 +76,10 @@ impl Questions {
         drop(view);
         match question {
             Question::Report => Ok(tagged(&Ok::<_, ()>(self.state.report()))),
+            Question::Call { voter } => {
+                let view = self.state.view().ok_or("it is starting")?;
+                Ok(tagged(&self.calls.failure(&view.node.quorum.voters, voter).await))
+            }
             Question::Hash => Ok(tagged(&self.state.hash().await.ok_or("it is stopping"))),
             Question::AuditFiles => self.read(reading::list).await,
             Question::AuditLines { file, from } => {

@@ -74,6 +74,8 @@ pub struct Telemetry {
     pub fsync: Histogram,
     /// Why the next start would lack a file of the metadata directory.
     pub missing_file: tokio::sync::watch::Sender<Option<String>>,
+    /// Why the committed offset cannot be saved. The same would fail for a vote.
+    pub unwritable: tokio::sync::watch::Sender<Option<String>>,
     /// What waits for the core thread's helpers.
     pub queues: Queues,
     /// Client requests, by API.
@@ -109,6 +111,7 @@ impl Telemetry {
             core: CoreStats::default(),
             fsync: Histogram::default(),
             missing_file: tokio::sync::watch::Sender::default(),
+            unwritable: tokio::sync::watch::Sender::default(),
             queues: Queues::default(),
             requests: RequestStats::default(),
             connections: ConnectionStats::default(),

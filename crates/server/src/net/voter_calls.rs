@@ -1,0 +1,89 @@
+//! Calls another voter as an election would, because a command wants to know whether that works.
+
+use quorate_base::NodeId;
+use quorate_client::{Connection, Options, host_port};
+use quorate_config::ServerConfig;
+use quorate_protocol::messages::ApiVersionsRequest;
+use quorate_raft::ReplicaStatus;
+use quorate_security::outgoing::ClientSecurity;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, oneshot};
+
+/// Less than a command waits for a response.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// Each call has a thread, which may hang in a name lookup.
+const CALLS_MAX: usize = 4;
+
+/// How this controller calls the others.
+pub struct VoterCalls {
+    listener: String,
+    cluster_id: String,
+    options: Options,
+    turns: Arc<Semaphore>,
+}
+
+impl VoterCalls {
+    /// `security` is that of the quorum's own connections.
+    pub fn new(
+        config: &ServerConfig,
+        cluster_id: &str,
+        security: Arc<ClientSecurity>,
+    ) -> VoterCalls {
+        VoterCalls {
+            listener: config.controller_listener_names.first().cloned().unwrap_or_default(),
+            cluster_id: cluster_id.to_owned(),
+            options: Options {
+                client_id: format!("quorate-{}", config.node_id),
+                connect_timeout: TIMEOUT,
+                request_timeout: TIMEOUT,
+                security,
+                ..Options::default()
+            },
+            turns: Arc::new(Semaphore::new(CALLS_MAX)),
+        }
+    }
+
+    /// Why the call to this voter fails, if it does. An error means that no call was made.
+    pub(super) async fn failure(
+        &self,
+        voters: &[ReplicaStatus],
+        id: NodeId,
+    ) -> Result<Option<String>, String> {
+        let voter = voters.iter().find(|it| it.key.id == id).ok_or("it knows no such voter")?;
+        let Some(at) =
+            voter.listeners.iter().find(|it| it.name.eq_ignore_ascii_case(&self.listener))
+        else {
+            return Ok(Some(format!("that voter has no listener {}", self.listener)));
+        };
+        let address = host_port(&at.host, at.port);
+        let request = ApiVersionsRequest {
+            client_software_name: "quorate".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            cluster_id: Some(self.cluster_id.as_str().into()),
+            node_id: id.0,
+            ..Default::default()
+        };
+        let (to, options) = (address.clone(), self.options.clone());
+        let on_own_thread = async {
+            let turn = self.turns.clone().acquire_owned().await;
+            let (done, result) = oneshot::channel();
+            let call = move || {
+                let _ = done
+                    .send(Connection::connect(&to, options).and_then(|mut it| it.call(request)));
+                drop(turn);
+            };
+            let thread = std::thread::Builder::new().name("quorate-call".to_owned()).spawn(call);
+            thread.map_err(|error| error.to_string())?;
+            result.await.map_err(|error| error.to_string())
+        };
+        let Ok(called) = tokio::time::timeout(TIMEOUT, on_own_thread).await else {
+            return Ok(Some(format!("{address} does not respond")));
+        };
+        Ok(match called? {
+            Ok(response) if response.error_code == 0 => None,
+            Ok(_) => Some(format!("another node responds at {address}")),
+            Err(error) => Some(error.to_string()),
+        })
+    }
+}
