@@ -7,13 +7,12 @@
 use crate::handler::AsLeader;
 use crate::leader::{LeaderState, voters_record};
 use crate::mutant::mutated;
-use crate::outcome::error_of;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::responses::respond;
 use crate::role::RoleState;
 use crate::voter_set::known_directory;
-use crate::voter_update::probe_request;
+use crate::voter_update::{is_of_other_node, probe_request};
 use crate::{Endpoint, PeerAddress, PeerResponse, RequestId, RpcFailure, Voter, VoterSet};
 use quorate_base::{NodeId, Offset, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::{
@@ -191,6 +190,10 @@ impl AsLeader<'_> {
         }
         let (id, place) = (voter.key.id, format!("{}:{}", call.to.host, call.to.port));
         let refusal = match result {
+            Ok(it) if is_of_other_node(&it) => Some((
+                ErrorCode::InvalidRequest,
+                format!("a broker or another controller than {id} responds at {place}"),
+            )),
             Ok(PeerResponse::ApiVersions(response)) if response.error_code == 0 => {
                 let range = response.supported_features.iter().find(|f| f.name == "kraft.version");
                 let range = range.and_then(|f| {
@@ -211,12 +214,6 @@ impl AsLeader<'_> {
                     )),
                 }
             }
-            Ok(it) if error_of(&it) == ErrorCode::RebootstrapRequired.code() => Some((
-                ErrorCode::InvalidRequest,
-                format!(
-                    "another node than {id} responds at {place}. Check its advertised.listeners"
-                ),
-            )),
             Ok(_) => Some((
                 ErrorCode::RequestTimedOut,
                 format!(

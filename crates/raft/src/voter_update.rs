@@ -13,7 +13,7 @@ use quorate_base::{NodeId, Now, ReplicaKey};
 use quorate_protocol::messages::{
     ApiVersionsRequest, UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response,
 };
-use quorate_protocol::{AnyResponse, ErrorCode};
+use quorate_protocol::{AnyResponse, ApiKey, ErrorCode};
 
 impl AsLeader<'_> {
     pub(crate) fn handle_update_voter(
@@ -170,5 +170,12 @@ pub(crate) fn probe_request(cluster_id: &str, node: NodeId) -> PeerRequest {
 
 /// Whether the node that [`probe_request`] has named responded.
 pub(crate) fn is_of_wanted_node(result: &Result<PeerResponse, RpcFailure>) -> bool {
-    result.as_ref().is_ok_and(|it| error_of(it) == 0)
+    result.as_ref().is_ok_and(|it| error_of(it) == 0 && !is_of_other_node(it))
+}
+
+/// Whether another node responded to [`probe_request`]. A broker fetches like an observer, so only its APIs show that it cannot vote.
+pub(crate) fn is_of_other_node(response: &PeerResponse) -> bool {
+    let PeerResponse::ApiVersions(response) = response else { return false };
+    response.error_code == ErrorCode::RebootstrapRequired.code()
+        || response.api_keys.iter().any(|it| it.api_key == ApiKey::Produce.id())
 }

@@ -582,3 +582,17 @@ fn outcome_of_earlier_request_does_not_count_for_next_one() {
     let actions = leader.step(Event::Response { rpc, result: Err(RpcFailure::Timeout) });
     assert_eq!(code(&actions), None, "{actions:?}");
 }
+
+/// A broker fetches as an observer, and supports kraft.version 1.
+#[test]
+fn broker_is_not_added() {
+    let mut leader = committed(&[1, 2].map(NodeId));
+    let actions = leader.ask(1, PeerRequest::AddRaftVoter(add_request(4)));
+    let mut response = supports(ErrorCode::None, Some((0, 1)));
+    if let PeerResponse::ApiVersions(it) = &mut response {
+        let api_key = quorate_protocol::ApiKey::Produce.id();
+        it.api_keys.push(versions::ApiVersion { api_key, ..Default::default() });
+    }
+    let actions = leader.respond(probe(&actions).expect("4 is called"), response);
+    assert_eq!(code(&actions), Some(ErrorCode::InvalidRequest));
+}

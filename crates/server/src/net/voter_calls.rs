@@ -14,6 +14,8 @@ use tokio::sync::{Semaphore, oneshot};
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Each call has a thread, which may hang in a name lookup.
 const CALLS_MAX: usize = 4;
+/// The pause after a call. A flood of questions must not use up the ports that an election needs.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// How this controller calls the others.
 pub struct VoterCalls {
@@ -71,6 +73,7 @@ impl VoterCalls {
             let call = move || {
                 let _ = done
                     .send(Connection::connect(&to, options).and_then(|mut it| it.call(request)));
+                std::thread::sleep(PAUSE);
                 drop(turn);
             };
             let thread = std::thread::Builder::new().name("quorate-call".to_owned()).spawn(call);
