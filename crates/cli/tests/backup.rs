@@ -115,3 +115,17 @@ fn backup_without_a_leader_says_so_and_fails() {
     assert!(sent.expect("kill runs").success());
     assert_eq!(process.exit_code(), Some(1));
 }
+
+#[test]
+fn running_backup_writes_its_deleted_manifest_again() {
+    let (node, server) = lone_quorum(1);
+    let (to, address) = (node.dir().with_file_name("backup"), server.await_active());
+    let mut command = support::binary();
+    command.args(["backup", "--bootstrap", &address, "--to"]).arg(&to);
+    let _process = support::Process(command.spawn().expect("the binary runs"));
+    wait_for("it has copied something", || fs::metadata(to.join("quorate.committed")).ok());
+    let manifest = to.join("mirror.json");
+    let before = fs::read(&manifest).expect("a manifest");
+    fs::remove_file(&manifest).expect("deleted");
+    assert_eq!(wait_for("it is back", || fs::read(&manifest).ok()), before);
+}

@@ -88,7 +88,8 @@ impl Mirror {
         remove_leftovers(disk.as_ref(), &metadata)?;
         let snapshots = Snapshots::new(disk.clone(), &metadata);
         let newest = snapshots.newest()?;
-        let (log, _) = open_log(&disk, &metadata, LOG, newest, None)?;
+        let (mut log, _) = open_log(&disk, &metadata, LOG, newest, None)?;
+        log.remember_identity(dir.join(COPY_MANIFEST))?;
         let reader = log.reader();
         let mut mirror = Mirror {
             dir: dir.to_owned(),

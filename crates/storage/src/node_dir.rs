@@ -6,7 +6,7 @@ use crate::disk::{Disk, DiskLock};
 use crate::error::{At, StorageError};
 use crate::format::{check_log_has_properties, check_owner};
 use crate::log::{LogConfig, LogReader, LogWriter};
-use crate::meta_properties::{MetaProperties, new_directory_id};
+use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::recovery::{LogRecovery, ensure_partition_metadata, open_log, remove_leftovers};
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VoteStore};
@@ -119,7 +119,7 @@ pub fn open_node_dir(
     };
     let (mut log, mut recovery) =
         open_log(&disk, &dir, config.log, newest_snapshot, mark.as_ref())?;
-    log.remember_meta_properties(root)?;
+    log.remember_identity(root.join(META_PROPERTIES))?;
     log.keep_newest_snapshot_open()?;
     recovery.damaged_mark = damaged_mark;
     if mark.is_none() {

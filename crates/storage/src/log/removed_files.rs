@@ -5,7 +5,6 @@
 use super::{LogWriter, last, read_lock, write_lock};
 use crate::disk::{Disk, DiskFile, read_at, read_text, replace_file, with_suffix};
 use crate::error::{At, StorageError};
-use crate::meta_properties::META_PROPERTIES;
 use crate::segment::Segment;
 use crate::snapshot::{PartFile, Snapshots};
 use crate::snapshot_reader::SnapshotReader;
@@ -77,9 +76,8 @@ impl LogWriter {
         StorageError::FilesRemoved { file, outcome }
     }
 
-    /// Remembers the `meta.properties` of the directory in which the log is.
-    pub(crate) fn remember_meta_properties(&mut self, root: &Path) -> Result<(), StorageError> {
-        let path = root.join(META_PROPERTIES);
+    /// Remembers the file that says whose log this is: `meta.properties`, or the manifest of a backup.
+    pub fn remember_identity(&mut self, path: PathBuf) -> Result<(), StorageError> {
         self.meta_properties = read_text(self.disk.as_ref(), &path)?.map(|text| (path, text));
         Ok(())
     }
