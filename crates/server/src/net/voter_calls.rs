@@ -81,7 +81,8 @@ impl VoterCalls {
             result.await.map_err(|error| error.to_string())
         };
         let Ok(called) = tokio::time::timeout(TIMEOUT, on_own_thread).await else {
-            return Ok(Some(format!("{address} does not respond")));
+            // Lookups that hang may have taken all turns, so this does not count as unknown.
+            return Ok(Some(format!("{address} does not respond, or too many such calls wait")));
         };
         Ok(match called? {
             Ok(response) if response.error_code == 0 => None,
