@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use clap::Command;
 use quorate_config::combined::controller_id;
 use quorate_inspect::{InspectOptions, inspect};
-use quorate_storage::{FileDisk, MetaProperties};
+use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
 use std::path::PathBuf;
 
 /// Describes the command line.
@@ -32,6 +32,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let node_id = parsed.value("node-id").map(str::parse).transpose();
     let node_id = node_id.map_err(|_| Failure::usage("--node-id takes a number"))?;
     let all: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
+    check_distinct(&all)?;
     // The controller of a combined node is a separate node, with its own log.
     let owner = |dir: &PathBuf| {
         MetaProperties::load(&FileDisk, dir).ok().flatten().map(|it| (it.cluster_id, it.node_id))
@@ -58,4 +59,24 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         is_clean &= found.is_clean();
     }
     if is_clean { Ok(()) } else { Err(Failure::failed("")) }
+}
+
+/// A link or another spelling of a path must not count as a second copy.
+pub fn check_distinct(directories: &[PathBuf]) -> Result<(), Failure> {
+    let mut known: Vec<(PathBuf, &PathBuf)> = Vec::new();
+    for directory in directories {
+        let mut real = directory.canonicalize().unwrap_or_else(|_| directory.clone());
+        if real.ends_with(METADATA_DIR) {
+            real.pop();
+        }
+        if let Some((_, other)) = known.iter().find(|(it, _)| *it == real) {
+            return Err(Failure::usage(format!(
+                "{} and {} are the same directory: give each directory once",
+                other.display(),
+                directory.display()
+            )));
+        }
+        known.push((real, directory));
+    }
+    Ok(())
 }

@@ -16,7 +16,6 @@ use quorate_inspect::recover::{
 };
 use quorate_server::audit::file::file_time;
 use quorate_server::driver::clock::wall_ms;
-use quorate_storage::METADATA_DIR;
 use std::path::{Path, PathBuf};
 
 /// Describes the command line.
@@ -111,22 +110,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
 
 fn request(parsed: &Parsed) -> Result<Request, Failure> {
     let directories: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
-    // A link or another spelling of a path must not count as a second copy.
-    let mut known: Vec<(PathBuf, &PathBuf)> = Vec::new();
-    for directory in &directories {
-        let mut real = directory.canonicalize().unwrap_or_else(|_| directory.clone());
-        if real.ends_with(METADATA_DIR) {
-            real.pop();
-        }
-        if let Some((_, other)) = known.iter().find(|(it, _)| *it == real) {
-            return Err(Failure::usage(format!(
-                "{} and {} are the same directory: give each node's directory once",
-                other.display(),
-                directory.display()
-            )));
-        }
-        known.push((real, directory));
-    }
+    crate::fsck::check_distinct(&directories)?;
     let voters = parsed.value("voters").map(|list| {
         let ids = list.split(',').map(|id| id.trim().parse::<NodeId>().ok());
         ids.collect::<Option<Vec<_>>>()

@@ -146,3 +146,12 @@ fn after_a_change_of_addresses_recover_does_not_call_the_voters_former_ones() {
         assert!(!said.contains(wrong), "{wrong:?} in {said}");
     }
 }
+
+/// The advice for a copy is to format it, and that would erase the only log.
+#[test]
+fn link_to_a_directory_is_no_copy() {
+    let temp = TempDir::new().unwrap();
+    let (dir, link) = (directory(&temp), temp.path().join("link"));
+    std::os::unix::fs::symlink(&dir, &link).unwrap();
+    answer_of(binary().arg("fsck").args([dir, link])).assert_err(2, "are the same directory");
+}
