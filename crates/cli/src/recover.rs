@@ -16,7 +16,6 @@ use quorate_inspect::recover::{
 };
 use quorate_server::audit::file::file_time;
 use quorate_server::driver::clock::wall_ms;
-use quorate_storage::METADATA_DIR;
 use std::path::{Path, PathBuf};
 
 /// Describes the command line.
@@ -111,22 +110,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
 
 fn request(parsed: &Parsed) -> Result<Request, Failure> {
     let directories: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
-    // A link or another spelling of a path must not count as a second copy.
-    let mut known: Vec<(PathBuf, &PathBuf)> = Vec::new();
-    for directory in &directories {
-        let mut real = directory.canonicalize().unwrap_or_else(|_| directory.clone());
-        if real.ends_with(METADATA_DIR) {
-            real.pop();
-        }
-        if let Some((_, other)) = known.iter().find(|(it, _)| *it == real) {
-            return Err(Failure::usage(format!(
-                "{} and {} are the same directory: give each node's directory once",
-                other.display(),
-                directory.display()
-            )));
-        }
-        known.push((real, directory));
-    }
+    crate::fsck::check_distinct(&directories)?;
     let voters = parsed.value("voters").map(|list| {
         let ids = list.split(',').map(|id| id.trim().parse::<NodeId>().ok());
         ids.collect::<Option<Vec<_>>>()
@@ -195,6 +179,14 @@ fn ask(parsed: &Parsed, plan: &Plan, request: &Request) -> Result<Vec<ProbeResul
                 .to_owned(),
             exit_code: 3,
         });
+    }
+    let kept =
+        plan.source().inspection.log.image.as_ref().filter(|_| plan.old_addresses.is_empty());
+    for it in kept.iter().flat_map(|it| peers::registered(&it.image)) {
+        let is_voter = plan.old_voters.iter().any(|voter| Some(voter.id) == it.id);
+        if is_voter && addresses.iter().all(|(_, known)| *known != it.address) {
+            addresses.push((it.id, it.address));
+        }
     }
     let cluster = plan.source().inspection.meta().map(|meta| meta.cluster_id.clone());
     let client = Options { client_id: "quorate-recover".to_owned(), ..Options::default() };

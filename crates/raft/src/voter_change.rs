@@ -12,13 +12,11 @@ use crate::raft::{Cx, Raft};
 use crate::responses::respond;
 use crate::role::RoleState;
 use crate::voter_set::known_directory;
-use crate::{
-    Endpoint, PeerAddress, PeerRequest, PeerResponse, RequestId, RpcFailure, Voter, VoterSet,
-};
+use crate::voter_update::{is_of_other_node, probe_request};
+use crate::{Endpoint, PeerAddress, PeerResponse, RequestId, RpcFailure, Voter, VoterSet};
 use quorate_base::{NodeId, Offset, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::{
-    AddRaftVoterRequest, AddRaftVoterResponse, ApiVersionsRequest, RemoveRaftVoterRequest,
-    RemoveRaftVoterResponse,
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use quorate_protocol::{AnyResponse, ErrorCode, KStr};
 use std::collections::BTreeMap;
@@ -162,7 +160,8 @@ impl AsLeader<'_> {
             deadline: cx.now.time + timeout.min(MAX_TIMEOUT),
         };
         self.set_change(Some(change));
-        self.send(cx, to, Purpose::ProbeVoter, api_versions_request());
+        let probe = probe_request(&self.config.cluster_id, key.id);
+        self.send(cx, to, Purpose::ProbeVoter, probe);
         Ok(())
     }
 
@@ -191,6 +190,10 @@ impl AsLeader<'_> {
         }
         let (id, place) = (voter.key.id, format!("{}:{}", call.to.host, call.to.port));
         let refusal = match result {
+            Ok(it) if is_of_other_node(&it) => Some((
+                ErrorCode::InvalidRequest,
+                format!("a broker or another controller than {id} responds at {place}"),
+            )),
             Ok(PeerResponse::ApiVersions(response)) if response.error_code == 0 => {
                 let range = response.supported_features.iter().find(|f| f.name == "kraft.version");
                 let range = range.and_then(|f| {
@@ -510,15 +513,6 @@ impl Raft {
             )),
         }
     }
-}
-
-/// A request that every controller answers.
-pub(crate) fn api_versions_request() -> PeerRequest {
-    PeerRequest::ApiVersions(ApiVersionsRequest {
-        client_software_name: "quorate".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..Default::default()
-    })
 }
 
 pub(crate) fn voter_key(id: NodeId, directory: Uuid) -> Result<ReplicaKey, Refusal> {

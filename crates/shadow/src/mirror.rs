@@ -88,7 +88,8 @@ impl Mirror {
         remove_leftovers(disk.as_ref(), &metadata)?;
         let snapshots = Snapshots::new(disk.clone(), &metadata);
         let newest = snapshots.newest()?;
-        let (log, _) = open_log(&disk, &metadata, LOG, newest, None)?;
+        let (mut log, _) = open_log(&disk, &metadata, LOG, newest, None)?;
+        log.remember_identity(dir.join(COPY_MANIFEST))?;
         let reader = log.reader();
         let mut mirror = Mirror {
             dir: dir.to_owned(),
@@ -376,7 +377,12 @@ fn adopt(
     });
     let path = dir.join(COPY_MANIFEST);
     let text = format!("{text:#}\n");
-    std::fs::write(&path, text).map_err(|source| storage_at(&path, source))?;
+    let write = || {
+        let file = disk.create(&path)?;
+        file.write_at(text.as_bytes(), 0)?;
+        file.sync()
+    };
+    write().map_err(|source| storage_at(&path, source))?;
     disk.sync_dir(dir).map_err(|source| storage_at(dir, source))
 }
 
