@@ -133,6 +133,12 @@ pub async fn apply(
             )
             .await
         }
+        Change::ProvidePod(node) => {
+            let pod = snapshot.pods.nodes.get(node).ok_or("the pod is gone")?;
+            let objects =
+                snapshot.spec(place).missing_objects(*node, pod, &snapshot.files, &snapshot.claims);
+            create(place, snapshot, objects).await
+        }
         Change::GrowClaims(node) => claims::update(place, snapshot, *node).await,
         Change::DeleteClaim(node, volume) => claims::delete(place, snapshot, *node, volume).await,
         Change::UpdateListeners => exposure::update(place, snapshot).await,

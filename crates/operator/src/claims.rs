@@ -56,7 +56,8 @@ pub fn cluster_id(claims: &Claims) -> Option<String> {
     counts.into_iter().max_by_key(|(_, count)| *count).map(|(id, _)| id.to_owned())
 }
 
-fn stored<'a>(manifest: &Value, claims: &'a Claims) -> Option<&'a PersistentVolumeClaim> {
+/// The claim with the name of this manifest.
+pub fn stored<'a>(manifest: &Value, claims: &'a Claims) -> Option<&'a PersistentVolumeClaim> {
     claims.get(manifest["metadata"]["name"].as_str()?)
 }
 

@@ -375,6 +375,7 @@ fn describe(change: &Change) -> String {
         Change::Adoption(step) => crate::strimzi::describe(step),
         Change::CreateServices => "create the services".to_owned(),
         Change::CreatePod(node) => format!("create the pod of node {node}"),
+        Change::ProvidePod(node) => format!("write the file and the claims of node {node} again"),
         Change::GrowClaims(node) => format!("update the volume claims of node {node}"),
         Change::DeletePod(node) => format!("delete the pod of node {node}"),
         Change::RestartPod(node) => format!("restart node {node}"),

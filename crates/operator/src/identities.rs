@@ -7,8 +7,9 @@
 use crate::authority::{Authority, Purpose};
 use crate::certificate::{Certificate, Key};
 use crate::manifests::ClusterSpec;
-use crate::objects::{REVISION, annotation, hash, is_set};
+use crate::objects::{CERTIFICATE_END, CERTIFICATE_ISSUER, REVISION, annotation, hash, is_set};
 use crate::secrets::{Content, FORCE_RENEW, Secrets, file, password};
+use k8s_openapi::api::core::v1::Pod;
 use quorate_base::NodeId;
 use quorate_reconciler::Roles;
 use rcgen::PublicKeyData;
@@ -91,6 +92,10 @@ pub fn balancer_secrets(cluster: &str) -> [String; 2] {
 /// The password of a user of the balancer.
 pub fn balancer_password<'a>(cluster: &str, user: &str, secrets: &'a Secrets) -> Option<&'a str> {
     file(secrets.get(&balancer_secrets(cluster)[1])?, &format!("{user}.password"))
+}
+
+fn key_hash(authority: &Certificate) -> String {
+    format!("{:x}", hash(&json!(authority.public_key).to_string()))
 }
 
 impl ClusterSpec<'_> {
@@ -238,6 +243,26 @@ impl ClusterSpec<'_> {
         Ok((!old.is_some_and(|it| content.is_in(it))).then_some(content))
     }
 
+    /// A hash of the trusted key that has signed a node's certificate.
+    pub fn issuer(&self, id: NodeId) -> Option<String> {
+        let own = self.identity(id)?.certificate(self.secrets)?;
+        self.trusted(Purpose::Cluster).iter().find(|it| own.is_issued_by(it)).map(key_hash)
+    }
+
+    /// Whether new pods refuse the certificate that this pod read at its start. It has ended, or its authority was lost together with
+    /// the trust bundle. `now` is in seconds since 1970.
+    pub fn is_refused(&self, pod: &Pod, now: i64) -> bool {
+        let end = annotation(pod, CERTIFICATE_END).and_then(|it| it.parse::<i64>().ok());
+        let is_unknown = |issuer: &str| {
+            let trusted = self.trusted(Purpose::Cluster);
+            !issuer.is_empty()
+                && !trusted.is_empty()
+                && trusted.iter().all(|it| key_hash(it) != issuer)
+        };
+        end.is_some_and(|it| it < now)
+            || annotation(pod, CERTIFICATE_ISSUER).is_some_and(is_unknown)
+    }
+
     /// A number that changes whenever a node has to be restarted for its certificates, and when those end that it reads only at its
     /// start. `None`: it has none yet.
     pub fn certificate_revision(&self, id: NodeId, roles: Roles) -> Option<(u64, Option<u64>)> {
@@ -343,6 +368,25 @@ mod tests {
             }
         };
         with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn broker_is_refused_only_if_no_trust_in_its_authority_is_left() {
+        let is_refused_without = |lost: &[&str]| {
+            let check = |cluster: &ClusterSpec<'_>| {
+                let pod = cluster.node(NodeId(0)).unwrap().pop().unwrap();
+                let mut secrets = cluster.secrets.clone();
+                secrets.retain(|name, _| !lost.iter().any(|it| name.starts_with(it)));
+                settle(cluster, &mut secrets, 1);
+                let after = ClusterSpec { secrets: &secrets, ..cluster.clone() };
+                after.is_refused(&serde_json::from_value(pod).unwrap(), 86_400)
+            };
+            with_cluster(|_, _| {}, check)
+        };
+        assert!(
+            !is_refused_without(&["my-cluster-ca"]) && !is_refused_without(&["my-trustbundle"])
+        );
+        assert!(is_refused_without(&["my-cluster-ca", "my-trustbundle"]));
     }
 
     #[test]

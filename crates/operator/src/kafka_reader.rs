@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// How long one look may take. The metadata of a large cluster takes several looks.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// A voter that has not fetched for this long is reported as down, even if its pod is ready.
+const SILENCE: Duration = Duration::from_secs(30);
 /// How many reassignments a status names.
 const REASSIGNMENTS_MAX: usize = 10;
 
@@ -164,7 +166,9 @@ impl RunningKafka {
             .observers
             .iter()
             .filter(|it| matches!(next_step(quorum, it.key), Step::Add | Step::Remove(_)));
+        let silent = quorum.voters.iter().filter(|(_, it)| !it.fetched_within(SILENCE));
         Quorum {
+            silent: silent.map(|(id, _)| *id).collect(),
             leader: quorum.leader_id,
             is_static: quorum.is_static(),
             voters: voters.collect(),

@@ -56,19 +56,17 @@ pub fn send(
                 );
             }
             // The controller can only lift a cordon, because it does not know the broker's paths.
-            let quorum = Quorum::new(kafka.controllers.clone(), kafka.options.clone(), TIMEOUT);
-            let mut described =
-                quorum.describe().map_err(|error| ClientError::Unexpected(error.to_string()))?;
-            let resource =
-                ConfigResource::new(ConfigResourceKind::Broker, broker.to_string().as_str());
-            alter_settings(&mut described.leader, &resource, &[(name.to_owned(), value)].into())
+            configure_at_controller(kafka, &broker.to_string(), name, value)
         }
         // A broker checks the value before it forwards the request.
         Change::Configure(name, value) => {
             let is_active =
                 |id: &NodeId| kafka.image.cluster.broker(*id).is_some_and(|it| it.is_active());
             let address = brokers.iter().find(|(id, _)| is_active(id)).map(|(_, address)| address);
-            configure(kafka, address, "", name, value.as_deref())
+            match address {
+                Some(_) => configure(kafka, address, "", name, value.as_deref()),
+                None => configure_at_controller(kafka, "", name, value.clone()),
+            }
         }
         _ => to_controller(kafka, change),
     }
@@ -86,6 +84,19 @@ fn configure(
     let mut admin = Admin::over(Connection::connect(address, kafka.options.clone())?);
     let resource = ConfigResource::new(ConfigResourceKind::Broker, broker);
     alter_settings(&mut admin, &resource, &[(name.to_owned(), value.map(str::to_owned))].into())
+}
+
+fn configure_at_controller(
+    kafka: &RunningKafka,
+    broker: &str,
+    name: &str,
+    value: Option<String>,
+) -> Result<(), ClientError> {
+    let quorum = Quorum::new(kafka.controllers.clone(), kafka.options.clone(), TIMEOUT);
+    let mut described =
+        quorum.describe().map_err(|error| ClientError::Unexpected(error.to_string()))?;
+    let resource = ConfigResource::new(ConfigResourceKind::Broker, broker);
+    alter_settings(&mut described.leader, &resource, &[(name.to_owned(), value)].into())
 }
 
 /// Sets settings of a broker or topic, and deletes those without a value.

@@ -28,6 +28,7 @@ mod lease;
 mod listeners;
 mod manifests;
 mod metrics;
+mod node_files;
 mod objects;
 mod observe;
 mod ownership;

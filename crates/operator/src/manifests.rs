@@ -2,9 +2,9 @@
 
 use crate::exposure::Exposure;
 use crate::objects::{
-    BROKER_ROLE, CERTIFICATE_END, CLUSTER, CLUSTER_ID, COMPONENT, CONTROL_PLANE, DELETE_CLAIMS,
-    FILE_CONTROLLERS, FILE_SETTINGS, Kind, POD_NAME, REPLICATION, REVISION, STRIMZI_REVISION,
-    annotation, hash, is_set,
+    BROKER_ROLE, CERTIFICATE_END, CERTIFICATE_ISSUER, CLUSTER, CLUSTER_ID, COMPONENT,
+    CONTROL_PLANE, DELETE_CLAIMS, FILE_CONTROLLERS, FILE_SETTINGS, Kind, POD_NAME, REPLICATION,
+    REVISION, STRIMZI_REVISION, annotation, hash, is_set,
 };
 use crate::pods::has_ended;
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
@@ -66,9 +66,7 @@ impl ClusterSpec<'_> {
         let (pool, name, roles) = (self.pool_of(id)?, self.node_name(id)?, self.seen.roles(id)?);
         let disks = &self.seen.volumes(id);
         let mut properties = self.properties(id, &name, roles, disks);
-        let text: String =
-            properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        let mut objects = vec![self.configuration(&name, "server.properties", &text)];
+        let mut objects = vec![self.node_file(&name, &properties)];
         objects.extend(roles.is_controller.then(|| self.voters()));
         objects.extend(self.empty_address_map(id));
         objects.extend(self.claims(id).into_iter().map(|(claim, _)| claim));
@@ -103,11 +101,12 @@ impl ClusterSpec<'_> {
         if self.seen.queue.static_voters().is_none() {
             let is_controller =
                 |id: &NodeId| self.seen.roles(*id).is_some_and(|it| it.is_controller);
-            let ids = self.seen.nodes().filter(is_controller).map(|it| it.to_string());
-            annotations[FILE_CONTROLLERS] = json!(Vec::from_iter(ids).join(","));
+            let names = self.seen.nodes().filter(is_controller).filter_map(|it| self.node_name(it));
+            annotations[FILE_CONTROLLERS] = json!(Vec::from_iter(names).join(","));
         }
         if let Some(seconds) = certificate_end {
             annotations[CERTIFICATE_END] = json!(seconds.to_string());
+            annotations[CERTIFICATE_ISSUER] = json!(self.issuer(id).unwrap_or_default());
         }
         let pod = json!({
             "apiVersion": "v1",
@@ -450,7 +449,10 @@ pub mod tests {
                 assert_eq!(names, ["my-b-0", "data-0-my-b-0", "my-b-0"]);
                 assert_eq!(objects[1]["spec"]["storageClassName"], "fast");
                 assert_eq!(objects[2]["spec"]["containers"][0]["image"], "kafka:4.4.0");
-                assert_eq!(objects[2]["metadata"]["annotations"][FILE_CONTROLLERS], "1,2");
+                assert_eq!(
+                    objects[2]["metadata"]["annotations"][FILE_CONTROLLERS],
+                    "my-c-1,my-c-2"
+                );
                 let text = objects[0]["data"]["server.properties"].as_str().expect("it is text");
                 for line in [
                     "node.id=0",

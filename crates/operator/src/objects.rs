@@ -22,7 +22,9 @@ pub const REVISION: &str = "quorate.io/revision";
 pub const FILE_SETTINGS: &str = "quorate.io/file-settings";
 /// The annotation of a pod with the end of the certificate that it read at its start, in seconds since 1970.
 pub const CERTIFICATE_END: &str = "quorate.io/certificate-end";
-/// The annotation of a pod with the ids of the controllers whose addresses its file has.
+/// The annotation of a broker's pod with a hash of the key that has signed its certificate.
+pub const CERTIFICATE_ISSUER: &str = "quorate.io/certificate-issuer";
+/// The annotation of a pod with the names of the controllers whose addresses its file has.
 pub const FILE_CONTROLLERS: &str = "quorate.io/file-controllers";
 /// The annotation of a claim with the cluster id that its volume is formatted with.
 pub const CLUSTER_ID: &str = "quorate.io/cluster-id";

@@ -11,9 +11,10 @@ use crate::kafka_reader::{KafkaReader, RunningKafka};
 use crate::lease::Tenure;
 use crate::manifests::{ClusterSpec, Images};
 use crate::metrics::Metrics;
+use crate::node_files::{self, Files};
 use crate::objects::{
-    BROKER_ROLE, CERTIFICATE_END, DELETE_CLAIMS, FILE_CONTROLLERS, Kind, QUEUE, REVISION,
-    STRIMZI_REVISION, annotation, auto_rebalance_name, is_set, queue_name, uid,
+    BROKER_ROLE, DELETE_CLAIMS, Kind, QUEUE, REVISION, STRIMZI_REVISION, annotation,
+    auto_rebalance_name, is_set, queue_name, uid,
 };
 use crate::pods::{Pods, data_volumes, is_ready, selector};
 use crate::secrets::Secrets;
@@ -25,7 +26,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, Resource, ResourceExt};
-use quorate_base::{NodeId, Now};
+use quorate_base::Now;
 use quorate_reconciler::{
     AutoRebalance, BalancerState, Observed, Phase, Queue, RebalanceSpec, TaskId, Volume,
     stop_questions,
@@ -87,6 +88,7 @@ pub struct Snapshot {
     pub rebalances: BTreeMap<String, DynamicObject>,
     pub pods: Pods,
     pub claims: Claims,
+    pub files: Files,
     /// The cluster id that the claims have.
     pub formatted_id: Option<String>,
     pub exposure: Exposure,
@@ -199,6 +201,7 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
         rebalances,
         pods,
         claims,
+        files: Files::new(),
         formatted_id: None,
         exposure: Exposure::default(),
         executor: None,
@@ -244,6 +247,7 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     snapshot.pods = Pods::new(&pods);
     strimzi::observe(place, snapshot, &pods).await?;
     snapshot.claims = claims.into_iter().map(|it| (it.name_any(), it)).collect();
+    snapshot.files = node_files::read(&maps);
     snapshot.formatted_id = claims::cluster_id(&snapshot.claims);
     snapshot.seen.leftovers = ownership::leftovers(snapshot);
     // The next comparisons need to know which nodes have a pod.
@@ -279,20 +283,22 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
             is_ending: pod.metadata.deletion_timestamp.is_some(),
             is_ready: is_ready(pod),
             is_current: spec.is_current(*id, pod),
-            has_expired: annotation(pod, CERTIFICATE_END)
-                .and_then(|it| it.parse().ok())
-                .is_some_and(|it: i64| it < now.wall_ms / 1000),
+            is_refused: spec.is_refused(pod, now.wall_ms / 1000),
             is_broker: pod.labels().get(BROKER_ROLE).is_some_and(|it| it == "true"),
             loses_claims: is_set(pod, DELETE_CLAIMS),
             volumes: volumes.iter().filter_map(|it| Volume::id_in(it)).collect(),
-            controllers: annotation(pod, FILE_CONTROLLERS).map(|ids| {
-                ids.split(',').filter_map(|it| it.parse().ok().and_then(NodeId::known)).collect()
-            }),
+            controllers: spec.known_controllers(pod),
+            lacks_authorizer: spec.lacks_authorizer(pod, &snapshot.files),
             log_volume: volumes.first().filter(|_| is_ordered).map(|it| (*it).to_owned()),
         };
         (*id, seen)
     });
     let pods = pods.collect();
+    let lacks = |(id, pod): &(&_, &Pod)| {
+        !spec.missing_objects(**id, pod, &snapshot.files, &snapshot.claims).is_empty()
+    };
+    snapshot.seen.unprovided =
+        snapshot.pods.nodes.iter().filter(lacks).map(|(id, _)| *id).collect();
     let seen = &mut snapshot.seen;
     // The balancer's first pod needs the addresses of brokers.
     seen.lacks_services =
@@ -318,7 +324,15 @@ async fn processes(
         })
     });
     let credentials = Credentials::read(&place.cluster, &snapshot.secrets);
-    seen.balancer = balancer::tasks(snapshot.balancer.as_ref(), &tasks(&seen.queue)).await;
+    seen.balancer = if snapshot.pods.has_balancer
+        || snapshot.kafka.data["spec"].get("cruiseControl").is_some()
+    {
+        balancer::tasks(snapshot.balancer.as_ref(), &tasks(&seen.queue)).await
+    } else {
+        BalancerState::Unavailable(
+            "the cluster has none. Add spec.cruiseControl to the Kafka resource".to_owned(),
+        )
+    };
     let running = seen.queue.running().map(|it| &it.phase);
     if let (Some(balancer), BalancerState::Tasks(_), Some(Phase::Running(Some(task)))) =
         (&snapshot.balancer, &seen.balancer, running)

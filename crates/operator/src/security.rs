@@ -20,6 +20,8 @@ const SUPER_USERS: [&str; 5] =
     ["kafka", "entity-topic-operator", "entity-user-operator", "kafka-exporter", "cruise-control"];
 /// Whether a client compares the server's name with its certificate.
 pub const CHECKS_NAMES: (&str, &str) = ("ssl.endpoint.identification.algorithm", "HTTPS");
+/// The setting that turns ACLs on.
+pub const AUTHORIZER: &str = "authorizer.class.name";
 /// Kafka's class of logins with SCRAM.
 pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
@@ -127,7 +129,7 @@ impl ClusterSpec<'_> {
                 .chain(named.map(escape))
                 .map(|it| format!("User:{it}"));
             let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-            all.insert("authorizer.class.name".to_owned(), class.to_owned());
+            all.insert(AUTHORIZER.to_owned(), class.to_owned());
             all.insert("super.users".to_owned(), users.collect::<Vec<_>>().join(";"));
         }
         all

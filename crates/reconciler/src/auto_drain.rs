@@ -2,12 +2,13 @@
 
 use crate::change::Change;
 use crate::observed::{KafkaRebalance, Observed};
-use crate::queue::{AfterStop, Outcome, Phase, Queue};
+use crate::queue::{AfterStop, Outcome, Phase, Queue, QueuedRebalance};
 use crate::reason::Reason;
 use crate::removal;
 use crate::request::Mode;
-use quorate_base::NodeId;
-use std::collections::BTreeSet;
+
+/// How many rebalances a status names.
+const NAMED_MAX: usize = 5;
 
 /// Stops the drain if no broker has to go any more.
 pub(crate) fn cancel(seen: &Observed, queue: &mut Queue, now_ms: i64) {
@@ -61,7 +62,7 @@ pub(crate) fn change(seen: &Observed) -> Option<Change> {
     let is_needless = seen.metadata.is_none()
         || seen.spec.skips_check
         || brokers.iter().all(|it| removal::is_empty(seen, *it))
-        || drained_by_user(seen, &drain.name).is_superset(brokers);
+        || !replacement(seen).is_empty();
     if is_needless {
         return None;
     }
@@ -83,9 +84,15 @@ pub(crate) fn missing_template(name: &str) -> String {
     )
 }
 
-/// The brokers that users' own rebalances are emptying.
-fn drained_by_user(seen: &Observed, name: &str) -> BTreeSet<NodeId> {
-    let entries = seen.queue.rebalances.iter();
-    let active = entries.filter(|it| it.name != name && !matches!(it.phase, Phase::Ended(_)));
-    active.flat_map(|it| it.emptied_brokers()).copied().collect()
+/// The names of the users' own rebalances that make the operator's needless. Empty if they leave out a broker that has to go.
+pub(crate) fn replacement(seen: &Observed) -> Vec<&str> {
+    let (own, brokers) = (seen.spec.auto_drain.as_ref(), seen.queue.leaving_brokers());
+    let is_replacing = |it: &&QueuedRebalance| {
+        own.is_some_and(|own| own.name != it.name)
+            && !matches!(it.phase, Phase::Ended(_))
+            && !it.emptied_brokers().is_disjoint(brokers)
+    };
+    let entries = || seen.queue.rebalances.iter().filter(is_replacing);
+    let has_all = brokers.iter().all(|id| entries().any(|it| it.emptied_brokers().contains(id)));
+    entries().filter(|_| has_all).map(|it| it.name.as_str()).take(NAMED_MAX).collect()
 }

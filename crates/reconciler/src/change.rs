@@ -48,6 +48,8 @@ pub enum Change {
     CreateServices,
     /// Create a node's pod, with everything that it needs. What exists already stays.
     CreatePod(NodeId),
+    /// Write the file of a node's pod again, and create its missing claims. The pod stays.
+    ProvidePod(NodeId),
     /// Request more space for a node's volumes, and update whether they are deleted with the cluster.
     GrowClaims(NodeId),
     /// Delete the pod of a node that is removed.
@@ -114,6 +116,7 @@ impl Change {
                 | Change::RestartBalancer
                 | Change::CreateServices
                 | Change::CreatePod(_)
+                | Change::ProvidePod(_)
                 | Change::GrowClaims(_)
                 | Change::Unregister(_)
                 | Change::UnregisterController(_)

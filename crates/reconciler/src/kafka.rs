@@ -194,10 +194,16 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     let abandoned = join(holders.map(|(id, _)| id).filter(is_abandoned));
     let joining = join(&voters::joining(seen));
     let down = join(brokers.iter().filter(|id| seen.broker(**id).is_none_or(|it| it.is_fenced)));
-    // The pod decides too: a voter that is behind for a moment must not change the status.
+    // A voter that is behind for a moment must not change the status. One that hangs keeps its port open, so its pod is ready.
     let voters = metadata.quorum.voters.iter();
     let voters = voters.filter(|(id, it)| !it.is_caught_up && seen.pods.contains_key(id));
-    let silent = join(voters.map(|(id, _)| id).filter(|id| !seen.has_ready_pod(**id)));
+    let silent = join(
+        voters
+            .map(|(id, _)| id)
+            .filter(|id| !seen.has_ready_pod(**id) || metadata.quorum.silent.contains(id)),
+    );
+    let lost = metadata.quorum.voters.iter().filter(|(_, it)| !it.is_caught_up);
+    let lost = join(lost.map(|(id, _)| id).filter(is_abandoned));
     if !joining.is_empty() {
         let message = match metadata.quorum.is_static {
             true => format!(
@@ -212,6 +218,12 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         let message = format!(
             "Brokers [{abandoned}] have replicas, but no pod and no pool. Create their pool again, or name them in its annotation \
              strimzi.io/next-node-ids and raise spec.replicas. If their claims are gone, move their replicas."
+        );
+        (Reason::NodesWithoutPool, message)
+    } else if !lost.is_empty() {
+        let message = format!(
+            "Controllers [{lost}] are voters, but have no pod and no pool. The quorum counts them as failed. Name them in the \
+             annotation strimzi.io/next-node-ids of a pool and raise spec.replicas, or use quorate quorum remove-controller."
         );
         (Reason::NodesWithoutPool, message)
     } else if !silent.is_empty() {

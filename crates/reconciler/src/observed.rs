@@ -49,6 +49,8 @@ pub struct Observed {
     pub ending_claims: BTreeSet<NodeId>,
     /// The nodes with a claim that is smaller than the queue says, or that has the wrong owner.
     pub small_claims: BTreeSet<NodeId>,
+    /// The nodes whose pod is current and not ready, and whose file or claims are missing or out of date.
+    pub unprovided: BTreeSet<NodeId>,
     /// Whether an object that all nodes share is missing or out of date: a service, the disruption budget, or the balancer's pod.
     pub lacks_services: bool,
     /// The objects behind the listeners.
@@ -185,8 +187,10 @@ pub struct Pod {
     pub is_ready: bool,
     /// Whether it is what the operator would create now. Otherwise it needs a restart.
     pub is_current: bool,
-    /// Whether the certificate that it read at its start has expired. Then no node can connect to it.
-    pub has_expired: bool,
+    /// Whether the certificate that it read at its start has expired, or has an authority that is lost. Then no node can connect to it.
+    pub is_refused: bool,
+    /// Whether the cluster should check ACLs, and its file does not say so. As the active controller it would refuse to store any.
+    pub lacks_authorizer: bool,
     /// Whether it runs a broker.
     pub is_broker: bool,
     /// `strimzi.io/delete-pod-and-pvc`: its restart deletes its claims.

@@ -39,10 +39,19 @@ pub fn dry_run(seen: &Observed) -> DryRun {
             format!("give up the pods of nodes [{}]; they keep running", join(seen.pods.keys())),
             "delete the balancer's pod, if there is one".to_owned(),
         ];
-        let warning =
-            format!("Strimzi restarts each node. It must support Kafka {}", seen.spec.version);
+        let mut warnings = vec![format!(
+            "Strimzi restarts each node. It must support Kafka {}",
+            seen.spec.version
+        )];
+        let removed = join(&removed_with_cordon(seen));
+        if !removed.is_empty() {
+            warnings.push(format!(
+                "Kafka keeps the cordon of the removed brokers [{removed}]. If a new broker gets such an id, delete its setting \
+                 cordoned.log.dirs"
+            ));
+        }
         let (steps, obstacles) = (steps.into(), to_hand_back(seen));
-        return DryRun { is_adoption: false, steps, warnings: vec![warning], obstacles };
+        return DryRun { is_adoption: false, steps, warnings, obstacles };
     }
     let mut steps = Vec::from_iter(seen.strimzi.workloads.iter().map(|it| match it {
         Workload::PodSet(name) => format!("delete the StrimziPodSet {name}; its pods keep running"),
@@ -92,6 +101,14 @@ pub(crate) fn to_adopt(seen: &Observed) -> Vec<String> {
         all.push(
             "The status has no cluster id. Let Strimzi finish creating the cluster".to_owned(),
         );
+    }
+    // Only the running quorum tells which voters its files must name.
+    if seen.pods.is_empty() && seen.metadata.is_none() {
+        all.push(
+            "No node has a pod. Let Strimzi start the cluster on its volumes, and then adopt it"
+                .to_owned(),
+        );
+        return all;
     }
     let Some(metadata) = &seen.metadata else {
         all.push(
@@ -149,6 +166,12 @@ pub(crate) fn to_adopt(seen: &Observed) -> Vec<String> {
     all
 }
 
+/// The brokers that are gone. Kafka keeps their cordon, and the queue remembers it until a new broker has that id.
+fn removed_with_cordon(seen: &Observed) -> Vec<NodeId> {
+    let is_gone = |id: &NodeId| seen.roles(*id).is_none_or(|it| !it.is_broker);
+    seen.queue.cordoned.iter().copied().filter(is_gone).collect()
+}
+
 /// What prevents a hand-back. A restart does not: a node that cannot start may be the reason for going back.
 pub(crate) fn to_hand_back(seen: &Observed) -> Vec<String> {
     let (queue, mut all) = (&seen.queue, Vec::new());
@@ -162,7 +185,8 @@ pub(crate) fn to_hand_back(seen: &Observed) -> Vec<String> {
             .running()
             .map(|it| format!("KafkaRebalance {} runs. Wait for it, or stop it", it.name)),
     );
-    if queue.removal.is_some() || !queue.cordoned.is_empty() || !queue.volumes.is_empty() {
+    let has_cordon = removed_with_cordon(seen).len() < queue.cordoned.len();
+    if queue.removal.is_some() || has_cordon || !queue.volumes.is_empty() {
         all.push("Nodes or volumes are being removed. Wait for it, or cancel it".to_owned());
     }
     // Without its pod sets, Strimzi does not know what the nodes had, and would not refuse a change that loses data.

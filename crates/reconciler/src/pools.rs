@@ -2,7 +2,7 @@
 
 use crate::change::Change;
 use crate::observed::{NodePool, Observed};
-use crate::queue::{Founding, Removal};
+use crate::queue::{Founding, QueuedRebalance, Removal};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, offline};
@@ -46,9 +46,18 @@ fn node_ids(
         Some(it) => it.brokers.contains_key(id) || it.quorum.voters.contains_key(id),
         None => seen.claims.contains(id) && !has_own_claim(id),
     };
+    // The quorum works without it, and it gets a new directory id like a controller that lost its volume.
+    let is_lost_voter = |id: &NodeId| {
+        let voter = seen.metadata.as_ref().and_then(|it| it.quorum.voters.get(id));
+        pool.shape.roles.is_controller
+            && voter.is_some_and(|it| !it.is_caught_up)
+            && seen.broker(*id).is_none()
+            && !seen.claims.contains(id)
+    };
     while ids.len() < pool.wanted() {
         let preferred = pool.add_first.iter().copied();
-        let preferred = preferred.filter(|id| has_own_claim(id) || !may_have_data(id));
+        let preferred =
+            preferred.filter(|id| has_own_claim(id) || is_lost_voter(id) || !may_have_data(id));
         let others = (0..).map(NodeId).filter(|id| !may_have_data(id));
         let Some(id) = preferred.chain(others).find(|id| !used.contains(id)) else { break };
         used.insert(id);
@@ -113,6 +122,12 @@ fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
             format!("Controllers [{controllers}] are kept, because {why}. The operator waits."),
         );
     }
+    let waiting = join(&Vec::from_iter(removal.nodes().filter(|id| ids.contains(id))));
+    if let Some(why) =
+        awaited(seen, removal, ids).filter(|_| !waiting.is_empty() && holders.is_empty())
+    {
+        warn(Reason::ScaleDownPending, format!("Nodes [{waiting}] are removed when {why}."));
+    }
     let leaving: Vec<NodeId> = ids.iter().copied().filter(|id| seen.is_leaving(*id)).collect();
     if leaving.iter().any(|it| !surplus.contains(it)) {
         let message = format!(
@@ -122,6 +137,30 @@ fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
         warn(Reason::CannotCancelRemoval, message);
     }
     warnings
+}
+
+/// What the scale-down waits for outside the pool with these nodes. The nodes of all pools are deleted together.
+fn awaited(seen: &Observed, removal: &Removal, ids: &BTreeSet<NodeId>) -> Option<String> {
+    if seen.queue.is_deleting() {
+        return None;
+    }
+    let is_full = |id: &&NodeId| seen.broker(**id).is_some_and(|it| it.replicas > 0);
+    let holders = join(removal.brokers.iter().filter(is_full));
+    if !holders.is_empty() && !seen.spec.skips_check {
+        return Some(format!("brokers [{holders}] of another pool are empty, or stay"));
+    }
+    // The drain of these brokers is a part of their scale-down.
+    let is_foreign = |it: &&QueuedRebalance| {
+        it.emptied_brokers().is_empty() || !it.emptied_brokers().is_subset(&removal.brokers)
+    };
+    if let Some(entry) =
+        seen.queue.running().filter(is_foreign).filter(|_| !removal.brokers.is_empty())
+    {
+        return Some(format!("the KafkaRebalance {} has ended. You can stop it", entry.name));
+    }
+    voters::obstacle(seen, &removal.controllers)
+        .filter(|_| removal.controllers.is_disjoint(ids))?;
+    Some(format!("controllers [{}] of another pool can go, or stay", join(&removal.controllers)))
 }
 
 /// Why these brokers are not removed yet.
@@ -139,7 +178,13 @@ fn blocked(
     } else {
         format!("To keep them, set spec.replicas back to {}.", pool.status.node_ids.len())
     };
+    let replacement = auto_drain::replacement(seen);
     let message = match &seen.spec.auto_drain {
+        Some(_) if !replacement.is_empty() => format!(
+            "Brokers [{list}] still have replicas. The operator leaves them to the KafkaRebalance {}. If that waits for an \
+             approval or is paused, let it run, or delete it. {undo}",
+            replacement.join(", ")
+        ),
         Some(drain) => format!(
             "Brokers [{list}] still have replicas. The KafkaRebalance {} empties them. {undo}",
             drain.name

@@ -71,7 +71,7 @@ pub enum Reason {
     InvalidAnnotation,
     /// The template for the operator's own rebalance does not exist.
     TemplateNotFound,
-    /// A scale-down begins after its delay.
+    /// A scale-down waits for its delay, for another pool, or for a rebalance.
     ScaleDownPending,
     /// Brokers that should be removed still have replicas.
     ScaleDownBlocked,

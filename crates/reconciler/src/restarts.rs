@@ -1,5 +1,5 @@
 //! Rolling restarts: first the nodes that are down, then the standby controllers, the brokers rack by rack, and the active
-//! controller last.
+//! controller last. When ACLs are turned on, the active controller comes before the brokers.
 //!
 //! The queue names each pod before it is deleted, and keeps the entry until the node works again. So a new operator deletes no other
 //! pod of that node, and waits for the same nodes.
@@ -61,8 +61,8 @@ fn is_down(seen: &Observed, id: NodeId) -> bool {
 
 /// Whether a restart can only help. It does not wait for other nodes, because they may be waiting for this one.
 fn is_harmless(seen: &Observed, id: NodeId) -> bool {
-    // A restarted broker cannot copy records from a leader whose certificate has expired. So that leader would never get its turn.
-    (seen.pods.get(&id).is_some_and(|it| it.has_expired) && !erasure::erases(seen, id))
+    // A restarted broker cannot copy records from a leader whose certificate it refuses. So that leader would never get its turn.
+    (seen.pods.get(&id).is_some_and(|it| it.is_refused) && !erasure::erases(seen, id))
         || (is_down(seen, id) && (seen.metadata.is_none() || may_stop(seen, &[id].into())))
 }
 
@@ -122,10 +122,12 @@ fn candidates(seen: &Observed) -> Vec<Nodes> {
         metadata.brokers.iter().filter(|(_, it)| it.has_moves).map(|(id, _)| *id).collect();
     let has_moves =
         |id| moving.iter().any(|it| *it == id || (rack(id).is_some() && rack(*it) == rack(id)));
+    // A restarted broker would refuse all users until the active controller can store their ACLs.
+    let is_urgent = |id| seen.pods.get(&id).is_some_and(|it| it.lacks_authorizer);
     let group = |id: NodeId| match is_controller(id) {
-        true if id == metadata.quorum.leader => (3, None),
+        true if id == metadata.quorum.leader => (if is_urgent(id) { 1 } else { 4 }, None),
         true => (0, None),
-        false => (1 + u8::from(has_moves(id)), rack(id)),
+        false => (2 + u8::from(has_moves(id)), rack(id)),
     };
     let Some(first) = stale(seen).map(group).min() else { return Vec::new() };
     let nodes: Nodes = stale(seen).filter(|id| group(*id) == first).collect();

@@ -14,11 +14,13 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
 
 /// One change for each setting, so that Kafka's refusal of one does not block the others.
 pub(crate) fn changes(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
-    // A broker checks the value.
-    let metadata = seen.metadata.as_ref().filter(|it| it.brokers.values().any(|it| !it.is_fenced));
+    let metadata = seen.metadata.as_ref();
+    let has_broker = metadata.is_some_and(|it| it.brokers.values().any(|it| !it.is_fenced));
     seen.queue.settings.iter().filter_map(move |name| {
         let wanted = seen.spec.dynamic_settings.get(name);
-        (metadata?.settings.get(name) != wanted)
+        let stored = metadata?.settings.get(name);
+        // A new setting waits for a broker that checks it. A stored value may be the reason why no broker starts.
+        (stored != wanted && (has_broker || stored.is_some()))
             .then(|| Change::Configure(name.clone(), wanted.cloned()))
     })
 }

@@ -55,9 +55,16 @@ fn works_without(seen: &Observed, quorum: &Quorum, gone: &BTreeSet<NodeId>) -> b
     working >= majority(rest().count()) || mutated!(seen, IgnoresMajority)
 }
 
-/// The controllers that stay and do not vote with their present volume.
+/// The controllers that should vote, and do not with their present volume.
 pub(crate) fn joining(seen: &Observed) -> Vec<NodeId> {
-    joining_except(seen, &leaving(seen))
+    let mut excluded = leaving(seen);
+    // A scale-down may wait for a long time. Until then, the quorum and the restarts need each controller that can vote.
+    if let Some(metadata) =
+        seen.metadata.as_ref().filter(|it| !it.quorum.is_static && !seen.queue.is_deleting())
+    {
+        excluded.retain(|id| !metadata.quorum.observers.contains_key(id));
+    }
+    joining_except(seen, &excluded)
 }
 
 fn leaving(seen: &Observed) -> BTreeSet<NodeId> {
@@ -75,8 +82,8 @@ fn joining_except(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Vec<NodeId> {
     controllers(seen).filter(|id| !leaving.contains(id) && is_joining(id)).collect()
 }
 
-/// Whether a node's file has none of the controllers that stay. After the failure of the active controller, Kafka's broker looks for
-/// the next one only there, even while it runs.
+/// Whether a node's file has too few of the controllers that stay. After the failure of the active controller, Kafka's broker looks
+/// for the next one only there, even while it runs. So every majority must have a controller that the broker knows.
 pub(crate) fn lacks_addresses(seen: &Observed, id: NodeId) -> bool {
     lacks_addresses_without(seen, id, &leaving(seen))
 }
@@ -87,7 +94,10 @@ fn lacks_addresses_without(seen: &Observed, id: NodeId, leaving: &BTreeSet<NodeI
     };
     let stays =
         |it: &NodeId| !leaving.contains(it) && seen.roles(*it).is_some_and(|it| it.is_controller);
-    !leaving.contains(&id) && !known.iter().any(stays) && seen.nodes().any(|it| stays(&it))
+    let staying = seen.nodes().filter(stays).count();
+    // A voter finds the others in its log.
+    let needed = if stays(&id) { 1 } else { staying + 1 - majority(staying) };
+    !leaving.contains(&id) && known.iter().filter(|it| stays(it)).count() < needed
 }
 
 /// Why these controllers cannot be removed now.
@@ -104,7 +114,7 @@ pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<St
         seen.nodes().filter(|id| lacks_addresses_without(seen, *id, leaving)),
     ));
     if !unaware.is_empty() {
-        return Some(format!("nodes [{unaware}] know no others until they are restarted"));
+        return Some(format!("nodes [{unaware}] know too few others until they are restarted"));
     }
     let down =
         quorum.voters.keys().filter(|it| !leaving.contains(it) && !counts(seen, quorum, **it));

@@ -151,6 +151,18 @@ fn hand_back_waits_for_moves_but_not_for_restarts() {
 }
 
 #[test]
+fn earlier_scale_down_blocks_no_hand_back() {
+    let mut world = adopted();
+    world.broker(NodeId(2)).replicas = 0;
+    world.when(|it| it.pool(POOL).replicas = 2);
+    assert_eq!(world.registered(), [0, 1]);
+    let warnings = dry_run(&world.truth).warnings.concat();
+    world.when(|it| it.command("hand-back"));
+    assert_eq!(world.phase(), Some(AdoptionPhase::HandedBack), "{}", world.notice());
+    says(&warnings, "brokers [2]");
+}
+
+#[test]
 fn dynamic_quorum_is_not_handed_back() {
     let mut world = adopted();
     world.when(|it| it.metadata().quorum.is_static = false);
@@ -222,4 +234,14 @@ fn operators_never_change_the_cluster_at_once() {
         next.push((world, !is_watched));
     }
     assert_eq!(phases.len(), 6, "{phases:?}");
+}
+
+#[test]
+fn adopted_cluster_without_queue_and_pods_says_how_it_starts() {
+    let mut world = adopted();
+    (world.truth.queue, world.truth.metadata) = (Queue::default(), None);
+    world.truth.pods.clear();
+    world.settle();
+    world.when(|it| it.truth.strimzi.status_age = SILENCE);
+    says(&world.notice(), "Let Strimzi start");
 }

@@ -92,6 +92,7 @@ impl World {
             }
             Change::Adoption(step) => self.change_hands(step),
             Change::CreateServices => self.truth.lacks_services = false,
+            Change::ProvidePod(id) => self.truth.unprovided.retain(|it| it != id),
             Change::GrowClaims(id) => self.truth.small_claims.retain(|it| it != id),
             Change::UpdateListeners => self.truth.listeners.needs_update = false,
             Change::RestartBalancer => {

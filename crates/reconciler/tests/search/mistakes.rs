@@ -6,10 +6,10 @@ use crate::world::UserAction::{
     DeleteQueue, Reconfigure, RemoveVolume, RestorePools, RestoreVolume, ScaleControllers,
     ScaleDown,
 };
-use crate::world::{CONTROLLERS, LAST, POOL, Scenario, World, pool};
-use crate::{FAILURE, NONE, TOPIC, is_correct, nodes, with};
+use crate::world::{CONTROLLERS, DRAIN, LAST, POOL, Scenario, World, pool};
+use crate::{CRASH, FAILURE, NONE, TOPIC, is_correct, nodes, with};
 use quorate_base::NodeId;
-use quorate_reconciler::{Change, Founding, Queue, Reason, Shape, Volume};
+use quorate_reconciler::{Change, Founding, Mode, Queue, Reason, Shape, Volume};
 
 fn with_controllers(controllers: i32) -> World {
     running(&Scenario { controllers, ..Scenario::default() })
@@ -190,7 +190,7 @@ fn annotation_erases_no_quorum() {
 fn expired_certificates_erase_one_broker_at_a_time() {
     let mut world = started(&[]);
     world.has_slow_nodes = true;
-    world.truth.pods.values_mut().for_each(|it| it.has_expired = true);
+    world.truth.pods.values_mut().for_each(|it| it.is_refused = true);
     assert_eq!(world.when(|it| (0..3).for_each(|id| annotate(it, id))).restarts(), [0]);
 }
 
@@ -268,4 +268,87 @@ fn controller_that_a_static_quorum_cannot_take_blocks_nothing() {
     world.after(ScaleControllers(3));
     assert_eq!(world.ids(CONTROLLERS), [10, 11, 12]);
     assert!(world.after(ScaleControllers(2)).is_only_status());
+}
+
+#[test]
+fn brokers_survive_the_loss_of_the_only_controller_that_they_knew() {
+    let mut world = with_controllers(1);
+    assert_eq!(world.after(ScaleControllers(3)).restarts(), [0, 1, 2]);
+    assert!(world.after(ScaleControllers(5)).restarts().is_empty(), "they know three of five");
+    assert!(world.kafka().is_ready);
+    is_correct(Scenario { controllers: 1, ..with(&[], &[ScaleControllers(3)], CRASH) });
+}
+
+#[test]
+fn voter_without_pool_and_pod_is_named_and_can_return() {
+    let (mut world, id) = (with_controllers(3), NodeId(12));
+    world.delete_pod(id);
+    world.fail(id);
+    world.node(id).has_lost_volume = true;
+    world.truth.pool_claims.retain(|(_, it)| *it != id);
+    world.pool(CONTROLLERS).replicas = 2;
+    world.when(|it| it.pool(CONTROLLERS).status.node_ids.retain(|it| *it != id));
+    assert_eq!((world.kafka().is_ready, world.kafka().reason), (false, Reason::NodesWithoutPool));
+    says(&world.kafka().message, "Controllers [12]");
+    world.pool(CONTROLLERS).add_first = vec![id];
+    world.after(ScaleControllers(3));
+    assert!(world.voters() == [10, 11, 12] && world.kafka().is_ready, "{:?}", world.voters());
+}
+
+#[test]
+fn pool_says_that_it_waits_for_the_brokers_of_another() {
+    let mut world = with_controllers(3);
+    world.after(ScaleDown);
+    world.after(ScaleControllers(2));
+    let warnings = &world.truth.pools[CONTROLLERS].status.warnings;
+    says(warning(warnings, Reason::ScaleDownPending), "brokers [2]");
+}
+
+#[test]
+fn pool_says_that_its_empty_broker_waits_for_a_rebalance() {
+    let mut world = running(&Scenario { racks: vec!["a"; 4], ..Scenario::default() });
+    world.create("slow", Mode::RemoveBrokers, &[0]);
+    world.when(|it| it.pool(POOL).replicas = 3);
+    says(world.pool_warning(Reason::ScaleDownPending), "KafkaRebalance slow");
+}
+
+#[test]
+fn forgotten_proposal_that_replaces_the_automatic_drain_is_named() {
+    let rebalances = vec![DRAIN];
+    let mut world = running(&Scenario { has_auto_drain: true, rebalances, ..Scenario::default() });
+    world.after(ScaleDown);
+    assert_eq!(world.executing(), "nothing");
+    says(world.pool_warning(Reason::ScaleDownBlocked), "KafkaRebalance drain");
+}
+
+#[test]
+fn setting_that_stops_all_brokers_can_be_corrected() {
+    let mut world = with_controllers(3);
+    let set = |world: &mut World, name: &str, value: &str| {
+        world.when(|it| drop(it.truth.spec.dynamic_settings.insert(name.into(), value.into())));
+    };
+    set(&mut world, "buffer", "huge");
+    (0..3).for_each(|id| world.break_node(id));
+    set(&mut world, "buffer", "small");
+    set(&mut world, "unchecked", "1");
+    assert_eq!(world.metadata().settings, [("buffer".to_owned(), "small".to_owned())].into());
+}
+
+#[test]
+fn controller_whose_removal_waits_gets_its_vote_back() {
+    let mut world = with_controllers(3);
+    world.after(ScaleDown);
+    world.after(ScaleControllers(2));
+    world.node(NodeId(12)).has_lost_volume = true;
+    assert_eq!(world.after(Reconfigure).restarts(), [11, 12, 0, 1, 2, 10]);
+}
+
+#[test]
+fn controller_that_hangs_in_a_ready_pod_is_named() {
+    let (mut world, id) = (with_controllers(3), NodeId(11));
+    world.break_node(id.0);
+    world.when(|it| it.truth.pods.values_mut().for_each(|it| it.is_ready = true));
+    assert!(world.kafka().is_ready, "it may be behind for a moment");
+    world.when(|it| it.metadata().quorum.silent = [id].into());
+    says(&world.kafka().message, "Controllers [11] are down");
 }

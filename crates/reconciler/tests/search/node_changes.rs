@@ -26,6 +26,13 @@ fn roll_goes_rack_by_rack_and_leader_last() {
 }
 
 #[test]
+fn controllers_can_store_acls_before_a_broker_checks_them() {
+    let mut world = with_controllers();
+    world.truth.pods.values_mut().for_each(|it| it.lacks_authorizer = true);
+    assert_eq!(world.after(Reconfigure).restarts(), [11, 12, 10, 0, 1, 2]);
+}
+
+#[test]
 fn roll_ends_at_first_broken_node_until_spec_is_repaired() {
     let mut world = started(&[]);
     world.node(NodeId(0)).is_broken = true;
@@ -226,7 +233,7 @@ fn nodes_with_expired_certificates_do_not_wait() {
     world.break_node(2);
     assert!(world.when(|it| it.node(NodeId(0)).recipe.0 = 9).restarts().is_empty());
     // Without a new certificate, a restart would not help broker 1.
-    world.truth.pods.values_mut().for_each(|it| it.has_expired = true);
+    world.truth.pods.values_mut().for_each(|it| it.is_refused = true);
     let restart = Change::RestartPod(NodeId(0));
     let done = world.work(Now::default(), 1);
     assert!(matches!(done.changes[..], [Change::StoreQueue(_)]), "{done:?}");

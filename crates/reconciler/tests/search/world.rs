@@ -4,6 +4,7 @@ use crate::balancer::{Balancer, Execution};
 use crate::disks::{DISK_DRAIN, second_volume};
 use crate::nodes::{Node, Process};
 use quorate_base::{NodeId, Now};
+use quorate_ops::majority;
 use quorate_reconciler::{
     AutoRebalance, Broker, Change, Claim, Command, Founding, KafkaRebalance, Metadata, Mode,
     Mutant, NodePool, Observed, PoolStatus, Queue, Reason, RebalanceSpec, RebalanceState,
@@ -406,7 +407,14 @@ impl World {
                 && quorum.registered == it.status.node_ids
                 && quorum.voters.values().filter(|it| it.is_caught_up).count() == it.replicas
         });
+        // No majority can elect a leader that a broker cannot find.
+        let voters = &metadata.quorum.voters;
+        let finds_leader = |known: &BTreeSet<NodeId>| {
+            voters.keys().filter(|it| !known.contains(it)).count() < majority(voters.len())
+        };
+        let brokers = truth.pods.iter().filter(|(id, _)| !voters.contains_key(id));
         all_ended
+            && brokers.filter_map(|(_, it)| it.controllers.as_ref()).all(finds_leader)
             && is_drained
             && self.has_wanted_volumes()
             && self.has_filled_new_brokers()

@@ -1,0 +1,82 @@
+//! What an administrator does to a small cluster that runs: it outgrows its only controller, gets ACLs, and a setting that kills it.
+
+use quorate_interop::{TestResult, WorkDir, ensure};
+use quorate_kube_tests::{Kind, OperatedCluster};
+use serde_json::json;
+
+const BROKER: &str = "my-brokers-0";
+const FIRST_CONTROLLER: &str = "my-controllers-1";
+const BUFFER: &str = "log.cleaner.dedupe.buffer.size";
+
+/// Kafka's broker looks for the next active controller only among those in its file.
+fn broker_outlives_its_first_controller(test: &mut OperatedCluster) -> TestResult<()> {
+    test.scale("controllers", &[1, 2, 3])?;
+    test.crash(FIRST_CONTROLLER)?;
+    let kafka = test.clients(&[0]);
+    test.until("the broker reaches another controller", || {
+        let (leader, _) = kafka.quorum()?;
+        ensure!(leader != 1, "it names the first one");
+        Ok(())
+    })?;
+    test.kubelet.resume(FIRST_CONTROLLER);
+    test.await_condition(Kind::Kafka, "my", "Ready Completed").map(drop)
+}
+
+/// The new pod's file and Kafka's metadata both have the wrong value. Somebody also deletes the claim of the pod that does not start.
+fn deadly_setting_is_corrected(test: &mut OperatedCluster) -> TestResult<()> {
+    let objects = test.objects.clone();
+    test.change(json!({ "config": { BUFFER: 1_000_000_000 } }))?;
+    test.crash(BROKER)?;
+    objects.delete(Kind::ConfigMap, BROKER)?;
+    let claim = format!("data-{BROKER}");
+    // No controller of Kubernetes runs here that would release it.
+    objects.merge(
+        Kind::PersistentVolumeClaim,
+        &claim,
+        json!({ "metadata": { "finalizers": null } }),
+    )?;
+    objects.delete(Kind::PersistentVolumeClaim, &claim)?;
+    let has_file = |value: u32| {
+        let file = objects.get(Kind::ConfigMap, BROKER)?["data"].to_string();
+        ensure!(file.contains(&format!("{BUFFER}={value}")), "the file is {file}");
+        ensure!(!objects.get(Kind::PersistentVolumeClaim, &claim)?.is_null(), "it has no claim");
+        Ok(())
+    };
+    test.until("the pod has its objects again", || has_file(1_000_000_000))?;
+    test.await_condition(Kind::Kafka, "my", "Brokers [0] do not work")?;
+    let config = json!({ BUFFER: 2_097_152 });
+    objects.merge(Kind::Kafka, "my", json!({ "spec": { "kafka": { "config": config } } }))?;
+    test.until("the file has the corrected value", || has_file(2_097_152))?;
+    test.kubelet.resume(BROKER);
+    test.await_ready().map(drop)
+}
+
+fn users_have_their_acls_before_a_broker_checks_them(test: &mut OperatedCluster) -> TestResult<()> {
+    let rule = json!({ "resource": { "type": "topic", "name": "orders" }, "operations": ["All"] });
+    let metadata = json!({ "name": "app", "labels": { "strimzi.io/cluster": "my" } });
+    let spec = json!({ "authorization": { "type": "simple", "acls": [rule] } });
+    test.objects.apply(Kind::KafkaUser, json!({ "metadata": metadata, "spec": spec }))?;
+    test.await_condition(Kind::KafkaUser, "app", "checks no ACLs")?;
+    // The broker keeps its old process.
+    test.kubelet.stall(BROKER);
+    let kafka = json!({ "authorization": { "type": "simple" } });
+    test.objects.merge(Kind::Kafka, "my", json!({ "spec": { "kafka": kafka } }))?;
+    test.await_condition(Kind::KafkaUser, "app", "Ready Completed").map(drop)
+}
+
+#[test]
+fn small_cluster_survives_growth_and_mistakes() -> TestResult<()> {
+    let mut work = WorkDir::new("mistakes")?;
+    let listeners = json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
+    let config = json!({ "controller.quorum.fetch.timeout.ms": 6000 });
+    let spec = json!({ "kafka": { "listeners": listeners, "config": config } });
+    let mut test = OperatedCluster::start_with(work.path(), spec, [1, 1], true)?;
+    test.objects.rebalance("full", json!({}))?;
+    test.await_condition(Kind::KafkaRebalance, "full", "Add spec.cruiseControl")?;
+    broker_outlives_its_first_controller(&mut test)?;
+    deadly_setting_is_corrected(&mut test)?;
+    users_have_their_acls_before_a_broker_checks_them(&mut test)?;
+    drop(test);
+    work.succeeded();
+    Ok(())
+}
