@@ -284,15 +284,20 @@ fn users_follow_their_resources(test: &mut OperatedCluster) -> TestResult<()> {
     let second = Client::new(test, "alice", SCRAM_TLS_PORT)?;
     second.writes(test)?;
 
+    let password = json!({ "valueFrom": { "secretKeyRef": { "name": "unused", "key": "it" } } });
     let status = change(
         test,
         USER,
         "alice",
-        writer(json!({ "type": "tls", "validityDays": 9, "renewalDays": 1 })),
+        writer(json!({ "type": "tls", "validityDays": 9, "renewalDays": 1, "password": password })),
         "Completed",
     )?;
+    let warning = status["conditions"][1].to_string();
     ensure!(
-        status["username"] == "CN=alice" && status["conditions"][1]["reason"] == "Unsupported",
+        status["username"] == "CN=alice"
+            && warning.contains("Unsupported")
+            && warning.contains("authentication.password")
+            && !warning.contains("Days"),
         "{status}"
     );
     await_broker(test, "User:CN=alice", rights)?;

@@ -20,7 +20,12 @@ fn labelled(name: &str, spec: &Value) -> Value {
 }
 
 fn storage(ids: &[u32], size: &str, is_deletable: bool) -> Value {
-    let volume = |id| json!({ "id": id, "type": "persistent-claim", "size": size, "class": "growing", "deleteClaim": is_deletable });
+    let volume = |id| {
+        json!({
+            "id": id, "type": "persistent-claim", "size": size, "class": "growing", "deleteClaim": is_deletable,
+            "volumeAttributesClass": format!("for-{}", size.to_lowercase()),
+        })
+    };
     json!({ "type": "jbod", "volumes": ids.iter().map(volume).collect::<Vec<_>>() })
 }
 
@@ -117,12 +122,14 @@ fn claims_grow_without_a_restart(test: &mut OperatedCluster) -> TestResult<()> {
             claim["metadata"]["ownerReferences"].is_null(),
             "it would go with the cluster: {claim}"
         );
+        ensure!(claim["spec"]["volumeAttributesClassName"] == "for-1gi", "{claim}");
         // Kubernetes enlarges only a bound claim.
         objects.merge_status(Kind::PersistentVolumeClaim, &name, json!({ "phase": "Bound" }))?;
     }
     set_storage(test, &storage(&[0, 1], "2Gi", true))?;
     test.wait("the claims have grown, and belong to the cluster", |_| {
         for claim in claims(&objects)?.values() {
+            ensure!(claim["spec"]["volumeAttributesClassName"] == "for-2gi", "{claim}");
             let size = &claim["spec"]["resources"]["requests"]["storage"];
             ensure!(
                 size == "2Gi" && claim["metadata"]["ownerReferences"][0]["kind"] == "Kafka",

@@ -73,14 +73,6 @@ impl Purpose {
         }
     }
 
-    fn periods(self, kafka: &Value) -> [u64; 2] {
-        let days = |field: &str| kafka[self.field()][field].as_u64().filter(|it| *it > 0);
-        let validity = days("validityDays").unwrap_or(365).min(VALIDITY_DAYS_MAX);
-        // A new certificate must not be due at once.
-        let renewal = Some(days("renewalDays").unwrap_or(30)).filter(|it| *it < validity);
-        [validity * DAY, renewal.map_or(validity * DAY / 2, |it| it * DAY)]
-    }
-
     /// The Secret that has to be written next, if any. `kafka` is the resource's spec, and `now` is in seconds since 1970. It fails if
     /// the authority cannot issue certificates. The Secrets of a user's own authority are never written.
     pub fn next_secret(
@@ -112,7 +104,7 @@ impl Purpose {
             let key = KeyPair::generate().map_err(text)?.serialize_pem();
             return Ok(Some(empty(key_name).with(KEY, key).marked(KEY_GENERATION, "0")));
         }
-        let [validity, renewal] = self.periods(kafka);
+        let [validity, renewal] = periods(&kafka[self.field()]);
         let (mut parameters, key, generation) = match old {
             None => {
                 let number = key.and_then(|it| annotation(it, KEY_GENERATION)).unwrap_or("0");
@@ -160,12 +152,35 @@ impl Purpose {
             )
         })?;
         let key = secrets.get(&key_secret).and_then(|it| file(it, KEY));
-        let periods = self.periods(kafka);
+        let periods = periods(&kafka[self.field()]);
         Ok(Authority { purpose: self, key_secret, key, periods, chain, certificate, generation })
     }
 }
 
+/// In seconds: `validityDays` and `renewalDays` of an authority or a user.
+fn periods(spec: &Value) -> [u64; 2] {
+    let days = |field: &str| spec[field].as_u64().filter(|it| *it > 0);
+    let validity = days("validityDays").unwrap_or(365).min(VALIDITY_DAYS_MAX);
+    // A new certificate must not be due at once.
+    let renewal = Some(days("renewalDays").unwrap_or(30)).filter(|it| *it < validity);
+    [validity * DAY, renewal.map_or(validity * DAY / 2, |it| it * DAY)]
+}
+
 impl Authority<'_> {
+    /// The same authority with the periods in a user's `spec.authentication`. Those of the authority fill in for a missing one.
+    pub fn for_user(self, login: &Value) -> Self {
+        let [validity, renewal] = self.periods.map(|it| it / DAY);
+        let (own_validity, own_renewal) = (&login["validityDays"], &login["renewalDays"]);
+        if own_validity.is_null() && own_renewal.is_null() {
+            return self;
+        }
+        let spec = serde_json::json!({
+            "validityDays": own_validity.as_u64().unwrap_or(validity),
+            "renewalDays": own_renewal.as_u64().unwrap_or(renewal),
+        });
+        Authority { periods: periods(&spec), ..self }
+    }
+
     fn key(&self) -> Result<Key, String> {
         let name = &self.key_secret;
         let key = parse_key(name, self.key)?;
@@ -286,6 +301,25 @@ mod tests {
                 json!({ "clusterCa": { "validityDays": validity, "renewalDays": renewal } });
             assert_eq!(settle(&mut Secrets::new(), &kafka, NOW).unwrap().len(), 2);
         }
+    }
+
+    #[test]
+    fn user_has_periods_of_its_own() {
+        let (mut secrets, kafka) = (Secrets::new(), json!({ "clusterCa": { "renewalDays": 100 } }));
+        settle(&mut secrets, &kafka, NOW).unwrap();
+        // The day on which a new certificate ends, and the first one on which it is due.
+        let days = |login: Value| {
+            let authority = Purpose::Cluster.load("my", &kafka, &secrets).unwrap().for_user(&login);
+            let issued = Certificate::first(&authority.issue("a", &[], NOW).unwrap()[0]).unwrap();
+            (
+                (issued.ends - NOW) / DAY,
+                (0..365).find(|it| !authority.keeps(&issued, NOW + it * DAY)),
+            )
+        };
+        assert_eq!(days(json!({ "validityDays": 9, "renewalDays": 2 })), (9, Some(7)));
+        assert_eq!(days(json!({ "validityDays": 200 })), (200, Some(100)));
+        assert_eq!(days(json!({ "validityDays": 2, "renewalDays": 9 })), (2, Some(1)));
+        assert_eq!(days(json!({ "validityDays": u64::MAX })), (365, None));
     }
 
     #[test]

@@ -72,8 +72,21 @@ impl ClusterSpec<'_> {
         self.pools.keys().find(is_own).map(|it| ((*it).to_owned(), id))
     }
 
-    /// The merge patches that a node's claims need, each with the claim's name. A new owner has a patch of its own, because
-    /// Kubernetes may refuse the growth.
+    /// The `volumeAttributesClass` in the spec of a node's volume. Without one, a claim keeps what it has.
+    pub fn attributes_class(&self, id: NodeId, volume: &Volume) -> Option<&str> {
+        let storage = &self.pools.get(self.pool_of(id)?)?["storage"];
+        let spec = match volume.id() {
+            Some(own) => {
+                let is_own = |it: &&Value| it["id"].as_u64().unwrap_or(0) == u64::from(own);
+                storage["volumes"].as_array()?.iter().find(is_own)?
+            }
+            None => storage,
+        };
+        spec["volumeAttributesClass"].as_str().filter(|it| !it.is_empty())
+    }
+
+    /// The merge patches that a node's claims need, each with the claim's name. Each change has a patch of its own, because
+    /// Kubernetes may refuse another one.
     fn claim_patches(&self, id: NodeId, claims: &Claims) -> Vec<(String, Value)> {
         let mut patches = Vec::new();
         for (wanted, wanted_bytes) in self.claims(id) {
@@ -89,6 +102,14 @@ impl ClusterSpec<'_> {
                     others.iter().map(|it| json!(it)).chain(owner.cloned()).collect();
                 let metadata = json!({ "resourceVersion": claim.resource_version(), "ownerReferences": owners });
                 patches.push((claim.name_any(), json!({ "metadata": metadata })));
+            }
+            let has = claim.spec.as_ref().and_then(|it| it.volume_attributes_class_name.as_deref());
+            let class = wanted["spec"]["volumeAttributesClassName"].as_str();
+            if class.is_some() && class != has {
+                patches.push((
+                    claim.name_any(),
+                    json!({ "spec": { "volumeAttributesClassName": class } }),
+                ));
             }
             let requested = || {
                 bytes(
@@ -106,7 +127,7 @@ impl ClusterSpec<'_> {
     }
 }
 
-/// Enlarges a node's claims, and sets or removes their owner. One failure delays no other claim.
+/// Enlarges a node's claims, and updates their owner and attributes. One failure delays no other claim.
 pub async fn update(place: &Place, snapshot: &Snapshot, id: NodeId) -> Result<(), String> {
     let mut result = Ok(());
     for (name, patch) in snapshot.spec(place).claim_patches(id, &snapshot.claims) {

@@ -231,6 +231,7 @@ pub const STORAGE: &[Field] = &[
     optional("id", AtLeast(0)),
     optional("size", Text),
     optional("class", Text),
+    optional("volumeAttributesClass", Text),
     optional("deleteClaim", Flag),
     optional("kraftMetadata", OneOf(&["shared"])),
     optional("volumes", List(&Object(VOLUME))),
@@ -240,6 +241,7 @@ pub const VOLUME: &[Field] = &[
     optional("id", AtLeast(0)),
     optional("size", Text),
     optional("class", Text),
+    optional("volumeAttributesClass", Text),
     optional("deleteClaim", Flag),
     optional("kraftMetadata", OneOf(&["shared"])),
 ];
@@ -284,10 +286,15 @@ pub const USER: &[Field] = &[
     optional("authorization", Object(USER_RIGHTS)),
     optional("quotas", Object(QUOTAS)),
 ];
-pub const USER_LOGIN: &[Field] = &[
-    required("type", OneOf(&["scram-sha-512", "tls", "tls-external"])),
+/// The order matters: the fields before `type` are for SCRAM, and those after it for certificates of the operator.
+const USER_LOGIN: &[Field] = &[
     optional("password", Closed(&[required("valueFrom", Closed(PASSWORD_SOURCE))])),
+    required("type", OneOf(&["scram-sha-512", "tls", "tls-external"])),
+    optional("validityDays", AtLeast(1)),
+    optional("renewalDays", AtLeast(1)),
 ];
+pub const SCRAM_USER_LOGIN: &[Field] = USER_LOGIN.split_at(2).0;
+pub const TLS_USER_LOGIN: &[Field] = USER_LOGIN.split_at(1).1;
 const PASSWORD_SOURCE: &[Field] = &[optional(
     "secretKeyRef",
     Closed(&[optional("name", Text), optional("key", Text), optional("optional", Flag)]),

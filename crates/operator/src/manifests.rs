@@ -213,6 +213,9 @@ impl ClusterSpec<'_> {
             if let Some(class) = &claim.class {
                 spec["storageClassName"] = json!(class);
             }
+            if let Some(class) = self.attributes_class(id, volume) {
+                spec["volumeAttributesClassName"] = json!(class);
+            }
             let mut metadata = json!({ "name": claim_name(&volume.name, &self.node_name(id)?), "labels": self.labels("kafka") });
             metadata["annotations"] = json!({ CLUSTER_ID: self.cluster_id() });
             if claim.is_deletable {

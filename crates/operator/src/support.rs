@@ -4,8 +4,8 @@ use crate::authority::Purpose;
 use crate::fields::{
     ACL, ACL_RESOURCE, AUTHORITY, AUTHORIZATION, AUTO_DRAIN, BALANCER, BALANCER_TEMPLATE, ENTITIES,
     Field, JVM, KAFKA, KAFKA_KAFKA, KAFKA_TEMPLATE, LISTENER, LISTENER_BOOTSTRAP, LISTENER_BROKER,
-    LISTENER_SETTINGS, LOGIN, POD, POOL, POOL_TEMPLATE, QUOTAS, RACK, STORAGE, TOPIC, USER,
-    USER_LOGIN, USER_RIGHTS, VOLUME,
+    LISTENER_SETTINGS, LOGIN, POD, POOL, POOL_TEMPLATE, QUOTAS, RACK, SCRAM_USER_LOGIN, STORAGE,
+    TLS_USER_LOGIN, TOPIC, USER, USER_RIGHTS, VOLUME,
 };
 use crate::listeners::Access;
 use crate::security::{authentication, has_authorizer};
@@ -46,7 +46,11 @@ pub fn ignored_in_topic(spec: &Value) -> Vec<String> {
 
 /// The fields in the spec of a `KafkaUser` that have no effect.
 pub fn ignored_in_user(spec: &Value) -> Vec<String> {
-    let login = if authentication(spec) == Authentication::Scram { USER_LOGIN } else { LOGIN };
+    let login = match authentication(spec) {
+        Authentication::Scram => SCRAM_USER_LOGIN,
+        Authentication::Tls => TLS_USER_LOGIN,
+        Authentication::None | Authentication::ExternalTls => LOGIN,
+    };
     let mut all = unknown("spec", spec, USER);
     for (field, known) in
         [("authentication", login), ("authorization", USER_RIGHTS), ("quotas", QUOTAS)]

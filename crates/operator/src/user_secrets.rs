@@ -65,6 +65,7 @@ pub async fn next_change(
         }
         Authentication::Tls => {
             let authority = Purpose::Clients.load(&place.cluster, kafka, secrets)?;
+            let authority = authority.for_user(&spec["authentication"]);
             with_certificate(name, old, &authority, Timestamp::now().as_second().unsigned_abs())?
         }
         Authentication::None | Authentication::ExternalTls => {

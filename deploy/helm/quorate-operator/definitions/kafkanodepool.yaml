@@ -107,6 +107,8 @@ spec:
                     - persistent-claim
                     - jbod
                     type: string
+                  volumeAttributesClass:
+                    type: string
                   volumes:
                     items:
                       properties:
@@ -127,6 +129,8 @@ spec:
                           enum:
                           - ephemeral
                           - persistent-claim
+                          type: string
+                        volumeAttributesClass:
                           type: string
                       required:
                       - type

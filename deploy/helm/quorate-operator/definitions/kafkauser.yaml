@@ -57,12 +57,18 @@ spec:
                     required:
                     - valueFrom
                     type: object
+                  renewalDays:
+                    minimum: 1
+                    type: integer
                   type:
                     enum:
                     - scram-sha-512
                     - tls
                     - tls-external
                     type: string
+                  validityDays:
+                    minimum: 1
+                    type: integer
                 required:
                 - type
                 type: object
