@@ -267,7 +267,11 @@ fn ten_thousand_topics_fit_in_the_limit() -> TestResult<()> {
     test.await_topic(&name(0))?;
     println!("one change takes {:.1} s", start.elapsed().as_secs_f64());
     ensure!(lists > 0 && test.lists_of_topics()? == lists, "one change has listed all topics");
-    ensure!(test.peak_mib()? < LIMIT_MIB, "one change takes {} MiB", test.peak_mib()?);
+    ensure!(
+        test.operator.peak_mib()? < LIMIT_MIB,
+        "one change takes {} MiB",
+        test.operator.peak_mib()?
+    );
     drop(test);
     work.succeeded();
     Ok(())
