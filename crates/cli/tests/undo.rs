@@ -273,7 +273,10 @@ fn reassignment_is_undone() {
 #[test]
 fn raised_metadata_version_is_not_undone() {
     let it = alone(&[]);
-    let (before, first) = image(&it.address);
+    // A new leader is ready before its first metadata is committed. An empty image has the lowest level.
+    let (before, first) = wait_for("the log has a level", || {
+        Some(image(&it.address)).filter(|(it, _)| it.features.has_metadata_version())
+    });
     let raised = FeatureUpdateKey {
         feature: "metadata.version".into(),
         max_version_level: before.metadata_version().level() + 1,
@@ -281,7 +284,8 @@ fn raised_metadata_version_is_not_undone() {
     };
     let request = UpdateFeaturesRequest { feature_updates: vec![raised], ..Default::default() };
     let mut admin = Admin::connect(&it.address).expect("a connection");
-    assert_eq!(admin.connection().call(request).expect("a response").error_code, 0);
+    let response = admin.connection().call(request).expect("a response");
+    assert_eq!(response.error_code, 0, "{response:?}");
     let (after, end) = image(&it.address);
     let told = quorate(&["undo", "-b", &it.address, &format!("{first}-{}", end - 1), "--execute"]);
     assert!(
