@@ -121,6 +121,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let file = file.ok_or_else(|| Failure::usage("argument --config/-c is required"))?;
     let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
     let cluster_id = match parsed.value("cluster-id").filter(|id| *id != "keep") {
+        Some("") => return Err(Failure::usage("--cluster-id is empty")),
         Some(other) => other.to_owned(),
         None => backup.cluster_id().to_owned(),
     };
@@ -135,10 +136,17 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }]),
         other => other,
     };
-    let is_alone = match &voters {
-        InitialVoters::Explicit(all) => all.len() == 1,
-        _ => config.static_voters.len() == 1,
+    let ids: Vec<NodeId> = match &voters {
+        InitialVoters::Explicit(all) => all.iter().map(|it| it.key.id).collect(),
+        _ => config.static_voters.iter().map(|it| it.id).collect(),
     };
+    if !ids.contains(&config.node_id) {
+        return Err(Failure::usage(format!(
+            "{file} is for node {}, but the voters of the new quorum are {ids:?}. Restore only voters; nothing was written",
+            config.node_id
+        )));
+    }
+    let is_alone = ids.len() == 1;
     if let Some(why) = locked_out(file, &restored) {
         if !is_alone {
             let message = format!("refused, nothing was written: {why}");

@@ -129,3 +129,45 @@ fn running_backup_writes_its_deleted_manifest_again() {
     fs::remove_file(&manifest).expect("deleted");
     assert_eq!(wait_for("it is back", || fs::read(&manifest).ok()), before);
 }
+
+#[test]
+fn backup_that_lost_its_end_stays_incomplete_until_it_has_fetched_it() {
+    let (node, server) = lone_quorum(1);
+    let (to, address) = (node.dir().with_file_name("backup"), server.await_active());
+    backup(&address, &to).assert_out(0, "everything committed");
+    let segment = to.join("__cluster_metadata-0/00000000000000000000.log");
+    let file = fs::OpenOptions::new().write(true).open(segment).expect("a segment");
+    file.set_len(file.metadata().expect("a file").len() - 1).expect("cut");
+    let name = to.display().to_string();
+    let restore = || quorate(&["restore", "--from", &name, "--dry-run"]);
+    let line = [
+        "backup",
+        "-b",
+        "127.0.0.1:1",
+        "--cluster-id",
+        "cluster-A",
+        "--duration",
+        "1s",
+        "--to",
+        &name,
+    ];
+    quorate(&line).assert_err(1, "may lack later changes");
+    restore().assert_err(3, "is incomplete");
+    backup(&address, &to).assert_out(0, "everything committed");
+    restore().assert_out(0, "nothing was written");
+}
+
+#[test]
+fn restore_refuses_a_quorum_without_this_node_or_a_cluster_id() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    let (from, new) = (to.display().to_string(), Node::dynamic(1));
+    let restore = |more: &[&str]| {
+        quorate(&[&["restore", "--from", &from, "-c", &new.file(), "--no-probe"], more].concat())
+    };
+    restore(&["--initial-controllers", "2@127.0.0.1:1:JEXY6aqzQY-32P5TStzaFg"])
+        .assert_err(2, "Restore only voters");
+    restore(&["--standalone", "--cluster-id", ""]).assert_err(2, "--cluster-id is empty");
+    assert!(!new.dir().exists());
+}

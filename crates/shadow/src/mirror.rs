@@ -91,22 +91,23 @@ impl Mirror {
         let (mut log, _) = open_log(&disk, &metadata, LOG, newest, None)?;
         log.remember_identity(dir.join(COPY_MANIFEST))?;
         let reader = log.reader();
+        let committed = CommittedStore::new(disk, dir);
+        // A damaged mark is replaced.
+        let marked = committed.load().ok().flatten().map(|it| it.end).unwrap_or_default();
         let mut mirror = Mirror {
             dir: dir.to_owned(),
             pending: BytesMut::new(),
             high_watermark: None,
             may_skip: false,
             fetched_bytes: 0,
-            committed: CommittedStore::new(disk, dir),
-            marked: (now_ms, OffsetAndEpoch::default()),
+            committed,
+            marked: (now_ms, marked),
             prng: Prng::new(seed),
             log,
             reader,
             snapshots,
             _lock: lock,
         };
-        // The saved offset may also be too high, because a power cut can remove the end of the copy. That part is
-        // fetched again.
         mirror.mark_committed()?;
         Ok(mirror)
     }
@@ -279,10 +280,10 @@ impl Mirror {
 
     /// Saves that everything in this copy is committed, as controllers do for their own logs. `fsck` and `restore`
     /// need that. While the copy grows, the saved offset may be up to a
-    /// second old.
+    /// second old. It never goes back: if the end of the copy is lost, only this shows it until that part is fetched again.
     fn mark_committed(&mut self) -> Result<(), ShadowError> {
         let end = self.end()?;
-        if self.marked.1 != end {
+        if self.marked.1.offset < end.offset {
             self.log.check_in_place()?;
             self.committed.save(end)?;
             self.marked.1 = end;
