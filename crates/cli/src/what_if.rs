@@ -5,6 +5,7 @@ use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::quorum::observe::observe;
 use crate::quorum::questions::{check_stop, reports};
+use crate::quorum::several::check_one_cluster;
 use crate::shadow::arguments::{Bootstrap, rules};
 use clap::{ArgGroup, Command};
 use quorate_base::{NodeId, OffsetAndEpoch};
@@ -181,8 +182,15 @@ impl State {
         let mut live = LiveImage::new(LiveOptions::anonymous(addresses.clone(), client.clone()));
         live.catch_up(TIMEOUT)?;
         let client = Options { connect_timeout: CONNECT_TIMEOUT, ..client };
-        let quorum = Some(observe(&Quorum::new(addresses, client.clone(), TIMEOUT))?);
-        Ok(State { image: live.image().clone(), at: live.applied(), quorum, client })
+        let quorum = Quorum::new(addresses, client.clone(), TIMEOUT);
+        let observed = observe(&quorum)?;
+        check_one_cluster(&quorum, &observed.cluster_id)?;
+        Ok(State {
+            image: live.image().clone(),
+            at: live.applied(),
+            quorum: Some(observed),
+            client,
+        })
     }
 
     fn of_directory(dir: &Path) -> Result<State, Failure> {

@@ -2,9 +2,9 @@
 
 use crate::first_response::first_response;
 use crate::{Admin, ClientError, Connection, Options, host_port};
-use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use quorate_protocol::messages::{DescribeClusterResponse, DescribeConfigsRequest};
 use std::time::Duration;
 
 /// Only brokers support Produce.
@@ -30,14 +30,24 @@ pub fn controller_addresses(addresses: &[String], options: &Options) -> Vec<Stri
         if !is_broker {
             return Ok::<_, ClientError>(Vec::new());
         }
-        let brokers = admin.describe_cluster(BROKERS).map(|it| it.brokers).unwrap_or_default();
-        let Ok((_, nodes)) = admin.describe_quorum_and_nodes() else {
+        let DescribeClusterResponse { brokers, cluster_id, .. } =
+            admin.describe_cluster(BROKERS).unwrap_or_default();
+        let Ok((quorum, nodes)) = admin.describe_quorum_and_nodes() else {
             // A broker forwards that request, so without a leader there is no response.
             let each = brokers.iter().take(BROKERS_ASKED).map(|it| configured(it, &options));
             return Ok(each.flatten().next().unwrap_or_default());
         };
-        let listeners = nodes.iter().filter_map(|node| node.listeners.first());
-        Ok(listeners.map(|it| host_port(&it.host, it.port)).collect())
+        // The leader names its own address, which nobody has checked.
+        let is_elsewhere = |address: &str| {
+            !cluster_id.is_empty()
+                && Connection::connect(address, options.clone())
+                    .is_ok_and(|mut it| it.is_of_other_cluster(&cluster_id))
+        };
+        let addresses = nodes.iter().filter_map(|node| {
+            let address = node.listeners.first().map(|it| host_port(&it.host, it.port));
+            address.filter(|it| node.node_id != quorum.leader_id || !is_elsewhere(it))
+        });
+        Ok(addresses.collect())
     });
     match found {
         Ok(controllers) if !controllers.is_empty() => controllers,

@@ -288,6 +288,12 @@ impl LiveLog {
                 let leader = endpoints.iter().find(|it| it.node_id == leader_id && leader_id >= 0);
                 let leader = leader.map(|it| host_port(&it.host, it.port));
                 self.hint = leader.filter(|it| *it != address);
+                let is_unlisted = |it: &String| !self.options.bootstrap.contains(it);
+                if self.options.cluster_id.is_none() && self.hint.as_ref().is_some_and(is_unlisted)
+                {
+                    // The leader may advertise an address in another cluster.
+                    self.options.cluster_id = connection.cluster_id();
+                }
                 attempts.add(address, why);
                 return Ok(None);
             }
@@ -523,7 +529,12 @@ impl LiveLog {
     /// error instead, which ends the reading.
     fn refusal(&self, address: &str, code: i16) -> Result<String, LiveError> {
         let Some(error) = ErrorCode::from_code(code) else { return Ok(format!("error {code}")) };
+        let is_listed = self.options.bootstrap.iter().any(|it| it == address);
         match error {
+            ErrorCode::InconsistentClusterId if !is_listed => {
+                Ok("the leader advertises this address, but it belongs to another cluster"
+                    .to_owned())
+            }
             ErrorCode::InconsistentClusterId => Err(LiveError::OtherCluster {
                 address: address.to_owned(),
                 expected: self.options.cluster_id.clone().unwrap_or_default(),

@@ -14,7 +14,7 @@ const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// `controllers` instead of `brokers` in DescribeCluster.
 pub const CONTROLLERS: i8 = 2;
 /// 3.7-IV0, the first metadata.version at which controllers accept administrators' requests (KIP-919).
-const DIRECT_METADATA_VERSION: i16 = 15;
+pub(crate) const DIRECT_METADATA_VERSION: i16 = 15;
 
 /// The controllers of a cluster, and a deadline for all requests to them.
 #[derive(Clone, Debug)]
@@ -171,13 +171,25 @@ impl Quorum {
         Ok(Admin::over(Connection::connect_within(address, options, patience)?))
     }
 
+    /// Connects to the address that the leader of this cluster advertises.
+    fn connect_in(&self, address: &str, cluster_id: &str) -> Result<Admin, ClientError> {
+        let mut admin = self.connect(address)?;
+        if !admin.connection().has_metadata() {
+            return Err(why_without_metadata(&mut admin));
+        }
+        let found = admin.describe_cluster(CONTROLLERS)?.cluster_id;
+        if found.as_str() == cluster_id {
+            return Ok(admin);
+        }
+        Err(ClientError::Unexpected(format!(
+            "its leader advertises {address}, where a controller of another cluster ({found}) responds. Correct \
+             advertised.listeners, and name the leader itself until then"
+        )))
+    }
+
     fn describe_via(&self, address: &str) -> Result<DescribedQuorum, ClientError> {
         let mut admin = self.connect(address)?;
-        // Kafka logs an ERROR if it gets this request before it has read its metadata. Until then it returns no
-        // metadata.version, or (3.9) the oldest.
-        let features = &admin.connection().api_versions().finalized_features;
-        let level = features.iter().find(|feature| feature.name.as_str() == "metadata.version");
-        if level.is_none_or(|it| it.max_version_level < DIRECT_METADATA_VERSION) {
+        if !admin.connection().has_metadata() {
             return Err(why_without_metadata(&mut admin));
         }
         // Controllers require ALTER for this, although it changes nothing (KIP-919).
@@ -201,7 +213,8 @@ impl Quorum {
         // This controller may be the leader itself: it knows none, or it advertises a wrong address.
         match node.filter(|_| cluster.controller_id >= 0) {
             Some(node) => {
-                let named = self.connect(&host_port(&node.host, node.port)).and_then(describe);
+                let at = host_port(&node.host, node.port);
+                let named = self.connect_in(&at, &cluster.cluster_id).and_then(describe);
                 named.or_else(|error| describe(admin).map_err(|_| error))
             }
             None => describe(admin),

@@ -106,7 +106,7 @@ pub struct NodeReport {
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.
     pub unusable_file: Option<String>,
-    /// Why it cannot create files in its log directory.
+    /// Why it cannot write in its log directory: that fails, or hangs.
     pub unwritable: Option<String>,
     /// The newest refused logins and registrations, each with its time in milliseconds since 1970.
     pub refusals: Vec<(i64, String)>,

@@ -17,19 +17,22 @@ pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
     failing.map_or(Ok(()), |(other, why)| Err(format!("controller {other} says: {why}")))
 }
 
-/// A sentence about a controller that cannot create files. It still appends to its open log, so it looks healthy.
+/// A sentence about a controller that cannot write. It may look healthy until it is needed.
 pub(crate) fn cannot_vote(id: NodeId, report: &TimedReport) -> Option<String> {
     let why = report.report.unwritable.as_ref()?;
     Some(format!(
-        "Controller {id} could not save a vote, and would exit in the next election: {why}. Check the owner of its log directory, and \
-         the free space and inodes"
+        "Controller {id} could not save a vote: {why}. Check its disk, the owner of its log directory, and the free space and inodes"
     ))
 }
 
-/// Fails if another controller would exit in an election.
-pub fn others_can_vote(reports: &Reports, id: NodeId) -> Result<(), String> {
-    let mut others = reports.iter().filter(|(other, _)| **other != id);
-    others.find_map(|(other, it)| cannot_vote(*other, it.as_ref().ok()?)).map_or(Ok(()), Err)
+/// Fails if some of these voters cannot write, and fewer than `needed` are left.
+pub fn enough_can_vote(reports: &Reports, voters: &[NodeId], needed: usize) -> Result<(), String> {
+    let reason = |id: &NodeId| cannot_vote(*id, reports.get(id)?.as_ref().ok()?);
+    let reasons: Vec<String> = voters.iter().filter_map(reason).collect();
+    match reasons.first() {
+        Some(why) if voters.len() - reasons.len() < needed => Err(why.clone()),
+        _ => Ok(()),
+    }
 }
 
 /// Fails if this controller could not start again.

@@ -371,7 +371,8 @@ impl Server {
             config.network.connect_timeout,
             telemetry.clone(),
             security.outgoing.clone(),
-        );
+        )
+        .in_cluster(&state.identity.cluster_id);
         let authorizes = config.authorizer.is_some();
         let (stats, dir) = (telemetry.audit.clone(), &config.metadata_dir);
         let audit = Audit::start(&config.audit, config.node_id, dir, authorizes, stats)?;

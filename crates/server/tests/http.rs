@@ -204,6 +204,18 @@ fn a_stuck_core_or_disk_is_not_ready_and_later_not_alive() {
 }
 
 #[test]
+fn write_that_hangs_is_reported() {
+    let mut leader = view(Role::Leader, "leader", at(20_000));
+    let waited = |view: &CoreView, saving_ms| {
+        health::hanging_write(Some(view), Some(at(saving_ms).time), view.at)
+    };
+    assert_eq!(waited(&leader, 15_000), None, "a slow disk can save a vote");
+    assert_eq!(waited(&leader, 9_000), Some(Duration::from_secs(11)));
+    leader.unsynced_since = Some(at(17_000).time);
+    assert_eq!(waited(&leader, 20_000), Some(Duration::from_secs(3)));
+}
+
+#[test]
 fn the_leader_knows_who_may_stop() {
     let mut leader = view(Role::Leader, "leader", at(10_000));
     let may_stop = |view: &CoreView| {
@@ -214,6 +226,10 @@ fn the_leader_knows_who_may_stop() {
         )
     };
     assert_eq!(may_stop(&leader), (vec![true, true, true], 1));
+    // The followers commit without the leader's disk, which hangs.
+    leader.unsynced_since = Some(at(7_000).time);
+    assert_eq!(may_stop(&leader), (vec![true, false, false], 0));
+    leader.unsynced_since = None;
     // Voter 3 last fetched too long ago. It can stop, but no other voter can.
     leader.node.quorum.voters[2].last_fetch = Some(at(7_000));
     assert_eq!(may_stop(&leader), (vec![false, false, true], 0));

@@ -1,14 +1,16 @@
 //! `quorate quorum add-controller` and `remove-controller` (KIP-853).
 
 use super::leader::{quorum_of, refused};
-use super::node_id;
+use super::observe::observe_from;
+use super::{node_id, questions};
 use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_base::{NodeId, Uuid};
-use quorate_client::{ClientError, DescribedQuorum};
+use quorate_client::{ClientError, DescribedQuorum, Quorum};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
 use quorate_ops::majority;
+use quorate_ops::stop_node::enough_can_vote;
 use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
@@ -145,6 +147,7 @@ pub fn remove(args: &Parsed) -> Result<(), Failure> {
         return Ok(());
     }
     let mut described = quorum.describe()?;
+    check_removal(&quorum, &mut described, id)?;
     remove_voter(&mut described, id, directory_id).map_err(|error| {
         error.failure(&format!("remove controller {id} with directory id {directory_id}"))
     })?;
@@ -158,6 +161,30 @@ pub fn remove(args: &Parsed) -> Result<(), Failure> {
         );
     }
     Ok(())
+}
+
+/// The leader checks that the other voters have caught up. Only they know whether they can save votes, and call each other.
+fn check_removal(
+    quorum: &Quorum,
+    described: &mut DescribedQuorum,
+    id: NodeId,
+) -> Result<(), Failure> {
+    let observed = observe_from(quorum, described, questions::TIMEOUT);
+    if observed.is_static() || !observed.voters.contains_key(&id) {
+        return Ok(());
+    }
+    let reports = questions::reports(&observed, quorum.options());
+    if id != observed.leader_id && enough_can_vote(&reports, &[id], 1).is_err() {
+        // The quorum loses nothing with it.
+        return Ok(());
+    }
+    let needed = majority(observed.voters.len() - 1);
+    questions::check_rest(&observed, &reports, quorum.options(), id, needed).map_err(|why| {
+        Failure {
+            message: format!("refused, because the quorum needs controller {id}: {why}"),
+            exit_code: 3,
+        }
+    })
 }
 
 /// The controller of a properties file, with the directory id that its format gave it.

@@ -25,6 +25,8 @@ const FETCHES_WITHIN: Duration = Duration::from_secs(2);
 const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
 /// Why nothing is known about a controller, although its address responds.
 const OTHER_NODE: &str = "a node with another id has its address now";
+const OTHER_CLUSTER: &str =
+    "a controller of another cluster responds there; check advertised.listeners";
 
 /// What the leader reports, without asking the controllers about themselves.
 pub fn of_leader(described: &mut DescribedQuorum) -> ObservedQuorum {
@@ -56,7 +58,7 @@ pub fn observe_from(
     let controllers = at_once(addresses(described).into_iter(), |(id, address)| {
         ask_one(
             quorum,
-            id,
+            (Some(&observed.cluster_id), id),
             address,
             if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) },
         )
@@ -70,16 +72,26 @@ pub fn ask_each(
     quorum: &Quorum,
     addresses: BTreeMap<NodeId, String>,
 ) -> BTreeMap<NodeId, Controller> {
-    at_once(addresses.into_iter(), |(id, address)| ask_one(quorum, id, address, Duration::MAX))
+    at_once(addresses.into_iter(), |(id, address)| {
+        ask_one(quorum, (None, id), address, Duration::MAX)
+    })
 }
 
 fn ask_one(
     quorum: &Quorum,
-    id: NodeId,
+    (cluster_id, id): (Option<&str>, NodeId),
     address: String,
     patience: Duration,
 ) -> (NodeId, Controller) {
-    let info = quorum.connect_within(&address, patience).and_then(|mut admin| ask(&mut admin, id));
+    let info = quorum.connect_within(&address, patience).and_then(|mut admin| {
+        let info = ask(&mut admin, id)?;
+        match cluster_id {
+            Some(it) if admin.connection().is_other_node(it, id)? => {
+                Err(ClientError::Unexpected(OTHER_CLUSTER.to_owned()))
+            }
+            _ => Ok(info),
+        }
+    });
     (id, Controller { address, info: info.map_err(|why| why.to_string()) })
 }
 

@@ -6,8 +6,8 @@ use quorate_ops::calls::{FailedCalls, can_elect, electors};
 use quorate_ops::health::{Reports, TimedReport};
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question, field, tagged};
-use quorate_ops::stop_node::{can_return, others_can_log_in, others_can_vote};
-use quorate_ops::{Controller, ObservedQuorum, majority};
+use quorate_ops::stop_node::{can_return, enough_can_vote, others_can_log_in};
+use quorate_ops::{Controller, ObservedQuorum, majority, stop_controller};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_server::driver::clock::wall_ms;
 use serde::de::DeserializeOwned;
@@ -66,12 +66,22 @@ pub fn check_stop(
         return Ok(());
     }
     others_can_log_in(reports, id)?;
-    others_can_vote(reports, id)?;
-    can_return(reports, id)?;
+    check_rest(observed, reports, client, id, majority(observed.voters.len()))?;
+    can_return(reports, id)
+}
+
+/// Fails if the voters other than `id` look like `needed` working ones, but report that they are not.
+pub fn check_rest(
+    observed: &ObservedQuorum,
+    reports: &Reports,
+    client: &Options,
+    id: NodeId,
+    needed: usize,
+) -> Result<(), String> {
+    enough_can_vote(reports, &stop_controller(observed, id).caught_up, needed)?;
     if id != observed.leader_id {
         return Ok(());
     }
-    let needed = majority(observed.voters.len());
     can_elect(&electors(observed), needed, &failed_calls(observed, client))
 }
 

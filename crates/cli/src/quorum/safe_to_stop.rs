@@ -2,7 +2,7 @@
 
 use super::leader::quorum_of;
 use super::observe::observe;
-use super::{questions, word_id};
+use super::{questions, several, word_id};
 use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_base::NodeId;
@@ -28,6 +28,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     let mut live = LiveImage::new(quorum.observer());
     loop {
         let observed = observe(&quorum)?;
+        several::check_one_cluster(&quorum, &observed.cluster_id)?;
         let verdict = next_configs
             .iter()
             .try_for_each(|(file, config)| keeps_vote(&observed, id, file, config))

@@ -1,16 +1,22 @@
 //! Several quorums with the same cluster id. That happens if a controller was formatted alone by mistake.
 
 use super::observe::silent_addresses;
-use quorate_client::{DescribedQuorum, Options, Quorum};
+use super::questions::at_once;
+use crate::failure::Failure;
+use quorate_client::{Connection, DescribedQuorum, Options, Quorum};
 use quorate_ops::ObservedQuorum;
+use quorate_ops::names::printable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long the controllers have to respond. A silent one delays the command by a little more than this.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// The same if only their cluster is needed.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A quorum that was found.
 pub struct Found {
+    pub cluster_id: String,
     /// Its leader, with address and epoch.
     pub leader: String,
     /// The voters' ids.
@@ -35,7 +41,8 @@ pub fn find(addresses: &[String], client: &Options) -> Vec<Found> {
             .collect();
         voters.sort();
         let ids = voters.iter().map(|(id, _)| *id).collect();
-        let found = quorums.entry((cluster_id, voters)).or_insert_with(|| Found {
+        let found = quorums.entry((cluster_id.clone(), voters)).or_insert_with(|| Found {
+            cluster_id,
             leader: format!(
                 "controller {} at {} in epoch {}",
                 quorum.leader_id,
@@ -48,6 +55,33 @@ pub fn find(addresses: &[String], client: &Options) -> Vec<Found> {
         found.bootstrap.push(address);
     }
     quorums.into_values().collect()
+}
+
+/// Fails if an address of the command line belongs to another cluster, as an outdated one may. Whichever responded first would get
+/// the command.
+pub fn check_one_cluster(quorum: &Quorum, cluster_id: &str) -> Result<(), Failure> {
+    if quorum.addresses().len() < 2 {
+        return Ok(());
+    }
+    let options = Options {
+        connect_timeout: PATIENCE,
+        request_timeout: PATIENCE,
+        ..quorum.options().clone()
+    };
+    let is_other = |address: &str| {
+        Connection::connect(address, options.clone())
+            .is_ok_and(|mut it| it.is_of_other_cluster(cluster_id))
+    };
+    let mut others = at_once(quorum.addresses().iter(), |it| (it.as_str(), is_other(it)));
+    others.retain(|_, is_other| *is_other);
+    if others.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "one address leads to cluster {}, but these belong to another one: {}. Name only controllers of one cluster",
+        printable(cluster_id),
+        Vec::from_iter(others.into_keys()).join(", ")
+    )))
 }
 
 /// A line for each quorum, each after a line break.
@@ -73,6 +107,12 @@ pub fn warning_for(quorum: &Quorum, observed: &ObservedQuorum) -> Option<String>
 
 fn warning_at(addresses: BTreeSet<String>, client: &Options) -> Option<String> {
     let found = find(&Vec::from_iter(addresses), client);
+    if found.iter().any(|it| it.cluster_id != found[0].cluster_id) {
+        return Some(format!(
+            "these addresses belong to different clusters:{}\nCheck --bootstrap, and the addresses in the controllers' files",
+            list(&found)
+        ));
+    }
     (found.len() > 1).then(|| {
         format!(
             "there are {} quorums with this cluster id:{}\nA controller may have been formatted alone by mistake. \

@@ -2,11 +2,15 @@
 //! for it; Quorate's leader accepts an unadvertised request.
 
 use super::leader::{quorum_of, refused};
-use super::word_id;
+use super::observe::observe_from;
+use super::{questions, several, word_id};
 use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_base::NodeId;
-use quorate_client::{ClientError, Quorum};
+use quorate_client::{ClientError, DescribedQuorum, Quorum};
+use quorate_ops::calls::electors;
+use quorate_ops::majority;
+use quorate_ops::stop_node::enough_can_vote;
 use quorate_protocol::messages::{TransferLeadershipRequest, TransferLeadershipResponse};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 
@@ -17,6 +21,9 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
     let mut first = None;
     loop {
         let mut described = quorum.describe()?;
+        if first.is_none() {
+            several::check_one_cluster(&quorum, &described.cluster_id)?;
+        }
         let leader = NodeId(described.quorum.leader_id);
         let voters: Vec<NodeId> =
             described.quorum.current_voters.iter().map(|voter| NodeId(voter.replica_id)).collect();
@@ -28,6 +35,9 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
             return Err(Failure::failed(format!(
                 "cannot transfer leadership: {to} is not one of the voters {voters:?}"
             )));
+        }
+        if first.is_none() {
+            check_election(&quorum, &mut described, to)?;
         }
         if args.has("dry-run") {
             outln!("DRY RUN of transferring leadership from controller {leader} to {to}");
@@ -69,6 +79,23 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
         }
         quorum.pause();
     }
+}
+
+/// A transfer is an election. The new leader and a majority must be able to save their votes.
+fn check_election(
+    quorum: &Quorum,
+    described: &mut DescribedQuorum,
+    to: NodeId,
+) -> Result<(), Failure> {
+    let observed = observe_from(quorum, described, questions::TIMEOUT);
+    let reports = questions::reports(&observed, quorum.options());
+    let voters = [electors(&observed), vec![observed.leader_id]].concat();
+    enough_can_vote(&reports, &[to], 1)
+        .and_then(|()| enough_can_vote(&reports, &voters, majority(observed.voters.len())))
+        .map_err(|why| Failure {
+            message: format!("refused, because the election would fail: {why}"),
+            exit_code: 3,
+        })
 }
 
 /// The leader closed the connection: it does not know the request, or it has just died. Returns the epoch if the wanted

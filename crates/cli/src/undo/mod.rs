@@ -8,10 +8,11 @@ use crate::failure::Failure;
 use crate::history::furthest;
 use crate::history::sources::check_same_cluster;
 use crate::quorum::leader::{quorum_of, refused};
+use crate::quorum::several::check_one_cluster;
 use change::{Change, Search};
 use clap::Command;
 use quorate_base::{Offset, utc_text};
-use quorate_client::{Connection, LiveImage};
+use quorate_client::{Connection, LiveImage, LiveOptions};
 use quorate_ops::names::printable;
 use quorate_ops::undo::Plan;
 use quorate_protocol::{AnyRequest, AnyResponse};
@@ -61,9 +62,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(parsed)?;
     let timeout = || Duration::from_millis(u64::from(quorum.left_ms().unsigned_abs()));
     let mut described = quorum.describe()?;
+    check_one_cluster(&quorum, &described.cluster_id)?;
     check_same_cluster(&directories, quorum.addresses(), quorum.options(), timeout())?;
     let directory = (!directories.is_empty()).then(|| furthest(&directories)).transpose()?;
-    let mut live = LiveImage::new(quorum.observer());
+    // The change must be read from the one that gets the requests.
+    let cluster_id = Some(described.cluster_id.clone());
+    let mut live = LiveImage::new(LiveOptions { cluster_id, ..quorum.observer() });
     let mut search = Search::new(offsets, directory.map(PathBuf::as_path));
     live.report(timeout(), &mut |event| search.take(&event))?;
     let Change { before, after, time_ms, changed_since } = search.finish(live.applied().offset)?;

@@ -25,11 +25,13 @@ impl MarkThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
         MarkThread::start_with(move |mark| {
+            telemetry.saving_since.send_replace(Some(telemetry.clock.time()));
             // The mark may be out of date: the next one is written within a second.
             let failure = store.save(mark).err().map(|error| error.to_string());
             if let Some(error) = &failure {
                 tracing::warn!("the committed offset could not be saved: {error}");
             }
+            telemetry.saving_since.send_replace(None);
             telemetry.unwritable.send_replace(failure);
         })
     }

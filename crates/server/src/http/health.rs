@@ -204,9 +204,30 @@ fn standby(view: &CoreView, member: &ReplicaStatus, node_id: NodeId, now: Now) -
         since_fetch: member.last_fetch.map(|at| now.time.since(at.time)),
         last_fetch_ms: member.last_fetch.map(|at| now.wall_ms_of(at)),
         last_caught_up_ms: member.last_caught_up.map(|at| now.wall_ms_of(at)),
-        is_caught_up: is_self || replica.is_caught_up(quorum.high_watermark, lately),
+        is_caught_up: match is_self {
+            true => stalled_append(view, now).is_none(),
+            false => replica.is_caught_up(quorum.high_watermark, lately),
+        },
         is_safe_to_stop: false,
     }
+}
+
+/// How long an append has waited for its sync, if a follower would count as behind after that time. The followers commit without
+/// their leader's disk, so nothing else shows that it hangs.
+fn stalled_append(view: &CoreView, now: Now) -> Option<Duration> {
+    let waited = view.unsynced_since.map(|it| now.time.since(it));
+    waited.filter(|it| *it > view.node.quorum.fetch_timeout)
+}
+
+/// How long a write has waited, if the disk seems to hang. `saving_since` is when the node began to save its committed offset. That
+/// file is next to the vote, which may be on another disk than the log.
+pub fn hanging_write(
+    view: Option<&CoreView>,
+    saving_since: Option<Time>,
+    now: Now,
+) -> Option<Duration> {
+    let saving = saving_since.map(|it| now.time.since(it)).filter(|it| *it > DISK_STUCK);
+    view.and_then(|it| stalled_append(it, now)).or(saving)
 }
 
 /// Whether a node can stop without the loss of the quorum.

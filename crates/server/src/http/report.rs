@@ -1,7 +1,9 @@
 //! The node's report, for `quorate status` and the console.
 
+use super::health::hanging_write;
 use super::state::HttpState;
 use crate::driver::meter::CoreView;
+use quorate_base::Now;
 use quorate_ops::report::{FencingReport, NodeReport};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -39,10 +41,18 @@ impl HttpState {
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
                 .iter()
                 .find_map(|it| it.borrow().clone()),
-            unwritable: telemetry.unwritable.borrow().clone(),
+            unwritable: self.unwritable(view.as_deref(), now),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }
+    }
+
+    /// Why its disk would not take a vote or a change now. It may fail, or hang.
+    fn unwritable(&self, view: Option<&CoreView>, now: Now) -> Option<String> {
+        let waited = hanging_write(view, *self.telemetry.saving_since.borrow(), now);
+        let hangs = waited
+            .map(|it| format!("a write has been waiting for its disk for {} s", it.as_secs()));
+        hangs.or_else(|| self.telemetry.unwritable.borrow().clone())
     }
 
     /// The results of fast fencing on this controller, with those of its earlier processes.

@@ -9,7 +9,9 @@ use super::resolver::Resolver;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
 use quorate_base::{Incident, Time};
-use quorate_client::{Admin, AsyncConnection, ClientError, Connection, Options, Traffic};
+use quorate_client::{
+    Admin, AsyncConnection, ClientError, Connection, Options, Traffic, identity_request,
+};
 use quorate_config::address::HostPort;
 use quorate_node::{Event, PeerAddress, RpcFailure, RpcId};
 use quorate_protocol::batch::MAX_BATCH_BYTES;
@@ -18,7 +20,7 @@ use quorate_security::outgoing::ClientSecurity;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -59,6 +61,9 @@ struct Shared {
     failed_logins: Failing,
     /// The addresses that close connections without a response, and when to look for the reason next.
     closing: Failing,
+    cluster_id: OnceLock<String>,
+    /// The advertised addresses of leaders at which another node responds, and when to report that next.
+    wrong_leaders: Failing,
 }
 
 /// Addresses with a failure that repeats, and when each is due next.
@@ -212,8 +217,16 @@ impl Peers {
             order: AddressOrder::default(),
             failed_logins: Failing::default(),
             closing: Failing::default(),
+            cluster_id: OnceLock::new(),
+            wrong_leaders: Failing::default(),
         };
         Peers { shared: Arc::new(shared) }
+    }
+
+    /// Sends this controller's registration only to nodes of this cluster.
+    pub fn in_cluster(self, cluster_id: &str) -> Peers {
+        self.shared.cluster_id.get_or_init(|| cluster_id.to_owned());
+        self
     }
 
     /// Sends a request in the background. `Event::PeerAnswered` always follows. If the peer's process has ended,
@@ -329,6 +342,9 @@ impl Shared {
             Some(peer) => peer,
             None => self.connect_beyond_request(to).await?,
         };
+        if matches!(request, AnyRequest::ControllerRegistration(_)) {
+            self.check_identity(&mut peer, to, timeout).await?;
+        }
         let response = peer.connection.send_and_watch(request, timeout, arriving).await?;
         peer.count_traffic();
         self.give_back(to, peer);
@@ -341,6 +357,33 @@ impl Shared {
             self.report_failed_login(why.clone(), &why);
         }
         Ok(response)
+    }
+
+    /// A registration does not name its cluster. If the leader advertises an address in another cluster, it would replace that of a
+    /// controller there.
+    async fn check_identity(
+        &self,
+        peer: &mut Peer,
+        to: &PeerAddress,
+        timeout: Duration,
+    ) -> Result<(), Failed> {
+        let (Some(cluster_id), Some(node)) = (self.cluster_id.get(), to.node) else {
+            return Ok(());
+        };
+        let request = identity_request(cluster_id, node).into();
+        let response = peer.connection.send_and_watch(&request, timeout, || {}).await?;
+        if !response.error_codes().contains(&ErrorCode::RebootstrapRequired.code()) {
+            return Ok(());
+        }
+        let address = HostPort { host: &to.host, port: to.port }.to_string();
+        let why = format!(
+            "this controller cannot register: leader {node} advertises {address}, but another node responds there. Check \
+             advertised.listeners on node {node}"
+        );
+        if self.wrong_leaders.is_due(address, self.telemetry.clock.time()) {
+            tracing::warn!("{why}");
+        }
+        Err(Failed::new(RpcFailure::Refused, why))
     }
 
     /// Returns an idle connection that the peer has not closed.

@@ -1,9 +1,8 @@
 //! Calls another voter as an election would, because a command wants to know whether that works.
 
 use quorate_base::NodeId;
-use quorate_client::{Connection, Options, host_port};
+use quorate_client::{Connection, Options, host_port, identity_request};
 use quorate_config::ServerConfig;
-use quorate_protocol::messages::ApiVersionsRequest;
 use quorate_raft::ReplicaStatus;
 use quorate_security::outgoing::ClientSecurity;
 use std::sync::Arc;
@@ -59,13 +58,7 @@ impl VoterCalls {
             return Ok(Some(format!("that voter has no listener {}", self.listener)));
         };
         let address = host_port(&at.host, at.port);
-        let request = ApiVersionsRequest {
-            client_software_name: "quorate".into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-            cluster_id: Some(self.cluster_id.as_str().into()),
-            node_id: id.0,
-            ..Default::default()
-        };
+        let request = identity_request(&self.cluster_id, id);
         let (to, options) = (address.clone(), self.options.clone());
         let on_own_thread = async {
             let turn = self.turns.clone().acquire_owned().await;

@@ -76,6 +76,8 @@ pub struct Telemetry {
     pub missing_file: tokio::sync::watch::Sender<Option<String>>,
     /// Why the committed offset cannot be saved. The same would fail for a vote.
     pub unwritable: tokio::sync::watch::Sender<Option<String>>,
+    /// Since when the committed offset is being saved.
+    pub saving_since: tokio::sync::watch::Sender<Option<quorate_base::Time>>,
     /// What waits for the core thread's helpers.
     pub queues: Queues,
     /// Client requests, by API.
@@ -112,6 +114,7 @@ impl Telemetry {
             fsync: Histogram::default(),
             missing_file: tokio::sync::watch::Sender::default(),
             unwritable: tokio::sync::watch::Sender::default(),
+            saving_since: tokio::sync::watch::Sender::default(),
             queues: Queues::default(),
             requests: RequestStats::default(),
             connections: ConnectionStats::default(),

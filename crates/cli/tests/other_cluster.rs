@@ -1,0 +1,79 @@
+//! The files of a static quorum were copied from another cluster, and `advertised.listeners` still names a controller there. The
+//! quorum works, because its voters use their own list.
+
+use crate::support::requests::quota;
+use crate::support::three::{Controller, three_with};
+use crate::support::{DEADLINE, Node, decides, quorate, wait_for};
+use quorate_base::NodeId;
+use quorate_client::{Admin, LiveImage, LiveOptions, Options};
+use quorate_metadata::Image;
+use std::time::Duration;
+
+fn metadata(address: &str) -> Image {
+    let mut live =
+        LiveImage::new(LiveOptions::anonymous(vec![address.to_owned()], Options::default()));
+    live.catch_up(DEADLINE).expect("the metadata");
+    live.image().clone()
+}
+
+#[test]
+fn advertised_address_leads_nobody_into_another_cluster() {
+    let node = Node::dynamic(1);
+    let answer = quorate(&["storage", "format", "-t", "cluster-B", "-c", &node.file(), "-s"]);
+    assert_eq!(answer.exit_code, 0, "{answer:?}");
+    let server = node.start();
+    let other = server.await_active();
+    let registered = || {
+        let image = metadata(&other);
+        Vec::from_iter(image.cluster.controllers().map(|it| (it.id, it.incarnation_id)))
+    };
+    let own = wait_for("it has registered", || registered().pop());
+    assert_eq!(own.0, NodeId(1));
+    let change = |address: &str, user| {
+        let answer =
+            Admin::connect(address).unwrap().connection().send(&quota(user, 1000.0)).unwrap();
+        assert!(answer.error_codes().iter().all(|it| *it == 0), "{answer:?}");
+    };
+    change(&other, "of-the-other");
+
+    let all = three_with(&[], &[&format!("advertised.listeners=CONTROLLER://{other}")]);
+    let _servers: Vec<_> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let leader = wait_for("a leader", || all.iter().find(|it| decides(&it.address)));
+    change(&leader.address, "of-this-one");
+    let follower = &all.iter().find(|it| it.id != leader.id).expect("two follow").address;
+    let everybody = Vec::from_iter(all.iter().map(|it| it.address.as_str())).join(",");
+
+    let status = quorate(&["quorum", "status", "-b", &everybody]);
+    status.assert_out(0, "\"id\": 3");
+    assert!(!status.err.contains("replace-controller"), "{status:?}");
+    quorate(&["undo", "1", "-b", follower, "--timeout-ms", "2000"])
+        .assert_err(1, "another cluster (cluster-B)");
+    // A follower names the advertised address, or the one in its list.
+    for it in &all {
+        let mut live =
+            LiveImage::new(LiveOptions::anonymous(vec![it.address.clone()], Options::default()));
+        let expected = match live.catch_up(Duration::from_secs(2)) {
+            Ok(()) => (format!("{:?}", live.image().client_quotas), "of-this-one"),
+            Err(why) => (why.to_string(), "belongs to another cluster"),
+        };
+        assert!(expected.0.contains(expected.1), "{expected:?}");
+    }
+    let to = node.dir().with_file_name("backup").display().to_string();
+    let follower_first = format!("{follower},{}", leader.address);
+    quorate(&["backup", "--once", "--to", &to, "-b", &follower_first])
+        .assert_out(0, "everything committed");
+    assert_eq!(registered(), [own], "the followers register with their own cluster only");
+
+    let mixed = format!("{},{other}", leader.address);
+    quorate(&["quorum", "status", "-b", &mixed]).assert_err(0, "belong to different clusters");
+    for line in [
+        &["quorum", "safe-to-stop", "1"][..],
+        &["quorum", "transfer-leader", "1"],
+        &["what-if", "--stop", "1"],
+        &["undo", "1"],
+    ] {
+        quorate(&[line, &["-b", &mixed]].concat())
+            .assert_err(2, "Name only controllers of one cluster");
+    }
+}

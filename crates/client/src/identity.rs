@@ -1,0 +1,61 @@
+//! Checks who responds at an address that a controller has named. That address comes from `advertised.listeners`, and a file that
+//! was copied from another cluster leads there. Most requests do not name their cluster, so that one would accept them.
+
+use crate::quorum::DIRECT_METADATA_VERSION;
+use crate::{CONTROLLERS, ClientError, Connection};
+use quorate_base::NodeId;
+use quorate_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
+use quorate_protocol::{ApiKey, ErrorCode};
+
+/// The first version of ApiVersions that can name a node.
+const FIRST_WITH_IDENTITY: i16 = 5;
+/// In that request: only the cluster is checked.
+const ANY_NODE: NodeId = NodeId(-1);
+
+/// A request that only this node of this cluster accepts (KIP-1242). Kafka before 4.4 accepts it for any node.
+pub fn identity_request(cluster_id: &str, node: NodeId) -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: "quorate".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        cluster_id: Some(cluster_id.into()),
+        node_id: node.0,
+        ..Default::default()
+    }
+}
+
+impl Connection {
+    /// Whether the server says that it is not this node of this cluster. That needs no permission.
+    pub fn is_other_node(&mut self, cluster_id: &str, node: NodeId) -> Result<bool, ClientError> {
+        if self.version_for(ApiKey::ApiVersions) < Some(FIRST_WITH_IDENTITY) {
+            return Ok(false);
+        }
+        let response = self.call(identity_request(cluster_id, node))?;
+        Ok(response.error_code == ErrorCode::RebootstrapRequired.code())
+    }
+
+    /// Whether this controller says that it belongs to another cluster. Quorate's also say that without a leader.
+    pub fn is_of_other_cluster(&mut self, cluster_id: &str) -> bool {
+        match self.cluster_id() {
+            Some(own) => own != cluster_id,
+            None => self.is_other_node(cluster_id, ANY_NODE).unwrap_or(false),
+        }
+    }
+
+    /// The cluster of this controller, if it tells this user.
+    pub(crate) fn cluster_id(&mut self) -> Option<String> {
+        if !self.has_metadata() {
+            return None;
+        }
+        let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+        let response = self.call(request).ok().filter(|it| it.error_code == 0)?;
+        Some(response.cluster_id.to_string())
+    }
+
+    /// Whether this controller can describe its cluster. Kafka logs an ERROR if it is asked before it has read its metadata. Until
+    /// then it returns no metadata.version, or (3.9) the oldest.
+    pub(crate) fn has_metadata(&self) -> bool {
+        let mut features = self.api_versions().finalized_features.iter();
+        let level = features.find(|feature| feature.name.as_str() == "metadata.version");
+        level.is_some_and(|it| it.max_version_level >= DIRECT_METADATA_VERSION)
+    }
+}
