@@ -3,11 +3,13 @@
 use crate::support;
 use crate::support::{Answer, Node, Server, quorate, wait_for};
 use quorate_client::{LiveOptions, Quorum};
+use quorate_shadow::{HistoryRetention, Mirror, Shadow};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// A controller that is a quorum of its own. All of them have the same cluster id.
 fn lone_quorum(id: i32) -> (Node, Server) {
@@ -170,4 +172,28 @@ fn restore_refuses_a_quorum_without_this_node_or_a_cluster_id() {
         .assert_err(2, "Restore only voters");
     restore(&["--standalone", "--cluster-id", ""]).assert_err(2, "--cluster-id is empty");
     assert!(!new.dir().exists());
+}
+
+#[test]
+fn leader_whose_clock_is_ahead_deletes_no_history() {
+    let node = Node::standalone(1);
+    let settings =
+        ["metadata.log.max.record.bytes.between.snapshots=500", "metadata.max.idle.interval.ms=20"];
+    let server = node.start_with(&settings.map(str::to_owned));
+    let own_ms = quorate_server::driver::clock::wall_ms() - 30 * 24 * 3600 * 1000;
+    let mirror =
+        Mirror::open(&node.dir().with_file_name("backup"), "cluster-A", "backup", 1, own_ms)
+            .unwrap();
+    let mut source = mirror
+        .follow(LiveOptions::anonymous(vec![server.await_active()], LiveOptions::client()))
+        .unwrap();
+    let mut shadow =
+        Shadow::open(mirror, None, HistoryRetention::Duration(Duration::ZERO)).unwrap();
+    wait_for("three snapshots are copied", || {
+        shadow.step(&mut source, own_ms).unwrap();
+        shadow.check_leader_snapshot(&mut source).unwrap();
+        (shadow.compared.len() >= 3).then_some(())
+    });
+    let kept = shadow.mirror().snapshots().list().unwrap();
+    assert!(shadow.compared.iter().all(|it| kept.contains(&it.id)), "{kept:?}");
 }

@@ -61,6 +61,8 @@ pub struct Shadow {
     base: Replica,
     redecider: Option<DecisionChecker>,
     keep: HistoryRetention,
+    /// The wall time of the last step.
+    stepped_ms: i64,
     done: BTreeSet<(PathBuf, OffsetAndEpoch)>,
     /// Checkpoints compared so far.
     pub compared: Vec<ComparedCheckpoint>,
@@ -91,6 +93,7 @@ impl Shadow {
             base,
             redecider: decide.map(DecisionChecker::new),
             keep,
+            stepped_ms: 0,
             done: BTreeSet::new(),
             compared: Vec::new(),
             damaged: Vec::new(),
@@ -120,6 +123,7 @@ impl Shadow {
 
     /// Exchanges one request with the leader, and applies new committed records.
     pub fn step(&mut self, source: &mut LiveLog, now_ms: i64) -> Result<Step, ShadowError> {
+        self.stepped_ms = now_ms;
         let step = self.mirror.step(source, now_ms)?;
         match &step {
             Step::Idle => {}
@@ -193,7 +197,8 @@ impl Shadow {
         age: Duration,
     ) -> Result<Option<OffsetAndEpoch>, ShadowError> {
         let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-        let limit_ms = self.tip.timestamp_ms().saturating_sub(age_ms);
+        // One clock that is ahead must not delete the history.
+        let limit_ms = self.tip.timestamp_ms().min(self.stepped_ms).saturating_sub(age_ms);
         for id in ids.iter().rev() {
             let reader = self.mirror.snapshots().open(*id)?;
             if reader.last_contained_log_timestamp_ms() <= limit_ms {
