@@ -74,8 +74,11 @@ pub fn set_aside(config: &StorageConfig, cluster_id: &str) -> Result<Vec<PathBuf
         if *dir != config.metadata_dir && !is_foreign {
             continue;
         }
-        let names: Vec<&str> =
-            IDENTITY.into_iter().filter(|name| dir.join(name).symlink_metadata().is_ok()).collect();
+        let stays = log_folder_stays(&dir.join(METADATA_DIR))?;
+        let moves = |name: &&str| {
+            dir.join(name).symlink_metadata().is_ok() && !(stays && *name == METADATA_DIR)
+        };
+        let names: Vec<&str> = IDENTITY.into_iter().filter(moves).collect();
         if names.is_empty() {
             continue;
         }
@@ -99,6 +102,22 @@ pub fn set_aside(config: &StorageConfig, cluster_id: &str) -> Result<Vec<PathBuf
         moved.push(to);
     }
     Ok(moved)
+}
+
+/// A log folder without files stays: it may be the new disk, mounted or linked there. Fails if it has files and cannot be moved.
+fn log_folder_stays(folder: &Path) -> Result<bool, Failure> {
+    let Ok(files) = FileDisk.list(folder) else { return Ok(false) };
+    if files.is_empty() {
+        return Ok(true);
+    }
+    // The folder has files, so this removes nothing. The error shows whether it is a mount point.
+    match fs::remove_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Err(refused(format!(
+            "{} is a mount point, and cannot be moved. Move its files to another directory, and run this again",
+            folder.display()
+        ))),
+        _ => Ok(false),
+    }
 }
 
 /// Makes a folder and moves the first file there. The folder is next to the directory. It is inside if the directory is
@@ -165,4 +184,21 @@ impl Owners {
 /// A refusal that protects data.
 pub fn refused(why: impl std::fmt::Display) -> Failure {
     Failure { message: format!("refused, nothing was changed: {why}"), exit_code: 3 }
+}
+
+#[cfg(test)]
+#[test]
+fn new_disk_of_the_log_stays_in_place() {
+    let home = tempfile::tempdir().unwrap();
+    let [dir, disk, file] = ["data", "disk", "file"].map(|name| home.path().join(name));
+    [&dir, &disk].into_iter().for_each(|it| fs::create_dir(it).unwrap());
+    std::os::unix::fs::symlink(&disk, dir.join(METADATA_DIR)).unwrap();
+    fs::write(dir.join(VOTE), "old").unwrap();
+    let text = "process.roles=controller\nnode.id=1\nlisteners=C://a:1\ncontroller.listener.names=C\ncontroller.quorum.voters=1@a:1";
+    fs::write(&file, format!("{text}\nlog.dirs={}", dir.display())).unwrap();
+    let config =
+        StorageConfig::from_properties(&quorate_storage::read_properties(&file).unwrap()).unwrap();
+    let moved = set_aside(&config, "cluster").unwrap();
+    assert!(moved[0].join(VOTE).is_file());
+    assert_eq!(fs::read_link(dir.join(METADATA_DIR)).unwrap(), disk);
 }
