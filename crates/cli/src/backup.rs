@@ -55,7 +55,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let dir = parsed.value("to").ok_or_else(|| Failure::usage("argument --to is required"))?;
     let keep = parsed.value("keep").map(arguments::duration).transpose()?.unwrap_or(KEEP);
     let run_for = parsed.value("duration").map(arguments::duration).transpose()?;
-    let until = run_for.map(|it| Instant::now() + it);
+    let until = run_for.and_then(|it| Instant::now().checked_add(it));
     let stop = arguments::stop_on_signals()?;
     let cluster = arguments::cluster(parsed, until, &stop)?;
     let cluster_id = cluster.cluster_id.clone().unwrap_or_default();

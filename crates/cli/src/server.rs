@@ -10,7 +10,9 @@ use quorate_inspect::{InspectOptions, inspect};
 use quorate_security::outgoing::ClientSecurity;
 use quorate_server::broker::is_program;
 use quorate_server::run::read_settings;
+use quorate_storage::{LOCK, METADATA_DIR, lock_holder};
 use quorate_zookeeper_io::Access;
+use std::fs::{File, TryLockError};
 use std::path::Path;
 
 /// Describes the command line.
@@ -55,10 +57,34 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     } else {
         combined::check_not_a_broker(&properties)?;
     }
+    let _lock = lock_log_folder(&properties)?;
     match quorate_server::run::run(file, &overrides, properties) {
         0 => Ok(()),
         exit_code => Err(Failure { message: String::new(), exit_code }),
     }
+}
+
+/// The usual lock is in the log directory. If the log's folder is a link, a copy of that directory has its own lock, and the same log.
+fn lock_log_folder(properties: &Properties) -> Result<Option<File>, Failure> {
+    // The start reports a wrong configuration, a missing folder, and a directory that is in use.
+    let Ok(StorageConfig { metadata_dir, .. }) = StorageConfig::from_properties(properties) else {
+        return Ok(None);
+    };
+    let path = metadata_dir.join(METADATA_DIR);
+    let Ok(folder) = File::open(&path) else { return Ok(None) };
+    let is_taken = matches!(folder.try_lock(), Err(TryLockError::WouldBlock));
+    if !is_taken
+        || !path.is_symlink()
+        || matches!(lock_holder(&metadata_dir.join(LOCK)), Ok(Some(_)))
+    {
+        return Ok(Some(folder));
+    }
+    let message = format!(
+        "{} is a link to the log of another controller, which is running. Nothing was changed. A copy of a log directory needs its \
+         own log: make it with cp -aL",
+        path.display()
+    );
+    Err(Failure { message, exit_code: 3 })
 }
 
 fn flag_off() -> String {

@@ -96,3 +96,19 @@ fn controller_that_cannot_create_files_stops_a_roll() {
     fs::remove_dir(&obstacle).expect("removed");
     ask(&["quorum", "safe-to-stop", "2", "--wait"]).assert_out(0, "yes: ");
 }
+
+#[test]
+fn copy_of_a_directory_does_not_write_into_a_linked_log() {
+    let (node, copy) = (Node::standalone(1), Node::dynamic(1));
+    let (folder, disk) =
+        (node.dir().join("__cluster_metadata-0"), node.dir().with_file_name("disk"));
+    fs::rename(&folder, &disk).expect("moved");
+    std::os::unix::fs::symlink(&disk, &folder).expect("linked");
+    let copied = std::process::Command::new("cp").arg("-a").args([node.dir(), copy.dir()]).status();
+    assert!(copied.expect("cp runs").success());
+    let _server = node.start();
+    let mut second = copy.spawn(&[]);
+    wait_for("it ends", || (!second.is_running()).then_some(()));
+    let (exit_code, log) = second.end();
+    assert!(exit_code == Some(3) && log.contains("log of another controller"), "{log}");
+}
