@@ -3,11 +3,13 @@
 use crate::support;
 use crate::support::{Answer, Node, Server, quorate, wait_for};
 use quorate_client::{LiveOptions, Quorum};
+use quorate_shadow::{HistoryRetention, Mirror, Shadow};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// A controller that is a quorum of its own. All of them have the same cluster id.
 fn lone_quorum(id: i32) -> (Node, Server) {
@@ -128,4 +130,70 @@ fn running_backup_writes_its_deleted_manifest_again() {
     let before = fs::read(&manifest).expect("a manifest");
     fs::remove_file(&manifest).expect("deleted");
     assert_eq!(wait_for("it is back", || fs::read(&manifest).ok()), before);
+}
+
+#[test]
+fn backup_that_lost_its_end_stays_incomplete_until_it_has_fetched_it() {
+    let (node, server) = lone_quorum(1);
+    let (to, address) = (node.dir().with_file_name("backup"), server.await_active());
+    backup(&address, &to).assert_out(0, "everything committed");
+    let segment = to.join("__cluster_metadata-0/00000000000000000000.log");
+    let file = fs::OpenOptions::new().write(true).open(segment).expect("a segment");
+    file.set_len(file.metadata().expect("a file").len() - 1).expect("cut");
+    let name = to.display().to_string();
+    let restore = || quorate(&["restore", "--from", &name, "--dry-run"]);
+    let line = [
+        "backup",
+        "-b",
+        "127.0.0.1:1",
+        "--cluster-id",
+        "cluster-A",
+        "--duration",
+        "1s",
+        "--to",
+        &name,
+    ];
+    quorate(&line).assert_err(1, "may lack later changes");
+    restore().assert_err(3, "is incomplete");
+    backup(&address, &to).assert_out(0, "everything committed");
+    restore().assert_out(0, "nothing was written");
+}
+
+#[test]
+fn restore_refuses_a_quorum_without_this_node_or_a_cluster_id() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    let (from, new) = (to.display().to_string(), Node::dynamic(1));
+    let restore = |more: &[&str]| {
+        quorate(&[&["restore", "--from", &from, "-c", &new.file(), "--no-probe"], more].concat())
+    };
+    restore(&["--initial-controllers", "2@127.0.0.1:1:JEXY6aqzQY-32P5TStzaFg"])
+        .assert_err(2, "Restore only voters");
+    restore(&["--standalone", "--cluster-id", ""]).assert_err(2, "--cluster-id is empty");
+    assert!(!new.dir().exists());
+}
+
+#[test]
+fn leader_whose_clock_is_ahead_deletes_no_history() {
+    let node = Node::standalone(1);
+    let settings =
+        ["metadata.log.max.record.bytes.between.snapshots=500", "metadata.max.idle.interval.ms=20"];
+    let server = node.start_with(&settings.map(str::to_owned));
+    let own_ms = quorate_server::driver::clock::wall_ms() - 30 * 24 * 3600 * 1000;
+    let mirror =
+        Mirror::open(&node.dir().with_file_name("backup"), "cluster-A", "backup", 1, own_ms)
+            .unwrap();
+    let mut source = mirror
+        .follow(LiveOptions::anonymous(vec![server.await_active()], LiveOptions::client()))
+        .unwrap();
+    let mut shadow =
+        Shadow::open(mirror, None, HistoryRetention::Duration(Duration::ZERO)).unwrap();
+    wait_for("three snapshots are copied", || {
+        shadow.step(&mut source, own_ms).unwrap();
+        shadow.check_leader_snapshot(&mut source).unwrap();
+        (shadow.compared.len() >= 3).then_some(())
+    });
+    let kept = shadow.mirror().snapshots().list().unwrap();
+    assert!(shadow.compared.iter().all(|it| kept.contains(&it.id)), "{kept:?}");
 }
