@@ -108,13 +108,20 @@ impl TopicPolicy {
         if problems.is_empty() { Ok(policy) } else { Err(problems) }
     }
 
+    /// Whether brokers or the balancer create a topic with this name for themselves.
+    pub fn is_internal(topic: &str) -> bool {
+        INTERNAL.contains(&topic)
+    }
+
     /// Whether the rules apply to a change of this topic by this principal. They never apply to Kafka's internal topics.
     pub fn applies(&self, topic: &str, principal: impl fmt::Display) -> bool {
         let has_rules = self.name.is_some()
             || self.partitions.is_some()
             || self.replication_factor.is_some()
             || !self.configs.is_empty();
-        has_rules && !INTERNAL.contains(&topic) && !self.except.contains(&principal.to_string())
+        has_rules
+            && !TopicPolicy::is_internal(topic)
+            && !self.except.contains(&principal.to_string())
     }
 
     /// Checks the name and the replication factor of a new topic.

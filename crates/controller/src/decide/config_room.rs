@@ -2,7 +2,7 @@
 //! no such limit, so one user can fill the memory of its controllers.
 
 use crate::decide::refusal::ApiError;
-use quorate_config::ControllerSettings;
+use quorate_config::{ControllerSettings, TopicPolicy};
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, config_bytes};
 use quorate_protocol::{ErrorCode, MetadataRecord};
 
@@ -14,6 +14,8 @@ pub(super) fn check_room(
     records: &[MetadataRecord],
 ) -> Result<(), ApiError> {
     let (kind, limit) = match resource.kind {
+        // Otherwise a user who has filled the room would keep brokers from creating their own topics.
+        ConfigResourceKind::Topic if TopicPolicy::is_internal(&resource.name) => return Ok(()),
         ConfigResourceKind::Topic => ("topic", settings.topic_configs_max_bytes),
         ConfigResourceKind::Group => ("group", settings.group_configs_max_bytes),
         _ => return Ok(()),
@@ -34,4 +36,21 @@ pub(super) fn check_room(
          raise quorate.{kind}.configs.max.bytes on the controllers."
     );
     Err(ApiError::new(ErrorCode::PolicyViolation, why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_metadata::config_record;
+
+    #[test]
+    fn internal_topics_need_no_room() {
+        let settings = ControllerSettings { topic_configs_max_bytes: 0, ..Default::default() };
+        let has_room = |name: &str| {
+            let topic = ConfigResource::topic(name);
+            let record = config_record(&topic, &"cleanup.policy".into(), Some(&"compact".into()));
+            check_room(&settings, &Image::empty(), &topic, &[record]).is_ok()
+        };
+        assert!(has_room("__consumer_offsets") && !has_room("__orders"));
+    }
 }
