@@ -162,6 +162,29 @@ fn adopt(test: &mut OperatedCluster, strimzi: &Strimzi, clients: &Clients) -> Te
     })
 }
 
+/// Only the queue and the running quorum had the list of voters.
+fn lose_queue_and_pods(test: &mut OperatedCluster, clients: &Clients) -> TestResult<()> {
+    let before = test.objects.queue("my")?["adoption"].take();
+    test.restart_operator(|objects| {
+        objects.delete(Kind::ConfigMap, "my-quorate-queue")?;
+        PODS.iter().try_for_each(|pod| {
+            objects.delete(Kind::ConfigMap, pod)?;
+            objects.delete(Kind::Pod, pod)
+        })
+    })?;
+    test.await_condition(Kind::Kafka, "my", "Adopting")?;
+    test.await_ready()?;
+    await_health(test, clients)?;
+    let (after, mut stops) = (test.objects.queue("my")?["adoption"].take(), test.take_stops());
+    ensure!(
+        after == before && after["staticVoters"] == json!([2, 3, 4]),
+        "{before} became {after}"
+    );
+    stops.sort();
+    ensure!(stops == PODS, "each node stops once, not {stops:?}");
+    Ok(())
+}
+
 fn hand_back(test: &mut OperatedCluster, strimzi: &Strimzi, clients: &Clients) -> TestResult<()> {
     let objects = test.objects.clone();
     let (code, report) = dry_run(test)?;
@@ -230,6 +253,7 @@ fn cluster_of_strimzi_is_adopted_and_handed_back() -> TestResult<()> {
 
     let report = nothing_changes_before_the_pause(&mut test)?;
     adopt(&mut test, &strimzi, &clients)?;
+    lose_queue_and_pods(&mut test, &clients)?;
     ensure!(versions(&objects, &[Kind::PersistentVolumeClaim])? == claims, "a claim has changed");
     hand_back(&mut test, &strimzi, &clients)?;
 

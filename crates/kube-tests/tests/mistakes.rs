@@ -1,7 +1,8 @@
 //! What an administrator does to a small cluster that runs: it outgrows its only controller, gets ACLs, and a setting that kills it.
+//! Another one has a frozen voter, gets its controllers' ids back in another pool, and loses all Secrets.
 
-use quorate_interop::{TestResult, WorkDir, ensure};
-use quorate_kube_tests::{Kind, OperatedCluster};
+use quorate_interop::{Failure, Signal, TestResult, WorkDir, ensure};
+use quorate_kube_tests::{Clients, Kind, OperatedCluster, labelled, small_moves};
 use serde_json::json;
 
 const BROKER: &str = "my-brokers-0";
@@ -76,6 +77,93 @@ fn small_cluster_survives_growth_and_mistakes() -> TestResult<()> {
     broker_outlives_its_first_controller(&mut test)?;
     deadly_setting_is_corrected(&mut test)?;
     users_have_their_acls_before_a_broker_checks_them(&mut test)?;
+    drop(test);
+    work.succeeded();
+    Ok(())
+}
+
+fn signal(test: &mut OperatedCluster, pod: &str, signal: Signal) -> TestResult<()> {
+    let process = test.kubelet.runner.process(pod);
+    process.ok_or_else(|| Failure(format!("{pod} has no process")))?.signal(signal)
+}
+
+/// Its port stays open, so its pod stays ready.
+fn frozen_voter_is_named(test: &mut OperatedCluster) -> TestResult<()> {
+    signal(test, "my-controllers-4", Signal::STOP)?;
+    let named = test.await_condition(Kind::Kafka, "my", "Controllers [4] are down");
+    signal(test, "my-controllers-4", Signal::CONT)?;
+    named.and_then(|_| test.await_ready()).map(drop)
+}
+
+/// The brokers' files name the controllers 2, 3 and 4. In the end, only the first of those addresses is right.
+fn brokers_learn_new_addresses_of_old_ids(
+    test: &mut OperatedCluster,
+    kafka: &Clients,
+) -> TestResult<()> {
+    test.scale("controllers", &[2])?;
+    test.take_stops();
+    let storage = json!({ "type": "persistent-claim", "size": "1Gi" });
+    let spec = json!({ "replicas": 2, "roles": ["controller"], "storage": storage });
+    test.objects.apply(Kind::KafkaNodePool, labelled("others", "my", spec))?;
+    test.scale("others", &[3, 4])?;
+    test.crash("my-controllers-2")?;
+    test.until("the brokers reach another controller", || {
+        let (leader, _) = kafka.quorum()?;
+        ensure!(leader != 2, "they name the old one");
+        Ok(())
+    })?;
+    test.kubelet.resume("my-controllers-2");
+    each_restarts_once(test, kafka, &[BROKER, "my-brokers-1"])
+}
+
+fn each_restarts_once(
+    test: &mut OperatedCluster,
+    kafka: &Clients,
+    wanted: &[&str],
+) -> TestResult<()> {
+    test.wait("the nodes have stopped", |pods| {
+        ensure!(pods.stops.len() >= wanted.len(), "only {} have", pods.stops.len());
+        Ok(())
+    })?;
+    test.await_ready()?;
+    test.until("all replicas are in sync", || kafka.are_in_sync())?;
+    let mut stops = test.take_stops();
+    stops.sort();
+    ensure!(stops == wanted, "{stops:?}");
+    Ok(())
+}
+
+/// A broker with a new certificate and one with an old one refuse each other.
+fn brokers_recover_from_lost_secrets(
+    test: &mut OperatedCluster,
+    kafka: &Clients,
+) -> TestResult<()> {
+    let before = test.objects.secret("my-cluster-ca")?;
+    test.restart_operator(|objects| {
+        let secrets = objects.list(Kind::Secret)?;
+        let names = secrets.iter().filter_map(|it| it["metadata"]["name"].as_str());
+        names.filter(|it| it.starts_with("my-")).try_for_each(|it| objects.delete(Kind::Secret, it))
+    })?;
+    let all = [BROKER, "my-brokers-1", "my-controllers-2", "my-others-3", "my-others-4"];
+    each_restarts_once(test, kafka, &all)?;
+    ensure!(test.objects.secret("my-cluster-ca")? != before, "the authority is the same");
+    Ok(())
+}
+
+#[test]
+fn records_survive_a_frozen_voter_reused_ids_and_lost_secrets() -> TestResult<()> {
+    let mut work = WorkDir::new("losses")?;
+    let listeners = json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
+    let mut config = small_moves();
+    config["min.insync.replicas"] = json!(1);
+    let spec = json!({ "kafka": { "listeners": listeners, "config": config } });
+    let mut test = OperatedCluster::start_with(work.path(), spec, [2, 3], true)?;
+    let kafka = test.clients(&[0, 1]);
+    let traffic = kafka.start_traffic(&[&[0, 1], &[1, 0]])?;
+    frozen_voter_is_named(&mut test)?;
+    brokers_learn_new_addresses_of_old_ids(&mut test, &kafka)?;
+    brokers_recover_from_lost_secrets(&mut test, &kafka)?;
+    kafka.end_traffic(traffic)?;
     drop(test);
     work.succeeded();
     Ok(())

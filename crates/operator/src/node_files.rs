@@ -31,10 +31,15 @@ impl ClusterSpec<'_> {
         self.configuration(name, FILE, &lines.collect::<String>())
     }
 
-    /// The controllers whose addresses a pod has. An id can come back in another pool, and has another address then.
-    pub fn known_controllers(&self, pod: &Pod) -> Option<BTreeSet<NodeId>> {
-        let id = |name| node_of(name).filter(|id| self.node_name(*id).as_deref() == Some(name));
-        Some(annotation(pod, FILE_CONTROLLERS)?.split(',').filter_map(id).collect())
+    /// The pool in the name of a node's pod.
+    pub fn pool_in<'a>(&self, pod: &'a str) -> Option<&'a str> {
+        Some(pod.strip_prefix(self.name)?.strip_prefix('-')?.rsplit_once('-')?.0)
+    }
+
+    /// The controllers whose addresses a pod has, each with its pool.
+    pub fn known_controllers(&self, pod: &Pod) -> Option<BTreeSet<(String, NodeId)>> {
+        let node = |name| Some((self.pool_in(name)?.to_owned(), node_of(name)?));
+        Some(annotation(pod, FILE_CONTROLLERS)?.split(',').filter_map(node).collect())
     }
 
     /// Whether ACLs were turned on after this pod got its file.
@@ -93,15 +98,10 @@ mod tests {
     }
 
     #[test]
-    fn id_in_another_pool_is_an_unknown_controller() {
+    fn pod_remembers_the_pools_of_its_controllers() {
         let (pod, ..) = created();
         let known = with_cluster(|_, _| {}, |it| it.known_controllers(&pod));
-        assert_eq!(known, Some([1, 2].map(NodeId).into()));
-        let moved = |_: &mut Value, seen: &mut Observed| {
-            seen.pools.get_mut("c").unwrap().status.node_ids.remove(&NodeId(2));
-            seen.pools.entry("d".to_owned()).or_default().status.node_ids.insert(NodeId(2));
-        };
-        assert_eq!(with_cluster(moved, |it| it.known_controllers(&pod)), Some([NodeId(1)].into()));
+        assert_eq!(known, Some([1, 2].map(|id| ("c".to_owned(), NodeId(id))).into()));
     }
 
     #[test]

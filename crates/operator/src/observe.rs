@@ -273,13 +273,11 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
         details.as_object().into_iter().flatten().any(|(key, it)| stored[key] != *it);
     let pods = snapshot.pods.nodes.iter().map(|(id, pod)| {
         let (name, volumes) = (pod.name_any(), data_volumes(pod));
-        let pool =
-            name.strip_prefix(&format!("{}-", place.cluster)).and_then(|it| it.rsplit_once('-'));
         // Strimzi mounts several volumes in the order of the spec.
         let is_ordered = volumes.len() == 1 || annotation(pod, STRIMZI_REVISION).is_none();
         let seen = quorate_reconciler::Pod {
             uid: pod.uid().unwrap_or_default(),
-            pool: pool.map(|(it, _)| it.to_owned()).unwrap_or_default(),
+            pool: spec.pool_in(&name).unwrap_or_default().to_owned(),
             is_ending: pod.metadata.deletion_timestamp.is_some(),
             is_ready: is_ready(pod),
             is_current: spec.is_current(*id, pod),

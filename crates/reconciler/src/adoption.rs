@@ -6,12 +6,14 @@
 
 use crate::change::Change;
 use crate::events::Event;
+use crate::mutant::mutated;
 use crate::observed::Observed;
 use crate::queue::{Founding, Queue};
 use crate::reason::Reason;
 use crate::request::join;
-use crate::{kafka, obstacles, shape};
+use crate::{kafka, obstacles, recovery, shape};
 use quorate_base::NodeId;
+use quorate_ops::majority;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -182,12 +184,43 @@ impl Observed {
         if self.queue.adoption.is_some() { "quorate.io/adoption=pause" } else { PAUSE }
     }
 
+    /// Whether this operator has run the cluster before it lost the queue: the pools have its finalizer, or the status is its own.
+    pub(crate) fn was_adopted(&self) -> bool {
+        let strimzi = &self.strimzi;
+        let has_own_status = self.kafka.as_ref().is_some_and(|it| it.reason != Reason::Other)
+            && !strimzi.has_reported;
+        !strimzi.has_pod_sets() && (has_own_status || self.pools.values().any(|it| it.is_held))
+    }
+
+    /// The voters of an adopted cluster that has lost its queue and needs pods before its quorum can respond. A static quorum has
+    /// exactly the controllers of the pools. If the quorum was made dynamic, the voters in its log replace this list.
+    pub(crate) fn stopped_voters(&self) -> Option<BTreeSet<NodeId>> {
+        if self.metadata.is_some()
+            || !self.was_adopted()
+            || mutated!(self, AdoptsOnlyRunningClusters)
+        {
+            return None;
+        }
+        let pools = self
+            .pools
+            .iter()
+            .filter(|(name, it)| shape::merge(self, name, it).0.roles.is_controller);
+        let voters: BTreeSet<NodeId> =
+            pools.flat_map(|(_, it)| &it.status.node_ids).copied().collect();
+        let has_log = |id: &&NodeId| self.claims.contains(id) || self.pods.contains_key(id);
+        // If all have their pods, something else is wrong. Controllers with empty volumes must not elect each other.
+        let lacks_pod = voters.iter().any(|id| !self.has_ready_pod(*id));
+        (lacks_pod && voters.iter().filter(has_log).count() >= majority(voters.len()))
+            .then_some(voters)
+    }
+
     /// The queue with which an adoption begins.
     pub fn first_queue(&self) -> Queue {
         let quorum = self.metadata.iter().map(|it| &it.quorum).filter(|it| it.is_static);
+        let running = || quorum.flat_map(|it| it.voters.keys().copied()).collect();
         let adoption = Adoption {
             cluster_id: self.strimzi.cluster_id.clone().unwrap_or_default(),
-            static_voters: quorum.flat_map(|it| it.voters.keys().copied()).collect(),
+            static_voters: self.stopped_voters().unwrap_or_else(running),
             phase: AdoptionPhase::Announced,
         };
         let mut queue = Queue::default();
@@ -251,8 +284,10 @@ pub(crate) fn plan(seen: &Observed) -> Option<Vec<Change>> {
 
 fn of_strimzis_cluster(seen: &Observed) -> Vec<Change> {
     let strimzi = &seen.strimzi;
+    let lost_nodes = if seen.was_adopted() { recovery::lost_nodes(seen) } else { Vec::new() };
     match strimzi.command {
         _ if !strimzi.must_pause || seen.unreadable_queue.is_some() => Vec::new(),
+        Some(AdoptionCommand::Adopt) if !lost_nodes.is_empty() => lost_nodes,
         Some(AdoptionCommand::Adopt) if blockers(seen).is_empty() => {
             vec![Change::StoreQueue(seen.first_queue())]
         }

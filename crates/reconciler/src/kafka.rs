@@ -1,5 +1,6 @@
 //! The status of the `Kafka` resource.
 
+use crate::mutant::mutated;
 use crate::observed::{BalancerState, Observed};
 use crate::queue::Founding;
 use crate::reason::{Reason, Warning};
@@ -158,7 +159,10 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         return (Reason::WaitingForBroker, message);
     }
     if let Some(restart) = restarts::status(seen).filter(|_| seen.metadata.is_some()) {
-        return restart;
+        // Those nodes may be the reason, and only the user can bring them back.
+        let is_blocked = restart.0 == Reason::RestartBlocked && !mutated!(seen, HidesLostNodes);
+        let lost = without_pool(seen).filter(|_| is_blocked);
+        return lost.map_or(restart, |message| (Reason::NodesWithoutPool, message));
     }
     let missing: Vec<NodeId> = pools::missing_pods(seen).collect();
     let alive = join(missing.iter().filter(|id| !restarts::may_start(seen, **id)));
@@ -187,24 +191,14 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         };
         return (Reason::WaitingForQuorum, message);
     };
-    let is_abandoned = |id: &&NodeId| seen.roles(**id).is_none() && !seen.pods.contains_key(id);
-    let holders = metadata
-        .brokers
-        .iter()
-        .filter(|(_, it)| it.is_registered && it.is_fenced && it.replicas > 0);
-    let abandoned = join(holders.map(|(id, _)| id).filter(is_abandoned));
     let joining = join(&voters::joining(seen));
     let down = join(brokers.iter().filter(|id| seen.broker(**id).is_none_or(|it| it.is_fenced)));
     // A voter that is behind for a moment must not change the status. One that hangs keeps its port open, so its pod is ready.
     let voters = metadata.quorum.voters.iter();
     let voters = voters.filter(|(id, it)| !it.is_caught_up && seen.pods.contains_key(id));
-    let silent = join(
-        voters
-            .map(|(id, _)| id)
-            .filter(|id| !seen.has_ready_pod(**id) || metadata.quorum.silent.contains(id)),
-    );
-    let lost = metadata.quorum.voters.iter().filter(|(_, it)| !it.is_caught_up);
-    let lost = join(lost.map(|(id, _)| id).filter(is_abandoned));
+    let hangs = |id| metadata.quorum.silent.contains(id) && !mutated!(seen, TrustsReadyPods);
+    let silent =
+        join(voters.map(|(id, _)| id).filter(|id| !seen.has_ready_pod(**id) || hangs(*id)));
     if !joining.is_empty() {
         let message = match metadata.quorum.is_static {
             true => format!(
@@ -215,17 +209,7 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         (Reason::WaitingForQuorum, message)
     } else if !down.is_empty() {
         (Reason::WaitingForBroker, format!("Brokers [{down}] do not work yet."))
-    } else if !abandoned.is_empty() {
-        let message = format!(
-            "Brokers [{abandoned}] have replicas, but no pod and no pool. Create their pool again, or name them in its annotation \
-             strimzi.io/next-node-ids and raise spec.replicas. If their claims are gone, move their replicas."
-        );
-        (Reason::NodesWithoutPool, message)
-    } else if !lost.is_empty() {
-        let message = format!(
-            "Controllers [{lost}] are voters, but have no pod and no pool. The quorum counts them as failed. Name them in the \
-             annotation strimzi.io/next-node-ids of a pool and raise spec.replicas, or use quorate quorum remove-controller."
-        );
+    } else if let Some(message) = without_pool(seen) {
         (Reason::NodesWithoutPool, message)
     } else if !silent.is_empty() {
         let message = format!(
@@ -245,11 +229,45 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     }
 }
 
+/// Whether a pool or a pod has a broker with this id. A controller can get the id of a broker while no quorum responds.
+fn has_broker(seen: &Observed, id: NodeId) -> bool {
+    seen.roles(id).is_some_and(|it| it.is_broker || mutated!(seen, TakesControllerForBroker))
+        || seen.pods.get(&id).is_some_and(|it| it.is_broker)
+}
+
+/// Names the brokers with replicas and the voters that nothing will start.
+fn without_pool(seen: &Observed) -> Option<String> {
+    let metadata = seen.metadata.as_ref()?;
+    let holders = metadata
+        .brokers
+        .iter()
+        .filter(|(_, it)| it.is_registered && it.is_fenced && it.replicas > 0);
+    let abandoned = join(holders.map(|(id, _)| id).filter(|id| !has_broker(seen, **id)));
+    if !abandoned.is_empty() {
+        return Some(format!(
+            "Brokers [{abandoned}] have replicas, but no pod and no pool. Create their pool again, or name them in its annotation \
+             strimzi.io/next-node-ids and raise spec.replicas. If their claims are gone, move their replicas, and unregister \
+             them with kafka-cluster.sh."
+        ));
+    }
+    let down = metadata.quorum.voters.iter().filter(|(_, it)| !it.is_caught_up).map(|(id, _)| id);
+    let has_controller = |id: &NodeId| {
+        seen.roles(*id).map_or(seen.pods.contains_key(id), |it| it.is_controller)
+            || mutated!(seen, OverlooksLostVoters)
+    };
+    let lost = join(down.filter(|id| !has_controller(id)));
+    (!lost.is_empty()).then(|| format!(
+            "Controllers [{lost}] are voters, but have no pod and no pool. The quorum counts them as failed. Name them in the \
+             annotation strimzi.io/next-node-ids of a pool and raise spec.replicas, or use quorate quorum remove-controller."
+        ))
+}
+
 fn own_warnings(seen: &Observed) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = versions::warning(seen).into_iter().collect();
     warnings.extend(limits::full_queue(seen));
     warnings.extend(auto_fill::warning(seen));
     warnings.extend(erasure::warning(seen));
+    warnings.extend(settings::warning(seen));
     warnings.extend(volumes::foreign_cordons(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     // The operator's own restarts are no reason to warn.
@@ -282,6 +300,20 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
         let message = format!(
             "Nodes [{orphans}] belong to no pool. The operator leaves them as they are. Empty them with a KafkaRebalance before \
              you delete their pods."
+        );
+        warn(Reason::NodesWithoutPool, message);
+    }
+    let brokers = seen.metadata.iter().flat_map(|it| &it.brokers);
+    let empty = brokers.filter(|(_, it)| it.is_registered && it.is_fenced && it.replicas == 0);
+    let forgotten = join(
+        empty
+            .map(|(id, _)| id)
+            .filter(|id| !has_broker(seen, **id) && !seen.queue.leaving_brokers().contains(id)),
+    );
+    if !forgotten.is_empty() {
+        let message = format!(
+            "Brokers [{forgotten}] are empty and have no pool, but Kafka still lists them. That can block a new metadata version. \
+             Unregister them with kafka-cluster.sh."
         );
         warn(Reason::NodesWithoutPool, message);
     }

@@ -57,6 +57,46 @@ pub enum Mutant {
     SkipsVolumeCordon,
     /// A broker starts while its cordon names a volume that it has lost.
     StartsWithOldCordon,
+    /// One known controller is enough for a broker.
+    KnowsOneController,
+    /// A controller counts as known, although its id has come back in another pool.
+    RemembersIds,
+    /// The correction of a dynamic setting waits for a broker.
+    CorrectsThroughBroker,
+    /// A pod that does not start never gets its file and claims again.
+    ProvidesOnce,
+    /// Brokers whose certificate is refused wait for each other.
+    RollsRefusedBrokers,
+    /// Among those, one that loses its volumes restarts after the others.
+    ErasesRefusedBrokersLast,
+    /// A node may know only controllers that cannot become voters, because they know no voter either.
+    KnowsNoVoter,
+    /// A broker needs to know no voter of a scale-down that waits.
+    CountsOnlyStayingVoters,
+    /// A pool without its status does not find the voters that are being removed.
+    ForgetsLeavingVoters,
+    /// The active controller restarts last, also when ACLs are turned on.
+    StoresAclsLast,
+    /// A controller in a scale-down that waits does not get its vote back.
+    NeglectsLeavingVoters,
+    /// The cordon of a removed broker blocks a hand-back.
+    CountsOldCordons,
+    /// A voter works if its pod is ready.
+    TrustsReadyPods,
+    /// The status ignores voters without a pool.
+    OverlooksLostVoters,
+    /// The status of a blocked restart does not name the nodes without a pool.
+    HidesLostNodes,
+    /// A broker has a pool if a controller has its id.
+    TakesControllerForBroker,
+    /// The status does not name the dynamic settings that the spec lacks, when no broker works.
+    HidesForeignSettings,
+    /// A pool does not say that its scale-down waits for another pool or a rebalance.
+    WaitsSilently,
+    /// An adopted cluster that has lost its queue waits for an active controller.
+    AdoptsOnlyRunningClusters,
+    /// A pool gets controllers that its static quorum cannot take.
+    GrowsStaticQuorum,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -199,8 +199,8 @@ pub struct Pod {
     pub volumes: BTreeSet<u32>,
     /// The name of the volume with its metadata log. `None`: the pod does not tell.
     pub log_volume: Option<String>,
-    /// The controllers whose addresses its file has. `None`: the pod does not tell, or the quorum is static.
-    pub controllers: Option<BTreeSet<NodeId>>,
+    /// The controllers whose addresses its file has, each with its pool. `None`: the pod does not tell, or the quorum is static.
+    pub controllers: Option<BTreeSet<(String, NodeId)>>,
 }
 
 /// A `KafkaRebalance` resource.

@@ -1,6 +1,7 @@
 //! What prevents an adoption or a hand-back, and what a dry run prints.
 
 use crate::adoption::Workload;
+use crate::mutant::mutated;
 use crate::observed::{NodePool, Observed};
 use crate::request::join;
 use crate::status::RebalanceState;
@@ -98,11 +99,15 @@ pub(crate) fn to_adopt(seen: &Observed) -> Vec<String> {
         format!("This operator does not support {it}. Do without it, and let Strimzi apply that")
     }));
     if seen.strimzi.cluster_id.is_none() {
-        all.push(
-            "The status has no cluster id. Let Strimzi finish creating the cluster".to_owned(),
-        );
+        let advice = match seen.was_adopted() {
+            true => "Copy it from meta.properties on a volume to status.clusterId",
+            false => "Let Strimzi finish creating the cluster",
+        };
+        all.push(format!("The status has no cluster id. {advice}"));
     }
-    // Only the running quorum tells which voters its files must name.
+    if seen.stopped_voters().is_some() {
+        return all;
+    }
     if seen.pods.is_empty() && seen.metadata.is_none() {
         all.push(
             "No node has a pod. Let Strimzi start the cluster on its volumes, and then adopt it"
@@ -185,7 +190,8 @@ pub(crate) fn to_hand_back(seen: &Observed) -> Vec<String> {
             .running()
             .map(|it| format!("KafkaRebalance {} runs. Wait for it, or stop it", it.name)),
     );
-    let has_cordon = removed_with_cordon(seen).len() < queue.cordoned.len();
+    let old = if mutated!(seen, CountsOldCordons) { 0 } else { removed_with_cordon(seen).len() };
+    let has_cordon = old < queue.cordoned.len();
     if queue.removal.is_some() || has_cordon || !queue.volumes.is_empty() {
         all.push("Nodes or volumes are being removed. Wait for it, or cancel it".to_owned());
     }

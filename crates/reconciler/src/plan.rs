@@ -137,8 +137,8 @@ fn changes(seen: &Observed) -> Vec<Change> {
                 .map(Change::CreatePod),
         );
         changes.extend(restarts::changes(seen).into_iter().flat_map(|it| claims_first(seen, it)));
-        let unprovided = seen.unprovided.iter().copied().filter(|id| !seen.is_leaving(*id));
-        changes.extend(unprovided.map(Change::ProvidePod));
+        let stays = |id: &NodeId| !seen.is_leaving(*id) && !mutated!(seen, ProvidesOnce);
+        changes.extend(seen.unprovided.iter().copied().filter(stays).map(Change::ProvidePod));
         changes.extend(seen.small_claims.iter().copied().map(Change::GrowClaims));
         // These may wait for Kafka, so every decision that needs a fresh observation comes before them.
         changes.extend(voters::change(seen));

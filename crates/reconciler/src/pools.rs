@@ -1,6 +1,7 @@
 //! Which nodes each `KafkaNodePool` has, and what prevents a change.
 
 use crate::change::Change;
+use crate::mutant::mutated;
 use crate::observed::{NodePool, Observed};
 use crate::queue::{Founding, QueuedRebalance, Removal};
 use crate::reason::{Reason, Warning};
@@ -21,10 +22,24 @@ pub(crate) fn statuses(seen: &Observed) -> BTreeMap<&str, PoolStatus> {
     for (name, pool) in &seen.pools {
         let node_ids = node_ids(seen, name, pool, &mut used);
         let roles = seen.queue.shapes.get(name).map(|it| it.roles).unwrap_or_default();
-        let (warnings, generation) = (warnings(seen, name, pool), pool.generation);
+        let (mut warnings, generation) = (warnings(seen, name, pool), pool.generation);
+        if node_ids.len() < pool.wanted() && fixed_ids(seen, name).is_some() {
+            let message = format!(
+                "Pool {name} gets no further controller, because the quorum is static. Raise kraft.version to 1 first, or set \
+                 spec.replicas back to {}.",
+                node_ids.len()
+            );
+            warnings.push(Warning { reason: Reason::QuorumWouldBreak, message });
+        }
         statuses.insert(name.as_str(), PoolStatus { node_ids, warnings, roles, generation });
     }
     statuses
+}
+
+/// The only ids that a pool may get. Kafka's node does not start as a controller that is not among the static voters.
+fn fixed_ids<'a>(seen: &'a Observed, name: &str) -> Option<&'a BTreeSet<NodeId>> {
+    let has_controllers = seen.queue.shapes.get(name).is_some_and(|it| it.roles.is_controller);
+    seen.queue.static_voters().filter(|_| has_controllers && !mutated!(seen, GrowsStaticQuorum))
 }
 
 fn node_ids(
@@ -58,8 +73,14 @@ fn node_ids(
         let preferred = pool.add_first.iter().copied();
         let preferred =
             preferred.filter(|id| has_own_claim(id) || is_lost_voter(id) || !may_have_data(id));
-        let others = (0..).map(NodeId).filter(|id| !may_have_data(id));
-        let Some(id) = preferred.chain(others).find(|id| !used.contains(id)) else { break };
+        let mut preferred = preferred.filter(|id| !used.contains(id));
+        let next = match fixed_ids(seen, name) {
+            Some(voters) => preferred.find(|id| voters.contains(id)),
+            None => preferred
+                .next()
+                .or_else(|| (0..).map(NodeId).find(|id| !may_have_data(id) && !used.contains(id))),
+        };
+        let Some(id) = next else { break };
         used.insert(id);
         ids.insert(id);
     }
@@ -141,7 +162,7 @@ fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
 
 /// What the scale-down waits for outside the pool with these nodes. The nodes of all pools are deleted together.
 fn awaited(seen: &Observed, removal: &Removal, ids: &BTreeSet<NodeId>) -> Option<String> {
-    if seen.queue.is_deleting() {
+    if seen.queue.is_deleting() || mutated!(seen, WaitsSilently) {
         return None;
     }
     let is_full = |id: &&NodeId| seen.broker(**id).is_some_and(|it| it.replicas > 0);

@@ -2,6 +2,7 @@
 //! and anybody can delete the queue.
 
 use crate::change::Change;
+use crate::mutant::mutated;
 use crate::observed::{NodePool, Observed, Pod};
 use crate::queue::Removal;
 use crate::shape::{Claim, Roles, Shape, UNKNOWN_BYTES, Volume};
@@ -11,8 +12,13 @@ use std::collections::BTreeSet;
 
 /// Puts nodes back into the statuses of their pools.
 pub(crate) fn lost_nodes(seen: &Observed) -> Vec<Change> {
-    let listed: BTreeSet<NodeId> =
-        seen.nodes().chain(seen.queue.removal.iter().flat_map(Removal::nodes)).collect();
+    // The quorum may need a voter until it has removed it.
+    let may_vote = |id: &NodeId| {
+        seen.metadata.as_ref().is_none_or(|it| it.quorum.voters.contains_key(id))
+            && !mutated!(seen, ForgetsLeavingVoters)
+    };
+    let leaving = seen.queue.removal.iter().flat_map(Removal::nodes).filter(|id| !may_vote(id));
+    let listed: BTreeSet<NodeId> = seen.nodes().chain(leaving).collect();
     let restore = |(name, pool): (&String, &NodePool)| {
         let running = seen.pods.iter().filter(|(_, it)| it.pool == *name && !it.is_ending);
         let found = running.map(|(id, _)| *id).chain(stopped_nodes(seen, name, pool));

@@ -61,9 +61,28 @@ fn is_down(seen: &Observed, id: NodeId) -> bool {
 
 /// Whether a restart can only help. It does not wait for other nodes, because they may be waiting for this one.
 fn is_harmless(seen: &Observed, id: NodeId) -> bool {
-    // A restarted broker cannot copy records from a leader whose certificate it refuses. So that leader would never get its turn.
-    (seen.pods.get(&id).is_some_and(|it| it.is_refused) && !erasure::erases(seen, id))
+    is_next_refused(seen, id)
         || (is_down(seen, id) && (seen.metadata.is_none() || may_stop(seen, &[id].into())))
+}
+
+/// Whether a node restarts now because others refuse its certificate. A restarted broker cannot copy records from such a leader, so
+/// that leader would never get its turn in a roll.
+fn is_next_refused(seen: &Observed, id: NodeId) -> bool {
+    let is_refused = |id: NodeId| seen.pods.get(&id).is_some_and(|it| it.is_refused);
+    if !is_refused(id) || mutated!(seen, RollsRefusedBrokers) {
+        return false;
+    }
+    // Those that lose their volumes go first, one by one. After the others, they would have the only replicas in sync.
+    let can_be_erased = |id: &NodeId| {
+        is_refused(*id)
+            && outdated_pod(seen, *id).is_some()
+            && erasure::erases(seen, *id)
+            && erasure::obstacle(seen, *id).is_none()
+            && !mutated!(seen, ErasesRefusedBrokersLast)
+    };
+    let is_stopping = |id: &NodeId| seen.pods.get(id).is_none_or(|it| it.is_ending);
+    !unnoticed(seen).iter().any(is_stopping)
+        && seen.nodes().find(can_be_erased).map_or(!erasure::erases(seen, id), |first| first == id)
 }
 
 /// The pod of a node, if it has to be replaced.
@@ -109,6 +128,14 @@ fn unnoticed(seen: &Observed) -> Vec<NodeId> {
     seen.nodes().filter(is_unnoticed).collect()
 }
 
+/// Whether a broker would refuse all users after its restart, because the active controller cannot store their ACLs yet.
+fn waits_for_acls(seen: &Observed, id: NodeId) -> bool {
+    let lacks = |id| seen.pods.get(&id).is_some_and(|it| it.lacks_authorizer);
+    seen.metadata.as_ref().is_some_and(|it| lacks(it.quorum.leader))
+        && seen.roles(id).is_some_and(|it| !it.is_controller)
+        && !mutated!(seen, StoresAclsLast)
+}
+
 /// What may be restarted next, the best choice first.
 fn candidates(seen: &Observed) -> Vec<Nodes> {
     let Some(metadata) = &seen.metadata else { return Vec::new() };
@@ -122,15 +149,14 @@ fn candidates(seen: &Observed) -> Vec<Nodes> {
         metadata.brokers.iter().filter(|(_, it)| it.has_moves).map(|(id, _)| *id).collect();
     let has_moves =
         |id| moving.iter().any(|it| *it == id || (rack(id).is_some() && rack(*it) == rack(id)));
-    // A restarted broker would refuse all users until the active controller can store their ACLs.
-    let is_urgent = |id| seen.pods.get(&id).is_some_and(|it| it.lacks_authorizer);
     let group = |id: NodeId| match is_controller(id) {
-        true if id == metadata.quorum.leader => (if is_urgent(id) { 1 } else { 4 }, None),
+        true if id == metadata.quorum.leader => (3, None),
         true => (0, None),
-        false => (2 + u8::from(has_moves(id)), rack(id)),
+        false => (1 + u8::from(has_moves(id)), rack(id)),
     };
-    let Some(first) = stale(seen).map(group).min() else { return Vec::new() };
-    let nodes: Nodes = stale(seen).filter(|id| group(*id) == first).collect();
+    let due = || stale(seen).filter(|id| !waits_for_acls(seen, *id));
+    let Some(first) = due().map(group).min() else { return Vec::new() };
+    let nodes: Nodes = due().filter(|id| group(*id) == first).collect();
     let rack = (first.1.is_some() && nodes.len() > 1).then(|| nodes.clone());
     rack.into_iter().chain(nodes.iter().take(ALTERNATIVES_MAX).map(|id| [*id].into())).collect()
 }
@@ -207,6 +233,15 @@ pub(crate) fn status(seen: &Observed) -> Option<(Reason, String)> {
     }
     if let Some(blocked) = last_copy(seen, not_deleted(seen)) {
         return Some(blocked);
+    }
+    if current.is_empty() && next.iter().all(|id| waits_for_acls(seen, *id)) {
+        let leader = seen.metadata.as_ref()?.quorum.leader;
+        let message = format!(
+            "Brokers [{}] are restarted when the active controller {leader} can store ACLs, or is replaced. Until then they would \
+             refuse all users.",
+            join(&next)
+        );
+        return last_copy(seen, [leader]).or(Some((Reason::RestartBlocked, message)));
     }
     let mut refusals =
         seen.may_stop.iter().filter_map(|(nodes, it)| Some((nodes, it.as_ref().err()?)));

@@ -1,8 +1,13 @@
 //! Settings that Kafka changes without a restart. The operator deletes only those that it has set.
 
 use crate::change::Change;
+use crate::mutant::mutated;
 use crate::observed::Observed;
 use crate::queue::Queue;
+use crate::reason::{Reason, Warning};
+
+/// How many settings a status names.
+const NAMED_MAX: usize = 20;
 
 /// Stores the names of the settings before they are set, and forgets them after they are deleted.
 pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
@@ -10,6 +15,20 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
         .settings
         .retain(|name| seen.metadata.as_ref().is_none_or(|it| it.settings.contains_key(name)));
     queue.settings.extend(seen.spec.dynamic_settings.keys().cloned());
+}
+
+/// Names the settings that the spec lacks, if no broker works. The queue may have been lost before the operator could delete them.
+pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
+    let metadata = seen.metadata.as_ref().filter(|it| !it.brokers.is_empty())?;
+    let foreign = metadata.settings.keys().filter(|it| !seen.queue.settings.contains(*it));
+    let names = Vec::from_iter(foreign.map(String::as_str).take(NAMED_MAX)).join(", ");
+    let message = format!(
+        "No broker works, and Kafka has dynamic settings that the spec lacks: {names}. If one of them is the cause, give it a good \
+         value in spec.kafka.config."
+    );
+    let is_suspect = !names.is_empty() && metadata.brokers.values().all(|it| it.is_fenced);
+    (is_suspect && !mutated!(seen, HidesForeignSettings))
+        .then_some(Warning { reason: Reason::WaitingForBroker, message })
 }
 
 /// One change for each setting, so that Kafka's refusal of one does not block the others.
@@ -20,7 +39,8 @@ pub(crate) fn changes(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
         let wanted = seen.spec.dynamic_settings.get(name);
         let stored = metadata?.settings.get(name);
         // A new setting waits for a broker that checks it. A stored value may be the reason why no broker starts.
-        (stored != wanted && (has_broker || stored.is_some()))
+        let is_correction = stored.is_some() && !mutated!(seen, CorrectsThroughBroker);
+        (stored != wanted && (has_broker || is_correction))
             .then(|| Change::Configure(name.clone(), wanted.cloned()))
     })
 }

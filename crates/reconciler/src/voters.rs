@@ -59,9 +59,8 @@ fn works_without(seen: &Observed, quorum: &Quorum, gone: &BTreeSet<NodeId>) -> b
 pub(crate) fn joining(seen: &Observed) -> Vec<NodeId> {
     let mut excluded = leaving(seen);
     // A scale-down may wait for a long time. Until then, the quorum and the restarts need each controller that can vote.
-    if let Some(metadata) =
-        seen.metadata.as_ref().filter(|it| !it.quorum.is_static && !seen.queue.is_deleting())
-    {
+    let waits = !seen.queue.is_deleting() && !mutated!(seen, NeglectsLeavingVoters);
+    if let Some(metadata) = seen.metadata.as_ref().filter(|it| !it.quorum.is_static && waits) {
         excluded.retain(|id| !metadata.quorum.observers.contains_key(id));
     }
     joining_except(seen, &excluded)
@@ -85,7 +84,12 @@ fn joining_except(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Vec<NodeId> {
 /// Whether a node's file has too few of the controllers that stay. After the failure of the active controller, Kafka's broker looks
 /// for the next one only there, even while it runs. So every majority must have a controller that the broker knows.
 pub(crate) fn lacks_addresses(seen: &Observed, id: NodeId) -> bool {
-    lacks_addresses_without(seen, id, &leaving(seen))
+    let (leaving, quorum) = (leaving(seen), seen.metadata.as_ref().map(|it| &it.quorum));
+    // While a scale-down waits, its voters can be elected too.
+    let waits = !seen.queue.is_deleting() && !mutated!(seen, CountsOnlyStayingVoters);
+    let mut gone = leaving.clone();
+    gone.retain(|id| !waits || quorum.is_none_or(|it| !it.voters.contains_key(id)));
+    [leaving, gone].iter().any(|it| lacks_addresses_without(seen, id, it))
 }
 
 fn lacks_addresses_without(seen: &Observed, id: NodeId, leaving: &BTreeSet<NodeId>) -> bool {
@@ -96,8 +100,22 @@ fn lacks_addresses_without(seen: &Observed, id: NodeId, leaving: &BTreeSet<NodeI
         |it: &NodeId| !leaving.contains(it) && seen.roles(*it).is_some_and(|it| it.is_controller);
     let staying = seen.nodes().filter(stays).count();
     // A voter finds the others in its log.
-    let needed = if stays(&id) { 1 } else { staying + 1 - majority(staying) };
-    !leaving.contains(&id) && known.iter().filter(|it| stays(it)).count() < needed
+    let needs_one = stays(&id) || mutated!(seen, KnowsOneController);
+    let needed = if needs_one { 1 } else { staying + 1 - majority(staying) };
+    // An id can come back in another pool, and has another address then.
+    let is_there = |(pool, id): &&(String, NodeId)| {
+        seen.pools.get(pool).is_some_and(|it| it.status.node_ids.contains(id))
+            || mutated!(seen, RemembersIds)
+    };
+    let known = Vec::from_iter(known.iter().filter(is_there).map(|(_, id)| *id));
+    // The pool of the voters may have been missing when the pod was created.
+    let votes =
+        |id: &NodeId| seen.metadata.as_ref().is_some_and(|it| it.quorum.voters.contains_key(id));
+    let knows_no_voter = !known.iter().any(votes)
+        && controllers(seen).any(|it| votes(&it))
+        && !mutated!(seen, KnowsNoVoter);
+    !leaving.contains(&id)
+        && (knows_no_voter || known.iter().filter(|it| stays(it)).count() < needed)
 }
 
 /// Why these controllers cannot be removed now.

@@ -1,7 +1,7 @@
 //! A cluster goes from Strimzi to this operator, and back.
 
-use crate::script::{running, says};
-use crate::world::{DRAIN, POOL, Scenario, World, rebalance, spec};
+use crate::script::{running, says, warning};
+use crate::world::{DRAIN, POOL, Scenario, UserAction, World, rebalance, spec};
 use quorate_base::{NodeId, Now};
 use quorate_reconciler::{
     AdoptionCommand, AdoptionPhase, AdoptionStep, Change, Mode, Queue, Reason, SILENCE, Workload,
@@ -50,7 +50,9 @@ fn of_strimzi(outdated: &[i32]) -> World {
     world.truth.pools.values_mut().for_each(|it| it.is_held = false);
     world.truth.strimzi.cluster_id = Some("id".to_owned());
     world.metadata().quorum.is_static = true;
-    outdated.iter().for_each(|id| world.node(NodeId(*id)).recipe.0 = 9);
+    let voters = [10, 11, 12].map(NodeId);
+    world.nodes.values_mut().for_each(|it| it.recipe.static_voters = Some(voters.into()));
+    outdated.iter().for_each(|id| world.node(NodeId(*id)).recipe.revision = 9);
     world.run_strimzi();
     world
 }
@@ -71,6 +73,19 @@ fn adopted() -> World {
     world.when(|it| it.truth.strimzi.status_age = SILENCE);
     assert_eq!(world.phase(), Some(AdoptionPhase::Adopted));
     world
+}
+
+/// Makes a running cluster one that came from Strimzi.
+pub fn adopt(world: &mut World) {
+    world.truth.queue = Queue::default();
+    world.truth.strimzi.cluster_id = Some("id".to_owned());
+    world.truth.strimzi.must_pause = true;
+    world.metadata().quorum.is_static = true;
+    world.command("adopt");
+    world.settle();
+    world.when(|it| it.truth.strimzi.status_age = SILENCE);
+    assert_eq!(world.phase(), Some(AdoptionPhase::Adopted));
+    world.nodes.values_mut().for_each(|it| it.restarts = 0);
 }
 
 #[test]
@@ -140,7 +155,7 @@ fn hand_back_waits_for_moves_but_not_for_restarts() {
     world.when(|it| it.command("hand-back"));
     says(&world.notice(), "KafkaRebalance drain runs");
     world.node(NodeId(11)).is_broken = true;
-    assert_eq!(world.when(|it| it.node(NodeId(11)).recipe.0 = 9).restarts(), [11]);
+    assert_eq!(world.when(|it| it.node(NodeId(11)).recipe.revision = 9).restarts(), [11]);
     (world.truth.strimzi.owned_pods, world.truth.strimzi.has_balancer) =
         ([NodeId(11)].into(), true);
     world.finish();
@@ -237,11 +252,29 @@ fn operators_never_change_the_cluster_at_once() {
 }
 
 #[test]
-fn adopted_cluster_without_queue_and_pods_says_how_it_starts() {
+fn adopted_cluster_without_queue_and_pods_starts() {
     let mut world = adopted();
-    (world.truth.queue, world.truth.metadata) = (Queue::default(), None);
-    world.truth.pods.clear();
+    let before = std::mem::take(&mut world.truth.queue);
+    world.act(UserAction::RestorePools);
+    for id in [0, 1, 2, 10, 11, 12].map(NodeId) {
+        world.delete_pod(id);
+        world.fail(id);
+    }
+    let mut empty = world.clone();
     world.settle();
-    world.when(|it| it.truth.strimzi.status_age = SILENCE);
-    says(&world.notice(), "Let Strimzi start");
+    assert!(world.when(|it| it.truth.strimzi.status_age = SILENCE).restarts().is_empty());
+    assert!(world.truth.queue == before && world.kafka().is_ready, "{:?}", world.kafka());
+
+    empty.settle();
+    (empty.truth.queue, empty.truth.claims) = (Queue::default(), [NodeId(10)].into());
+    assert!(empty.settle().changes.is_empty(), "two empty controllers would elect each other");
+}
+
+#[test]
+fn static_quorum_gets_no_further_controller() {
+    let mut world = adopted();
+    assert!(world.after(UserAction::ScaleControllers(4)).is_only_status());
+    says(warning(&world.kafka().warnings, Reason::QuorumWouldBreak), "back to 3");
+    world.when(|it| it.metadata().quorum.is_static = false);
+    assert_eq!(world.voters(), [3, 10, 11, 12]);
 }

@@ -1,6 +1,7 @@
 //! The second volume of the brokers: what they report of it, and what must not happen to it.
 
 use crate::faults::Fault;
+use crate::nodes::pool_of;
 use crate::world::{LAST, POOL, World};
 use quorate_base::NodeId;
 use quorate_reconciler::{Claim, Disk, Observed, Volume, disk_questions};
@@ -44,13 +45,23 @@ impl World {
         }
     }
 
-    /// Creates the claims that the operator may delete, and returns the volumes of a new pod.
+    /// Creates the claims of a pod, and returns its volumes.
     pub fn mount(&mut self, seen: &Observed, id: NodeId) -> BTreeSet<u32> {
         let volumes = seen.volumes(id);
-        let claims =
-            volumes.iter().filter(|it| it.claim.as_ref().is_some_and(|it| it.is_deletable));
-        self.truth.volume_claims.extend(claims.map(|it| (id, it.name.clone())));
+        let is_ending = self.truth.ending_claims.contains(&id);
+        for volume in volumes.iter().filter(|it| it.claim.is_some() && !is_ending) {
+            self.truth.volume_claims.insert((id, volume.name.clone()));
+            self.truth.pool_claims.insert((pool_of(seen, id), id));
+            self.truth.claims.insert(id);
+        }
         volumes.iter().filter_map(Volume::id).collect()
+    }
+
+    /// The claims of a node are gone, or are being deleted.
+    pub fn forget_claims(&mut self, id: NodeId) {
+        self.truth.claims.remove(&id);
+        self.truth.pool_claims.retain(|(_, it)| *it != id);
+        self.truth.volume_claims.retain(|(it, _)| *it != id);
     }
 
     /// A broker refuses a directory that it does not have.
@@ -80,7 +91,7 @@ impl World {
             return Ok(());
         }
         let is_lost = std::mem::take(&mut self.node(id).uses_second_volume);
-        if is_lost && !self.is_excused && !seen.spec.skips_check {
+        if is_lost && self.replicas(id) > 0 && !self.is_excused && !seen.spec.skips_check {
             return Err(Fault::DetachedWithReplicas);
         }
         // The last look decides: a cordon of a frozen operator can arrive at any time, and is lifted later.

@@ -1,8 +1,8 @@
 //! What the operator's changes do to the small cluster.
 
 use crate::balancer::Execution;
-use crate::faults::{Fault, check_decision};
-use crate::nodes::Process;
+use crate::faults::{Fault, check_decision, check_restart};
+use crate::nodes::{DEADLY, Process};
 use crate::world::{DRAIN, World, rebalance};
 use quorate_base::NodeId;
 use quorate_reconciler::{
@@ -43,7 +43,7 @@ impl World {
                 let node = &self.nodes[id];
                 voter(id).is_some()
                     || node.directory() != *directory
-                    || matches!(node.process, Process::Dead | Process::Down)
+                    || matches!(node.process, Process::Dead | Process::Down | Process::Hung)
             }
             Change::RemoveVoter(id, directory) => voter(id) != Some(*directory),
             _ => false,
@@ -92,7 +92,7 @@ impl World {
             }
             Change::Adoption(step) => self.change_hands(step),
             Change::CreateServices => self.truth.lacks_services = false,
-            Change::ProvidePod(id) => self.truth.unprovided.retain(|it| it != id),
+            Change::ProvidePod(id) => self.provide_pod(seen, *id),
             Change::GrowClaims(id) => self.truth.small_claims.retain(|it| it != id),
             Change::UpdateListeners => self.truth.listeners.needs_update = false,
             Change::RestartBalancer => {
@@ -112,7 +112,10 @@ impl World {
                 }
                 self.delete_pod(*id);
             }
-            Change::RestartPod(id) => self.restart(*id)?,
+            Change::RestartPod(id) => {
+                check_restart(seen, *id)?;
+                self.restart(*id)?;
+            }
             _ => self.tell_kafka(seen, change)?,
         }
         Ok(())
@@ -150,7 +153,10 @@ impl World {
                 self.elect();
             }
             Change::Configure(name, Some(value)) => {
-                drop(self.metadata().settings.insert(name.clone(), value.clone()))
+                self.metadata().settings.insert(name.clone(), value.clone());
+                let brokers =
+                    self.truth.pods.iter().filter(|(_, it)| it.is_broker && value == DEADLY);
+                Vec::from_iter(brokers.map(|(id, _)| *id)).into_iter().for_each(|id| self.fail(id));
             }
             Change::Configure(name, None) => drop(self.metadata().settings.remove(name)),
             Change::SetMetadataVersion(level) => self.metadata().level = *level,
@@ -165,15 +171,20 @@ impl World {
     }
 
     fn restart(&mut self, id: NodeId) -> Result<(), Fault> {
-        let is_known = self.truth.metadata.is_some() && !self.is_excused;
+        // No order of restarts keeps brokers available that refuse each other.
+        let is_refused = self.truth.pods.get(&id).is_some_and(|it| it.is_refused);
+        let is_known = self.truth.metadata.is_some() && !self.is_excused && !is_refused;
         let (had_min_isr, had_majority) =
             (is_known && self.has_min_isr(), is_known && self.has_majority());
+        let is_last_copy = self.truth.ending_claims.contains(&id) && self.in_sync().eq([id]);
         self.delete_pod(id);
-        let changes = self.truth.spec.generation;
+        let changes = self.truth.spec.generation + i64::from(self.other_changes);
         let node = self.node(id);
         node.restarts += 1;
         if changes > 0 && i64::from(node.restarts) > changes {
             Err(Fault::RestartedTwice)
+        } else if is_last_copy && !self.is_excused {
+            Err(Fault::ErasedLastCopy)
         } else if had_min_isr && !self.has_min_isr() {
             Err(Fault::UnderMinIsr)
         } else if had_majority && !self.has_majority() && self.metadata().quorum.voters.len() > 2 {

@@ -1,7 +1,8 @@
 //! What must never happen. I1 to I12 are the invariants in docs/conformance/operator.md.
 
 use crate::world::{LAST, Operator, World};
-use quorate_reconciler::{Observed, Outcome, Phase, Queue};
+use quorate_base::NodeId;
+use quorate_reconciler::{Broker, Observed, Outcome, Phase, Queue, Restart};
 
 /// No scenario needs more proposals for one resource.
 const ATTEMPTS_MAX: u32 = 12;
@@ -51,6 +52,22 @@ pub enum Fault {
     DetachedWithReplicas,
     /// A broker got a pod although its cordon names a volume that the pod lacks.
     StartedWithOldCordon,
+    /// The status says `Ready`, but a node does not work, or does not run what the specs say.
+    WronglyReady,
+    /// A pool has other nodes than its spec says, or the cluster stands still, and no status says why.
+    Unexplained,
+    /// A majority can elect a leader that a broker cannot find.
+    UnknownLeader,
+    /// The restart of a working broker was stored while a controller could not store ACLs.
+    RefusedUsers,
+    /// A restart has erased the only replica in sync, or has left it on volumes that are being deleted.
+    ErasedLastCopy,
+    /// Most voters have lost their log.
+    LogsLost,
+    /// A static quorum has other controllers than before, or its files name others.
+    OtherStaticVoters,
+    /// A cluster that is as Strimzi would run it cannot be handed back.
+    HandBackBlocked,
 }
 
 /// The rules for every state.
@@ -78,6 +95,15 @@ pub fn check(world: &World) -> Result<(), Fault> {
 pub fn check_decision(seen: &Observed, queue: &Queue) -> Result<(), Fault> {
     if queue.rebalances.iter().filter(|it| it.phase.is_running()).count() > 1 {
         return Err(Fault::TwoExecutions);
+    }
+    let starts_checking = |(id, restart): (&NodeId, &Restart)| {
+        let pod = seen.pods.get(id).filter(|it| it.lacks_authorizer && !it.is_refused);
+        let is_new = !seen.queue.restarts.contains_key(id) && !restart.was_down;
+        is_new && pod.is_some() && seen.roles(*id).is_some_and(|it| !it.is_controller)
+    };
+    let leader = seen.metadata.as_ref().and_then(|it| seen.pods.get(&it.quorum.leader));
+    if leader.is_some_and(|it| it.lacks_authorizer) && queue.restarts.iter().any(starts_checking) {
+        return Err(Fault::RefusedUsers);
     }
     for entry in &queue.rebalances {
         let before = seen
@@ -116,4 +142,26 @@ pub fn check_decision(seen: &Observed, queue: &Queue) -> Result<(), Fault> {
         }
     }
     Ok(())
+}
+
+/// No refused broker stops while another one with deleted claims could go first. That one would be left with the only copy.
+pub fn check_restart(seen: &Observed, id: NodeId) -> Result<(), Fault> {
+    let Some(metadata) = &seen.metadata else { return Ok(()) };
+    let is_refused = |id: &NodeId| seen.pods.get(id).is_some_and(|it| it.is_refused);
+    let is_doomed = |(other, it): (&NodeId, &Broker)| {
+        seen.ending_claims.contains(other)
+            && is_refused(other)
+            && it.replicas > 0
+            && !it.is_fenced
+            && it.only_copy.is_none()
+            && !metadata.quorum.voters.contains_key(other)
+    };
+    let is_safe_copy = is_refused(&id)
+        && !seen.ending_claims.contains(&id)
+        && seen.broker(id).is_some_and(|it| !it.is_fenced);
+    if is_safe_copy && metadata.brokers.iter().any(is_doomed) {
+        Err(Fault::ErasedLastCopy)
+    } else {
+        Ok(())
+    }
 }

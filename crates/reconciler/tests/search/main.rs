@@ -3,6 +3,7 @@
 //! cluster.
 #![forbid(unsafe_code)]
 
+mod accidents;
 mod adoption;
 mod balancer;
 mod disks;
@@ -20,6 +21,7 @@ mod scale_up;
 mod script;
 mod steps;
 mod volumes;
+mod walks;
 mod world;
 
 use UserAction::{

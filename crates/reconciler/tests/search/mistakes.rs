@@ -17,8 +17,7 @@ fn with_controllers(controllers: i32) -> World {
 
 /// `strimzi.io/delete-pod-and-pvc` on the pod of a node that has a claim.
 fn annotate(world: &mut World, id: i32) {
-    world.truth.volume_claims.insert((NodeId(id), Volume::name_of(0)));
-    world.node(NodeId(id)).recipe.0 = 9;
+    world.node(NodeId(id)).recipe.revision = 9;
     world.truth.pods.get_mut(&NodeId(id)).expect("it has one").loses_claims = true;
 }
 
@@ -122,7 +121,6 @@ fn lost_queue_accepts_no_refused_change() {
     for (edit, why) in edits {
         let scenario = Scenario { is_combined: true, has_two_volumes: true, ..Scenario::default() };
         let mut world = running(&scenario);
-        world.truth.volume_claims.extend((0..3).map(|id| (NodeId(id), Volume::name_of(0))));
         world.when(|it| edit(&mut it.pool(POOL).shape));
         assert!(world.after(DeleteQueue).restarts().is_empty(), "{why}");
         says(world.pool_warning(Reason::ChangeRefused), why);
@@ -219,6 +217,7 @@ fn new_cluster_waits_for_the_end_of_the_old_one() {
     assert!(world.settle().is_only_status());
     says(&world.kafka().message, "Pod my-pool-0");
     world.truth.leftovers.clear();
+    world.truth.claims.clear();
     world.when(|it| it.truth.pods.clear()).at(&Change::CreatePod(NodeId(10)));
     assert_eq!(world.truth.queue.founding, Founding::Voters([NodeId(10)].into()));
     says(&world.kafka().message, "first controllers [10]");
@@ -262,6 +261,7 @@ fn controller_that_a_static_quorum_cannot_take_blocks_nothing() {
     let mut world = with_controllers(3);
     world.metadata().quorum.is_static = true;
     world.pool(CONTROLLERS).add_first = vec![NodeId(13)];
+    // An earlier operator has created it.
     world.after(ScaleControllers(4));
     let mut rolled = world.clone();
     assert_eq!(rolled.after(Reconfigure).restarts(), [13, 11, 12, 0, 1, 2, 10]);
@@ -285,7 +285,7 @@ fn voter_without_pool_and_pod_is_named_and_can_return() {
     world.delete_pod(id);
     world.fail(id);
     world.node(id).has_lost_volume = true;
-    world.truth.pool_claims.retain(|(_, it)| *it != id);
+    world.forget_claims(id);
     world.pool(CONTROLLERS).replicas = 2;
     world.when(|it| it.pool(CONTROLLERS).status.node_ids.retain(|it| *it != id));
     assert_eq!((world.kafka().is_ready, world.kafka().reason), (false, Reason::NodesWithoutPool));

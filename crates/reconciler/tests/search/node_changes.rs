@@ -28,8 +28,7 @@ fn roll_goes_rack_by_rack_and_leader_last() {
 #[test]
 fn controllers_can_store_acls_before_a_broker_checks_them() {
     let mut world = with_controllers();
-    world.truth.pods.values_mut().for_each(|it| it.lacks_authorizer = true);
-    assert_eq!(world.after(Reconfigure).restarts(), [11, 12, 10, 0, 1, 2]);
+    assert_eq!(world.when(|it| it.checks_acls = true).restarts(), [11, 12, 10, 0, 1, 2]);
 }
 
 #[test]
@@ -46,7 +45,7 @@ fn roll_ends_at_first_broken_node_until_spec_is_repaired() {
 fn blocked_roll_names_the_partition() {
     let mut world = started(&[]);
     world.break_node(2);
-    let done = world.when(|it| it.node(NodeId(0)).recipe.0 = 9);
+    let done = world.when(|it| it.node(NodeId(0)).recipe.revision = 9);
     assert_eq!((done.restarts(), world.kafka().reason), (vec![], Reason::RestartBlocked));
     says(&world.kafka().message, "t-0");
     assert_eq!(world.repair_node(2).restarts(), [0]);
@@ -231,7 +230,7 @@ fn nodes_with_expired_certificates_do_not_wait() {
     let mut world = started(&[]);
     // Broker 2 has its new certificate, and cannot catch up with the others.
     world.break_node(2);
-    assert!(world.when(|it| it.node(NodeId(0)).recipe.0 = 9).restarts().is_empty());
+    assert!(world.when(|it| it.node(NodeId(0)).recipe.revision = 9).restarts().is_empty());
     // Without a new certificate, a restart would not help broker 1.
     world.truth.pods.values_mut().for_each(|it| it.is_refused = true);
     let restart = Change::RestartPod(NodeId(0));

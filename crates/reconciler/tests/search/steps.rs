@@ -94,7 +94,7 @@ fn operator(steps: &mut Steps<'_>) {
             return steps.add(format_args!("the operator plans"), |world| {
                 let seen = world.complete(Rc::unwrap_or_clone(seen.clone()));
                 world.balancer.admits(seen.queue.fence(seen.epoch));
-                let changes = World::plan(&seen);
+                let changes = world.plan(&seen);
                 world.operator = if changes.is_empty() {
                     Operator::Idle
                 } else {
@@ -193,6 +193,11 @@ fn kafka(steps: &mut Steps<'_>) {
         steps.add(format_args!("a new topic gets a replica on the last broker"), |world| {
             world.mishaps.new_topics -= 1;
             world.broker(LAST).replicas = 1;
+        });
+    }
+    for id in world.truth.ending_claims.iter().filter(|id| !world.truth.pods.contains_key(id)) {
+        steps.add(format_args!("the claims of node {id} are gone"), |world| {
+            world.truth.ending_claims.remove(id);
         });
     }
     let all_work = world.truth.pods.keys().all(|id| world.nodes[id].process == Process::Working)

@@ -80,7 +80,8 @@ fn silent_volume_is_detached_only_on_request() {
     says(world.pool_warning(Reason::VolumeRemovalBlocked), "Volume 1 of node 2 stays mounted");
     assert_eq!(world.when(|it| it.truth.spec.skips_check = true).restarts(), [2]);
     world.repair_node(LAST.0);
-    assert_eq!(world.truth.volume_claims, [(LAST, second_volume().name)].into());
+    let second = world.truth.volume_claims.iter().filter(|(_, it)| *it == second_volume().name);
+    assert!(second.map(|(id, _)| *id).eq([LAST]));
     assert!(world.truth.queue.volumes.is_empty());
 }
 
@@ -119,12 +120,12 @@ fn pod_waits_until_its_deleted_claim_is_gone() {
 fn annotated_pod_loses_its_claims_when_it_may_stop() {
     let (mut world, id) = (cluster(), NodeId(0));
     world.break_node(1);
-    world.node(id).recipe.0 = 9;
+    world.node(id).recipe.revision = 9;
     world.truth.pods.get_mut(&id).expect("it has one").loses_claims = true;
     assert!(world.when(|_| {}).is_only_status());
     let done = world.repair_node(1);
     assert!(done.first(is_claim_deletion) < done.at(&Change::RestartPod(id)));
-    assert_eq!(done.changes.iter().filter(|it| is_claim_deletion(it)).count(), 1);
+    assert_eq!(done.changes.iter().filter(|it| is_claim_deletion(it)).count(), 2);
 }
 
 #[test]

@@ -148,6 +148,13 @@ pub struct World {
     pub is_excused: bool,
     /// The user has deleted the queue, which was the owner of the moves.
     pub has_lost_queue: bool,
+    /// How often the cluster's authority was lost and replaced.
+    pub authority: u8,
+    pub checks_acls: bool,
+    /// How many changes may have caused a restart, apart from the generations of the spec.
+    pub other_changes: u8,
+    /// Whether plans have the status of the `Kafka` resource. Little depends on it, and it would multiply the states of a search.
+    pub writes_status: bool,
 }
 
 /// A `KafkaRebalance` without a status.
@@ -237,7 +244,11 @@ impl World {
 
     /// The operator reads the balancer and Kafka, after everything else.
     pub fn complete(&self, mut seen: Observed) -> Observed {
-        seen.metadata.clone_from(&self.truth.metadata);
+        seen.metadata = self.truth.metadata.clone().filter(|_| self.has_majority());
+        if let (Some(metadata), [only]) = (&mut seen.metadata, &Vec::from_iter(self.in_sync())[..])
+        {
+            metadata.brokers.entry(*only).and_modify(|it| it.only_copy = Some("t-0".to_owned()));
+        }
         self.describe_disks(&mut seen);
         seen.responses = self.responses.clone();
         seen.balancer = self.balancer.state();
@@ -250,16 +261,15 @@ impl World {
         seen
     }
 
-    /// The plan without the status of the `Kafka` resource. Nothing depends on that, and it would multiply the states.
-    pub fn plan(seen: &Observed) -> Vec<Change> {
+    pub fn plan(&self, seen: &Observed) -> Vec<Change> {
         let mut changes = plan(seen, Now::default());
-        changes.retain(|it| !matches!(it, Change::WriteKafka(_)));
+        changes.retain(|it| self.writes_status || !matches!(it, Change::WriteKafka(_)));
         changes
     }
 
     /// What the operator would do if it read everything now.
     pub fn next_plan(&self) -> Vec<Change> {
-        World::plan(&self.complete(self.truth.clone()))
+        self.plan(&self.complete(self.truth.clone()))
     }
 
     pub fn metadata(&mut self) -> &mut Metadata {
@@ -363,6 +373,13 @@ impl World {
                 && (truth.pools[POOL].replicas < 4 || self.balancer.tasks.values().any(is_filled)))
     }
 
+    /// Whether no majority can elect a leader that a broker cannot find.
+    pub fn brokers_find_every_leader(&self) -> bool {
+        let voters = &self.truth.metadata.as_ref().expect("Kafka responds").quorum.voters;
+        let mut brokers = self.truth.pods.keys().filter(|id| !voters.contains_key(id));
+        brokers.all(|id| voters.len() - self.known_voters(*id).len() < majority(voters.len()))
+    }
+
     /// Whether everything is as the user wants it and nothing is left over, or a status tells the user what to do.
     pub fn is_good_end(&self) -> bool {
         use RebalanceState as S;
@@ -407,14 +424,8 @@ impl World {
                 && quorum.registered == it.status.node_ids
                 && quorum.voters.values().filter(|it| it.is_caught_up).count() == it.replicas
         });
-        // No majority can elect a leader that a broker cannot find.
-        let voters = &metadata.quorum.voters;
-        let finds_leader = |known: &BTreeSet<NodeId>| {
-            voters.keys().filter(|it| !known.contains(it)).count() < majority(voters.len())
-        };
-        let brokers = truth.pods.iter().filter(|(id, _)| !voters.contains_key(id));
         all_ended
-            && brokers.filter_map(|(_, it)| it.controllers.as_ref()).all(finds_leader)
+            && self.brokers_find_every_leader()
             && is_drained
             && self.has_wanted_volumes()
             && self.has_filled_new_brokers()

@@ -1,0 +1,275 @@
+//! What users and accidents do to the small cluster during a [walk](crate::walks), and how a user repairs it afterwards.
+
+use crate::nodes::{BUFFER, DEADLY, Process};
+use crate::world::{CONTROLLERS, FULL, POOL, UserAction, World, pool, rebalance};
+use quorate_base::{NodeId, Prng};
+use quorate_ops::majority;
+use quorate_reconciler::{
+    Command, KafkaRebalance, NodePool, PoolStatus, Reason, RebalanceSpec, RebalanceState,
+};
+use std::collections::BTreeMap;
+
+/// The names of pools that have only controllers.
+const CONTROLLER_POOLS: [&str; 2] = [CONTROLLERS, "others"];
+
+/// The pools that a user has deleted in spite of their finalizer.
+pub type Dropped = BTreeMap<String, NodePool>;
+
+/// A change of the cluster that the operator did not make.
+#[derive(Clone, Copy, Debug)]
+pub enum Accident {
+    User(UserAction),
+    /// Creates the pool if it is missing.
+    ScaleControllers(&'static str, usize),
+    DeletePool(&'static str),
+    /// Deletes a pool without its finalizer, and its pods.
+    DropPool(&'static str),
+    Rebalance,
+    SetBuffer(Option<&'static str>),
+    TurnOnAcls,
+    MakeQuorumDynamic,
+    DeleteSecrets,
+    DeleteFile(NodeId),
+    DeleteClaims(NodeId),
+    DeletePod(NodeId),
+    DeleteAllPods,
+    /// The process ends, and does not start again until it is repaired.
+    Break(NodeId),
+    Hang(NodeId),
+    Repair(NodeId),
+}
+
+pub fn choose<T: Clone>(random: &mut Prng, all: &[T]) -> T {
+    all[random.below(all.len() as u64) as usize].clone()
+}
+
+impl Accident {
+    /// The kinds that a walk has. With fewer kinds, the same ones meet more often.
+    pub fn some_kinds(random: &mut Prng) -> Vec<usize> {
+        let count = 3 + random.below(8);
+        (0..count).map(|_| random.below(Accident::KINDS as u64) as usize).collect()
+    }
+
+    const KINDS: usize = 24;
+
+    /// An accident of this kind, for a random node or pool.
+    pub fn random(random: &mut Prng, kind: usize, world: &World) -> Accident {
+        use {Accident as A, UserAction as U};
+        let id = choose(random, &Vec::from_iter(world.nodes.keys().copied()));
+        let (name, replicas) = (choose(random, &CONTROLLER_POOLS), 1 + random.below(4) as usize);
+        let all: [Accident; Accident::KINDS] = [
+            A::User(U::Reconfigure),
+            A::User(U::ScaleDown),
+            A::User(choose(random, &[U::ScaleDown, U::ScaleBack, U::ScaleUp])),
+            A::User(choose(random, &[U::RemoveVolume, U::RestoreVolume])),
+            A::User(U::DeleteQueue),
+            A::User(U::RestorePools),
+            A::ScaleControllers(name, replicas),
+            A::ScaleControllers(name, replicas),
+            A::ScaleControllers(CONTROLLERS, replicas),
+            A::DeletePool(name),
+            A::DropPool(choose(random, &[name, POOL])),
+            A::Rebalance,
+            A::SetBuffer(choose(random, &[Some(DEADLY), Some("small"), None])),
+            A::TurnOnAcls,
+            A::MakeQuorumDynamic,
+            A::DeleteSecrets,
+            A::DeleteFile(id),
+            A::DeleteClaims(id),
+            A::DeleteClaims(id),
+            A::DeletePod(id),
+            A::DeleteAllPods,
+            A::Break(id),
+            A::Hang(id),
+            A::Repair(id),
+        ];
+        all[kind]
+    }
+}
+
+impl World {
+    /// Whether most voters still have their log. `counts_ending`: a claim that is being deleted still has it.
+    pub fn has_logs(&self, counts_ending: bool) -> bool {
+        let voters = &self.truth.metadata.as_ref().expect("Kafka has metadata").quorum.voters;
+        let keeps = |id: &&NodeId| counts_ending || !self.truth.ending_claims.contains(id);
+        voters.keys().filter(keeps).filter(|id| self.votes(**id)).count() >= majority(voters.len())
+    }
+
+    /// Lets it happen. `None`: it is impossible now, and the state may be half changed.
+    pub fn suffer(&mut self, accident: Accident, dropped: &mut Dropped) -> Option<()> {
+        match accident {
+            Accident::User(action) => self.edit(action)?,
+            Accident::ScaleControllers(name, _) if dropped.contains_key(name) => return None,
+            Accident::ScaleControllers(name, replicas) => {
+                let pools = self.truth.pools.entry(name.to_owned());
+                pools.or_insert_with(|| pool(0, false, true)).replicas = replicas;
+            }
+            Accident::DeletePool(name) => {
+                self.truth.pools.get_mut(name)?.is_deleted = true;
+                self.truth.pools.retain(|_, it| it.is_held || !it.is_deleted);
+            }
+            Accident::DropPool(name) => {
+                let pool = self.truth.pools.remove(name)?;
+                let pods = self.truth.pods.iter().filter(|(_, it)| it.pool == name);
+                Vec::from_iter(pods.map(|(id, _)| *id))
+                    .into_iter()
+                    .for_each(|id| self.delete_pod(id));
+                dropped.insert(name.to_owned(), pool);
+            }
+            Accident::Rebalance => {
+                let uid = format!("{FULL}{}", self.other_changes);
+                self.truth
+                    .rebalances
+                    .insert(uid.clone(), rebalance(&uid, RebalanceSpec::default(), true));
+            }
+            // The only controllers that could store the correction would die with their brokers.
+            Accident::SetBuffer(Some(DEADLY)) if self.is_combined() => return None,
+            Accident::SetBuffer(value) => {
+                self.truth.spec.dynamic_settings =
+                    value.map(|it| (BUFFER.to_owned(), it.to_owned())).into_iter().collect();
+            }
+            Accident::TurnOnAcls => self.checks_acls = true,
+            Accident::MakeQuorumDynamic => {
+                let all_work = self.metadata().quorum.voters.values().all(|it| it.is_caught_up);
+                all_work.then(|| self.metadata().quorum.is_static = false)?;
+            }
+            Accident::DeleteSecrets => self.authority += 1,
+            Accident::DeleteAllPods => {
+                Vec::from_iter(self.truth.pods.keys().copied())
+                    .into_iter()
+                    .for_each(|id| self.delete_pod(id));
+            }
+            Accident::Repair(id) => self.repair(id),
+            Accident::DeleteFile(id)
+            | Accident::DeleteClaims(id)
+            | Accident::DeletePod(id)
+            | Accident::Break(id)
+            | Accident::Hang(id) => self.harm(accident, id)?,
+        }
+        self.other_changes += 1;
+        self.compare_pods();
+        Some(())
+    }
+
+    fn is_combined(&self) -> bool {
+        let mut roles = self.nodes.values().filter_map(|it| it.recipe.roles);
+        roles.any(|it| it.is_broker && it.is_controller)
+    }
+
+    fn edit(&mut self, action: UserAction) -> Option<()> {
+        self.truth.pools.get(POOL)?;
+        let is_about_volumes =
+            matches!(action, UserAction::RemoveVolume | UserAction::RestoreVolume);
+        (self.can_act(action) && (!is_about_volumes || self.truth.spec.disk_drain.is_some()))
+            .then(|| self.act(action))?;
+        // Later changes of the replicas would make it wrong.
+        self.was_cancelled_in_time = false;
+        Some(())
+    }
+
+    fn harm(&mut self, accident: Accident, id: NodeId) -> Option<()> {
+        self.truth.pods.get(&id)?;
+        match accident {
+            Accident::DeleteFile(_) => self.node(id).lacks_objects = true,
+            Accident::DeleteClaims(_) => {
+                self.forget_claims(id);
+                // Kubernetes keeps a claim as long as a pod has mounted it.
+                if self.node(id).process == Process::Down {
+                    (self.node(id).lacks_objects, self.node(id).has_lost_volume) = (true, true);
+                } else {
+                    self.truth.ending_claims.insert(id);
+                }
+            }
+            Accident::DeletePod(_) => self.delete_pod(id),
+            Accident::Break(_) => self.break_node(id.0),
+            _ => {
+                (self.node(id).process == Process::Working).then(|| self.fail(id))?;
+                self.node(id).process = Process::Hung;
+                self.truth.pods.get_mut(&id)?.is_ready = true;
+            }
+        }
+        Some(())
+    }
+
+    fn repair(&mut self, id: NodeId) {
+        self.node(id).is_broken = false;
+        if self.node(id).process == Process::Hung {
+            self.fail(id);
+        }
+    }
+
+    /// The user repairs all nodes, and undoes what the operator cannot work around.
+    pub fn repair_all(&mut self, dropped: &mut Dropped) {
+        Vec::from_iter(self.nodes.keys().copied()).into_iter().for_each(|id| self.repair(id));
+        self.truth.spec.dynamic_settings.values_mut().for_each(|it| *it = "small".to_owned());
+        for (name, old) in std::mem::take(dropped) {
+            let add_first = Vec::from_iter(old.status.node_ids.iter().copied());
+            let (replicas, status) = (old.replicas.max(add_first.len()), PoolStatus::default());
+            let new =
+                NodePool { replicas, add_first, status, is_deleted: false, is_held: false, ..old };
+            self.truth.pools.insert(name, new);
+        }
+        self.other_changes += 1;
+        self.compare_pods();
+    }
+
+    /// The user does what a status asks for. `None`: none asks for anything.
+    pub fn follow_advice(&mut self) -> Option<&'static str> {
+        let status = self.truth.kafka.clone()?;
+        let says = |reason: Reason, text: &str| {
+            let own = (status.reason, &status.message);
+            let mut all = status.warnings.iter().map(|it| (it.reason, &it.message)).chain([own]);
+            all.any(|it| it.0 == reason && it.1.contains(text))
+        };
+        let has_failed = |it: &KafkaRebalance| {
+            it.status.as_ref().is_some_and(|it| it.state == RebalanceState::NotReady)
+        };
+        self.other_changes += 1;
+        if let Some(failed) = self.truth.rebalances.values_mut().find(|it| has_failed(it)) {
+            failed.command = Some(Command::Refresh);
+            // The attempts of a lost queue are counted again.
+            self.executed.retain(|it| it.uid != failed.name);
+            return Some("refreshes a rebalance");
+        }
+        if says(Reason::ScaleDownBlocked, "Apply a KafkaRebalance") {
+            self.pool(POOL).replicas = self.pool(POOL).status.node_ids.len();
+            return Some("keeps the brokers");
+        }
+        if says(Reason::QuorumWouldBreak, "Raise kraft.version") {
+            self.metadata().quorum.is_static = false;
+            return Some("makes the quorum dynamic");
+        }
+        if says(Reason::QuorumWouldBreak, "Add another pool")
+            || says(Reason::RestartBlocked, "It needs more controllers")
+        {
+            let name = format!("more{}", self.other_changes);
+            self.truth.pools.insert(name, pool(3, false, true));
+            return Some("adds controllers");
+        }
+        if says(Reason::NodesWithoutPool, "are voters") {
+            let voters = Vec::from_iter(self.metadata().quorum.voters.keys().copied());
+            let add_first =
+                Vec::from_iter(voters.into_iter().filter(|id| self.truth.roles(*id).is_none()));
+            let new =
+                NodePool { add_first: add_first.clone(), ..pool(add_first.len(), false, true) };
+            self.truth.pools.insert(format!("lost{}", self.other_changes), new);
+            return Some("names the lost voters in a pool");
+        }
+        if says(Reason::NodesWithoutPool, "kafka-cluster.sh") {
+            let is_broker = |id: &NodeId| self.truth.roles(*id).is_some_and(|it| it.is_broker);
+            let nodes = Vec::from_iter(self.truth.nodes().filter(is_broker));
+            self.metadata().brokers.retain(|id, _| nodes.contains(id));
+            return Some("moves the replicas of lost brokers, and unregisters them");
+        }
+        if says(Reason::WaitingForBroker, BUFFER) {
+            self.truth.spec.dynamic_settings.insert(BUFFER.to_owned(), "small".to_owned());
+            return Some("gives the setting a good value");
+        }
+        if says(Reason::RestartBlocked, "To accept the loss") {
+            let id = self.in_sync().find(|id| self.truth.ending_claims.contains(id))?;
+            self.delete_pod(id);
+            return Some("accepts the loss of the last copy");
+        }
+        None
+    }
+}
