@@ -2,6 +2,7 @@
 
 use crate::support;
 use crate::support::{Client, NoUsers, TestEdge, limits};
+use quorate_protocol::header::encode_request;
 use quorate_protocol::messages::{
     ApiVersionsRequest, FetchRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
@@ -92,4 +93,38 @@ fn clients_that_send_one_byte_delay_no_login() {
     log_in(&mut admin, b"\0admin\0a");
     // Before the fix, the login took until the flood had timed out after ten seconds.
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+}
+
+/// More clients than there are places for logins arrive while the administrator's next message is on its way.
+#[test]
+fn clients_that_send_one_byte_end_no_slow_login() {
+    const LATENCY: Duration = Duration::from_secs(1);
+    let context = TestEdge::start_guarded(limits(), passwords());
+    let mut flood: Vec<Client> = (1..=250).map(|n| context.client_from([127, 1, 0, n])).collect();
+    let mut admin = context.client_from([127, 0, 0, 9]);
+    versions(&mut admin);
+    std::thread::sleep(LATENCY / 2);
+    flood.iter_mut().for_each(|client| client.send_raw(&[0]));
+    std::thread::sleep(LATENCY / 2);
+    log_in(&mut admin, b"\0admin\0a");
+}
+
+#[test]
+fn first_message_may_arrive_in_parts() {
+    let context = TestEdge::start_guarded(limits(), passwords());
+    let frame = encode_request(&ApiVersionsRequest::default().into(), 3, 7, None).expect("valid");
+    let mut client = context.client();
+    for byte in u32::try_from(frame.len()).expect("small").to_be_bytes().iter().chain(&frame) {
+        client.send_raw(&[*byte]);
+        // The server has time to look at this part.
+        versions(&mut context.client());
+    }
+    assert_eq!(client.receive(ApiKey::ApiVersions, 3).0, 7);
+    context.wait_until("the others are gone", || context.open_connections() == 1);
+    let before = context.connections();
+    context.client().send_raw(&[0]);
+    context.wait_until("who leaves after one byte is gone", || {
+        context.connections() > before && context.open_connections() == 1
+    });
+    assert_eq!(context.ended("silent"), 0, "it did not time out");
 }

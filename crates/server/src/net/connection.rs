@@ -14,7 +14,7 @@ use super::envelope;
 use super::frame::{FrameError, FrameMemory, FrameReader, write_frame_in_time};
 use super::host_names;
 use super::large::listed_bytes;
-use super::logins::{LOGIN_TIMEOUT, Login};
+use super::logins::{LOGIN_TIMEOUT, Login, first_message};
 use super::memory::Holder;
 use super::responses::Share;
 use crate::audit::PendingEntry;
@@ -111,10 +111,10 @@ async fn begin(
             Authentication::begin(gate, None).map_err(CloseReason::Authentication)?;
         return Ok(Begun { stream: Box::new(stream), authentication, login: None });
     }
+    let arrived = timeout_at(deadline, first_message(&stream, gate.tls.is_some())).await;
+    arrived.map_err(|_| CloseReason::NoRequest)??;
     let who = context.members.holder(from.ip().to_canonical(), None);
-    let is_tls = gate.tls.is_some();
-    let begin = context.logins.begin_with_message(who, deadline, &stream, is_tls);
-    let begun = timeout_at(deadline, begin).await;
+    let begun = timeout_at(deadline, context.logins.begin(who, deadline)).await;
     let Ok(Some(login)) = begun else { return Err(CloseReason::Crowded) };
     // Skips the expensive signature if the client has already disconnected.
     if stream.ready(Interest::READABLE).await.is_ok_and(|it| it.is_read_closed()) {
@@ -127,6 +127,7 @@ async fn begin(
     };
     let accepting = TlsAcceptor::from(tls.held()).accept(stream);
     let (accepted, certificate) = tokio::select! {
+        biased;
         accepted = context.logins.handshake(who, &login, accepting) => {
             accepted.ok_or(CloseReason::Crowded)?
         }
@@ -215,6 +216,7 @@ impl Connection {
             let exchanged = match &login {
                 None => self.exchange(None).await,
                 Some(login) => tokio::select! {
+                    biased;
                     exchanged = self.exchange(Some(login)) => exchanged,
                     () = login.expired() => Err(CloseReason::Authentication(
                         AuthFailure::unidentified("nobody for too long"),

@@ -1,11 +1,13 @@
-//! Logins: from the first byte of a connection until the client is authenticated. Any client can start one. Each
+//! Logins: from the first message of a connection until the client is authenticated. Any client can start one. Each
 //! costs this node up to 2 ms of CPU time (a signature for TLS, thousands of hashes for a delegation token) and up to
 //! 80 KB. So the number of pending logins is limited, and only a few calculate at the same time. The socket threads
 //! serve other connections meanwhile. Quorum members go first, then brokers.
 //!
-//! A flood may come from the same address as a controller, which must still be able to log in. So if there is no
-//! room, a new login replaces the one whose client has been silent longest. Most clients in a flood never respond.
+//! A login begins only when the client's whole first message has arrived. If there is no room, it replaces a login of
+//! an address that has many. A flood may come from the same address as a controller, which must still be able to log
+//! in. So the client that has been silent longest gives way. Most clients in a flood never respond.
 
+use super::frame::FrameError;
 use super::memory::Holder;
 use super::turns::{Place, Turns};
 use quorate_security::tls::naming_refused;
@@ -18,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -65,6 +67,9 @@ struct Entry {
     who: Holder,
     /// When the login started to wait for the client's next message; `None` if it is not waiting.
     silent_since: Option<Instant>,
+    /// Whether another login has chosen to replace this one. The client's next message undoes that: it may have arrived
+    /// long ago, while the connection's task waited for a thread.
+    is_replaced: bool,
     /// Notified when another login replaces this one.
     end: Arc<Notify>,
 }
@@ -92,24 +97,8 @@ impl Default for Logins {
 }
 
 impl Logins {
-    /// Starts a login as soon as there is room for it. `None` if too many others are already waiting, or if the client
-    /// had to wait and has still not sent its whole first message: clients send that at once, but floods often consist
-    /// of single bytes.
-    pub async fn begin_with_message(
-        &self,
-        who: Holder,
-        deadline: Instant,
-        stream: &TcpStream,
-        is_tls: bool,
-    ) -> Option<Login> {
-        let asked = Instant::now();
-        let login = self.begin(who, deadline).await?;
-        let is_late = asked.elapsed() >= SILENCE_MIN;
-        (!is_late || has_first_message(stream, is_tls).await).then_some(login)
-    }
-
     /// Starts a login as soon as there is room for it. `None` if too many others are already waiting.
-    async fn begin(&self, who: Holder, deadline: Instant) -> Option<Login> {
+    pub async fn begin(&self, who: Holder, deadline: Instant) -> Option<Login> {
         let place = match self.places.take_now(who) {
             Some(place) => place,
             None => {
@@ -121,7 +110,9 @@ impl Logins {
         let mut under_way = lock(&self.under_way);
         let id = under_way.next_id;
         under_way.next_id += 1;
-        under_way.logins.insert(id, Entry { who, silent_since: None, end: end.clone() });
+        under_way
+            .logins
+            .insert(id, Entry { who, silent_since: None, is_replaced: false, end: end.clone() });
         drop(under_way);
         let (places, under_way) = (self.places.clone(), self.under_way.clone());
         Some(Login { _place: place, places, under_way, id, who, began, deadline, end })
@@ -163,24 +154,44 @@ impl Logins {
     }
 }
 
-/// Whether the first TLS record or Kafka frame has arrived. True for a length that is refused anyway.
-async fn has_first_message(stream: &TcpStream, is_tls: bool) -> bool {
+/// Waits until the first TLS record or Kafka frame has arrived, and reads nothing.
+/// Clients send that message at once, but floods often consist of single bytes.
+pub async fn first_message(stream: &TcpStream, is_tls: bool) -> Result<(), FrameError> {
+    loop {
+        if stream.ready(Interest::READABLE).await.map_err(FrameError::Io)?.is_read_closed() {
+            return Err(FrameError::Closed { inside: false });
+        }
+        // After WouldBlock, the socket is ready again only when more bytes arrive.
+        match stream.try_io(Interest::READABLE, || peek_message(stream, is_tls)) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            result => return result.map_err(FrameError::Io),
+        }
+    }
+}
+
+/// Fails with WouldBlock if a part of the message is missing. It does not wait for what cannot be a client's first message.
+fn peek_message(stream: &TcpStream, is_tls: bool) -> io::Result<()> {
     const MESSAGE_MAX: usize = 17 * 1024;
-    let mut head = [0; 5];
-    let Ok(received) = stream.peek(&mut head).await else { return false };
-    let [a, b, c, d, e] = head;
-    let (head_bytes, length) = match is_tls {
-        true => (5, usize::from(u16::from_be_bytes([d, e]))),
-        false => (4, usize::try_from(i32::from_be_bytes([a, b, c, d])).unwrap_or(usize::MAX)),
+    const TLS_HANDSHAKE: u8 = 22;
+    let peek = |bytes: &mut [u8]| {
+        let wanted = bytes.len();
+        // Unconstrained, it is pending only if nothing has arrived.
+        let peek = pin!(tokio::task::unconstrained(stream.peek(bytes)));
+        match peek.poll(&mut Context::from_waker(Waker::noop()))? {
+            Poll::Ready(received) if received == wanted => Ok(()),
+            _ => Err(io::Error::from(io::ErrorKind::WouldBlock)),
+        }
     };
-    if received < head_bytes {
-        return false;
-    }
-    if length > MESSAGE_MAX {
-        return true;
-    }
-    let mut message = vec![0; head_bytes + length];
-    stream.peek(&mut message).await.is_ok_and(|received| received == message.len())
+    let mut head = [0; 5];
+    let head_bytes = if is_tls { 5 } else { 4 };
+    peek(&mut head[..head_bytes])?;
+    let [a, b, c, d, e] = head;
+    let length = match is_tls {
+        true if a != TLS_HANDSHAKE => return Ok(()),
+        true => usize::from(u16::from_be_bytes([d, e])),
+        false => usize::try_from(i32::from_be_bytes([a, b, c, d])).unwrap_or(usize::MAX),
+    };
+    if length > MESSAGE_MAX { Ok(()) } else { peek(&mut vec![0; head_bytes + length]) }
 }
 
 /// Wakes the task of a handshake when the client's next message has arrived. The task also wakes up for other
@@ -228,35 +239,43 @@ impl UnderWay {
     }
 
     /// Ends a login to make room for one of `newcomer`. If the newcomer's address has reached its limit, ends one of
-    /// the same address.
+    /// the same address. Addresses with fewer logins than the average keep theirs, however fast a flood arrives.
     fn end_longest_silent(&mut self, newcomer: Holder, now: Instant) {
         let is_own_address_full = self.from(newcomer.address) >= UNDER_WAY_OF_ONE;
         let may_go = |it: &Entry| match is_own_address_full {
             true => it.who.address == newcomer.address,
             false => it.who.trust <= newcomer.trust,
         };
-        let silent = self.logins.iter().filter(|(_, it)| may_go(it)).filter_map(|(id, it)| {
-            it.silent_since.filter(|since| *since + SILENCE_MIN <= now).map(|since| (since, *id))
+        let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        for login in self.logins.values().filter(|it| may_go(it)) {
+            *counts.entry(login.who.address).or_default() += 1;
+        }
+        let average = counts.values().sum::<usize>() / counts.len().max(1);
+        let candidates = self.logins.values_mut().filter(|it| {
+            let is_silent = it.silent_since.is_some_and(|since| since + SILENCE_MIN <= now);
+            is_silent && !it.is_replaced && may_go(it) && counts[&it.who.address] >= average
         });
-        let longest = silent.min().map(|(_, id)| id);
-        if let Some(login) = longest.and_then(|id| self.logins.remove(&id)) {
+        if let Some(login) = candidates.min_by_key(|it| it.silent_since) {
+            login.is_replaced = true;
             login.end.notify_one();
         }
     }
 }
 
 impl Login {
-    /// Completes when this login has timed out, or another one replaces it.
+    /// Completes when this login has timed out, or another one replaces it. Poll for the client's message first.
     pub async fn expired(&self) {
         loop {
             let now = Instant::now();
-            if now >= self.deadline || (self.places.is_crowded() && now >= self.crowded_end()) {
+            let is_replaced =
+                lock(&self.under_way).logins.get(&self.id).is_some_and(|it| it.is_replaced);
+            if is_replaced
+                || now >= self.deadline
+                || (self.places.is_crowded() && now >= self.crowded_end())
+            {
                 return;
             }
-            let look = self.deadline.min(now + LOOK_INTERVAL);
-            if timeout_at(look, self.end.notified()).await.is_ok() {
-                return;
-            }
+            let _ = timeout_at(self.deadline.min(now + LOOK_INTERVAL), self.end.notified()).await;
         }
     }
 
@@ -264,13 +283,16 @@ impl Login {
     pub fn client_is_silent(&self, is_silent: bool) {
         if let Some(login) = lock(&self.under_way).logins.get_mut(&self.id) {
             login.silent_since = is_silent.then(Instant::now);
+            login.is_replaced = false;
         }
     }
 
     /// The deadline while others wait.
     fn crowded_end(&self) -> Instant {
         let under_way = lock(&self.under_way);
-        let has_most = 2 * under_way.from(self.who.address) > under_way.logins.len();
+        // A login that has just got its place is not in the list yet.
+        let all = under_way.logins.len().max(UNDER_WAY[0]);
+        let has_most = 2 * under_way.from(self.who.address) > all;
         let end = self.began + if has_most { FLOOD_TIMEOUT } else { CROWDED_TIMEOUT };
         let silent_since = under_way.logins.get(&self.id).and_then(|it| it.silent_since);
         silent_since.map_or(end, |since| end.min(since + CROWDED_SILENCE_MAX))
@@ -312,5 +334,66 @@ mod tests {
         let elsewhere = Holder { trust: Trust::Known, address: [10, 0, 0, 2].into() };
         let broker = timeout_at(Instant::now(), logins.begin(elsewhere, deadline)).await;
         assert!(broker.is_ok_and(|it| it.is_some()), "one address does not have all places");
+    }
+
+    fn stranger(last: usize) -> Holder {
+        Holder { trust: Trust::Stranger, address: [10, 0, 0, last as u8].into() }
+    }
+
+    /// Whether this is complete without any wait.
+    async fn is_done(future: impl Future) -> bool {
+        timeout_at(Instant::now(), future).await.is_ok()
+    }
+
+    /// Fills all places for strangers with silent clients, at these addresses. The first one has been silent longest.
+    async fn fill(logins: &Logins, address: impl Fn(usize) -> usize) -> Vec<Login> {
+        let mut all = Vec::new();
+        for index in 0..UNDER_WAY[0] {
+            let login =
+                logins.begin(stranger(address(index)), Instant::now() + LOGIN_TIMEOUT).await;
+            all.push(login.expect("there is room"));
+            all[index].client_is_silent(true);
+        }
+        tokio::time::advance(SILENCE_MIN).await;
+        all
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn flood_from_few_addresses_replaces_only_its_own_logins() {
+        let logins = Logins::default();
+        let all = fill(&logins, |index| if index == 0 { 0 } else { 1 + index % 20 }).await;
+        for _ in 0..2 * all.len() {
+            assert!(!is_done(logins.begin(stranger(1), Instant::now() + LOGIN_TIMEOUT)).await);
+        }
+        assert!(!is_done(all[0].expired()).await, "the administrator is far away");
+        assert!(is_done(all[1].expired()).await);
+    }
+
+    /// On a busy machine, a client's message waits until the task of its connection runs.
+    #[tokio::test(start_paused = true)]
+    async fn login_stays_if_its_message_has_arrived() {
+        let logins = Logins::default();
+        let all = fill(&logins, |index| index).await;
+        for _ in 0..2 {
+            assert!(!is_done(logins.begin(stranger(255), Instant::now() + LOGIN_TIMEOUT)).await);
+        }
+        all[0].client_is_silent(false);
+        assert!(!is_done(all[0].expired()).await);
+        assert!(is_done(all[1].expired()).await);
+    }
+
+    /// The other places were just passed on, to connections whose tasks have not run yet.
+    #[tokio::test(start_paused = true)]
+    async fn only_login_is_no_flood() {
+        let (logins, deadline) = (Logins::default(), Instant::now() + LOGIN_TIMEOUT);
+        let admin = logins.begin(stranger(0), deadline).await.expect("there is room");
+        let _places: Vec<_> =
+            (1..UNDER_WAY[0]).map(|it| logins.places.take_now(stranger(it))).collect();
+        let mut waiting = pin!(logins.begin(stranger(255), deadline));
+        assert!(!is_done(&mut waiting).await);
+        tokio::time::advance(FLOOD_TIMEOUT).await;
+        assert!(!is_done(admin.expired()).await);
+        tokio::time::advance(CROWDED_TIMEOUT).await;
+        assert!(is_done(admin.expired()).await);
     }
 }
