@@ -1,6 +1,7 @@
 //! Three static controllers, restarted one after the other with a configuration that names no voters. Each comes back
 //! without its vote, and the last restart would end the quorum: the first one has to stop the roll. So do wrong addresses.
 
+use crate::support::running::AUTHORIZER;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Server, free_ports, quorate, wait_until};
 use serde_json::Value;
@@ -117,4 +118,46 @@ fn leader_is_not_stopped_while_followers_cannot_call_each_other() {
     no.assert_out(3, "no: the other voters may be unable to elect a leader");
     ask(&["what-if", "--stop", &leader]).assert_out(1, why);
     ask(&["status"]).assert_out(0, why);
+}
+
+/// Each controller has its own user. A follower only needs to accept its leader, until there is an election.
+#[test]
+fn leader_is_not_stopped_while_followers_deny_each_other() {
+    let security = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN";
+    let all = three_with(
+        &[],
+        &[
+            "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.controller.protocol=PLAIN",
+            AUTHORIZER,
+        ],
+    );
+    let login =
+        |user: &str| format!("sasl.jaas.config=M required username=\"{user}\" password=\"p\"");
+    let settings = |id: i32, accepted: &[i32]| {
+        let users = ["admin", "c1", "c2", "c3"].map(|it| format!(" user_{it}=\"p\"")).concat();
+        let accepted: Vec<String> = accepted.iter().map(|it| format!("User:c{it}")).collect();
+        [
+            format!("listener.name.controller.plain.{}{users};", login(&format!("c{id}"))),
+            format!("super.users=User:admin;{}", accepted.join(";")),
+        ]
+    };
+    let mut servers: Vec<Option<Server>> =
+        all.iter().map(|it| Some(it.start_with(&settings(it.id, &[1, 2, 3])))).collect();
+    all.iter().for_each(Controller::await_ready);
+    let (leader, client) = (all[0].leader(), all[0].node.file() + ".client");
+    std::fs::write(&client, format!("{security}\n{};", login("admin"))).expect("a file");
+    let ask = || {
+        let (id, address) = (leader.to_string(), &all[0].address);
+        quorate(&["quorum", "safe-to-stop", &id, "-b", address, "--command-config", &client])
+    };
+    wait_until("yes", ask, |it| it.exit_code == 0);
+
+    for (voter, server) in all.iter().zip(&mut servers).filter(|(it, _)| it.id != leader) {
+        restart(voter, server, &settings(voter.id, &[voter.id, leader]));
+        voter.await_ready();
+    }
+    let no = wait_until("no", ask, |it| it.out.contains("denies its requests for votes"));
+    no.assert_out(3, "no: the other voters may be unable to elect a leader");
 }

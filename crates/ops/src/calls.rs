@@ -1,5 +1,5 @@
-//! Whether the voters can call each other. Followers call only their leader, so a wrong address, a firewall or a login that fails
-//! between two of them shows only in the next election.
+//! Whether the voters can call each other. Followers call only their leader, so a wrong address, a firewall, a login that fails or
+//! a missing permission between two of them shows only in the next election.
 
 use crate::{ObservedQuorum, stop_controller};
 use quorate_base::NodeId;
@@ -18,7 +18,7 @@ pub fn problems(failed: &FailedCalls) -> impl Iterator<Item = String> {
     failed.iter().map(|((from, to), why)| {
         format!(
             "Controller {from} cannot call controller {to}, which it needs in an election: {why}. Check the address in its \
-             configuration, the network, and its login"
+             configuration, the network, its login and its permissions"
         )
     })
 }

@@ -1,6 +1,6 @@
 //! A static quorum of three controllers with HTTP listeners, whose cluster-wide configuration can be changed.
 
-use super::{DEADLINE, Node, Server, free_ports, http_get, wait_until};
+use super::{DEADLINE, Node, Server, free_ports, http_get, wait_for, wait_until};
 use quorate_client::{Connection, Options};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::IncrementalAlterConfigsRequest;
@@ -64,6 +64,14 @@ impl Controller {
 
     pub fn await_ready(&self) {
         self.await_readyz(200);
+    }
+
+    /// The id of the leader that this controller knows.
+    pub fn leader(&self) -> i32 {
+        wait_for("it knows a leader", || {
+            let status: serde_json::Value = serde_json::from_str(&self.get("/status")?.1).ok()?;
+            status["leader"].as_i64()?.try_into().ok()
+        })
     }
 
     /// Changes the configuration of all brokers and controllers, if this is the active controller.

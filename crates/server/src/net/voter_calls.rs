@@ -1,8 +1,10 @@
 //! Calls another voter as an election would, because a command wants to know whether that works.
 
 use quorate_base::NodeId;
-use quorate_client::{Connection, Options, host_port, identity_request};
+use quorate_client::{ClientError, Connection, Options, host_port, identity_request};
 use quorate_config::ServerConfig;
+use quorate_protocol::ErrorCode;
+use quorate_protocol::messages::VoteRequest;
 use quorate_raft::ReplicaStatus;
 use quorate_security::outgoing::ClientSecurity;
 use std::sync::Arc;
@@ -58,14 +60,13 @@ impl VoterCalls {
             return Ok(Some(format!("that voter has no listener {}", self.listener)));
         };
         let address = host_port(&at.host, at.port);
-        let request = identity_request(&self.cluster_id, id);
         let (to, options) = (address.clone(), self.options.clone());
+        let cluster_id = self.cluster_id.clone();
         let on_own_thread = async {
             let turn = self.turns.clone().acquire_owned().await;
             let (done, result) = oneshot::channel();
             let call = move || {
-                let _ = done
-                    .send(Connection::connect(&to, options).and_then(|mut it| it.call(request)));
+                let _ = done.send(refusal(&to, options, &cluster_id, id));
                 std::thread::sleep(PAUSE);
                 drop(turn);
             };
@@ -77,10 +78,32 @@ impl VoterCalls {
             // Lookups that hang may have taken all turns, so this does not count as unknown.
             return Ok(Some(format!("{address} does not respond, or too many such calls wait")));
         };
-        Ok(match called? {
-            Ok(response) if response.error_code == 0 => None,
-            Ok(_) => Some(format!("another node responds at {address}")),
-            Err(error) => Some(error.to_string()),
-        })
+        Ok(called?.unwrap_or_else(|error| Some(error.to_string())))
     }
+}
+
+/// Why the node at this address would not consider a request for the vote of `id`.
+fn refusal(
+    address: &str,
+    options: Options,
+    cluster_id: &str,
+    id: NodeId,
+) -> Result<Option<String>, ClientError> {
+    let mut connection = Connection::connect(address, options)?;
+    if connection.call(identity_request(cluster_id, id))?.error_code != 0 {
+        return Ok(Some(format!("another node responds at {address}")));
+    }
+    // Without a partition, this changes nothing. Kafka and Quorate check the permission before they call it invalid.
+    let vote = VoteRequest { cluster_id: Some(cluster_id.into()), ..Default::default() };
+    let code = connection.call(vote)?.error_code;
+    Ok(if code == ErrorCode::InvalidRequest.code() {
+        None
+    } else if code == ErrorCode::ClusterAuthorizationFailed.code() {
+        Some(format!(
+            "{address} denies its requests for votes. Its user needs ClusterAction there, by super.users or an ACL, and must be \
+             in quorate.controller.principals if that is set"
+        ))
+    } else {
+        Some(format!("{address} refuses its requests for votes with the error code {code}"))
+    })
 }
