@@ -1,7 +1,8 @@
 //! Voters that follow their leader, but could not save a vote.
 
 use crate::support::running::{Running, alone};
-use crate::support::{quorate, wait_for};
+use crate::support::three::{Controller, three};
+use crate::support::{quorate, wait_for, wait_until};
 use quorate_storage::{FileDisk, MetaProperties};
 use std::fs;
 
@@ -30,4 +31,23 @@ fn no_command_causes_an_election_that_would_end_the_quorum() {
     remove("1", &leader).assert_err(3, "could not save a vote");
     // The way out stays open.
     remove("2", &followers[0]).assert_out(0, "Removed");
+}
+
+/// No record shows that a write would fail. A folder in the file's place stops even root.
+#[test]
+fn quorum_without_changes_notices_each_directory_that_takes_no_files() {
+    let all = three("metadata.max.idle.interval.ms=0");
+    let _servers: Vec<_> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let leader = all[0].leader();
+    let follower = all.iter().find(|it| it.id != leader).expect("a follower");
+    let ask = || quorate(&["quorum", "safe-to-stop", &leader.to_string(), "-b", &all[0].address]);
+    for name in [TEMPORARY, "__cluster_metadata-0/quorate.probe.tmp"] {
+        let path = follower.node.dir().join(name);
+        wait_for("the name is free", || fs::create_dir(&path).ok());
+        let no = wait_until("no", ask, |it| it.out.contains(name));
+        no.assert_out(3, &format!("Controller {} could not save a vote", follower.id));
+        fs::remove_dir(&path).unwrap();
+        wait_until("yes", ask, |it| it.exit_code == 0);
+    }
 }

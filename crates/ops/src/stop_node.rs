@@ -21,7 +21,7 @@ pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
 pub(crate) fn cannot_vote(id: NodeId, report: &TimedReport) -> Option<String> {
     let why = report.report.unwritable.as_ref()?;
     Some(format!(
-        "Controller {id} could not save a vote: {why}. Check its disk, the owner of its log directory, and the free space and inodes"
+        "Controller {id} could not save a vote: {why}. Check its disk, the owner of its directories, and the free space and inodes"
     ))
 }
 

@@ -7,8 +7,9 @@
 //! It also contains the voters' directories, by which a node recognizes its quorum. It is stored outside
 //! `__cluster_metadata-0`, so the node still knows what it had if that directory is deleted.
 
-use crate::disk::{Disk, read_text, replace_file};
-use crate::error::StorageError;
+use crate::disk::{Disk, read_text, remove_if_there, replace_file, with_suffix};
+use crate::error::{At, StorageError};
+use crate::node_dir::METADATA_DIR;
 use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, ReplicaKey, Uuid};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,8 @@ use std::sync::Arc;
 
 /// Quorate's own file, in the root of the log directory.
 pub const COMMITTED: &str = "quorate.committed";
+/// It exists for a moment. If a crash leaves it, Kafka ignores it, and Quorate deletes it.
+const PROBE: &str = "quorate.probe.tmp";
 
 /// Reads and writes the committed mark of one log directory.
 #[derive(Clone, Debug)]
@@ -51,6 +54,18 @@ impl CommittedStore {
     pub fn save(&self, mark: impl Into<CommittedMark>) -> Result<(), StorageError> {
         let text = committed_text(&mark.into());
         replace_file(self.disk.as_ref(), &self.path, text.as_bytes())
+    }
+
+    /// Fails unless both directories of the vote take a new file: the log directory and `__cluster_metadata-0`. It syncs
+    /// nothing, and leaves no file. Do not call it during a [`CommittedStore::save`].
+    pub fn check_writable(&self) -> Result<(), StorageError> {
+        let in_log = self.path.with_file_name(METADATA_DIR).join(PROBE);
+        for path in [with_suffix(&self.path, ".tmp"), in_log] {
+            let written = self.disk.create(&path).at("create", &path)?.write_at(b"\n", 0);
+            remove_if_there(self.disk.as_ref(), &path)?;
+            written.at("write", &path)?;
+        }
+        Ok(())
     }
 }
 

@@ -1,11 +1,17 @@
 //! The mark thread: saves the committed mark. That takes two syncs, once per second. On the disk thread they would delay
 //! appends, and a follower on a slow disk would fetch too rarely to keep its leader.
+//!
+//! It also checks that a vote could be saved, even while there is no new mark.
 
 use crate::telemetry::Telemetry;
 use quorate_base::CommittedMark;
 use quorate_storage::CommittedStore;
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+/// How often the directories are checked while nothing is saved.
+const IDLE_CHECK: Duration = Duration::from_secs(1);
 
 enum Job {
     Save(CommittedMark),
@@ -24,22 +30,41 @@ impl MarkThread {
         store: CommittedStore,
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
+        let mut unsaved = None;
         MarkThread::start_with(move |mark| {
             telemetry.saving_since.send_replace(Some(telemetry.clock.time()));
-            // The mark may be out of date: the next one is written within a second.
-            let failure = store.save(mark).err().map(|error| error.to_string());
-            if let Some(error) = &failure {
-                tracing::warn!("the committed offset could not be saved: {error}");
-            }
+            // The mark may be out of date: a save that fails is repeated within a second.
+            unsaved = mark.or(unsaved.take());
+            let saved = unsaved.clone().map_or(Ok(()), |mark| store.save(mark));
+            unsaved.take_if(|_| saved.is_ok());
+            let failure =
+                saved.and_then(|()| store.check_writable()).err().map(|it| it.to_string());
             telemetry.saving_since.send_replace(None);
-            telemetry.unwritable.send_replace(failure);
+            let before = telemetry.unwritable.send_replace(failure.clone());
+            if let Some(error) = failure.filter(|it| Some(it) != before.as_ref()) {
+                tracing::warn!(
+                    "this controller could not save a vote or its committed offset: {error}. Check its disk, the owner of its \
+                     directories, and the free space and inodes"
+                );
+            }
         })
     }
 
-    fn start_with(save: impl Fn(CommittedMark) + Send + 'static) -> std::io::Result<MarkThread> {
+    /// `save` gets `None` if there was nothing to save for a while.
+    fn start_with(
+        mut save: impl FnMut(Option<CommittedMark>) + Send + 'static,
+    ) -> std::io::Result<MarkThread> {
         let (jobs, queue) = channel();
         std::thread::Builder::new().name("quorate-marks".to_owned()).spawn(move || {
-            while let Ok(first) = queue.recv() {
+            loop {
+                let first = match queue.recv_timeout(IDLE_CHECK) {
+                    Ok(job) => job,
+                    Err(RecvTimeoutError::Timeout) => {
+                        save(None);
+                        continue;
+                    }
+                    Err(RecvTimeoutError::Disconnected) => return,
+                };
                 let (mut newest, mut waiting) = (None, Vec::new());
                 for job in std::iter::once(first).chain(queue.try_iter()) {
                     match job {
@@ -47,7 +72,9 @@ impl MarkThread {
                         Job::Flush(done) => waiting.push(done),
                     }
                 }
-                newest.into_iter().for_each(&save);
+                if newest.is_some() {
+                    save(newest);
+                }
             }
         })?;
         Ok(MarkThread { jobs, last: None })
@@ -84,13 +111,13 @@ impl Drop for MarkThread {
 mod tests {
     use super::*;
     use quorate_base::OffsetAndEpoch;
-    use std::time::Duration;
 
     #[test]
     fn only_new_offsets_are_saved_in_the_background() {
         let mark = |offset| CommittedMark::from(OffsetAndEpoch { offset, epoch: 1 });
         let ((disk, turns), (done, saved)) = (channel(), channel());
-        let save = move |mark: CommittedMark| {
+        let save = move |mark: Option<CommittedMark>| {
+            let Some(mark) = mark else { return };
             // Each save waits for a message from `disk`, until `disk` is dropped.
             let _ = turns.recv_timeout(Duration::from_secs(60));
             done.send(mark).unwrap();

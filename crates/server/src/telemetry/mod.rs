@@ -74,9 +74,9 @@ pub struct Telemetry {
     pub fsync: Histogram,
     /// Why the next start would lack a file of the metadata directory.
     pub missing_file: tokio::sync::watch::Sender<Option<String>>,
-    /// Why the committed offset cannot be saved. The same would fail for a vote.
+    /// Why the committed offset or a vote cannot be saved.
     pub unwritable: tokio::sync::watch::Sender<Option<String>>,
-    /// Since when the committed offset is being saved.
+    /// Since when the committed offset is being saved, or the directories are being checked.
     pub saving_since: tokio::sync::watch::Sender<Option<quorate_base::Time>>,
     /// What waits for the core thread's helpers.
     pub queues: Queues,
