@@ -142,3 +142,19 @@ fn working_static_quorum_is_found_without_its_list() {
         answer.assert_out(3, bootstrap);
     }
 }
+
+/// The folder was on another disk when a snapshot replaced its log. A recovery deletes the old folder.
+#[test]
+fn recovery_keeps_a_replaced_log() {
+    let temp = TempDir::new().expect("a temporary folder");
+    let root = voter(&temp, "node", (1, 'Q'));
+    let name =
+        "__cluster_metadata-0/quorate.replaced/quorate.replaced.7-1.00000000000000000000.log";
+    fs::create_dir(root.join(name).parent().expect("a folder")).expect("created");
+    fs::write(root.join(name), "the last copy").expect("written");
+    let path = root.to_str().expect("text");
+    let done = quorate(&["recover", path, "--no-probe", "--execute", "--accept-loss"]);
+    assert_eq!(done.exit_code, 0, "{}", text(&done));
+    let all = content(temp.path());
+    assert!(all.iter().any(|(path, bytes)| path.ends_with(name) && bytes == b"the last copy"));
+}

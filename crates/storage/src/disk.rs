@@ -25,7 +25,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Creates a file, or empties an existing one, for reading and writing.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
-    /// Renames within a directory and replaces a file that already has the new name.
+    /// Renames within a file system and replaces a file that already has the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;

@@ -50,7 +50,7 @@ pub use mem_disk::MemDisk;
 pub use meta_properties::{META_PROPERTIES, MetaProperties};
 pub use node_dir::{COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, open_node_dir};
 pub use recovery::{LogRecovery, TornTail, open_log, remove_leftovers};
-pub use replaced_log::replaced_prefix;
+pub use replaced_log::{REPLACED_DIR, replaced_prefix};
 pub use retention::{
     CleanupResult, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,
 };

@@ -3,10 +3,12 @@
 //! The leader has deleted the records before its snapshot, so nothing shows that the snapshot has everything that was committed
 //! here. If it was the leader of a wrong quorum, this may be the last copy. The files move to the root of the log directory, as
 //! `quorate.replaced.OFFSET-EPOCH.NAME` with the id of the snapshot. Kafka looks only at the folders there.
+//!
+//! If the log is on another file system, the log directory may have no room for it. Then the files move to a folder inside the
+//! log's own. Kafka looks only at the files there.
 
 use crate::disk::{Disk, remove_if_there};
 use crate::error::{At, StorageError};
-use crate::log::removed_files::copy;
 use crate::snapshot::parse_snapshot_file_name;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
 use std::collections::BTreeSet;
@@ -15,6 +17,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 const PREFIX: &str = "quorate.replaced.";
+/// The folder in `__cluster_metadata-0` for replaced logs, if that is on another file system than the log directory.
+pub const REPLACED_DIR: &str = "quorate.replaced";
 
 /// The prefix of the names of the files that this snapshot replaces.
 pub fn replaced_prefix(by: OffsetAndEpoch) -> String {
@@ -29,19 +33,23 @@ pub(crate) fn keep_file(
     by: OffsetAndEpoch,
 ) -> Result<(), StorageError> {
     let Some(root) = dir.parent() else { return Ok(()) };
-    let (from, to) = (dir.join(name), root.join(replaced_prefix(by) + name));
-    match disk.rename(&from, &to) {
+    let (from, new_name) = (dir.join(name), replaced_prefix(by) + name);
+    let mut folder = root.to_owned();
+    let mut renamed = disk.rename(&from, &folder.join(&new_name));
+    // The log's folder is a mount point, or a link to another disk.
+    if renamed.as_ref().is_err_and(|error| error.kind() == ErrorKind::CrossesDevices) {
+        folder = dir.join(REPLACED_DIR);
+        disk.create_dir_all(&folder).at("create", &folder)?;
+        // An earlier process may have created the folder, and ended before its sync.
+        disk.sync_dir(dir).at("sync", dir)?;
+        renamed = disk.rename(&from, &folder.join(&new_name));
+    }
+    match renamed {
         // Somebody has deleted an old segment that the log no longer needed.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        // The folder is a mount point, or a link to another disk.
-        Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-            let file = disk.open_read(&from).at("open", &from)?;
-            copy(disk, &file, file.len().at("look at", &from)?, &to)?;
-            remove_if_there(disk.as_ref(), &from)?;
-        }
         renamed => renamed.at("rename", &from)?,
     }
-    disk.sync_dir(root).at("sync", root)
+    disk.sync_dir(&folder).at("sync", &folder)
 }
 
 /// Moves the snapshots that belonged to the replaced log, and deletes one that was replaced before if there are more than three.
@@ -56,18 +64,24 @@ pub(crate) fn keep_snapshots(
         }
     }
     let Some(root) = dir.parent() else { return Ok(()) };
-    let names = disk.list(root).at("list", root)?;
-    let replaced = names.iter().filter_map(|name| Some((replaced_by(name)?, name)));
+    let mut replaced = Vec::new();
+    for folder in [root, &dir.join(REPLACED_DIR)] {
+        let names = match disk.list(folder) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            names => names.at("list", folder)?,
+        };
+        replaced.extend(names.iter().filter_map(|it| Some((replaced_by(it)?, folder.join(it)))));
+    }
     // After the directory was formatted again, or with a wrong quorum, this snapshot's offsets may be lower than those of
     // earlier ones.
     let this = (by.offset, by.epoch);
     let others: BTreeSet<(Offset, Epoch)> =
-        replaced.clone().map(|(by, _)| by).filter(|by| *by != this).collect();
+        replaced.iter().map(|(by, _)| *by).filter(|by| *by != this).collect();
     // An important log is replaced either by a young quorum with low offsets, or by one with high offsets. The logs that a
     // controller replaces when it catches up are in between.
     let kept = [Some(this), others.first().copied(), others.last().copied()];
-    for (_, name) in replaced.filter(|(by, _)| !kept.contains(&Some(*by))) {
-        remove_if_there(disk.as_ref(), &root.join(name))?;
+    for (_, path) in replaced.iter().filter(|(by, _)| !kept.contains(&Some(*by))) {
+        remove_if_there(disk.as_ref(), path)?;
     }
     Ok(())
 }

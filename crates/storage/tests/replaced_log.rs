@@ -61,11 +61,28 @@ fn log_on_another_file_system_is_kept() {
         cluster_id: None,
         log: LogConfig::default(),
     };
-    let mut dir = open_node_dir(disk, &config, &mut Prng::new(1), 0).unwrap();
+    let mut dir = open_node_dir(disk.clone(), &config, &mut Prng::new(1), 0).unwrap();
     let batch = encode_data_batch(0, 1, 1, &[Bytes::from_static(b"x")]);
     dir.log.append(&batch, 0).unwrap();
     dir.log.reset_to_snapshot(OffsetAndEpoch { offset: 10, epoch: 1 }).unwrap();
-    let kept = root.join("quorate.replaced.10-1.00000000000000000000.log");
+    let folder = other.path().join("quorate.replaced");
+    let kept = folder.join("quorate.replaced.10-1.00000000000000000000.log");
     assert_eq!(std::fs::read(kept).unwrap(), batch);
     assert!(!other.path().join("00000000000000000000.log").exists());
+    let replaced_in = |dir: &Path| {
+        let names = disk.list(dir).unwrap();
+        let by =
+            names.iter().filter_map(|it| it.strip_prefix("quorate.replaced.")?.split_once('.'));
+        by.map(|(by, _)| by.to_owned()).collect::<Vec<_>>()
+    };
+    assert!(replaced_in(root).is_empty(), "the log directory may have no room");
+
+    // An earlier release has copied a log there. It is one of the three.
+    std::fs::write(root.join("quorate.replaced.15-1.00000000000000000000.log"), "x").unwrap();
+    for (end, epoch) in [(10, 2), (20, 3), (30, 4)] {
+        dir.log.append(&encode_data_batch(end, epoch, 1, &[Bytes::from_static(b"x")]), 0).unwrap();
+        dir.log.reset_to_snapshot(OffsetAndEpoch { offset: end + 10, epoch }).unwrap();
+    }
+    assert_eq!(replaced_in(&folder), ["10-1", "30-3", "40-4"]);
+    assert!(replaced_in(root).is_empty());
 }

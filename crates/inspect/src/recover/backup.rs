@@ -2,7 +2,7 @@
 
 use super::execute::ExecuteError;
 use super::plan::{Candidate, Plan};
-use quorate_storage::{COMMITTED, METADATA_DIR, VOTE};
+use quorate_storage::{COMMITTED, METADATA_DIR, REPLACED_DIR, VOTE};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
@@ -51,13 +51,18 @@ pub(super) fn back_up(
     for name in ROOT_FILES.iter().filter(|name| root.join(name).is_file()) {
         one(root.join(name), (*name).to_owned())?;
     }
-    let dir = root.join(METADATA_DIR);
-    for entry in fs::read_dir(&dir).into_iter().flatten() {
-        let path = entry.map_err(|e| fail("list", &dir, e))?.path();
-        if path.is_file() {
-            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            one(path, format!("{METADATA_DIR}/{name}"))?;
+    for folder in [METADATA_DIR.to_owned(), format!("{METADATA_DIR}/{REPLACED_DIR}")] {
+        let (dir, copied) = (root.join(&folder), to.join(&folder));
+        let Ok(entries) = fs::read_dir(&dir) else { continue };
+        fs::create_dir_all(&copied).map_err(|e| fail("create", &copied, e))?;
+        for entry in entries {
+            let path = entry.map_err(|e| fail("list", &dir, e))?.path();
+            if path.is_file() {
+                let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                one(path, format!("{folder}/{name}"))?;
+            }
         }
+        File::open(&copied).and_then(|it| it.sync_all()).map_err(|e| fail("sync", &copied, e))?;
     }
     let manifest = manifest(it, plan, stamp, &files);
     let path = to.join("manifest.json");

@@ -222,7 +222,7 @@ fn missing(file: &Path) -> impl FnOnce(StorageError) -> StorageError {
 }
 
 /// Writes a file durably.
-pub(crate) fn copy(
+fn copy(
     disk: &Arc<dyn Disk>,
     from: &Arc<dyn DiskFile>,
     size: u64,
