@@ -4,6 +4,9 @@
 use crate::support::running::AUTHORIZER;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Server, free_ports, quorate, wait_until};
+use quorate_client::{Connection, Options};
+use quorate_protocol::messages::CreateAclsRequest;
+use quorate_protocol::messages::create_acls_request::AclCreation;
 use serde_json::Value;
 
 fn restart(voter: &Controller, server: &mut Option<Server>, settings: &[String]) {
@@ -11,6 +14,13 @@ fn restart(voter: &Controller, server: &mut Option<Server>, settings: &[String])
     old.signal("TERM");
     assert_eq!(old.end().0, Some(0));
     *server = Some(voter.start_with(settings));
+}
+
+/// What the leader's `/safe-to-stop` says about this node.
+fn endpoint(all: &[Controller], id: &str) -> (u16, String) {
+    let leader = all[0].leader();
+    let leader = all.iter().find(|it| it.id == leader).expect("a voter");
+    leader.get(&format!("/safe-to-stop?node={id}")).expect("a response")
 }
 
 #[test]
@@ -100,6 +110,8 @@ fn leader_is_not_stopped_while_followers_cannot_call_each_other() {
     let status: Value = serde_json::from_str(&ask(&["status", "--json"]).out).expect("JSON");
     let leader = status["leaderId"].to_string();
     ask(&["quorum", "safe-to-stop", &leader, "--wait"]).assert_out(0, "yes");
+    let yes = wait_until("the endpoint agrees", || endpoint(&all, &leader), |it| it.0 == 200);
+    assert!(!yes.1.contains("could not ask"), "{yes:?}");
 
     let wrong = all.iter().zip(free_ports(3)).map(|(it, port)| match it.id.to_string() == leader {
         true => format!("{}@{}", it.id, it.address),
@@ -118,6 +130,8 @@ fn leader_is_not_stopped_while_followers_cannot_call_each_other() {
     no.assert_out(3, "no: the other voters may be unable to elect a leader");
     ask(&["what-if", "--stop", &leader]).assert_out(1, why);
     ask(&["status"]).assert_out(0, why);
+    let (code, text) = endpoint(&all, &leader);
+    assert!(code == 503 && text.contains(why), "{text}");
 }
 
 /// Each controller has its own user. A follower only needs to accept its leader, until there is an election.
@@ -160,4 +174,48 @@ fn leader_is_not_stopped_while_followers_deny_each_other() {
     }
     let no = wait_until("no", ask, |it| it.out.contains("denies its requests for votes"));
     no.assert_out(3, "no: the other voters may be unable to elect a leader");
+}
+
+/// The quorum grows to five voters. The followers have the new list, and the new voters do not run yet.
+#[test]
+fn endpoint_knows_the_voter_lists_of_the_followers() {
+    let all = three_with(&[], &[]);
+    let mut servers: Vec<Option<Server>> = all.iter().map(|it| Some(it.start())).collect();
+    all.iter().for_each(Controller::await_ready);
+    let leader = all[0].leader();
+    let old = all.iter().map(|it| format!("{}@{}", it.id, it.address));
+    let new = (4..).zip(free_ports(2)).map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
+    let five =
+        [format!("controller.quorum.voters={}", old.chain(new).collect::<Vec<_>>().join(","))];
+    for (voter, server) in all.iter().zip(&mut servers).filter(|(it, _)| it.id != leader) {
+        restart(voter, server, &five);
+        voter.await_ready();
+    }
+    let why = "no other voter could be elected";
+    let no = wait_until(why, || endpoint(&all, &leader.to_string()), |it| it.1.contains(why));
+    assert_eq!(no.0, 503);
+}
+
+/// A quorum works if its user has only ClusterAction. The endpoint must not stop its rolling restart for good.
+#[test]
+fn endpoint_says_that_it_may_not_ask_the_others() {
+    let all = three_with(&[], &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let _servers: Vec<Server> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let only_cluster_action = AclCreation {
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        resource_pattern_type: 3,
+        principal: "User:ANONYMOUS".into(),
+        host: "*".into(),
+        operation: 9,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let request = CreateAclsRequest { creations: vec![only_cluster_action], ..Default::default() };
+    let leader = all.iter().find(|it| it.id == all[0].leader()).expect("a voter");
+    let mut connection = Connection::connect(&leader.address, Options::default()).expect("it runs");
+    assert_eq!(connection.call(request).expect("a response").results[0].error_code, 0);
+    let why = "it could not ask the other controllers";
+    assert_eq!(wait_until(why, || endpoint(&all, "1"), |it| it.1.contains(why)).0, 200);
 }

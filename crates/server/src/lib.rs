@@ -18,6 +18,7 @@ pub mod random;
 pub mod risks;
 pub mod run;
 mod runtimes;
+pub mod survey;
 pub mod telemetry;
 mod zk_migration;
 

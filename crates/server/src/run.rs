@@ -413,6 +413,7 @@ impl Server {
         let audit_dir = config.audit.dir.as_ref().unwrap_or(&config.metadata_dir);
         let observations = observations.keep_writing(state.clone())?;
         let calls = VoterCalls::new(config, &state.identity.cluster_id, security.outgoing.clone());
+        state.calls_voters_with(calls.clone());
         let context = ConnectionContext::new(queue.clone(), source, clock, config.network.clone())
             .with_telemetry(telemetry.clone())
             .with_security(security)

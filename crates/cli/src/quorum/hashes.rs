@@ -12,7 +12,7 @@ use quorate_ops::report::Question;
 /// Asks each controller for the hash of its metadata, until each can be compared with the leader.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(parsed)?;
-    let observed = observe(&quorum).map_err(|it| Failure::usage(it.message))?;
+    let observed = observe(&quorum).map_err(|it| Failure::usage(Failure::from(it).message))?;
     let (leader, mut hashes) = (observed.leader_id, Hashes::default());
     let results = loop {
         let responses = ask_all(&observed, quorum.options(), |it| ask(it, Question::Hash));

@@ -3,14 +3,14 @@
 mod change;
 pub mod hashes;
 pub(crate) mod leader;
-pub(crate) mod observe;
-pub mod questions;
 pub mod raise;
 mod replace;
 mod safe_to_stop;
 pub(crate) mod several;
 mod show;
 mod transfer;
+
+pub(crate) use quorate_server::survey::{observe, questions};
 
 use crate::args::{
     Parsed, as_kafkas_tool, bootstrap, command_config, flag, json, option, repeated, timeout, words,

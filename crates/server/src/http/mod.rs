@@ -1,6 +1,7 @@
 //! `quorate.http.listener`: health, status and metrics over HTTP/1.1, with or without TLS, for health checks and Prometheus.
 //!
-//! Accepts only small GET requests, on a limited number of connections. These requests never use the core thread.
+//! Accepts only small GET requests, on a limited number of connections. No thread of this listener waits for the core thread,
+//! or for another controller.
 
 pub mod console;
 pub mod health;
@@ -19,7 +20,7 @@ pub use server::{HttpLimits, HttpTls, bind, serve};
 
 use crate::driver::meter::CoreView;
 use health::StopCheck;
-use quorate_base::Now;
+use quorate_base::{NodeId, Now};
 use state::HttpState;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -59,7 +60,7 @@ pub async fn answer(state: &Arc<HttpState>, request: &Request) -> Answer {
     match request.path.as_str() {
         "/livez" => verdict(health::alive(&state.signs(view.as_deref(), now))),
         "/readyz" => verdict(state.readiness(view.as_deref(), now)),
-        "/safe-to-stop" => stoppable(state, view.as_deref(), request, now),
+        "/safe-to-stop" => stoppable(state, view.as_deref(), request, now).await,
         "/status" => {
             let hash = match request.has("hash", "1") {
                 true => state.hash().await,
@@ -134,7 +135,12 @@ fn console_data(state: &HttpState, request: &Request) -> Answer {
 }
 
 /// For scripts that restart one node after another.
-fn stoppable(state: &HttpState, view: Option<&CoreView>, request: &Request, now: Now) -> Answer {
+async fn stoppable(
+    state: &HttpState,
+    view: Option<&CoreView>,
+    request: &Request,
+    now: Now,
+) -> Answer {
     let me = state.identity.node_id;
     let node = match request.query.iter().find(|(key, _)| key == "node") {
         None => me,
@@ -155,9 +161,23 @@ fn stoppable(state: &HttpState, view: Option<&CoreView>, request: &Request, now:
     }
     let StopCheck { answer, why } = health::is_safe_to_stop(view, node, me, now);
     match answer {
-        Some(true) => Answer { status: 200, content_type: TEXT, body: format!("yes: {why}\n") },
+        Some(true) => match ask_voters(state, view, node).await {
+            Ok(more) => {
+                Answer { status: 200, content_type: TEXT, body: format!("yes: {why}{more}\n") }
+            }
+            Err(why) => verdict(Err(format!("no: {why}"))),
+        },
         Some(false) => verdict(Err(format!("no: {why}"))),
         None => verdict(Err(why)),
+    }
+}
+
+/// A leader does not know everything that an election needs. Returns a sentence to append, or why the answer is no.
+async fn ask_voters(state: &HttpState, view: &CoreView, node: NodeId) -> Result<String, String> {
+    let voters = &view.node.quorum.voters;
+    match state.stop_checks.get().filter(|_| voters.iter().any(|it| it.key.id == node)) {
+        Some(checks) => checks.verdict(voters, node).await,
+        None => Ok(String::new()),
     }
 }
 

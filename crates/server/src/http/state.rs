@@ -15,8 +15,10 @@ use crate::metrics::dialect::Dialect;
 use crate::metrics::files::DiskStatus;
 use crate::metrics::process::ProcessStats;
 use crate::metrics::sample::{Brokers, ReassignmentStats, Sample, SnapshotStats};
+use crate::net::voter_calls::VoterCalls;
 use crate::observations::Observations;
 use crate::risks::Risks;
+use crate::survey::stop_checks::StopChecks;
 use crate::telemetry::Telemetry;
 use quorate_base::{NodeId, Now, Offset, Time, Uuid};
 use quorate_config::BalancerConfig;
@@ -82,6 +84,8 @@ pub struct HttpState {
     pub(super) earlier_fencing: FencingReport,
     /// They are known before the core thread starts.
     pub(super) risks: OnceLock<Arc<Risks>>,
+    /// They are set before the core thread starts.
+    pub(super) stop_checks: OnceLock<StopChecks>,
 }
 
 #[derive(Clone, Copy)]
@@ -129,6 +133,7 @@ impl HttpState {
             files: watch::Sender::new(DiskStatus::default()),
             earlier_fencing: FencingReport::default(),
             risks: OnceLock::new(),
+            stop_checks: OnceLock::new(),
         }
     }
 
@@ -141,6 +146,11 @@ impl HttpState {
     /// Considers these risks in [`HttpState::readiness`].
     pub(crate) fn knows_risks(&self, risks: Arc<Risks>) {
         self.risks.get_or_init(|| risks);
+    }
+
+    /// Lets `/safe-to-stop` ask the other voters.
+    pub(crate) fn calls_voters_with(&self, calls: VoterCalls) {
+        self.stop_checks.get_or_init(|| StopChecks::new(&self.identity.cluster_id, calls));
     }
 
     /// Whether this node is ready. If not, the error says why.

@@ -18,7 +18,8 @@ const CALLS_MAX: usize = 4;
 /// The pause after a call. A flood of questions must not use up the ports that an election needs.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How this controller calls the others.
+/// How this controller calls the others. Clones share the limit for calls.
+#[derive(Clone)]
 pub struct VoterCalls {
     listener: String,
     cluster_id: String,
@@ -47,6 +48,17 @@ impl VoterCalls {
         }
     }
 
+    /// How this controller connects and logs in.
+    pub(crate) fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// Where this controller calls a voter.
+    pub(crate) fn address(&self, voter: &ReplicaStatus) -> Option<String> {
+        let at = voter.listeners.iter().find(|it| it.name.eq_ignore_ascii_case(&self.listener))?;
+        Some(host_port(&at.host, at.port))
+    }
+
     /// Why the call to this voter fails, if it does. An error means that no call was made.
     pub(super) async fn failure(
         &self,
@@ -54,12 +66,9 @@ impl VoterCalls {
         id: NodeId,
     ) -> Result<Option<String>, String> {
         let voter = voters.iter().find(|it| it.key.id == id).ok_or("it knows no such voter")?;
-        let Some(at) =
-            voter.listeners.iter().find(|it| it.name.eq_ignore_ascii_case(&self.listener))
-        else {
+        let Some(address) = self.address(voter) else {
             return Ok(Some(format!("that voter has no listener {}", self.listener)));
         };
-        let address = host_port(&at.host, at.port);
         let (to, options) = (address.clone(), self.options.clone());
         let cluster_id = self.cluster_id.clone();
         let on_own_thread = async {

@@ -1,5 +1,6 @@
 //! Sends Quorate-specific queries to controllers ([`quorate_ops::report`]).
 
+use crate::driver::clock::wall_ms;
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};
 use quorate_ops::calls::{FailedCalls, can_elect, electors};
@@ -9,7 +10,6 @@ use quorate_ops::report::{NodeReport, Question, field, tagged};
 use quorate_ops::stop_node::{can_return, enough_can_vote, others_can_log_in};
 use quorate_ops::{Controller, ObservedQuorum, majority, stop_controller};
 use quorate_protocol::messages::DescribeConfigsRequest;
-use quorate_server::driver::clock::wall_ms;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,14 +2,15 @@
 //! controllers from 3.9 on.
 
 use super::questions::at_once;
-use crate::failure::Failure;
+use crate::driver::clock::wall_ms;
 use quorate_base::NodeId;
-use quorate_client::{Admin, CONTROLLERS, ClientError, DescribedQuorum, Quorum, host_port};
+use quorate_client::{
+    Admin, CONTROLLERS, ClientError, DescribedQuorum, NoLeader, Quorum, host_port,
+};
 use quorate_ops::{Controller, ControllerInfo, ObservedQuorum, Program, Setting};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode, KStr};
-use quorate_server::driver::clock::wall_ms;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub fn of_leader(described: &mut DescribedQuorum) -> ObservedQuorum {
 }
 
 /// Asks the leader, and then each controller.
-pub fn observe(quorum: &Quorum) -> Result<ObservedQuorum, Failure> {
+pub fn observe(quorum: &Quorum) -> Result<ObservedQuorum, NoLeader> {
     Ok(observe_from(quorum, &mut quorum.describe()?, Duration::MAX))
 }
 
