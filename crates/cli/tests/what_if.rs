@@ -1,18 +1,25 @@
 //! `quorate what-if` over a running controller with a broker.
 
 use crate::support::running::alone;
-use crate::support::{Node, active_broker, quorate};
+use crate::support::{Node, Server, active_broker, quorate};
 use quorate_client::{Admin, NewTopic};
+
+/// Starts a controller with broker 11, which has the only replica of `orders`. Its session outlasts the test.
+fn start_with_topic(node: &Node) -> Server {
+    let server = node.start_with(&["broker.session.timeout.ms=600000".to_owned()]);
+    let address = server.await_active();
+    active_broker(&address);
+    let topic = NewTopic::new("orders", 1, 1);
+    Admin::connect(&address).expect("a connection").create_topic(topic).expect("created");
+    server
+}
 
 /// Brokers read the metadata as observers of the quorum do, but stopping a broker has consequences.
 #[test]
 fn stopping_a_node_is_judged_by_what_it_is() {
     let node = Node::standalone(1);
-    let server = node.start_with(&["broker.session.timeout.ms=600000".to_owned()]);
-    let address = server.await_active();
-    let _broker = active_broker(&address);
-    let topic = NewTopic::new("orders", 1, 1);
-    Admin::connect(&address).expect("a connection").create_topic(topic).expect("created");
+    let server = start_with_topic(&node);
+    let address = server.address();
 
     let ask = |question: &[&str]| quorate(&[&["what-if", "-b", &address], question].concat());
     let stop = ask(&["--stop", "11"]);
@@ -35,11 +42,7 @@ fn stopping_a_node_is_judged_by_what_it_is() {
 #[test]
 fn damaged_directory_gets_no_answer() {
     let node = Node::standalone(1);
-    let server = node.start_with(&["broker.session.timeout.ms=600000".to_owned()]);
-    let address = server.await_active();
-    let _broker = active_broker(&address);
-    let topic = NewTopic::new("orders", 1, 1);
-    Admin::connect(&address).expect("a connection").create_topic(topic).expect("created");
+    let server = start_with_topic(&node);
     server.signal("TERM");
     server.end();
     let ask = || quorate(&["what-if", "--dir", &node.dir().display().to_string(), "--stop", "11"]);

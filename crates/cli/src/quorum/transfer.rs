@@ -18,67 +18,79 @@ use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 pub fn transfer(args: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(args)?;
     let to = word_id(args)?;
-    let mut first = None;
-    loop {
-        let mut described = quorum.describe()?;
-        if first.is_none() {
-            several::check_one_cluster(&quorum, &described.cluster_id)?;
-        }
-        let leader = NodeId(described.quorum.leader_id);
-        let voters: Vec<NodeId> =
-            described.quorum.current_voters.iter().map(|voter| NodeId(voter.replica_id)).collect();
-        if leader == to {
-            outln!("{}", done(to, described.quorum.leader_epoch, first));
-            return Ok(());
-        }
-        if !voters.contains(&to) {
-            return Err(Failure::failed(format!(
-                "cannot transfer leadership: {to} is not one of the voters {voters:?}"
-            )));
-        }
-        if first.is_none() {
-            check_election(&quorum, &mut described, to)?;
-        }
-        if args.has("dry-run") {
-            outln!("DRY RUN of transferring leadership from controller {leader} to {to}");
-            return Ok(());
-        }
-        first.get_or_insert(leader);
-        let request = AnyRequest::TransferLeadership(TransferLeadershipRequest {
-            cluster_id: Some(described.cluster_id.as_str().into()),
-            timeout_ms: quorum.left_ms(),
-            successor_id: to.0,
-            ..Default::default()
-        });
-        let answer = match described.leader.connection().send_version(&request, 0) {
-            Ok(AnyResponse::TransferLeadership(answer)) => answer,
-            Ok(other) => {
-                return Err(Failure::failed(format!("another answer: {:?}", other.api_key())));
-            }
-            Err(error) => match after_lost_answer(&quorum, leader, to, error)? {
-                Some(epoch) => {
-                    outln!("{}", done(to, epoch, first));
-                    return Ok(());
-                }
-                None => continue,
-            },
-        };
-        let TransferLeadershipResponse { error_code, error_message, leader_epoch, .. } = answer;
-        if error_code == ErrorCode::None.code() {
-            outln!("{}", done(to, leader_epoch, first));
-            return Ok(());
-        }
-        // Another node leads now, or was elected instead. It gets the request next.
-        let moved = [ErrorCode::NotLeaderOrFollower, ErrorCode::EligibleLeadersNotAvailable];
-        let moved = moved.iter().any(|code| code.code() == error_code);
-        let why = refused(error_code, error_message.as_deref()).err().unwrap_or_default();
-        if !moved || quorum.is_over() {
-            return Err(Failure::failed(format!(
-                "leadership was not transferred from controller {leader} to {to}: {why}"
-            )));
-        }
-        quorum.pause();
+    let mut described = quorum.describe()?;
+    several::check_one_cluster(&quorum, &described.cluster_id)?;
+    let first = NodeId(described.quorum.leader_id);
+    if leads(&described, to)? {
+        outln!("Controller {to} leads already, in epoch {}", described.quorum.leader_epoch);
+        return Ok(());
     }
+    check_election(&quorum, &mut described, to)?;
+    if args.has("dry-run") {
+        outln!("DRY RUN of transferring leadership from controller {first} to {to}");
+        return Ok(());
+    }
+    let epoch = loop {
+        if let Some(epoch) = ask_leader(&quorum, &mut described, to)? {
+            break epoch;
+        }
+        described = quorum.describe()?;
+        if leads(&described, to)? {
+            break described.quorum.leader_epoch;
+        }
+    };
+    outln!("Transferred leadership from controller {first} to {to} in epoch {epoch}");
+    Ok(())
+}
+
+/// Whether this controller leads. Fails if it never can.
+fn leads(described: &DescribedQuorum, to: NodeId) -> Result<bool, Failure> {
+    let voters: Vec<NodeId> =
+        described.quorum.current_voters.iter().map(|voter| NodeId(voter.replica_id)).collect();
+    let leads = described.quorum.leader_id == to.0;
+    if !leads && !voters.contains(&to) {
+        return Err(Failure::failed(format!(
+            "cannot transfer leadership: {to} is not one of the voters {voters:?}"
+        )));
+    }
+    Ok(leads)
+}
+
+/// Returns the epoch in which `to` leads, or `None` if another leader must be asked.
+fn ask_leader(
+    quorum: &Quorum,
+    described: &mut DescribedQuorum,
+    to: NodeId,
+) -> Result<Option<i32>, Failure> {
+    let leader = NodeId(described.quorum.leader_id);
+    let request = AnyRequest::TransferLeadership(TransferLeadershipRequest {
+        cluster_id: Some(described.cluster_id.as_str().into()),
+        timeout_ms: quorum.left_ms(),
+        successor_id: to.0,
+        ..Default::default()
+    });
+    let answer = match described.leader.connection().send_version(&request, 0) {
+        Ok(AnyResponse::TransferLeadership(answer)) => answer,
+        Ok(other) => {
+            return Err(Failure::failed(format!("another answer: {:?}", other.api_key())));
+        }
+        Err(error) => return after_lost_answer(quorum, leader, to, error),
+    };
+    let TransferLeadershipResponse { error_code, error_message, leader_epoch, .. } = answer;
+    if error_code == ErrorCode::None.code() {
+        return Ok(Some(leader_epoch));
+    }
+    // Another node leads now, or was elected instead. It gets the request next.
+    let moved = [ErrorCode::NotLeaderOrFollower, ErrorCode::EligibleLeadersNotAvailable];
+    let moved = moved.iter().any(|code| code.code() == error_code);
+    let why = refused(error_code, error_message.as_deref()).err().unwrap_or_default();
+    if !moved || quorum.is_over() {
+        return Err(Failure::failed(format!(
+            "leadership was not transferred from controller {leader} to {to}: {why}"
+        )));
+    }
+    quorum.pause();
+    Ok(None)
 }
 
 /// A transfer is an election. The new leader and a majority must be able to save their votes.
@@ -117,14 +129,5 @@ fn after_lost_answer(
              replication) it, or another voter, is elected at once. If another is and it is \
              Quorate, run this command again"
         ))),
-    }
-}
-
-fn done(to: NodeId, epoch: i32, from: Option<NodeId>) -> String {
-    match from {
-        Some(from) => {
-            format!("Transferred leadership from controller {from} to {to} in epoch {epoch}")
-        }
-        None => format!("Controller {to} leads already, in epoch {epoch}"),
     }
 }
