@@ -153,6 +153,8 @@ fn recovery_keeps_a_replaced_log() {
     fs::create_dir(root.join(name).parent().expect("a folder")).expect("created");
     fs::write(root.join(name), "the last copy").expect("written");
     let path = root.to_str().expect("text");
+    let checked = text(&quorate(&["fsck", path]));
+    assert!(!checked.contains("strange-directory"), "{checked}");
     let done = quorate(&["recover", path, "--no-probe", "--execute", "--accept-loss"]);
     assert_eq!(done.exit_code, 0, "{}", text(&done));
     let all = content(temp.path());

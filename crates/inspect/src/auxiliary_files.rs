@@ -5,7 +5,7 @@ use crate::files::{self, Entry, EntryKind};
 use crate::finding::{Finding, Kind, Location};
 use crate::log::LogState;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch, Uuid};
-use quorate_storage::{QUORUM_STATE, parse_snapshot_file_name};
+use quorate_storage::{QUORUM_STATE, REPLACED_DIR, parse_snapshot_file_name};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -36,6 +36,9 @@ pub(crate) fn sort(dir: &Path, entries: &[Entry], findings: &mut Vec<Finding>) -
         let index = INDEXES.iter().find(|(suffix, _)| extension == Some(*suffix));
         let is_ours = matches!(extension, Some("log" | "checkpoint")) || index.is_some();
         let small = [QUORUM_STATE, PARTITION_METADATA, EPOCH_CHECKPOINT].contains(&name);
+        if entry.kind == EntryKind::Directory && name == REPLACED_DIR {
+            continue;
+        }
         if entry.kind != EntryKind::File {
             note(match entry.kind {
                 EntryKind::Directory if !is_ours && !small => Kind::StrangeDirectory,

@@ -36,6 +36,12 @@ pub(crate) fn list(dir: &Path) -> io::Result<Vec<Entry>> {
         let entry = entry?;
         // Follow links, because a node does that too.
         let metadata = fs::metadata(entry.path());
+        // A running node creates and deletes temporary files.
+        if metadata.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+            && !entry.file_type().is_ok_and(|it| it.is_symlink())
+        {
+            continue;
+        }
         let kind = match &metadata {
             Ok(it) if it.is_file() => EntryKind::File,
             Ok(it) if it.is_dir() => EntryKind::Directory,
