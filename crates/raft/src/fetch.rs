@@ -198,7 +198,7 @@ impl AsLeader<'_> {
     }
 
     fn decide_fetch(&self, requested: &FetchParams) -> Decision {
-        if let Some(error) = self.leader_only(requested.epoch) {
+        if let Some(error) = self.leader_only(requested.replica, requested.epoch) {
             return Decision::Refuse(error);
         }
         match self.log.validate_offset_and_epoch(requested.offset, requested.last_epoch) {
@@ -216,7 +216,7 @@ impl AsLeader<'_> {
         requested: &FetchParams,
         decision: Decision,
     ) {
-        let leader = self.leader_for(&requested.listener);
+        let leader = self.leader_for_fetcher(requested.replica, &requested.listener);
         let mut partition = PartitionData {
             partition_index: 0,
             high_watermark: self.high_watermark_for_responses().unwrap_or(-1),

@@ -28,6 +28,8 @@ pub struct Raft {
     pub(crate) epoch_leader: Option<NodeId>,
     pub(crate) voted: Option<ReplicaKey>,
     pub(crate) persisted_election: ElectionState,
+    /// The last epoch that this process has led.
+    pub(crate) led_epoch: Option<Epoch>,
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) role: RoleState,
     pub(crate) peers: Peers,
@@ -158,6 +160,7 @@ impl Raft {
             epoch_leader: state.leader,
             voted: state.voted,
             persisted_election: state,
+            led_epoch: None,
             high_watermark: None,
             role: RoleState::Unattached(Unattached { election_deadline: now.time }),
             peers,

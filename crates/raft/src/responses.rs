@@ -3,7 +3,7 @@
 
 use crate::raft::{Cx, Raft};
 use crate::{Action, RequestId};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, ReplicaKey};
 use quorate_protocol::{AnyResponse, ErrorCode, KStr};
 
 /// Name of the topic that holds the metadata log.
@@ -26,7 +26,16 @@ impl NamedLeader {
 
 impl Raft {
     pub(crate) fn leader_for(&self, listener: &str) -> NamedLeader {
-        let epoch = self.epoch_for_responses();
+        self.leader_for_fetcher(None, listener)
+    }
+
+    /// Like `leader_for`, in the response to a fetch by this replica.
+    pub(crate) fn leader_for_fetcher(
+        &self,
+        replica: Option<ReplicaKey>,
+        listener: &str,
+    ) -> NamedLeader {
+        let epoch = self.epoch_for_fetcher(replica);
         let leader = self.known_leader().filter(|_| epoch == self.epoch);
         let endpoint = leader.and_then(|id| {
             let (host, port) = self.endpoint_for(id, listener)?;
@@ -65,9 +74,9 @@ impl Raft {
     }
 
     /// The error for a request that only the leader of exactly this epoch may serve; `None` if this replica is that
-    /// leader.
-    pub(crate) fn leader_only(&self, epoch: i32) -> Option<ErrorCode> {
-        let known = self.epoch_for_responses();
+    /// leader. `fetcher` is the replica that a fetch names.
+    pub(crate) fn leader_only(&self, fetcher: Option<ReplicaKey>, epoch: i32) -> Option<ErrorCode> {
+        let known = self.epoch_for_fetcher(fetcher);
         if epoch < known {
             Some(ErrorCode::FencedLeaderEpoch)
         } else if epoch > known {

@@ -56,9 +56,11 @@ impl AsLeader<'_> {
             offset: partition.snapshot_id.end_offset,
             epoch: partition.snapshot_id.epoch,
         };
+        let directory_id = known_directory(partition.replica_directory_id);
+        let replica = NodeId::known(request.replica_id).map(|id| ReplicaKey { id, directory_id });
         let error = if topic.name != TOPIC || partition.partition != 0 {
             Some(ErrorCode::UnknownTopicOrPartition)
-        } else if let Some(error) = self.leader_only(partition.current_leader_epoch) {
+        } else if let Some(error) = self.leader_only(replica, partition.current_leader_epoch) {
             Some(error)
         } else if !self.log.has_snapshot(id) {
             Some(ErrorCode::SnapshotNotFound)
@@ -67,12 +69,10 @@ impl AsLeader<'_> {
         } else {
             None
         };
-        if error.is_none() && request.replica_id >= 0 {
-            let directory_id = known_directory(partition.replica_directory_id);
-            let key = ReplicaKey { id: NodeId(request.replica_id), directory_id };
+        if let Some(key) = replica.filter(|_| error.is_none()) {
             self.note_contact(cx, key, Pass::read(&partition.unknown_tags));
         }
-        let leader = self.leader_for(listener);
+        let leader = self.leader_for_fetcher(replica, listener);
         let node_endpoints =
             leader.endpoint.filter(|_| version >= 1).map(|(host, port)| reply::NodeEndpoint {
                 node_id: NodeId::or_minus_one(leader.id),

@@ -200,6 +200,19 @@ impl Raft {
         if self.is_voter() { self.epoch } else { self.log.last_epoch() }
     }
 
+    /// The epoch that a replica may learn from the response to its fetch. Kafka's brokers never return to an earlier one, and no
+    /// voter learns it from them. If only this disk has an epoch and is lost, they would never follow the quorum again. So they
+    /// learn only epochs that had a leader, and from a former leader that its own is over.
+    pub(crate) fn epoch_for_fetcher(&self, replica: Option<ReplicaKey>) -> Epoch {
+        let epoch = self.epoch_for_responses();
+        let leader_responds = matches!(&self.role, RoleState::Follower(it) if it.has_fetched);
+        if leader_responds || replica.is_none_or(|key| self.voters().contains(key)) {
+            return epoch;
+        }
+        let after_own = self.led_epoch.map_or(0, |led| led.saturating_add(1));
+        epoch.min(self.log.last_epoch().max(after_own))
+    }
+
     /// There is no leader to follow in this (or a newer) epoch. `leader` is one whose address is not known.
     pub(crate) fn become_unattached(&mut self, cx: &mut Cx, epoch: Epoch, leader: Option<NodeId>) {
         let standing = match &self.role {
@@ -345,6 +358,7 @@ impl Raft {
 
     pub(crate) fn enter_leader(&mut self, cx: &mut Cx, state: crate::leader::LeaderState) {
         self.epoch_leader = Some(self.config.node_id);
+        self.led_epoch = Some(self.epoch);
         self.failed_elections = 0;
         self.suspected_leader = None;
         self.enter(cx, RoleState::Leader(Box::new(state)));

@@ -55,7 +55,7 @@ impl AsLeader<'_> {
         if !self.is_our_cluster(request.cluster_id.as_ref()) {
             return Err(ErrorCode::InconsistentClusterId);
         }
-        if let Some(error) = self.leader_only(request.current_leader_epoch) {
+        if let Some(error) = self.leader_only(None, request.current_leader_epoch) {
             return Err(error);
         }
         let key =

@@ -5,6 +5,7 @@ mod replica;
 mod support;
 
 mod advertised;
+mod broker_epochs;
 mod copied_voter;
 mod endpoints;
 mod fast_failover;

@@ -79,8 +79,13 @@ impl Broker {
     /// Its state, in one line.
     pub fn summary(&self) -> String {
         format!(
-            "epoch {:?}, fenced {}, leader {:?}, applied {}, last refusal: {}",
-            self.epoch, self.fenced, self.leader, self.replica.applied, self.refusal
+            "epoch {:?}, fenced {}, leader {:?} in epoch {}, applied {}, last refusal: {}",
+            self.epoch,
+            self.fenced,
+            self.leader,
+            self.replica.epoch,
+            self.replica.applied,
+            self.refusal
         )
     }
 
