@@ -1,5 +1,6 @@
 //! The leader: its appends, the high watermark, the check for a majority of fetching voters, and resigning.
 
+use crate::address_check::AddressCheck;
 use crate::config::Config;
 use crate::copied_voter::Copies;
 use crate::handler::AsLeader;
@@ -46,6 +47,7 @@ pub(crate) struct LeaderState {
     /// The transfer of leadership that waits for its successor to catch up.
     pub pending_transfer: Option<LeadershipTransfer>,
     pub own_address: OwnAddress,
+    pub address_checks: BTreeMap<NodeId, AddressCheck>,
 }
 
 /// How far another replica has fetched.
@@ -74,8 +76,6 @@ pub(crate) struct Progress {
     pub claims: BTreeMap<Uuid, Claim>,
     pub proving: Option<Uuid>,
     pub copies: Copies,
-    /// A new address that this voter reports, at which it has responded.
-    pub responds_at: Option<crate::PeerAddress>,
 }
 
 impl Progress {
@@ -95,7 +95,6 @@ impl Progress {
             claims: BTreeMap::new(),
             proving: None,
             copies: Copies::default(),
-            responds_at: None,
         }
     }
 
@@ -173,6 +172,7 @@ impl Raft {
             change: None,
             pending_transfer: None,
             own_address: OwnAddress::CallListed,
+            address_checks: BTreeMap::new(),
         };
         self.enter_leader(cx, state);
         cx.push(Action::BecameLeader { epoch: self.epoch, start_offset });

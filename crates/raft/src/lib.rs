@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod action;
+mod address_check;
 mod clock_difference;
 mod committed;
 mod config;

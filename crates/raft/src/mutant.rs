@@ -51,6 +51,14 @@ pub enum Mutant {
     ContinuesOtherLog,
     /// A candidate counts the vote of a voter that is known to have lost acknowledged records.
     CountsOutdatedVoters,
+    /// A new leader writes the address that it advertises into the voter set at once.
+    WritesOwnAddressUnchecked,
+    /// A leader writes the address that a voter reports, without a call to it.
+    TakesReportedAddress,
+    /// One call that reaches a voter at its new address is enough.
+    TrustsOneCall,
+    /// A voter gets an address that another voter has.
+    SharesAddresses,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.
     StaleImageAfterResigning,
 }

@@ -5,6 +5,7 @@
 //! So it keeps the listed address as long as that reaches it. It reports the new one when it is a follower.
 
 use crate::handler::AsLeader;
+use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
@@ -17,10 +18,8 @@ use quorate_protocol::ApiKey;
 pub(crate) enum OwnAddress {
     /// If the addresses differ, call the one in the voter set.
     CallListed,
-    /// The listed address does not reach this leader. Call the advertised one.
+    /// The listed address does not reach this leader. Check the advertised one (`address_check.rs`), and write it.
     CallAdvertised,
-    /// Only the advertised address reaches it.
-    Write,
     /// The listed address works, and stays for this term.
     Kept,
     /// The addresses are the same.
@@ -49,6 +48,9 @@ impl Raft {
     /// This voter's entry for the voter set, with the address at which the others have called it so far.
     pub(crate) fn own_voter_at_listed_address(&self) -> Voter {
         let mut own = self.own_voter();
+        if mutated!(self, WritesOwnAddressUnchecked) {
+            return own;
+        }
         let listener = &self.config.default_listener;
         let endpoint = own.listeners.iter_mut().find(|it| it.name.eq_ignore_ascii_case(listener));
         if let (Some(endpoint), Some((listed, _))) = (endpoint, self.differing_addresses()) {
@@ -68,13 +70,14 @@ impl AsLeader<'_> {
         let Some((listed, advertised)) = self.differing_addresses() else {
             return self.set_own_address(OwnAddress::Settled);
         };
-        if step != OwnAddress::Write {
-            let to = if step == OwnAddress::CallListed { listed } else { advertised };
-            if self.peers.is_ready(&to, cx.now.time) {
+        if step == OwnAddress::CallListed {
+            if self.peers.is_ready(&listed, cx.now.time) {
                 let request = probe_request(&self.config.cluster_id, self.config.node_id);
-                self.send(cx, to, Purpose::ProbeOwnAddress, request);
+                self.send(cx, listed, Purpose::ProbeOwnAddress, request);
             }
-        } else if self.must_lead().and_then(|()| self.must_be_free_to_change()).is_ok() {
+        } else if self.check_address(cx, &advertised, Purpose::ProbeOwnAddress)
+            && self.must_lead().and_then(|()| self.must_be_free_to_change()).is_ok()
+        {
             self.set_own_address(OwnAddress::Settled);
             let set = self.voters().with(self.own_voter());
             self.append_voter_set(cx, &set);
@@ -88,6 +91,8 @@ impl AsLeader<'_> {
         result: &Result<PeerResponse, RpcFailure>,
     ) {
         let Some((listed, advertised)) = self.differing_addresses() else { return };
+        let is_checking =
+            self.state_mut().is_some_and(|it| it.own_address == OwnAddress::CallAdvertised);
         let next = match (call.to == listed, is_own_response(result)) {
             (true, true) => {
                 let why = format!(
@@ -103,8 +108,14 @@ impl AsLeader<'_> {
                 self.peers_mut().failed(&call.to, cx.now.time);
                 OwnAddress::CallAdvertised
             }
-            (false, true) => OwnAddress::Write,
+            // Another call of the same round has failed.
+            (false, _) if !is_checking => return,
+            (false, true) => {
+                self.note_reached(&call.to);
+                OwnAddress::CallAdvertised
+            }
             (false, false) => {
+                self.forget_address_check(&call.to);
                 let why = "neither this address nor the one in the voter set reaches this node. Check advertised.listeners";
                 self.handle_bad_response(cx, call, why);
                 OwnAddress::CallListed

@@ -241,6 +241,11 @@ impl Peers {
         self.outstanding.iter().find(|(_, o)| o.purpose == purpose).map(|(id, o)| (*id, o))
     }
 
+    /// Whether any request to this address has no outcome yet. Only `address_check.rs` sends several at a time.
+    pub fn is_calling(&self, to: &PeerAddress) -> bool {
+        self.outstanding.values().any(|call| call.to == *to)
+    }
+
     /// Whether that node has not answered a request yet.
     pub fn waits_for(&self, node: NodeId) -> bool {
         self.outstanding.values().any(|call| call.to.node == Some(node))

@@ -173,6 +173,7 @@ impl AsLeader<'_> {
     ) {
         let level = self.kraft_version();
         let listener = self.config.default_listener.clone();
+        let taken = self.why_address_is_taken(&call.to, cx.now.time);
         let Some(state) = self.state_mut() else {
             return;
         };
@@ -194,6 +195,7 @@ impl AsLeader<'_> {
                 ErrorCode::InvalidRequest,
                 format!("a broker or another controller than {id} responds at {place}"),
             )),
+            Ok(_) if taken.is_some() => taken.map(|why| (ErrorCode::InvalidRequest, why)),
             Ok(PeerResponse::ApiVersions(response)) if response.error_code == 0 => {
                 let range = response.supported_features.iter().find(|f| f.name == "kraft.version");
                 let range = range.and_then(|f| {

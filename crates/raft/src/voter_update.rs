@@ -1,15 +1,15 @@
 //! A voter reports its endpoints and the kraft.version levels that it supports (UpdateRaftVoter, KIP-853).
 
 use crate::handler::AsLeader;
+use crate::mutant::mutated;
 use crate::outcome::error_of;
 use crate::pass::Pass;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::Cx;
 use crate::responses::respond;
-use crate::role::RoleState;
 use crate::voter_change::{endpoints, voter_key};
 use crate::{PeerAddress, PeerRequest, PeerResponse, RequestId, RpcFailure, Voter};
-use quorate_base::{NodeId, Now, ReplicaKey};
+use quorate_base::{NodeId, ReplicaKey};
 use quorate_protocol::messages::{
     ApiVersionsRequest, UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response,
 };
@@ -106,10 +106,8 @@ impl AsLeader<'_> {
         if self.passes.is_pass_of(key.id, pass) {
             return true;
         }
-        let RoleState::Leader(state) = &self.role else { return false };
-        let last_fetch = state.voters.get(&key.id).and_then(|progress| progress.last_fetch);
-        let lately = |at: Now| cx.now.time < at.time + self.config.fetch_timeout * 2;
-        let fetches = self.passes.is_required(key.id) && last_fetch.is_some_and(lately);
+        let fetches =
+            self.passes.is_required(key.id) && self.has_fetched_lately(key.id, cx.now.time);
         let proven = self.proven.get(&key.id).filter(|_| self.kraft_version() == 0);
         !fetches && proven.is_none_or(|directory| key.directory_id == Some(*directory))
     }
@@ -118,19 +116,9 @@ impl AsLeader<'_> {
     /// reports it again a little later. With a wrong one in the voter set, no node would find the voter after the next
     /// restart of the leader.
     fn responds_at(&mut self, cx: &mut Cx, id: NodeId, address: &PeerAddress) -> bool {
-        if self.voter_address(id).as_ref() == Some(address) {
-            return true;
-        }
-        let RoleState::Leader(state) = &self.role else { return false };
-        let known = state.voters.get(&id).and_then(|progress| progress.responds_at.as_ref());
-        if known == Some(address) {
-            return true;
-        }
-        if self.peers.is_ready(address, cx.now.time) {
-            let probe = probe_request(&self.config.cluster_id, id);
-            self.send(cx, address.clone(), Purpose::ProbeAddress, probe);
-        }
-        false
+        self.voter_address(id).as_ref() == Some(address)
+            || mutated!(self, TakesReportedAddress)
+            || self.check_address(cx, address, Purpose::ProbeAddress)
     }
 
     pub(crate) fn handle_address_response(
@@ -141,18 +129,19 @@ impl AsLeader<'_> {
     ) {
         let Some(id) = call.to.node else { return };
         if !is_of_wanted_node(result) {
+            // A call that is lost says nothing about who is there.
+            if result.is_ok() {
+                self.forget_address_check(&call.to);
+            }
             let who = if result.is_ok() { "another node" } else { "no controller" };
             let why = format!(
                 "voter {id} reports a new address, but {who} responds there. The voter set keeps the former address. Check \
-                 advertised.listeners on node {id}"
+                 advertised.listeners on node {id}: it must lead to that node only"
             );
             return self.handle_bad_response(cx, call, &why);
         }
-        self.peers_mut().succeeded(&call.to);
-        if let Some(state) = self.state_mut()
-            && let Some(progress) = state.voters.get_mut(&id)
-        {
-            progress.responds_at = Some(call.to.clone());
+        if self.note_reached(&call.to) {
+            self.check_address(cx, &call.to, Purpose::ProbeAddress);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! A wrong `advertised.listeners` never gets into the voter set. A host `nN` or `n0N` reaches node N, and no other host responds.
+//! A wrong `advertised.listeners` never gets into the voter set. A host `nN` or `n0N` reaches node N, and `balancer` any
+//! node behind it. No other host responds.
 
 use crate::replica::add_request;
 use crate::support::{Kind, World, directory, settled};
@@ -94,4 +95,85 @@ fn voter_is_not_added_at_the_address_of_another_node() {
     assert_eq!(listed(&mut world), ["n1"]);
     let AnyResponse::AddRaftVoter(response) = &world.client_responses[&number] else { panic!() };
     assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
+}
+
+fn restart_with(world: &mut World, id: NodeId, host: &str) {
+    world.crash(id);
+    advertise(world, id, host);
+    world.start(id);
+}
+
+fn followers(world: &World) -> Vec<NodeId> {
+    let leader = world.leader().expect("a leader");
+    world.raft(leader).voters().ids().into_iter().filter(|it| *it != leader).collect()
+}
+
+fn host_of(world: &mut World, id: NodeId) -> String {
+    listed(world).swap_remove(id.0 as usize - 1)
+}
+
+/// One call in three reaches the right voter.
+#[test]
+fn address_of_a_load_balancer_is_not_written() {
+    let (mut world, leader) = settled(Kind::Dynamic, &VOTERS);
+    world.behind_balancer = VOTERS.to_vec();
+    for id in followers(&world).into_iter().chain([leader]) {
+        restart_with(&mut world, id, "balancer");
+        world.run(LONG * 4);
+        assert_eq!(listed(&mut world), ["n1", "n2", "n3"]);
+    }
+    assert!(world.trace.iter().any(|(_, it)| it.contains("another node responds there")));
+}
+
+/// A load balancer may keep a caller at one node for a long time.
+#[test]
+fn two_voters_do_not_get_one_address() {
+    let (mut world, _) = settled(Kind::Dynamic, &VOTERS);
+    let [first, second] = followers(&world)[..] else { panic!() };
+    world.behind_balancer = vec![first];
+    restart_with(&mut world, first, "balancer");
+    assert_eq!(host_of(&mut world, first), "balancer");
+    world.behind_balancer = vec![second];
+    restart_with(&mut world, second, "balancer");
+    assert_eq!(host_of(&mut world, second), format!("n{second}"));
+    let warning = format!("voter {first} has that address");
+    assert!(world.trace.iter().any(|(_, it)| it.contains(&warning)));
+
+    restart_with(&mut world, first, &format!("n{first}"));
+    assert_eq!(host_of(&mut world, second), "balancer", "the address is free now");
+}
+
+/// Each wants the address that the other has in the voter set.
+#[test]
+fn two_voters_exchange_their_addresses() {
+    let (mut world, _) = settled(Kind::Dynamic, &[1, 2, 3, 4, 5].map(NodeId));
+    let [first, second, ..] = followers(&world)[..] else { panic!() };
+    world.moved.extend([(first, second), (second, first)]);
+    restart_with(&mut world, first, &format!("n{second}"));
+    restart_with(&mut world, second, &format!("n{first}"));
+    assert_eq!(host_of(&mut world, first), format!("n{second}"));
+    assert_eq!(host_of(&mut world, second), format!("n{first}"));
+}
+
+/// Controllers that join by themselves would all get the address of a load balancer. A new machine may take that of a dead one.
+#[test]
+fn voter_is_added_at_the_address_of_another_only_if_that_is_gone() {
+    let (mut world, leader) = settled(Kind::Dynamic, &VOTERS);
+    let (old, new) = (followers(&world)[0], NodeId(4));
+    world.add_node(new, directory(new));
+    advertise(&mut world, new, &format!("n{old}"));
+    world.start(new);
+    world.moved.insert(old, new);
+    for error in [ErrorCode::InvalidRequest, ErrorCode::None] {
+        world.run(LONG);
+        let mut request = add_request(new);
+        request.listeners[0].host = format!("n{old}").into();
+        let number = world.request(leader, 1, PeerRequest::AddRaftVoter(request));
+        assert!(world.run_until(LONG, |w| w.client_responses.contains_key(&number)));
+        let AnyResponse::AddRaftVoter(response) = &world.client_responses[&number] else {
+            panic!()
+        };
+        assert_eq!(response.error_code, error.code(), "{response:?}");
+        world.crash(old);
+    }
 }

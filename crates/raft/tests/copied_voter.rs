@@ -24,10 +24,10 @@ fn report(leader: &mut Replica, host: &str) -> (ErrorCode, String) {
     // One request at a time is sent to each address.
     leader.confirm_directory(2);
     let mut actions = leader.ask(0, PeerRequest::UpdateRaftVoter(request.clone()));
-    let called = sent(&actions, |r| matches!(r, PeerRequest::ApiVersions(_)).then_some(()));
-    if let [(rpc, NodeId(2), ())] = called[..] {
-        // A controller responds at the new address, and the voter reports it again.
-        leader.respond(rpc, PeerResponse::ApiVersions(Default::default()));
+    let rounds = leader.respond_to_probes(actions.clone());
+    if !rounds.is_empty() {
+        assert_eq!(rounds, [1, 8, 8, 8], "calls that are sent together have separate connections");
+        // The voter has responded at the new address, and reports it again.
         actions = leader.ask(0, PeerRequest::UpdateRaftVoter(request));
     }
     let AnyResponse::UpdateRaftVoter(response) = answered(&actions) else { panic!("{actions:?}") };

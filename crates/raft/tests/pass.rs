@@ -179,11 +179,7 @@ fn other_process_reports_nothing_for_voter() {
         // Its new address responds.
         let mut report = |tags: &UnknownTags| {
             let actions = leader.ask(0, request(tags));
-            let probe =
-                sent(&actions, |it| matches!(it, PeerRequest::ApiVersions(_)).then_some(()));
-            for (rpc, ..) in probe {
-                leader.respond(rpc, PeerResponse::ApiVersions(Default::default()));
-            }
+            leader.respond_to_probes(actions);
             let actions = leader.ask(0, request(tags));
             let AnyResponse::UpdateRaftVoter(response) = answered(&actions) else { panic!() };
             ErrorCode::from_code(response.error_code)

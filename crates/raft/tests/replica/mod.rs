@@ -216,6 +216,23 @@ impl Replica {
         self.step(Event::Response { rpc, result: Ok(response) })
     }
 
+    /// The wanted node responds to all calls that check its address. Returns how many were sent at a time.
+    pub fn respond_to_probes(&mut self, mut actions: Vec<Action>) -> Vec<usize> {
+        let mut rounds = Vec::new();
+        loop {
+            let probes =
+                sent(&actions, |it| matches!(it, PeerRequest::ApiVersions(_)).then_some(()));
+            if probes.is_empty() {
+                return rounds;
+            }
+            rounds.push(probes.len());
+            let respond = |(rpc, ..): (RpcId, NodeId, ())| {
+                self.respond(rpc, PeerResponse::ApiVersions(Default::default()))
+            };
+            actions = probes.into_iter().flat_map(respond).collect();
+        }
+    }
+
     pub fn ask(&mut self, version: i16, request: PeerRequest) -> Vec<Action> {
         self.token += 1;
         self.step(Event::Request {

@@ -77,6 +77,10 @@ pub struct World {
     pub stalled: BTreeSet<NodeId>,
     /// Replaces the response to the next UpdateRaftVoter.
     pub instead_of_update: Option<PeerResponse>,
+    /// The host of the first node leads to the second.
+    pub moved: BTreeMap<NodeId, NodeId>,
+    /// The host `balancer` leads each call to one of these nodes, at random.
+    pub behind_balancer: Vec<NodeId>,
     /// The tagged fields of the last BeginQuorumEpoch to each voter.
     passes: BTreeMap<NodeId, UnknownTags>,
     pub kind: Kind,
@@ -119,6 +123,8 @@ impl World {
             max_sync_us: 2000,
             stalled: BTreeSet::new(),
             instead_of_update: None,
+            moved: BTreeMap::new(),
+            behind_balancer: Vec::new(),
             kind,
             initial_voters: voters.to_vec(),
             invariants: Invariants::default(),
@@ -406,7 +412,7 @@ impl World {
     ) {
         let life = self.nodes[&from].life;
         self.rpc_timeouts.insert((from, life, rpc), self.now + timeout);
-        let target = to.host.strip_prefix('n').and_then(|n| n.parse().ok().map(NodeId));
+        let target = self.node_at(&to.host);
         let target = target.filter(|id| to.port == PORT && self.running(*id));
         let Some(target) = target else {
             let reachable = to.host.starts_with('n');

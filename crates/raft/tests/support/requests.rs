@@ -10,6 +10,16 @@ use quorate_protocol::messages::{
 use quorate_raft::{Endpoint, PeerRequest};
 
 impl World {
+    /// The node that a call to this host reaches.
+    pub(super) fn node_at(&mut self, host: &str) -> Option<NodeId> {
+        if host == "balancer" {
+            let at = self.prng.below(self.behind_balancer.len() as u64);
+            return Some(self.behind_balancer[at as usize]);
+        }
+        let named = NodeId(host.strip_prefix('n')?.parse().ok()?);
+        Some(self.moved.get(&named).copied().unwrap_or(named))
+    }
+
     /// Sends a node the request to add node `id` to the voters.
     pub fn add_voter(&mut self, at: NodeId, id: NodeId) -> u64 {
         let own = self.nodes.get(&id).map_or(directory(id), |n| n.config.directory_id);
