@@ -115,5 +115,33 @@ impl Mutant {
             0..300,
             Some(Mistake::MeetsOtherQuorum),
         ),
+        #[cfg(feature = "mutants")]
+        (
+            "writes-own-address-unchecked",
+            Mutant::Raft(Raft::WritesOwnAddressUnchecked),
+            0..100,
+            Some(Mistake::AdvertisesWrongly),
+        ),
+        #[cfg(feature = "mutants")]
+        (
+            "takes-reported-address",
+            Mutant::Raft(Raft::TakesReportedAddress),
+            0..100,
+            Some(Mistake::AdvertisesWrongly),
+        ),
+        #[cfg(feature = "mutants")]
+        (
+            "trusts-one-call",
+            Mutant::Raft(Raft::TrustsOneCall),
+            0..300,
+            Some(Mistake::AdvertisesWrongly),
+        ),
+        #[cfg(feature = "mutants")]
+        (
+            "shares-addresses",
+            Mutant::Raft(Raft::SharesAddresses),
+            0..300,
+            Some(Mistake::AdvertisesWrongly),
+        ),
     ];
 }

@@ -4,6 +4,7 @@
 //! At most one disk loses its data, and only after every voter has data. The quorum must tolerate that:
 //! then nothing that was acknowledged may be lost, whatever the mistake.
 
+mod advertised;
 mod clean_up;
 mod disks;
 mod hostile;
@@ -48,6 +49,8 @@ pub enum Mistake {
     RecoversAlone,
     /// A clean-up job deletes or empties snapshots and segments under all running controllers.
     CleansUp,
+    /// All voters advertise one address: that of one of them, of a load balancer, or of nobody.
+    AdvertisesWrongly,
 }
 
 impl Mistake {
@@ -68,6 +71,7 @@ impl Mistake {
         ("runs-copy", Mistake::RunsCopy),
         ("recovers-alone", Mistake::RecoversAlone),
         ("cleans-up", Mistake::CleansUp),
+        ("advertises-wrongly", Mistake::AdvertisesWrongly),
     ];
 
     fn draw(p: &mut Prng) -> Mistake {
@@ -86,9 +90,16 @@ impl Mistake {
         }
     }
 
-    /// Whether a disk loses something.
-    fn harms_disk(self) -> bool {
-        !matches!(self, Mistake::SwapsAddresses | Mistake::MeetsOtherQuorum | Mistake::OpensPort)
+    /// Whether this can be the second mistake of a run. It must harm no disk. And if names lead to other machines, a wrong
+    /// advertised address may be right.
+    fn may_follow(self, first: Mistake) -> bool {
+        match self {
+            _ if self == first => false,
+            Mistake::SwapsAddresses | Mistake::MeetsOtherQuorum => {
+                first != Mistake::AdvertisesWrongly
+            }
+            _ => self == Mistake::OpensPort,
+        }
     }
 }
 
@@ -100,7 +111,7 @@ impl Options {
         self.mistakes = vec![first];
         let voters = first.voters().unwrap_or(self.voters);
         let second = Mistake::draw(p);
-        if p.chance(1, 5) && second != first && !second.harms_disk() {
+        if p.chance(1, 5) && second.may_follow(first) {
             self.mistakes.push(second);
         }
         self.voters = voters;
@@ -111,6 +122,11 @@ impl Options {
         }
         if first == Mistake::ListsItself {
             self.voter_count = 2;
+        }
+        if first == Mistake::AdvertisesWrongly {
+            // Each voter needs some quiet seconds to report its address.
+            self.trouble = Duration::from_secs(45);
+            self.fault_pause = self.fault_pause.max(Duration::from_secs(1)) * 2;
         }
         self.trouble = self.trouble.max(Duration::from_secs(20));
         self.auto_join = false;
@@ -216,6 +232,7 @@ impl World {
             Mistake::RunsCopy => self.run_copy(),
             Mistake::RecoversAlone => self.recover_alone(),
             Mistake::CleansUp => self.clean_up(),
+            Mistake::AdvertisesWrongly => self.advertise_wrongly(),
         };
         if let Some(pause) = done {
             self.schedule_in(pause, SimEvent::Mistake(mistake));

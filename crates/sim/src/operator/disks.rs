@@ -232,7 +232,7 @@ impl World {
         let node_id = self.any_voter();
         self.take_down(NodeId(id), &format!("becomes a broker with node.id={node_id}"));
         let servers = Some(self.options.voter_ids().collect());
-        let setup = Setup { node_id, servers, is_broker: true, static_voters: None };
+        let setup = Setup { node_id, servers, is_broker: true, ..Setup::default() };
         self.hosts.get_mut(&NodeId(id)).expect("it exists").setup = setup;
         self.replace_observer_disk(NodeId(id));
         None

@@ -1,7 +1,6 @@
 //! Carrying out what a node decides, in order; the process may die before any of it.
 
 use super::host::{SnapshotWork, Unfilled};
-use super::network::host_id;
 use super::{ProcessEvent, SimEvent, World};
 use crate::Mutant;
 use crate::trace::who;
@@ -184,8 +183,7 @@ impl World {
         request: &AnyRequest,
         timeout: Duration,
     ) {
-        let named = host_id(&to.host);
-        let callee = named.map(|named| self.network.resolve(named));
+        let callee = self.machine_at(&to.host);
         match callee.filter(|host| self.hosts.contains_key(host)) {
             Some(callee) => self.call(id, rpc, callee, request, timeout),
             None => {

@@ -417,7 +417,7 @@ impl World {
         let setup = &self.hosts[&id].setup;
         let mut config = quorate_raft::Config::new(setup.node_id, directory_id, CLUSTER);
         let name = "CONTROLLER".to_owned();
-        config.listeners = vec![Endpoint { name, host: host_name(id), port: PORT }];
+        config.listeners = vec![Endpoint { name, host: self.advertised_host(id), port: PORT }];
         let all: Vec<NodeId> = options.voter_ids().collect();
         let servers = setup.servers.as_ref().unwrap_or(&all).iter();
         let servers = servers.map(|id| (host_name(*id), PORT));
@@ -468,7 +468,7 @@ impl World {
                 incarnation_id: Uuid::random(&mut Prng::new(!seed)),
                 listeners: vec![Listener {
                     name: Str::from("CONTROLLER"),
-                    host: Str::from(host_name(id).as_str()),
+                    host: Str::from(self.advertised_host(id).as_str()),
                     port: PORT,
                     security_protocol: 0,
                 }],

@@ -69,6 +69,8 @@ pub struct Setup {
     pub static_voters: Option<Vec<NodeId>>,
     /// `controller.quorum.bootstrap.servers`, if they differ from the other machines'.
     pub servers: Option<Vec<NodeId>>,
+    /// The host in `advertised.listeners`, if it is not the machine's own.
+    pub advertised: Option<String>,
     /// `process.roles` says broker.
     pub is_broker: bool,
 }

@@ -8,7 +8,7 @@ mod network;
 
 pub use boot::{ROOT, voter};
 pub use host::{Down, Host, Process, Setup};
-pub use network::{CallId, Network, cluster_id, host_name};
+pub use network::{CallId, Network, cluster_id, host_id, host_name};
 
 use crate::clients::{Admin, Broker, Race};
 use crate::invariants::{Quorums, nobody_waits_long};
@@ -341,6 +341,9 @@ impl World {
         self.hosts.get_mut(&id).expect("it exists").counts |= counts;
         self.execute(id, actions);
         self.invariants.of(id).acted(id, &self.hosts);
+        if self.options.mistakes.contains(&Mistake::AdvertisesWrongly) {
+            self.check_addresses(id);
+        }
         self.set_timer(id);
     }
 

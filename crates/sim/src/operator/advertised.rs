@@ -1,0 +1,61 @@
+//! A wrong address in `advertised.listeners`, and where calls to it end.
+
+use crate::options::pick;
+use crate::world::{World, host_id, host_name};
+use quorate_base::NodeId;
+use std::time::Duration;
+
+/// A name that does not resolve.
+const NOWHERE: &str = "nowhere";
+/// A load balancer that leads each call to any voter.
+const BALANCER: &str = "balancer";
+/// A load balancer that leads all calls to the voter that has started last, because that has the fewest connections.
+const STICKY_BALANCER: &str = "sticky-balancer";
+
+impl World {
+    /// One voter after the other restarts with the same address in its file.
+    pub(super) fn advertise_wrongly(&mut self) -> Option<Duration> {
+        let advertised = |id: NodeId| self.hosts[&id].setup.advertised.clone();
+        let id = self.options.voter_ids().find(|id| advertised(*id).is_none())?;
+        let host = self.options.voter_ids().find_map(advertised).unwrap_or_else(|| {
+            let of_voter = host_name(self.any_voter());
+            let hosts = [NOWHERE, BALANCER, STICKY_BALANCER, &of_voter];
+            (*pick(&mut self.operator.prng, &hosts)).to_owned()
+        });
+        self.take_down(id, &format!("restarts, and advertises {host}"));
+        self.hosts.get_mut(&id).expect("it exists").setup.advertised = Some(host);
+        Some(Duration::from_millis(self.operator.prng.below(12_000)))
+    }
+
+    /// The host in the `advertised.listeners` of a machine.
+    pub fn advertised_host(&self, id: NodeId) -> String {
+        self.hosts[&id].setup.advertised.clone().unwrap_or_else(|| host_name(id))
+    }
+
+    /// The machine that a call to this host reaches.
+    pub fn machine_at(&mut self, host: &str) -> Option<NodeId> {
+        match host {
+            BALANCER => Some(self.any_voter()),
+            STICKY_BALANCER => {
+                let started = |id: &NodeId| self.hosts[id].process.as_ref().map(|it| it.started);
+                self.options.voter_ids().max_by_key(started)
+            }
+            _ => host_id(host).map(|named| self.network.resolve(named)),
+        }
+    }
+
+    /// Checks that each voter has its own address in this node's voter set. Only one may have that of the sticky load balancer,
+    /// which no leader can tell from the voter's own.
+    pub fn check_addresses(&self, id: NodeId) {
+        let Some(process) = &self.hosts[&id].process else { return };
+        let voters = process.node.raft().voters().iter();
+        let wrong: Vec<(NodeId, &str)> = voters
+            .map(|voter| (voter.key.id, voter.listeners[0].host.as_str()))
+            .filter(|(voter, host)| host_id(host) != Some(*voter))
+            .collect();
+        assert!(
+            matches!(wrong[..], [] | [(_, STICKY_BALANCER)]),
+            "ADDRESSES: the voter set of c{id} has {wrong:?}"
+        );
+    }
+}
