@@ -287,6 +287,8 @@ impl ClusterSpec<'_> {
     pub fn cluster_id(&self) -> String {
         let adopted = self.seen.queue.adoption.as_ref().map(|it| it.cluster_id.clone());
         let known = adopted.or_else(|| self.formatted_id.map(str::to_owned));
+        // If an adopted cluster loses its queue, only the status has the id. The next status must not replace it.
+        let known = known.or_else(|| self.seen.strimzi.cluster_id.clone());
         known.unwrap_or_else(|| self.uuid(u64::MAX).to_string())
     }
 
@@ -489,6 +491,13 @@ pub mod tests {
             with_cluster(|_, seen| seen.queue.founding = Founding::Done, argument),
             "--no-initial-controllers"
         );
+    }
+
+    #[test]
+    fn status_keeps_a_cluster_id_that_nothing_else_has() {
+        let report =
+            |_: &mut Value, seen: &mut Observed| seen.strimzi.cluster_id = Some("id".into());
+        assert_eq!(with_cluster(report, |it| it.status())["clusterId"], "id");
     }
 
     #[test]

@@ -7,11 +7,11 @@
 use crate::change::Change;
 use crate::events::Event;
 use crate::mutant::mutated;
-use crate::observed::Observed;
+use crate::observed::{NodePool, Observed};
 use crate::queue::{Founding, Queue};
 use crate::reason::Reason;
 use crate::request::join;
-use crate::{kafka, obstacles, recovery, shape};
+use crate::{kafka, obstacles, recovery, shape, versions};
 use quorate_base::NodeId;
 use quorate_ops::majority;
 use serde::{Deserialize, Serialize};
@@ -186,10 +186,24 @@ impl Observed {
 
     /// Whether this operator has run the cluster before it lost the queue: the pools have its finalizer, or the status is its own.
     pub(crate) fn was_adopted(&self) -> bool {
-        let strimzi = &self.strimzi;
-        let has_own_status = self.kafka.as_ref().is_some_and(|it| it.reason != Reason::Other)
-            && !strimzi.has_reported;
-        !strimzi.has_pod_sets() && (has_own_status || self.pools.values().any(|it| it.is_held))
+        !self.strimzi.has_pod_sets()
+            && (self.has_own_status() || self.pools.values().any(|it| it.is_held))
+    }
+
+    fn has_own_status(&self) -> bool {
+        self.kafka.as_ref().is_some_and(|it| it.reason != Reason::Other)
+            && !self.strimzi.has_reported
+    }
+
+    /// Whether such a cluster waits to be adopted again. Nobody else would correct its last status, which may say `Ready`.
+    fn waits_with_own_status(&self) -> bool {
+        self.is_strimzis()
+            && self.strimzi.command == Some(AdoptionCommand::Adopt)
+            && self.was_adopted()
+            && self.has_own_status()
+            // The status would get a new one.
+            && self.strimzi.cluster_id.is_some()
+            && !mutated!(self, KeepsOldStatus)
     }
 
     /// The voters of an adopted cluster that has lost its queue and needs pods before its quorum can respond. A static quorum has
@@ -197,21 +211,60 @@ impl Observed {
     pub(crate) fn stopped_voters(&self) -> Option<BTreeSet<NodeId>> {
         if self.metadata.is_some()
             || !self.was_adopted()
+            || self.doubt_about_voters().is_some()
             || mutated!(self, AdoptsOnlyRunningClusters)
         {
             return None;
         }
-        let pools = self
-            .pools
-            .iter()
-            .filter(|(name, it)| shape::merge(self, name, it).0.roles.is_controller);
         let voters: BTreeSet<NodeId> =
-            pools.flat_map(|(_, it)| &it.status.node_ids).copied().collect();
+            self.controller_pools().flat_map(|(_, it)| self.named_nodes(it)).collect();
         let has_log = |id: &&NodeId| self.claims.contains(id) || self.pods.contains_key(id);
         // If all have their pods, something else is wrong. Controllers with empty volumes must not elect each other.
         let lacks_pod = voters.iter().any(|id| !self.has_ready_pod(*id));
         (lacks_pod && voters.iter().filter(has_log).count() >= majority(voters.len()))
             .then_some(voters)
+    }
+
+    /// Why the pools of such a cluster may lack a voter. With a shorter list, the others would lose what only a majority of all has.
+    pub(crate) fn doubt_about_voters(&self) -> Option<String> {
+        if self.metadata.is_some() || !self.was_adopted() || mutated!(self, GuessesVoters) {
+            return None;
+        }
+        let has_pool = |id: &NodeId| {
+            self.nodes().any(|it| it == *id)
+                || self
+                    .pool_claims
+                    .iter()
+                    .any(|(pool, it)| it == id && self.pools.contains_key(pool))
+        };
+        let known: BTreeSet<NodeId> = self.claims.iter().chain(self.pods.keys()).copied().collect();
+        let strays = join(known.iter().filter(|id| !has_pool(id)));
+        if !strays.is_empty() {
+            return Some(format!(
+                "Nodes [{strays}] have claims or pods but no pool, and may be voters. Create their pool again. If they were removed \
+                 earlier, take the label strimzi.io/cluster from their claims"
+            ));
+        }
+        let (name, pool) =
+            self.controller_pools().find(|(_, it)| self.named_nodes(it).len() < it.replicas)?;
+        Some(format!(
+            "Pool {name} has only the controllers [{}], so some voters are unknown. Restore their claims, or name them in its \
+             annotation strimzi.io/next-node-ids. If it had no others, lower spec.replicas",
+            join(&self.named_nodes(pool))
+        ))
+    }
+
+    fn controller_pools(&self) -> impl Iterator<Item = (&String, &NodePool)> {
+        self.pools.iter().filter(|(name, it)| shape::merge(self, name, it).0.roles.is_controller)
+    }
+
+    /// The nodes of a pool. If it has too few, the user names the others.
+    fn named_nodes(&self, pool: &NodePool) -> BTreeSet<NodeId> {
+        let mut ids = pool.status.node_ids.clone();
+        let is_free = |id: &&NodeId| self.nodes().all(|it| it != **id);
+        let missing = pool.replicas.saturating_sub(ids.len());
+        ids.extend(pool.add_first.iter().filter(is_free).take(missing));
+        ids
     }
 
     /// The queue with which an adoption begins.
@@ -227,7 +280,7 @@ impl Observed {
         shape::accept(&Observed { queue: Queue::default(), ..self.clone() }, &mut queue);
         (queue.epoch, queue.founding, queue.adoption) =
             (self.epoch, Founding::Done, Some(adoption));
-        queue.kafka_version = Some(self.spec.version.clone());
+        versions::accept(self, &mut queue);
         queue
     }
 }
@@ -294,6 +347,7 @@ fn of_strimzis_cluster(seen: &Observed) -> Vec<Change> {
         Some(AdoptionCommand::HandBack) if seen.queue.adoption.is_some() && !strimzi.has_paused => {
             status(seen).into_iter().collect()
         }
+        _ if seen.waits_with_own_status() => status(seen).into_iter().collect(),
         _ => Vec::new(),
     }
 }
@@ -327,6 +381,13 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
 
 /// The state of the `Kafka` resource while the cluster changes hands.
 pub(crate) fn state(seen: &Observed) -> Option<(Reason, String)> {
+    if seen.waits_with_own_status() {
+        let message = format!(
+            "The operator has to adopt the cluster again, and replaces no pod until then. {}.",
+            blockers(seen).join(". ")
+        );
+        return Some((Reason::AdoptionBlocked, message));
+    }
     let (reason, message) = match seen.queue.adoption_phase()? {
         AdoptionPhase::Announced => (
             Reason::Adopting,

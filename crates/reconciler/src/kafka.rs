@@ -132,6 +132,18 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if !new.is_empty() {
         return (Reason::WaitingForBroker, format!("The pods of nodes [{new}] are being created."));
     }
+    let lost = join(&voters::without_address(seen));
+    if !lost.is_empty() {
+        let changes =
+            if voters::listed(seen).is_some() { "creates and restarts" } else { "restarts" };
+        let message = format!(
+            "Controllers [{lost}] are voters, but no pool has them. The operator {changes} no node, because its file \
+             would lack their addresses. Create their pool again with the label strimzi.io/cluster. If their claims are gone, name \
+             them in its annotation strimzi.io/next-node-ids."
+        );
+        let all = Vec::from_iter([message].into_iter().chain(brokers_without_pool(seen)));
+        return (Reason::NodesWithoutPool, all.join(" "));
+    }
     let is_broker =
         |id: &NodeId| seen.roles(*id).is_some_and(|it| it.is_broker) && !seen.is_leaving(*id);
     let brokers: Vec<NodeId> = seen.nodes().filter(is_broker).collect();
@@ -163,6 +175,15 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         let is_blocked = restart.0 == Reason::RestartBlocked && !mutated!(seen, HidesLostNodes);
         let lost = without_pool(seen).filter(|_| is_blocked);
         return lost.map_or(restart, |message| (Reason::NodesWithoutPool, message));
+    }
+    let empty = join(&Vec::from_iter(seen.nodes().filter(|id| voters::waits_for_log(seen, *id))));
+    if !empty.is_empty() {
+        let message = format!(
+            "Controllers [{empty}] have no volume claim. They get a new one when an active controller responds, because the empty \
+             voters of a static quorum could elect each other. Start the other controllers, or restore these claims with the label \
+             strimzi.io/cluster. If most logs are lost, use quorate recover."
+        );
+        return (Reason::WaitingForQuorum, message);
     }
     let missing: Vec<NodeId> = pools::missing_pods(seen).collect();
     let alive = join(missing.iter().filter(|id| !restarts::may_start(seen, **id)));
@@ -235,21 +256,30 @@ fn has_broker(seen: &Observed, id: NodeId) -> bool {
         || seen.pods.get(&id).is_some_and(|it| it.is_broker)
 }
 
-/// Names the brokers with replicas and the voters that nothing will start.
-fn without_pool(seen: &Observed) -> Option<String> {
+/// Names the brokers with replicas that nothing will start.
+fn brokers_without_pool(seen: &Observed) -> Option<String> {
     let metadata = seen.metadata.as_ref()?;
     let holders = metadata
         .brokers
         .iter()
         .filter(|(_, it)| it.is_registered && it.is_fenced && it.replicas > 0);
     let abandoned = join(holders.map(|(id, _)| id).filter(|id| !has_broker(seen, **id)));
-    if !abandoned.is_empty() {
-        return Some(format!(
+    (!abandoned.is_empty()).then(|| {
+        format!(
             "Brokers [{abandoned}] have replicas, but no pod and no pool. Create their pool again, or name them in its annotation \
              strimzi.io/next-node-ids and raise spec.replicas. If their claims are gone, move their replicas, and unregister \
              them with kafka-cluster.sh."
-        ));
-    }
+        )
+    })
+}
+
+/// Names those brokers, or else the voters that nothing will start.
+fn without_pool(seen: &Observed) -> Option<String> {
+    brokers_without_pool(seen).or_else(|| voters_without_pool(seen))
+}
+
+fn voters_without_pool(seen: &Observed) -> Option<String> {
+    let metadata = seen.metadata.as_ref()?;
     let down = metadata.quorum.voters.iter().filter(|(_, it)| !it.is_caught_up).map(|(id, _)| id);
     let has_controller = |id: &NodeId| {
         seen.roles(*id).map_or(seen.pods.contains_key(id), |it| it.is_controller)

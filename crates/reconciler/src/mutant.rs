@@ -97,6 +97,18 @@ pub enum Mutant {
     AdoptsOnlyRunningClusters,
     /// A pool gets controllers that its static quorum cannot take.
     GrowsStaticQuorum,
+    /// Nodes get files that lack the voters of a missing pool.
+    OmitsVoters,
+    /// The static voters of a stopped cluster are those that have a pool and a claim so far.
+    GuessesVoters,
+    /// A static voter gets an empty volume while there is no leader.
+    StartsEmptyVoters,
+    /// Refused brokers restart while the operator cannot reach the quorum.
+    RestartsRefusedBrokersBlindly,
+    /// A cluster that waits to be adopted again keeps its last status.
+    KeepsOldStatus,
+    /// A node that does not start may know only voters that do not work either.
+    KnowsOnlyStoppedVoters,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -108,6 +108,10 @@ pub(crate) fn to_adopt(seen: &Observed) -> Vec<String> {
     if seen.stopped_voters().is_some() {
         return all;
     }
+    if let Some(doubt) = seen.doubt_about_voters() {
+        all.push(doubt);
+        return all;
+    }
     if seen.pods.is_empty() && seen.metadata.is_none() {
         all.push(
             "No node has a pod. Let Strimzi start the cluster on its volumes, and then adopt it"

@@ -78,7 +78,9 @@ fn next_queue(seen: &Observed, now_ms: i64) -> Queue {
 }
 
 fn may_change_nodes(seen: &Observed) -> bool {
-    seen.unsupported.required.is_empty() && pools::can_create_pods(seen)
+    seen.unsupported.required.is_empty()
+        && pools::can_create_pods(seen)
+        && (voters::listed(seen).is_none() || voters::without_address(seen).is_empty())
 }
 
 fn rebalance_statuses(seen: &Observed) -> Vec<Change> {
@@ -137,8 +139,12 @@ fn changes(seen: &Observed) -> Vec<Change> {
                 .map(Change::CreatePod),
         );
         changes.extend(restarts::changes(seen).into_iter().flat_map(|it| claims_first(seen, it)));
-        let stays = |id: &NodeId| !seen.is_leaving(*id) && !mutated!(seen, ProvidesOnce);
-        changes.extend(seen.unprovided.iter().copied().filter(stays).map(Change::ProvidePod));
+        let is_due = |id: &NodeId| {
+            !seen.is_leaving(*id)
+                && !voters::waits_for_log(seen, *id)
+                && !mutated!(seen, ProvidesOnce)
+        };
+        changes.extend(seen.unprovided.iter().copied().filter(is_due).map(Change::ProvidePod));
         changes.extend(seen.small_claims.iter().copied().map(Change::GrowClaims));
         // These may wait for Kafka, so every decision that needs a fresh observation comes before them.
         changes.extend(voters::change(seen));

@@ -69,6 +69,9 @@ fn node_ids(
             && seen.broker(*id).is_none()
             && !seen.claims.contains(id)
     };
+    // Its pool may be missing, and no other id can replace it.
+    let is_static_voter =
+        |id: &NodeId| seen.queue.static_voters().is_some_and(|it| it.contains(id));
     while ids.len() < pool.wanted() {
         let preferred = pool.add_first.iter().copied();
         let preferred =
@@ -77,8 +80,8 @@ fn node_ids(
         let next = match fixed_ids(seen, name) {
             Some(voters) => preferred.find(|id| voters.contains(id)),
             None => preferred
-                .next()
-                .or_else(|| (0..).map(NodeId).find(|id| !may_have_data(id) && !used.contains(id))),
+                .chain((0..).map(NodeId).filter(|id| !may_have_data(id) && !used.contains(id)))
+                .find(|id| !is_static_voter(id) || mutated!(seen, GrowsStaticQuorum)),
         };
         let Some(id) = next else { break };
         used.insert(id);
@@ -267,4 +270,5 @@ pub(crate) fn may_start(seen: &Observed, id: NodeId) -> bool {
         && volumes::may_start(seen, id)
         && auto_fill::may_start(seen, id)
         && !seen.ending_claims.contains(&id)
+        && !voters::waits_for_log(seen, id)
 }

@@ -6,7 +6,6 @@ use crate::mutant::mutated;
 use crate::observed::{NodePool, Observed, Pod};
 use crate::queue::Removal;
 use crate::shape::{Claim, Roles, Shape, UNKNOWN_BYTES, Volume};
-use crate::status::PoolStatus;
 use quorate_base::NodeId;
 use std::collections::BTreeSet;
 
@@ -29,10 +28,15 @@ pub(crate) fn lost_nodes(seen: &Observed) -> Vec<Change> {
     seen.pools.iter().filter_map(restore).collect()
 }
 
+/// Whether a pool's status has at most the nodes that were found so far. Further claims may still be restored.
+fn lacks_status(pool: &NodePool) -> bool {
+    pool.status.roles == Roles::default()
+}
+
 /// The nodes of a pool without a status that have only claims. Removed nodes have claims too. If Kafka cannot tell which those
 /// are, they all start, and an ordinary scale-down follows.
 fn stopped_nodes(seen: &Observed, name: &str, pool: &NodePool) -> Vec<NodeId> {
-    if pool.status != PoolStatus::default() {
+    if !lacks_status(pool) {
         return Vec::new();
     }
     let is_known = |id: &NodeId| {
@@ -43,9 +47,7 @@ fn stopped_nodes(seen: &Observed, name: &str, pool: &NodePool) -> Vec<NodeId> {
     let is_disputed = |id: &NodeId| {
         seen.pods.get(id).is_some_and(|it| it.pool != name)
             || seen.pool_claims.iter().any(|(other, it)| {
-                it == id
-                    && other != name
-                    && seen.pools.get(other).is_some_and(|it| it.status == PoolStatus::default())
+                it == id && other != name && seen.pools.get(other).is_some_and(lacks_status)
             })
     };
     let own = seen.pool_claims.iter().filter(|(it, _)| it == name).map(|(_, id)| *id);

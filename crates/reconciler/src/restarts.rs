@@ -51,7 +51,7 @@ fn voters_change(seen: &Observed) -> bool {
 }
 
 /// Whether a node is down. Without an active controller, the readiness of its pod decides.
-fn is_down(seen: &Observed, id: NodeId) -> bool {
+pub(crate) fn is_down(seen: &Observed, id: NodeId) -> bool {
     let Some(metadata) = &seen.metadata else {
         return seen.pods.get(&id).is_none_or(|it| !it.is_ready);
     };
@@ -70,6 +70,14 @@ fn is_harmless(seen: &Observed, id: NodeId) -> bool {
 fn is_next_refused(seen: &Observed, id: NodeId) -> bool {
     let is_refused = |id: NodeId| seen.pods.get(&id).is_some_and(|it| it.is_refused);
     if !is_refused(id) || mutated!(seen, RollsRefusedBrokers) {
+        return false;
+    }
+    // Controllers get new Secrets later than the operator. Until one responds, nothing tells which broker has to go first.
+    let may_block_quorum = seen.roles(id).is_some_and(|it| it.is_controller);
+    if seen.metadata.is_none()
+        && !may_block_quorum
+        && !mutated!(seen, RestartsRefusedBrokersBlindly)
+    {
         return false;
     }
     // Those that lose their volumes go first, one by one. After the others, they would have the only replicas in sync.
@@ -185,7 +193,7 @@ pub(crate) fn update(seen: &Observed, queue: &mut Queue) {
     queue.restarts.retain(|id, it| {
         seen.roles(*id).is_some() && !seen.is_leaving(*id) && !is_back(seen, *id, it)
     });
-    if queue.restarts != seen.queue.restarts {
+    if queue.restarts != seen.queue.restarts || !voters::without_address(seen).is_empty() {
         return;
     }
     let mut next: Nodes = stale(seen).filter(|id| is_harmless(seen, *id)).collect();
@@ -200,6 +208,9 @@ pub(crate) fn update(seen: &Observed, queue: &mut Queue) {
 
 /// The pods that can be deleted now. The cluster may have changed since the queue was stored.
 pub(crate) fn changes(seen: &Observed) -> Vec<Change> {
+    if !voters::without_address(seen).is_empty() {
+        return Vec::new();
+    }
     let all: Nodes = seen.queue.restarts.keys().copied().collect();
     let waiting = not_deleted(seen);
     let is_known = unnoticed(seen).iter().all(|it| all.contains(it));

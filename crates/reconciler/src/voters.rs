@@ -7,6 +7,7 @@ use crate::observed::Observed;
 use crate::queue::{Founding, Queue};
 use crate::request::join;
 use crate::restarts;
+use crate::shape::Volume;
 use quorate_base::NodeId;
 use quorate_ops::majority;
 use std::collections::BTreeSet;
@@ -36,6 +37,38 @@ pub(crate) fn found(seen: &Observed, queue: &mut Queue) {
         }
         Founding::Voters(_) | Founding::Done => {}
     }
+}
+
+/// The static or first voters. A node with a shorter list of them would take the rest for the whole quorum.
+pub(crate) fn listed(seen: &Observed) -> Option<&BTreeSet<NodeId>> {
+    match &seen.queue.founding {
+        Founding::Voters(first) => Some(first),
+        Founding::Undecided | Founding::Done => seen.queue.static_voters(),
+    }
+}
+
+/// The voters that a new file needs, and whose address is unknown because no pool has them. In a dynamic quorum it can do without
+/// a minority.
+pub(crate) fn without_address(seen: &Observed) -> Vec<NodeId> {
+    let is_lost = |id: &NodeId| {
+        seen.roles(*id).is_none_or(|it| !it.is_controller) && !mutated!(seen, OmitsVoters)
+    };
+    if let Some(listed) = listed(seen) {
+        return listed.iter().copied().filter(is_lost).collect();
+    }
+    let voters = || seen.metadata.iter().flat_map(|it| it.quorum.voters.keys().copied());
+    let lost: Vec<NodeId> = voters().filter(is_lost).collect();
+    if lost.len() >= majority(voters().count()) { lost } else { Vec::new() }
+}
+
+/// Whether a static voter has lost the claim of its log, and no leader could fill a new one. Empty voters may elect each other.
+pub(crate) fn waits_for_log(seen: &Observed, id: NodeId) -> bool {
+    let is_missing =
+        |log: &Volume| log.claim.is_some() && !seen.volume_claims.contains(&(id, log.name.clone()));
+    seen.metadata.is_none()
+        && seen.queue.static_voters().is_some_and(|it| it.contains(&id))
+        && seen.volumes(id).first().is_some_and(is_missing)
+        && !mutated!(seen, StartsEmptyVoters)
 }
 
 /// Whether a voter works, and will still work in a moment.
@@ -109,8 +142,12 @@ fn lacks_addresses_without(seen: &Observed, id: NodeId, leaving: &BTreeSet<NodeI
     };
     let known = Vec::from_iter(known.iter().filter(is_there).map(|(_, id)| *id));
     // The pool of the voters may have been missing when the pod was created.
-    let votes =
-        |id: &NodeId| seen.metadata.as_ref().is_some_and(|it| it.quorum.voters.contains_key(id));
+    // A node that is down needs one that works: a voter with an empty volume knows no more than its own file.
+    let needs_working = restarts::is_down(seen, id) && !mutated!(seen, KnowsOnlyStoppedVoters);
+    let votes = |id: &NodeId| {
+        let voter = seen.metadata.as_ref().and_then(|it| it.quorum.voters.get(id));
+        voter.is_some_and(|it| it.is_caught_up || !needs_working)
+    };
     let knows_no_voter = !known.iter().any(votes)
         && controllers(seen).any(|it| votes(&it))
         && !mutated!(seen, KnowsNoVoter);

@@ -24,15 +24,20 @@ pub enum Accident {
     DeletePool(&'static str),
     /// Deletes a pool without its finalizer, and its pods.
     DropPool(&'static str),
+    /// Removes the label of a pool, or deletes it without its finalizer. Its pods keep running.
+    HidePool(&'static str),
     Rebalance,
     SetBuffer(Option<&'static str>),
     TurnOnAcls,
     MakeQuorumDynamic,
-    DeleteSecrets,
+    /// `true`: the controllers get the new ones later than the operator.
+    DeleteSecrets(bool),
     DeleteFile(NodeId),
     DeleteClaims(NodeId),
     DeletePod(NodeId),
     DeleteAllPods,
+    /// Only the specs, the status of the `Kafka` resource and the claims are restored, but not the claims of this node.
+    RestoreWithout(NodeId),
     /// The process ends, and does not start again until it is repaired.
     Break(NodeId),
     Hang(NodeId),
@@ -57,6 +62,7 @@ impl Accident {
         use {Accident as A, UserAction as U};
         let id = choose(random, &Vec::from_iter(world.nodes.keys().copied()));
         let (name, replicas) = (choose(random, &CONTROLLER_POOLS), 1 + random.below(4) as usize);
+        let is_variant = replicas > 2;
         let all: [Accident; Accident::KINDS] = [
             A::User(U::Reconfigure),
             A::User(U::ScaleDown),
@@ -68,17 +74,17 @@ impl Accident {
             A::ScaleControllers(name, replicas),
             A::ScaleControllers(CONTROLLERS, replicas),
             A::DeletePool(name),
-            A::DropPool(choose(random, &[name, POOL])),
+            (if is_variant { A::HidePool } else { A::DropPool })(choose(random, &[name, POOL])),
             A::Rebalance,
             A::SetBuffer(choose(random, &[Some(DEADLY), Some("small"), None])),
             A::TurnOnAcls,
             A::MakeQuorumDynamic,
-            A::DeleteSecrets,
+            A::DeleteSecrets(is_variant),
             A::DeleteFile(id),
             A::DeleteClaims(id),
             A::DeleteClaims(id),
             A::DeletePod(id),
-            A::DeleteAllPods,
+            if replicas == 4 { A::RestoreWithout(id) } else { A::DeleteAllPods },
             A::Break(id),
             A::Hang(id),
             A::Repair(id),
@@ -116,6 +122,9 @@ impl World {
                     .for_each(|id| self.delete_pod(id));
                 dropped.insert(name.to_owned(), pool);
             }
+            Accident::HidePool(name) => {
+                dropped.insert(name.to_owned(), self.truth.pools.remove(name)?);
+            }
             Accident::Rebalance => {
                 let uid = format!("{FULL}{}", self.other_changes);
                 self.truth
@@ -133,11 +142,20 @@ impl World {
                 let all_work = self.metadata().quorum.voters.values().all(|it| it.is_caught_up);
                 all_work.then(|| self.metadata().quorum.is_static = false)?;
             }
-            Accident::DeleteSecrets => self.authority += 1,
+            Accident::DeleteSecrets(is_slow) => {
+                self.authority += 1;
+                self.is_cut_off |= is_slow;
+            }
             Accident::DeleteAllPods => {
                 Vec::from_iter(self.truth.pods.keys().copied())
                     .into_iter()
                     .for_each(|id| self.delete_pod(id));
+            }
+            Accident::RestoreWithout(id) => {
+                let records =
+                    [UserAction::DeleteQueue, UserAction::RestorePools].map(Accident::User);
+                let pods = [Accident::DeleteClaims(id), Accident::DeleteAllPods];
+                records.into_iter().chain(pods).try_for_each(|it| self.suffer(it, dropped))?;
             }
             Accident::Repair(id) => self.repair(id),
             Accident::DeleteFile(id)
@@ -213,8 +231,30 @@ impl World {
         self.compare_pods();
     }
 
+    /// The user answers the event of an adopted cluster that has lost its queue, and does not know its voters.
+    fn name_voters(&mut self) -> Option<&'static str> {
+        let message = self.blocker();
+        let mut lost = Vec::from_iter(self.metadata().quorum.voters.keys().copied());
+        let truth = &mut self.truth;
+        let nodes = Vec::from_iter(truth.nodes());
+        lost.retain(|id| !nodes.contains(id));
+        if message.contains("have claims or pods but no pool") {
+            truth.pool_claims.retain(|(pool, _)| truth.pools.contains_key(pool));
+            truth.claims.retain(|id| truth.pool_claims.iter().any(|(_, it)| it == id));
+            return Some("takes the label from old claims");
+        }
+        let is_named =
+            |(name, _): &(&String, _)| message.contains(&format!("Pool {name} has only"));
+        let (_, pool) = truth.pools.iter_mut().find(is_named)?;
+        (pool.replicas, pool.add_first) = (pool.status.node_ids.len() + lost.len(), lost);
+        Some("names the voters without a claim")
+    }
+
     /// The user does what a status asks for. `None`: none asks for anything.
     pub fn follow_advice(&mut self) -> Option<&'static str> {
+        if !self.truth.is_in_charge() {
+            return self.name_voters();
+        }
         let status = self.truth.kafka.clone()?;
         let says = |reason: Reason, text: &str| {
             let own = (status.reason, &status.message);
@@ -235,7 +275,9 @@ impl World {
             self.pool(POOL).replicas = self.pool(POOL).status.node_ids.len();
             return Some("keeps the brokers");
         }
-        if says(Reason::QuorumWouldBreak, "Raise kraft.version") {
+        // Without these voters the quorum may not even start.
+        let lacks_voters = says(Reason::NodesWithoutPool, "no pool has them");
+        if says(Reason::QuorumWouldBreak, "Raise kraft.version") && !lacks_voters {
             self.metadata().quorum.is_static = false;
             return Some("makes the quorum dynamic");
         }
@@ -250,6 +292,14 @@ impl World {
             let voters = Vec::from_iter(self.metadata().quorum.voters.keys().copied());
             let add_first =
                 Vec::from_iter(voters.into_iter().filter(|id| self.truth.roles(*id).is_none()));
+            if add_first.is_empty() {
+                let truth = &self.truth;
+                let has_controller =
+                    |id: &NodeId| truth.roles(*id).is_some_and(|it| it.is_controller);
+                let kept = Vec::from_iter(truth.nodes().filter(has_controller));
+                self.metadata().quorum.voters.retain(|id, _| kept.contains(id));
+                return Some("removes the voters whose ids belong to brokers now");
+            }
             let new =
                 NodePool { add_first: add_first.clone(), ..pool(add_first.len(), false, true) };
             self.truth.pools.insert(format!("lost{}", self.other_changes), new);

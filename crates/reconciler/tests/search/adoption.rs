@@ -67,7 +67,7 @@ fn offered(outdated: &[i32]) -> World {
     world
 }
 
-fn adopted() -> World {
+pub fn adopted() -> World {
     let mut world = offered(&[]);
     world.settle();
     world.when(|it| it.truth.strimzi.status_age = SILENCE);
@@ -267,7 +267,7 @@ fn adopted_cluster_without_queue_and_pods_starts() {
 
     empty.settle();
     (empty.truth.queue, empty.truth.claims) = (Queue::default(), [NodeId(10)].into());
-    assert!(empty.settle().changes.is_empty(), "two empty controllers would elect each other");
+    assert!(empty.settle().is_only_status(), "two empty controllers would elect each other");
 }
 
 #[test]

@@ -90,7 +90,9 @@ impl World {
         {
             return Ok(());
         }
-        let is_lost = std::mem::take(&mut self.node(id).uses_second_volume);
+        // A user may have deleted the claims before.
+        let is_lost = std::mem::take(&mut self.node(id).uses_second_volume)
+            && self.truth.claims.contains(&id);
         if is_lost && self.replicas(id) > 0 && !self.is_excused && !seen.spec.skips_check {
             return Err(Fault::DetachedWithReplicas);
         }

@@ -1,7 +1,7 @@
 //! What the operator's changes do to the small cluster.
 
 use crate::balancer::Execution;
-use crate::faults::{Fault, check_decision, check_restart};
+use crate::faults::{Fault, check_addresses, check_decision, check_new_claims, check_restart};
 use crate::nodes::{DEADLY, Process};
 use crate::world::{DRAIN, World, rebalance};
 use quorate_base::NodeId;
@@ -92,7 +92,10 @@ impl World {
             }
             Change::Adoption(step) => self.change_hands(step),
             Change::CreateServices => self.truth.lacks_services = false,
-            Change::ProvidePod(id) => self.provide_pod(seen, *id),
+            Change::ProvidePod(id) => {
+                check_new_claims(seen, *id)?;
+                self.provide_pod(seen, *id);
+            }
             Change::GrowClaims(id) => self.truth.small_claims.retain(|it| it != id),
             Change::UpdateListeners => self.truth.listeners.needs_update = false,
             Change::RestartBalancer => {
@@ -103,6 +106,7 @@ impl World {
             Change::CordonVolumes { broker, volumes } => self.cordon_volumes(*broker, volumes),
             Change::CreatePod(id) => {
                 self.check_volumes(seen, *id)?;
+                check_new_claims(seen, *id)?;
                 self.create_pod(seen, *id);
             }
             Change::DeletePod(id) => {
@@ -113,7 +117,12 @@ impl World {
                 self.delete_pod(*id);
             }
             Change::RestartPod(id) => {
+                if seen.metadata.is_none() && self.is_cut_off && !self.is_excused {
+                    let metadata = self.leaders_metadata();
+                    check_restart(&Observed { metadata, ..seen.clone() }, *id)?;
+                }
                 check_restart(seen, *id)?;
+                check_addresses(seen, *id)?;
                 self.restart(*id)?;
             }
             _ => self.tell_kafka(seen, change)?,

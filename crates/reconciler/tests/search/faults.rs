@@ -165,3 +165,21 @@ pub fn check_restart(seen: &Observed, id: NodeId) -> Result<(), Fault> {
         Ok(())
     }
 }
+
+/// No working node stops if its next file would name no voter.
+pub fn check_addresses(seen: &Observed, id: NodeId) -> Result<(), Fault> {
+    let Some(voters) = seen.metadata.as_ref().map(|it| &it.quorum.voters) else { return Ok(()) };
+    let works = seen.broker(id).is_some_and(|it| !it.is_fenced);
+    let is_lost = !voters.is_empty() && seen.nodes().all(|it| !voters.contains_key(&it));
+    if works && is_lost { Err(Fault::UnknownLeader) } else { Ok(()) }
+}
+
+/// In a static quorum, Kafka's own controller votes with an empty volume. So it must get its log from a leader first.
+pub fn check_new_claims(seen: &Observed, id: NodeId) -> Result<(), Fault> {
+    let votes_at_once = seen.queue.static_voters().is_some_and(|it| it.contains(&id))
+        && seen.roles(id).is_some_and(|it| it.is_broker);
+    match votes_at_once && seen.metadata.is_none() && !seen.claims.contains(&id) {
+        true => Err(Fault::VoterForgotItsLog),
+        false => Ok(()),
+    }
+}

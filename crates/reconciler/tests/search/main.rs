@@ -14,6 +14,7 @@ mod hostile;
 mod mistakes;
 mod node_changes;
 mod nodes;
+mod restores;
 mod rows_of_commands;
 mod rows_of_faults;
 mod rows_of_scaling;

@@ -89,7 +89,9 @@ impl World {
             volumes: seen.volumes(id).len(),
             authority: self.authority,
             checks_acls: self.checks_acls,
-            static_voters: seen.queue.static_voters().cloned(),
+            // Only a pool gives a voter its address.
+            static_voters: (seen.queue.static_voters())
+                .map(|it| seen.nodes().filter(|id| it.contains(id)).collect()),
         }
     }
 

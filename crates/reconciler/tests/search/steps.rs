@@ -43,6 +43,10 @@ pub fn successors(
     let mut steps = Steps { world, has_names, next: Vec::new() };
     if !is_waiting {
         operator(&mut steps);
+    } else if world.is_cut_off {
+        steps.add(format_args!("the controllers read the new Secrets"), |world| {
+            world.is_cut_off = false;
+        });
     }
     if let Some(plan) = &world.late {
         steps.attempt(format_args!("late: {:?}", plan.1[0]), |world| {

@@ -11,7 +11,7 @@ use crate::nodes::Process;
 use crate::steps::successors;
 use crate::world::{Mishaps, Operator, Scenario, World};
 use quorate_base::{NodeId, Prng};
-use quorate_reconciler::{Mutant, Reason, RebalanceState, SILENCE, dry_run};
+use quorate_reconciler::{AdoptionPhase, Mutant, Reason, RebalanceState, SILENCE, dry_run};
 use std::collections::BTreeSet;
 
 const WALKS_IN_CI: u64 = 1000;
@@ -100,6 +100,9 @@ impl Walk {
         self.world.is_excused |=
             working(&self.world) > before && matches!(self.world.operator, Operator::Executing(_));
         check(&self.world)?;
+        if self.world.hides_a_voter() {
+            return Err(End::Excused);
+        }
         match (self.world.has_logs(true), self.world.is_excused) {
             (true, _) => Ok(true),
             (false, true) => Err(End::Excused),
@@ -179,14 +182,28 @@ impl World {
                 .all(|(name, it)| metadata.settings.get(name) == Some(it))
     }
 
+    /// Whether an adoption begins with too few static voters, and neither a claim nor a spec tells of the others.
+    fn hides_a_voter(&self) -> bool {
+        let (truth, queue) = (&self.truth, &self.truth.queue);
+        let (Some(listed), Some(metadata)) = (queue.static_voters(), &truth.metadata) else {
+            return false;
+        };
+        let pools = truth.pools.values().filter(|it| it.shape.roles.is_controller);
+        let mut others = metadata.quorum.voters.keys().filter(|it| !listed.contains(it));
+        queue.adoption_phase() == Some(AdoptionPhase::Announced)
+            && pools.map(|it| it.replicas).sum::<usize>() <= listed.len()
+            && others.any(|it| !truth.claims.contains(it))
+    }
+
     /// The rules for a cluster that stands still.
     fn check_statuses(&self, has_dropped_pools: bool) -> Result<(), Fault> {
         let truth = &self.truth;
-        let Some(kafka) = truth.kafka.as_ref().filter(|_| truth.is_in_charge()) else {
-            return Ok(());
-        };
-        if kafka.is_ready && !self.is_healthy() {
+        let Some(kafka) = &truth.kafka else { return Ok(()) };
+        if kafka.is_ready && !(truth.is_in_charge() && self.is_healthy()) {
             return Err(Fault::WronglyReady);
+        }
+        if !truth.is_in_charge() {
+            return Ok(());
         }
         if kafka.is_ready && !self.brokers_find_every_leader() {
             return Err(Fault::UnknownLeader);
@@ -302,11 +319,11 @@ fn walks_find_every_missing_rule() {
         (M::ProvidesOnce, F::Stuck, 3),
         (M::RollsRefusedBrokers, F::Stuck, 21),
         (M::ErasesRefusedBrokersLast, F::ErasedLastCopy, 25),
-        (M::KnowsNoVoter, F::Stuck, 44),
+        (M::KnowsNoVoter, F::Stuck, 1),
         (M::CountsOnlyStayingVoters, F::UnknownLeader, 465),
         (M::ForgetsLeavingVoters, F::Stuck, 330),
         (M::StoresAclsLast, F::RefusedUsers, 0),
-        (M::NeglectsLeavingVoters, F::Stuck, 479),
+        (M::NeglectsLeavingVoters, F::Stuck, 543),
         (M::CountsOldCordons, F::HandBackBlocked, 94),
         (M::TrustsReadyPods, F::WronglyReady, 7),
         (M::OverlooksLostVoters, F::WronglyReady, 303),
@@ -316,6 +333,12 @@ fn walks_find_every_missing_rule() {
         (M::WaitsSilently, F::Unexplained, 30),
         (M::AdoptsOnlyRunningClusters, F::Stuck, 411),
         (M::GrowsStaticQuorum, F::OtherStaticVoters, 88),
+        (M::OmitsVoters, F::UnknownLeader, 44),
+        (M::StartsEmptyVoters, F::VoterForgotItsLog, 33),
+        (M::RestartsRefusedBrokersBlindly, F::ErasedLastCopy, 115),
+        (M::KeepsOldStatus, F::WronglyReady, 52),
+        (M::KnowsOnlyStoppedVoters, F::Stuck, 2757),
+        (M::GuessesVoters, F::OtherStaticVoters, 238),
     ] {
         let is_found = |seed: &u64| {
             fault_of(*seed, Some(mutant)) == Some(fault) && fault_of(*seed, None).is_none()

@@ -150,6 +150,8 @@ pub struct World {
     pub has_lost_queue: bool,
     /// How often the cluster's authority was lost and replaced.
     pub authority: u8,
+    /// The controllers refuse the operator, because Kubernetes has not given them the new Secrets yet.
+    pub is_cut_off: bool,
     pub checks_acls: bool,
     /// How many changes may have caused a restart, apart from the generations of the spec.
     pub other_changes: u8,
@@ -242,13 +244,18 @@ impl World {
         }
     }
 
+    /// What the active controller knows. `None`: there is none.
+    pub fn leaders_metadata(&self) -> Option<Metadata> {
+        let mut metadata = self.truth.metadata.clone().filter(|_| self.has_majority())?;
+        if let [only] = Vec::from_iter(self.in_sync())[..] {
+            metadata.brokers.entry(only).and_modify(|it| it.only_copy = Some("t-0".to_owned()));
+        }
+        Some(metadata)
+    }
+
     /// The operator reads the balancer and Kafka, after everything else.
     pub fn complete(&self, mut seen: Observed) -> Observed {
-        seen.metadata = self.truth.metadata.clone().filter(|_| self.has_majority());
-        if let (Some(metadata), [only]) = (&mut seen.metadata, &Vec::from_iter(self.in_sync())[..])
-        {
-            metadata.brokers.entry(*only).and_modify(|it| it.only_copy = Some("t-0".to_owned()));
-        }
+        seen.metadata = self.leaders_metadata().filter(|_| !self.is_cut_off);
         self.describe_disks(&mut seen);
         seen.responses = self.responses.clone();
         seen.balancer = self.balancer.state();
