@@ -1,9 +1,10 @@
 //! What the file of a node's pod says, and what a pod that does not start may lack. Pure.
 
 use crate::claims::{Claims, stored};
-use crate::manifests::ClusterSpec;
+use crate::manifests::{CONTROLLER_PORT, ClusterSpec};
 use crate::objects::{FILE_CONTROLLERS, FILE_SETTINGS, REVISION, annotation, node_of};
 use crate::pods::is_ready;
+use crate::properties::BOOTSTRAP;
 use crate::security::{AUTHORIZER, has_authorizer};
 use crate::specs::{is_dynamic, settings};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -45,7 +46,12 @@ impl ClusterSpec<'_> {
     /// Whether ACLs were turned on after this pod got its file.
     pub fn lacks_authorizer(&self, pod: &Pod, files: &Files) -> bool {
         let lacks = |text: &String| !text.lines().any(|it| it.starts_with(AUTHORIZER));
-        has_authorizer(self.kafka) && files.get(&pod.name_any()).is_some_and(lacks)
+        // Without its ConfigMap, a pod shows only whether anything has changed.
+        let has_changed = || {
+            let id = node_of(&pod.name_any()).filter(|_| annotation(pod, REVISION).is_some());
+            id.is_some_and(|it| !self.is_current(it, pod))
+        };
+        has_authorizer(self.kafka) && files.get(&pod.name_any()).map_or_else(has_changed, lacks)
     }
 
     /// The objects to write for a pod that is not ready, and that no restart will replace. Its file may have a wrong value of a
@@ -72,6 +78,15 @@ impl ClusterSpec<'_> {
         properties.retain(|it, _| {
             !users.contains_key(it) || !is_dynamic(it) || listed.contains(&it.as_str())
         });
+        // It loses no controller, because the annotation decides whether it knows enough.
+        if let Some(addresses) = properties.get_mut(BOOTSTRAP) {
+            let known = annotation(pod, FILE_CONTROLLERS).unwrap_or_default().split_terminator(',');
+            let mut all = Vec::from_iter(addresses.split_terminator(',').map(str::to_owned));
+            for address in known.map(|it| format!("{}:{CONTROLLER_PORT}", self.host(it))) {
+                all.extend((!all.contains(&address)).then_some(address));
+            }
+            *addresses = all.join(",");
+        }
         let file = self.node_file(&name, &properties);
         let is_outdated = files.get(&name).is_none_or(|it| file["data"][FILE] != *it);
         let missing = self.claims(id).into_iter().map(|(claim, _)| claim);
@@ -133,6 +148,18 @@ mod tests {
     }
 
     #[test]
+    fn file_keeps_the_controllers_that_its_pod_remembers() {
+        let (pod, _, claims) = created();
+        let shrink = |_: &mut Value, seen: &mut Observed| {
+            seen.pools.get_mut("c").unwrap().status.node_ids.remove(&NodeId(2));
+        };
+        let missing =
+            with_cluster(shrink, |it| it.missing_objects(BROKER, &pod, &Files::new(), &claims));
+        let text = missing[0]["data"][FILE].to_string();
+        assert!(text.contains("my-c-1.my-kafka") && text.contains("my-c-2.my-kafka"), "{text}");
+    }
+
+    #[test]
     fn old_file_lacks_the_new_authorizer() {
         let (pod, files, _) = created();
         let turn_on = |kafka: &mut Value, _: &mut Observed| {
@@ -140,6 +167,11 @@ mod tests {
         };
         assert!(!with_cluster(|_, _| {}, |it| it.lacks_authorizer(&pod, &files)));
         assert!(with_cluster(turn_on, |it| it.lacks_authorizer(&pod, &files)));
+        let without_file =
+            |pod: &Pod| with_cluster(turn_on, |it| it.lacks_authorizer(pod, &Files::new()));
+        assert!(without_file(&pod), "somebody has deleted its ConfigMap");
+        let current = with_cluster(turn_on, |it| it.node(BROKER).unwrap().pop().unwrap());
+        assert!(!without_file(&from_value(current).unwrap()));
         let new = with_cluster(turn_on, |it| it.node(BROKER).unwrap().remove(0));
         let files = read(&[from_value(new).unwrap()]);
         assert!(!with_cluster(turn_on, |it| it.lacks_authorizer(&pod, &files)));
