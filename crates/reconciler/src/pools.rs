@@ -1,6 +1,7 @@
 //! Which nodes each `KafkaNodePool` has, and what prevents a change.
 
 use crate::change::Change;
+use crate::metadata::Broker;
 use crate::mutant::mutated;
 use crate::observed::{NodePool, Observed};
 use crate::queue::{Founding, QueuedRebalance, Removal};
@@ -64,9 +65,13 @@ fn node_ids(
     // The quorum works without it, and it gets a new directory id like a controller that lost its volume.
     let is_lost_voter = |id: &NodeId| {
         let voter = seen.metadata.as_ref().and_then(|it| it.quorum.voters.get(id));
+        // If it had both roles, its broker copies its records again.
+        let can_refill = |it: &Broker| {
+            pool.shape.roles.is_broker && it.only_copy.is_none() && it.offline_partition.is_none()
+        };
         pool.shape.roles.is_controller
             && voter.is_some_and(|it| !it.is_caught_up)
-            && seen.broker(*id).is_none()
+            && seen.broker(*id).is_none_or(|it| it.replicas == 0 || can_refill(it))
             && !seen.claims.contains(id)
     };
     // Its pool may be missing, and no other id can replace it.

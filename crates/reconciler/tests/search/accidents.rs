@@ -300,6 +300,16 @@ impl World {
                 self.metadata().quorum.voters.retain(|id, _| kept.contains(id));
                 return Some("removes the voters whose ids belong to brokers now");
             }
+            let id = add_first[0];
+            let claim = self.truth.pool_claims.iter().find(|(_, it)| *it == id);
+            let own = claim.map(|(name, _)| name.as_str());
+            let own =
+                own.or((self.replicas(id) > 0).then_some(POOL)).unwrap_or_default().to_owned();
+            let can_take = |it: &&mut NodePool| it.shape.roles.is_controller && !it.is_deleted;
+            if let Some(pool) = self.truth.pools.get_mut(&own).filter(can_take) {
+                (pool.add_first, pool.replicas) = (vec![id], pool.status.node_ids.len() + 1);
+                return Some("names a lost voter in its old pool");
+            }
             let new =
                 NodePool { add_first: add_first.clone(), ..pool(add_first.len(), false, true) };
             self.truth.pools.insert(format!("lost{}", self.other_changes), new);

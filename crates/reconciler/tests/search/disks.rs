@@ -97,7 +97,8 @@ impl World {
             return Err(Fault::DetachedWithReplicas);
         }
         // The last look decides: a cordon of a frozen operator can arrive at any time, and is lifted later.
-        match seen.broker(id).is_some_and(|it| it.cordoned_volumes.contains(&SECOND)) {
+        let broker = seen.broker(id).filter(|_| seen.roles(id).is_some_and(|it| it.is_broker));
+        match broker.is_some_and(|it| it.cordoned_volumes.contains(&SECOND)) {
             true => Err(Fault::StartedWithOldCordon),
             false => Ok(()),
         }

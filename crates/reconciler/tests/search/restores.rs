@@ -3,7 +3,7 @@
 use crate::adoption::{adopt, adopted};
 use crate::script::{running, says};
 use crate::world::UserAction::{DeleteQueue, Reconfigure, RestorePools};
-use crate::world::{CONTROLLERS, Scenario, World, pool};
+use crate::world::{CONTROLLERS, LAST, POOL, Scenario, World, pool};
 use quorate_base::NodeId;
 use quorate_reconciler::{Change, Founding, Reason, SILENCE, notice};
 
@@ -178,4 +178,18 @@ fn controller_that_knows_only_itself_among_the_voters_is_restarted() {
     world.truth.pods.get_mut(&id).expect("it has one").controllers = Some(own);
     assert_eq!(world.when(|_| {}).restarts(), [12]);
     assert!(world.kafka().is_ready, "{:?}", world.kafka());
+}
+
+#[test]
+fn lost_voter_with_both_roles_can_be_named() {
+    let mut world = running(&Scenario { is_combined: true, ..Scenario::default() });
+    adopt(&mut world);
+    world.lose_pods(&[LAST.0]);
+    world.forget_claims(LAST);
+    world.broker(LAST).offline_partition = Some("alone-0".to_owned());
+    world.act(RestorePools);
+    world.when(|it| it.pool(POOL).add_first = vec![LAST]);
+    assert_eq!(world.ids(POOL), [0, 1], "its claim may still come back with the last copy");
+    world.when(|it| it.broker(LAST).offline_partition = None);
+    assert!(world.ids(POOL) == [0, 1, 2] && world.kafka().is_ready, "{:?}", world.kafka());
 }
