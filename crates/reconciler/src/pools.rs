@@ -1,6 +1,7 @@
 //! Which nodes each `KafkaNodePool` has, and what prevents a change.
 
 use crate::change::Change;
+use crate::metadata::Broker;
 use crate::mutant::mutated;
 use crate::observed::{NodePool, Observed};
 use crate::queue::{Founding, QueuedRebalance, Removal};
@@ -64,11 +65,18 @@ fn node_ids(
     // The quorum works without it, and it gets a new directory id like a controller that lost its volume.
     let is_lost_voter = |id: &NodeId| {
         let voter = seen.metadata.as_ref().and_then(|it| it.quorum.voters.get(id));
+        // If it had both roles, its broker copies its records again.
+        let can_refill = |it: &Broker| {
+            pool.shape.roles.is_broker && it.only_copy.is_none() && it.offline_partition.is_none()
+        };
         pool.shape.roles.is_controller
             && voter.is_some_and(|it| !it.is_caught_up)
-            && seen.broker(*id).is_none()
+            && seen.broker(*id).is_none_or(|it| it.replicas == 0 || can_refill(it))
             && !seen.claims.contains(id)
     };
+    // Its pool may be missing, and no other id can replace it.
+    let is_static_voter =
+        |id: &NodeId| seen.queue.static_voters().is_some_and(|it| it.contains(id));
     while ids.len() < pool.wanted() {
         let preferred = pool.add_first.iter().copied();
         let preferred =
@@ -77,8 +85,8 @@ fn node_ids(
         let next = match fixed_ids(seen, name) {
             Some(voters) => preferred.find(|id| voters.contains(id)),
             None => preferred
-                .next()
-                .or_else(|| (0..).map(NodeId).find(|id| !may_have_data(id) && !used.contains(id))),
+                .chain((0..).map(NodeId).filter(|id| !may_have_data(id) && !used.contains(id)))
+                .find(|id| !is_static_voter(id) || mutated!(seen, GrowsStaticQuorum)),
         };
         let Some(id) = next else { break };
         used.insert(id);
@@ -267,4 +275,5 @@ pub(crate) fn may_start(seen: &Observed, id: NodeId) -> bool {
         && volumes::may_start(seen, id)
         && auto_fill::may_start(seen, id)
         && !seen.ending_claims.contains(&id)
+        && !voters::waits_for_log(seen, id)
 }

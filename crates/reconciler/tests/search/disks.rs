@@ -90,12 +90,15 @@ impl World {
         {
             return Ok(());
         }
-        let is_lost = std::mem::take(&mut self.node(id).uses_second_volume);
+        // A user may have deleted the claims before.
+        let is_lost = std::mem::take(&mut self.node(id).uses_second_volume)
+            && self.truth.claims.contains(&id);
         if is_lost && self.replicas(id) > 0 && !self.is_excused && !seen.spec.skips_check {
             return Err(Fault::DetachedWithReplicas);
         }
         // The last look decides: a cordon of a frozen operator can arrive at any time, and is lifted later.
-        match seen.broker(id).is_some_and(|it| it.cordoned_volumes.contains(&SECOND)) {
+        let broker = seen.broker(id).filter(|_| seen.roles(id).is_some_and(|it| it.is_broker));
+        match broker.is_some_and(|it| it.cordoned_volumes.contains(&SECOND)) {
             true => Err(Fault::StartedWithOldCordon),
             false => Ok(()),
         }
