@@ -162,7 +162,9 @@ impl Observed {
             // With a command and without other marks, the queue of an adopted cluster was lost.
             None => {
                 let has_marks = it.has_paused || it.has_reported || it.command.is_some();
-                has_marks || it.has_pod_sets() || !it.pods.is_empty()
+                // This operator creates only dynamic quorums. Its files would make the voters of a static one observers.
+                let is_static = self.metadata.as_ref().is_some_and(|it| it.quorum.is_static);
+                has_marks || is_static || it.has_pod_sets() || !it.pods.is_empty()
             }
         }
     }

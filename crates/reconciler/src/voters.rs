@@ -145,8 +145,10 @@ fn lacks_addresses_without(seen: &Observed, id: NodeId, leaving: &BTreeSet<NodeI
     // A node that is down needs one that works: a voter with an empty volume knows no more than its own file.
     let needs_working = restarts::is_down(seen, id) && !mutated!(seen, KnowsOnlyStoppedVoters);
     let votes = |id: &NodeId| {
-        let voter = seen.metadata.as_ref().and_then(|it| it.quorum.voters.get(id));
-        voter.is_some_and(|it| it.is_caught_up || !needs_working)
+        let quorum = seen.metadata.as_ref().map(|it| &it.quorum);
+        quorum.is_some_and(|it| {
+            it.voters.contains_key(id) && !(needs_working && it.silent.contains(id))
+        })
     };
     let knows_no_voter = !known.iter().any(votes)
         && controllers(seen).any(|it| votes(&it))

@@ -176,7 +176,8 @@ fn controller_that_knows_only_itself_among_the_voters_is_restarted() {
     world.node(id).has_lost_volume = true;
     let own = [(CONTROLLERS.to_owned(), id)].into();
     world.truth.pods.get_mut(&id).expect("it has one").controllers = Some(own);
-    assert_eq!(world.when(|_| {}).restarts(), [12]);
+    assert!(world.when(|_| {}).restarts().is_empty(), "it may be behind for a moment");
+    assert_eq!(world.when(|it| it.metadata().quorum.silent = [id].into()).restarts(), [12]);
     assert!(world.kafka().is_ready, "{:?}", world.kafka());
 }
 
@@ -192,4 +193,11 @@ fn lost_voter_with_both_roles_can_be_named() {
     assert_eq!(world.ids(POOL), [0, 1], "its claim may still come back with the last copy");
     world.when(|it| it.broker(LAST).offline_partition = None);
     assert!(world.ids(POOL) == [0, 1, 2] && world.kafka().is_ready, "{:?}", world.kafka());
+}
+
+#[test]
+fn static_quorum_without_queue_and_annotations_is_left_alone() {
+    let mut world = adopted();
+    (world.truth.strimzi.command, world.truth.strimzi.must_pause) = (None, false);
+    assert!(world.after(DeleteQueue).changes.is_empty());
 }

@@ -9,12 +9,14 @@ use crate::adoption::adopt;
 use crate::faults::{Fault, check};
 use crate::nodes::Process;
 use crate::steps::successors;
-use crate::world::{Mishaps, Operator, Scenario, World};
+use crate::world::{LAST, Mishaps, Operator, Scenario, World};
 use quorate_base::{NodeId, Prng};
 use quorate_reconciler::{AdoptionPhase, Mutant, Reason, RebalanceState, SILENCE, dry_run};
 use std::collections::BTreeSet;
 
 const WALKS_IN_CI: u64 = 1000;
+/// Later walks that had a fault.
+const EARLIER_FAULTS: [u64; 6] = [4616, 5337, 5617, 6433, 7146, 9955];
 const ACCIDENTS: usize = 12;
 /// The cluster stands still long before this many steps, unless the operator goes round in circles.
 const STEPS_MAX: usize = 5000;
@@ -94,11 +96,12 @@ impl Walk {
         self.tell(|| name);
         let working =
             |it: &World| it.nodes.values().filter(|it| it.process == Process::Working).count();
-        let before = working(&self.world);
+        let (before, replicas) = (working(&self.world), self.world.replicas(LAST));
         self.world = next?;
-        // The operator may restart a node that was down at its last look.
+        // The operator may restart a node that was down at its last look, or whose partition had other replicas.
+        let has_changed = working(&self.world) > before || self.world.replicas(LAST) != replicas;
         self.world.is_excused |=
-            working(&self.world) > before && matches!(self.world.operator, Operator::Executing(_));
+            has_changed && matches!(self.world.operator, Operator::Executing(_));
         check(&self.world)?;
         if self.world.hides_a_voter() {
             return Err(End::Excused);
@@ -299,8 +302,8 @@ fn number(variable: &str) -> Option<u64> {
 
 #[test]
 fn cluster_recovers_from_every_walk() {
-    let all = 0..number("WALKS").unwrap_or(WALKS_IN_CI);
-    let seeds = number("WALK").map_or(all, |it| it..it + 1);
+    let all = (0..number("WALKS").unwrap_or(WALKS_IN_CI)).chain(EARLIER_FAULTS);
+    let seeds = number("WALK").map_or_else(|| Vec::from_iter(all), |it| vec![it]).into_iter();
     let faults = Vec::from_iter(seeds.filter_map(|seed| Some((seed, fault_of(seed, None)?))));
     if let Some(seed) = number("WALK").or(faults.first().map(|(seed, _)| *seed)) {
         println!("{}", story(seed));
