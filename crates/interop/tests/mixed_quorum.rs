@@ -81,6 +81,15 @@ fn commits_with_the_other_voter(name: &str, version: KafkaVersion) -> TestResult
     let all: Vec<i32> = quorum.controllers.keys().copied().collect();
     let (ours, kafkas) = (all[0], all[1]);
     if stands_once {
+        // Killed as the leader, it may have the longer log. Then only it can win, so it must still start elections.
+        let mut rounds = 0..10;
+        while quorum.await_leader()?.0 != ours {
+            ensure!(rounds.next().is_some(), "Kafka's controller wins every election");
+            quorum.await_caught_up(&all)?;
+            let other = quorum.controller(kafkas);
+            other.kill();
+            other.start()?;
+        }
         let file = quorum.controller(kafkas).properties().to_owned();
         let fault = |e: std::io::Error| Failure(format!("{}: {e}", file.display()));
         let text = std::fs::read_to_string(&file).map_err(fault)?;
