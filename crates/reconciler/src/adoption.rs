@@ -282,6 +282,9 @@ impl Observed {
         shape::accept(&Observed { queue: Queue::default(), ..self.clone() }, &mut queue);
         (queue.epoch, queue.founding, queue.adoption) =
             (self.epoch, Founding::Done, Some(adoption));
+        if mutated!(self, AdoptsAnyRelease) {
+            queue.kafka_version = Some(self.spec.version.clone());
+        }
         versions::accept(self, &mut queue);
         queue
     }

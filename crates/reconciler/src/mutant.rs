@@ -101,6 +101,8 @@ pub enum Mutant {
     OmitsVoters,
     /// The static voters of a stopped cluster are those that have a pool and a claim so far.
     GuessesVoters,
+    /// A stopped cluster that is adopted again gets the release of its spec, even if that was refused.
+    AdoptsAnyRelease,
     /// A static voter gets an empty volume while there is no leader.
     StartsEmptyVoters,
     /// Refused brokers restart while the operator cannot reach the quorum.

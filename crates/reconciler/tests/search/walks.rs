@@ -21,6 +21,8 @@ const ACCIDENTS: usize = 12;
 /// The cluster stands still long before this many steps, unless the operator goes round in circles.
 const STEPS_MAX: usize = 5000;
 const ADVICE_MAX: usize = 8;
+/// The specs of some walks ask for this downgrade until the user repairs everything.
+const REFUSED_RELEASE: &str = "4.3.1";
 
 struct Walk {
     random: Prng,
@@ -60,6 +62,9 @@ impl Walk {
         world.settle();
         if is_adopted {
             adopt(&mut world);
+        }
+        if seed % 16 == 6 {
+            world.truth.spec.version = REFUSED_RELEASE.to_owned();
         }
         world.mishaps = Mishaps { crashes: 2, lost_responses: 2, ..Mishaps::default() };
         (world.has_slow_nodes, world.writes_status, world.truth.mutant) = (true, true, mutant);
@@ -103,6 +108,9 @@ impl Walk {
         self.world.is_excused |=
             has_changed && matches!(self.world.operator, Operator::Executing(_));
         check(&self.world)?;
+        if self.world.truth.queue.kafka_version.as_deref() == Some(REFUSED_RELEASE) {
+            return Err(Fault::TooOldRelease.into());
+        }
         if self.world.hides_a_voter() {
             return Err(End::Excused);
         }
@@ -153,6 +161,7 @@ impl Walk {
             }
         }
         self.come_to_rest()?;
+        self.world.truth.spec.version = "4.4.0".to_owned();
         self.world.repair_all(&mut self.dropped);
         self.tell(|| "THE USER repairs everything".to_owned());
         for _ in 0..ADVICE_MAX {
@@ -339,6 +348,7 @@ fn walks_find_every_missing_rule() {
         (M::OmitsVoters, F::UnknownLeader, 44),
         (M::StartsEmptyVoters, F::VoterForgotItsLog, 33),
         (M::RestartsRefusedBrokersBlindly, F::ErasedLastCopy, 115),
+        (M::AdoptsAnyRelease, F::TooOldRelease, 822),
         (M::KeepsOldStatus, F::WronglyReady, 52),
         (M::KnowsOnlyStoppedVoters, F::Stuck, 2757),
         (M::GuessesVoters, F::OtherStaticVoters, 238),
