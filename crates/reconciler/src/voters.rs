@@ -122,7 +122,8 @@ pub(crate) fn lacks_addresses(seen: &Observed, id: NodeId) -> bool {
     let waits = !seen.queue.is_deleting() && !mutated!(seen, CountsOnlyStayingVoters);
     let mut gone = leaving.clone();
     gone.retain(|id| !waits || quorum.is_none_or(|it| !it.voters.contains_key(id)));
-    [leaving, gone].iter().any(|it| lacks_addresses_without(seen, id, it))
+    lacks_addresses_without(seen, id, &leaving)
+        || (gone != leaving && lacks_addresses_without(seen, id, &gone))
 }
 
 fn lacks_addresses_without(seen: &Observed, id: NodeId, leaving: &BTreeSet<NodeId>) -> bool {
