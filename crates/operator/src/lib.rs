@@ -29,6 +29,8 @@ mod listeners;
 mod manifests;
 mod metrics;
 mod node_files;
+#[cfg(test)]
+mod node_walks;
 mod objects;
 mod observe;
 mod ownership;
