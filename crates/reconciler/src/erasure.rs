@@ -1,5 +1,7 @@
 //! Restarts after which a node has empty volumes. They wait while that node has the last copy of something.
 
+use crate::metadata::Broker;
+use crate::mutant::mutated;
 use crate::observed::Observed;
 use crate::queue::Founding;
 use crate::reason::{Reason, Warning};
@@ -36,6 +38,22 @@ pub(crate) fn obstacle(seen: &Observed, id: NodeId) -> Option<String> {
     let broker = seen.broker(id).filter(|_| loses_claims(seen, id))?;
     let partition = broker.only_copy.as_ref().or(broker.offline_partition.as_ref())?;
     Some(format!("partitions such as {partition} have no other replica in sync"))
+}
+
+/// A working broker whose certificate is refused and whose claims are being deleted, if it may not restart yet. The other refused
+/// brokers wait for it. They could copy no records from it after their restart, so it would be left with the last copy.
+pub(crate) fn awaited_broker(seen: &Observed) -> Option<NodeId> {
+    let is_unknown = seen.metadata.is_none() && !mutated!(seen, RestartsRefusedBrokersBlindly);
+    // If it has a last copy already, only the user can decide anyway.
+    let shares_replicas = |it: &Broker| !it.is_fenced && it.replicas > 0 && it.only_copy.is_none();
+    seen.nodes().find(|id| {
+        seen.pods.get(id).is_some_and(|it| it.is_refused && !it.is_current)
+            && seen.has_ready_pod(*id)
+            && loses_claims(seen, *id)
+            && (is_unknown || seen.broker(*id).is_some_and(shares_replicas))
+            && obstacle(seen, *id).is_some()
+            && !mutated!(seen, PassesBlockedBrokers)
+    })
 }
 
 /// Says that running nodes are about to lose their volumes.

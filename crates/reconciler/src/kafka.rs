@@ -170,7 +170,7 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         );
         return (Reason::WaitingForBroker, message);
     }
-    if let Some(restart) = restarts::status(seen).filter(|_| seen.metadata.is_some()) {
+    if let Some(restart) = restarts::status(seen) {
         // Those nodes may be the reason, and only the user can bring them back.
         let is_blocked = restart.0 == Reason::RestartBlocked && !mutated!(seen, HidesLostNodes);
         let lost = without_pool(seen).filter(|_| is_blocked);

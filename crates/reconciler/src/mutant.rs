@@ -111,6 +111,8 @@ pub enum Mutant {
     KeepsOldStatus,
     /// A node that does not start may know only voters that do not work either.
     KnowsOnlyStoppedVoters,
+    /// Refused brokers restart before one that loses its volumes and has to wait.
+    PassesBlockedBrokers,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -93,6 +93,13 @@ fn is_next_refused(seen: &Observed, id: NodeId) -> bool {
         && seen.nodes().find(can_be_erased).map_or(!erasure::erases(seen, id), |first| first == id)
 }
 
+/// Whether the restart of a node would erase a last copy, now or later.
+fn endangers_data(seen: &Observed, id: NodeId) -> bool {
+    let is_refused = seen.pods.get(&id).is_some_and(|it| it.is_refused);
+    erasure::obstacle(seen, id).is_some()
+        || (is_refused && !is_down(seen, id) && erasure::awaited_broker(seen).is_some())
+}
+
 /// The pod of a node, if it has to be replaced.
 fn outdated_pod(seen: &Observed, id: NodeId) -> Option<&Pod> {
     let pod = seen.pods.get(&id).filter(|it| !it.is_ending && !seen.is_leaving(id))?;
@@ -106,7 +113,7 @@ fn stale(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
         // Its next pod would lack a listener, and need another restart.
         let waits = seen.listeners.incomplete.contains_key(id) && !is_down(seen, *id);
         !waits
-            && erasure::obstacle(seen, *id).is_none()
+            && !endangers_data(seen, *id)
             && seen.queue.restarts.get(id).is_none_or(|it| it.pod != pod.uid)
     })
 }
@@ -221,7 +228,7 @@ pub(crate) fn changes(seen: &Observed) -> Vec<Change> {
     if next.is_empty() && is_known && waiting.len() == all.len() {
         next.extend(waiting.first().filter(|id| may_stop(seen, &[**id].into())));
     }
-    next.retain(|id| erasure::obstacle(seen, *id).is_none());
+    next.retain(|id| !endangers_data(seen, *id));
     next.into_iter().map(Change::RestartPod).collect()
 }
 
@@ -238,6 +245,11 @@ fn last_copy(seen: &Observed, nodes: impl IntoIterator<Item = NodeId>) -> Option
 
 /// What the restart does, or why it waits. `None`: there is none.
 pub(crate) fn status(seen: &Observed) -> Option<(Reason, String)> {
+    if let Some((reason, message)) = last_copy(seen, erasure::awaited_broker(seen)) {
+        let others = "The other brokers need new certificates too. They wait, so that this node is not left with the last copy.";
+        return Some((reason, format!("{message} {others}")));
+    }
+    seen.metadata.as_ref()?;
     let (current, next) = (join(seen.queue.restarts.keys()), stale(seen).collect::<Vec<_>>());
     if current.is_empty() && next.is_empty() {
         return last_copy(seen, seen.nodes());

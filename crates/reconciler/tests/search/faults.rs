@@ -156,7 +156,6 @@ pub fn check_restart(seen: &Observed, id: NodeId) -> Result<(), Fault> {
             && it.replicas > 0
             && !it.is_fenced
             && it.only_copy.is_none()
-            && !metadata.quorum.voters.contains_key(other)
     };
     let is_safe_copy = is_refused(&id)
         && !seen.ending_claims.contains(&id)

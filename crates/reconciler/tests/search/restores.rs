@@ -201,3 +201,15 @@ fn static_quorum_without_queue_and_annotations_is_left_alone() {
     (world.truth.strimzi.command, world.truth.strimzi.must_pause) = (None, false);
     assert!(world.after(DeleteQueue).changes.is_empty());
 }
+
+#[test]
+fn nodes_with_both_roles_wait_for_one_whose_claims_are_deleted() {
+    let mut world = running(&Scenario { is_combined: true, ..Scenario::default() });
+    world.forget_claims(LAST);
+    world.truth.ending_claims.insert(LAST);
+    world.authority += 1;
+    (world.is_cut_off, world.is_excused) = (true, true);
+    assert_eq!(world.when(|_| {}).restarts(), [0; 0], "node 2 would keep the only copy");
+    says(&world.kafka().message, "Node 2 would restart with empty volumes");
+    assert_eq!(world.when(|it| it.lose_pods(&[LAST.0])).restarts(), [0, 1]);
+}

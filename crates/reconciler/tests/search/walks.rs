@@ -329,7 +329,7 @@ fn walks_find_every_missing_rule() {
         (M::RemembersIds, F::UnknownLeader, 84),
         (M::CorrectsThroughBroker, F::Stuck, 4),
         (M::ProvidesOnce, F::Stuck, 3),
-        (M::RollsRefusedBrokers, F::Stuck, 21),
+        (M::RollsRefusedBrokers, F::Stuck, 23),
         (M::ErasesRefusedBrokersLast, F::ErasedLastCopy, 25),
         (M::KnowsNoVoter, F::Stuck, 1),
         (M::CountsOnlyStayingVoters, F::UnknownLeader, 465),
@@ -350,8 +350,9 @@ fn walks_find_every_missing_rule() {
         (M::RestartsRefusedBrokersBlindly, F::ErasedLastCopy, 115),
         (M::AdoptsAnyRelease, F::TooOldRelease, 822),
         (M::KeepsOldStatus, F::WronglyReady, 52),
-        (M::KnowsOnlyStoppedVoters, F::Stuck, 2757),
+        (M::KnowsOnlyStoppedVoters, F::Stuck, 6433),
         (M::GuessesVoters, F::OtherStaticVoters, 238),
+        (M::PassesBlockedBrokers, F::ErasedLastCopy, 103),
     ] {
         let is_found = |seed: &u64| {
             fault_of(*seed, Some(mutant)) == Some(fault) && fault_of(*seed, None).is_none()
