@@ -67,9 +67,14 @@ impl Clients {
 
     /// Creates [`ORDERS`] with these replicas, and writes to it with `acks=all` until [`Clients::end_traffic`].
     pub fn start_traffic(&self, replicas: &[&[i32]]) -> TestResult<Traffic> {
-        self.create_filled(ORDERS, replicas, 0)?;
+        self.start_traffic_to(ORDERS, replicas)
+    }
+
+    /// The same with another topic.
+    pub fn start_traffic_to(&self, topic: &str, replicas: &[&[i32]]) -> TestResult<Traffic> {
+        self.create_filled(topic, replicas, 0)?;
         let partitions = i32::try_from(replicas.len()).unwrap_or(i32::MAX);
-        Ok(Traffic::to(self.addresses.clone(), ORDERS, partitions, 0, Duration::from_millis(200)))
+        Ok(Traffic::to(self.addresses.clone(), topic, partitions, 0, Duration::from_millis(200)))
     }
 
     /// Fails unless each acknowledged record exists once and in its order.

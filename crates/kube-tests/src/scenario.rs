@@ -40,6 +40,15 @@ impl Objects {
         self.merge(kind, name, json!({ "metadata": { "annotations": { key: to } } }))
     }
 
+    /// Sets the label with the cluster of an object. The operator does not see an object without it.
+    pub fn set_cluster(&self, kind: Kind, name: &str, cluster: Option<&str>) -> TestResult<()> {
+        self.merge(
+            kind,
+            name,
+            json!({ "metadata": { "labels": { "strimzi.io/cluster": cluster } } }),
+        )
+    }
+
     /// Creates a rebalance of the cluster `my` that needs no approval.
     pub fn rebalance(&self, name: &str, spec: Value) -> TestResult<()> {
         let annotations = json!({ "strimzi.io/rebalance-auto-approval": "true" });
@@ -96,8 +105,13 @@ impl Objects {
 impl OperatedCluster {
     /// Clients that begin at these brokers of the pool `brokers`. They use port 9092.
     pub fn clients(&mut self, brokers: &[i32]) -> Clients {
+        self.clients_of("brokers", brokers)
+    }
+
+    /// The same for another pool.
+    pub fn clients_of(&mut self, pool: &str, brokers: &[i32]) -> Clients {
         let address =
-            |id| format!("{}:9092", self.kubelet.runner.address(&format!("my-brokers-{id}")));
+            |id| format!("{}:9092", self.kubelet.runner.address(&format!("my-{pool}-{id}")));
         Clients { addresses: brokers.iter().map(address).collect() }
     }
 
@@ -149,6 +163,47 @@ impl OperatedCluster {
     pub fn change(&mut self, kafka: Value) -> TestResult<Value> {
         self.objects.merge(Kind::Kafka, "my", json!({ "spec": { "kafka": kafka } }))?;
         self.await_ready()
+    }
+
+    /// Takes the label from a pool with most voters, and asks for a restart of the brokers meanwhile. Then undoes both. Fails if a node
+    /// stops, or unless the status names the voters with these `ids`.
+    pub fn hide_voters(&mut self, pool: &str, ids: &str) -> TestResult<()> {
+        let objects = self.objects.clone();
+        let set = |value: Value| {
+            let config = json!({ "socket.request.max.bytes": value });
+            objects.merge(Kind::Kafka, "my", json!({ "spec": { "kafka": { "config": config } } }))
+        };
+        let text = format!("Controllers {ids} are voters, but no pool has them");
+        objects.set_cluster(Kind::KafkaNodePool, pool, None)?;
+        self.await_condition(Kind::Kafka, "my", &text)?;
+        set(json!(50_000_000))?;
+        let generation = objects.get(Kind::Kafka, "my")?["metadata"]["generation"].take();
+        self.until("the operator has seen the new setting", || {
+            let status = objects.has_condition(Kind::Kafka, "my", &text)?;
+            ensure!(status["observedGeneration"] == generation, "{status}");
+            Ok(())
+        })?;
+        let queue = objects.queue("my")?;
+        ensure!(queue["restarts"].as_object().is_none_or(|it| it.is_empty()), "{queue}");
+        self.restart_operator(|_| {
+            set(Value::Null)?;
+            objects.set_cluster(Kind::KafkaNodePool, pool, Some("my"))
+        })?;
+        self.await_ready()?;
+        let stops = self.take_stops();
+        ensure!(stops.is_empty(), "{stops:?} have stopped while the pool was missing");
+        Ok(())
+    }
+
+    /// Deletes all Secrets of the cluster while the operator is down.
+    pub fn lose_secrets(&mut self) -> TestResult<()> {
+        self.restart_operator(|objects| {
+            let secrets = objects.list(Kind::Secret)?;
+            let names = secrets.iter().filter_map(|it| it["metadata"]["name"].as_str());
+            names
+                .filter(|it| it.starts_with("my-"))
+                .try_for_each(|it| objects.delete(Kind::Secret, it))
+        })
     }
 
     /// The names of the pods that were stopped since the last call, in their order.

@@ -162,16 +162,31 @@ fn adopt(test: &mut OperatedCluster, strimzi: &Strimzi, clients: &Clients) -> Te
     })
 }
 
-/// Only the queue and the running quorum had the list of voters.
-fn lose_queue_and_pods(test: &mut OperatedCluster, clients: &Clients) -> TestResult<()> {
-    let before = test.objects.queue("my")?["adoption"].take();
+/// Only the queue and the running quorum had the list of voters. The operator sees the claims of two of them late, and then their pool.
+fn restore_in_parts(test: &mut OperatedCluster, clients: &Clients) -> TestResult<()> {
+    let (objects, late) =
+        (test.objects.clone(), ["data-my-controllers-3", "data-my-controllers-4"]);
+    let before = objects.queue("my")?["adoption"].take();
     test.restart_operator(|objects| {
         objects.delete(Kind::ConfigMap, "my-quorate-queue")?;
+        late.iter()
+            .try_for_each(|it| objects.set_cluster(Kind::PersistentVolumeClaim, it, None))?;
+        let nothing = json!({ "nodeIds": null, "roles": null, "replicas": null });
+        objects.merge_status(Kind::KafkaNodePool, "controllers", nothing)?;
         PODS.iter().try_for_each(|pod| {
             objects.delete(Kind::ConfigMap, pod)?;
             objects.delete(Kind::Pod, pod)
         })
     })?;
+    test.await_condition(Kind::Kafka, "my", "Pool controllers has only the controllers [2]")?;
+    objects.set_cluster(Kind::KafkaNodePool, "controllers", None)?;
+    late.iter()
+        .try_for_each(|it| objects.set_cluster(Kind::PersistentVolumeClaim, it, Some("my")))?;
+    test.await_condition(Kind::Kafka, "my", "Nodes [2,3,4] have claims or pods but no pool")?;
+    for pod in PODS {
+        ensure!(objects.get(Kind::Pod, pod)?.is_null(), "{pod} has started without all voters");
+    }
+    objects.set_cluster(Kind::KafkaNodePool, "controllers", Some("my"))?;
     test.await_condition(Kind::Kafka, "my", "Adopting")?;
     test.await_ready()?;
     await_health(test, clients)?;
@@ -253,8 +268,12 @@ fn cluster_of_strimzi_is_adopted_and_handed_back() -> TestResult<()> {
 
     let report = nothing_changes_before_the_pause(&mut test)?;
     adopt(&mut test, &strimzi, &clients)?;
-    lose_queue_and_pods(&mut test, &clients)?;
     ensure!(versions(&objects, &[Kind::PersistentVolumeClaim])? == claims, "a claim has changed");
+    test.hide_voters("controllers", "[2,3,4]")?;
+    // No client waits as long as that outage may last.
+    clients.end_traffic(traffic)?;
+    restore_in_parts(&mut test, &clients)?;
+    let traffic = clients.start_traffic_to("later", &[&[0, 1], &[1, 0]])?;
     hand_back(&mut test, &strimzi, &clients)?;
 
     clients.end_traffic(traffic)?;

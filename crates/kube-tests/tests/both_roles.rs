@@ -1,7 +1,7 @@
 //! Nodes with both roles, and a downgrade. Such a node runs Kafka's own controller, so the quorum is mixed.
 
 use quorate_interop::{TestResult, WorkDir, ensure};
-use quorate_kube_tests::{Clients, Kind, Moment, ORDERS, OperatedCluster};
+use quorate_kube_tests::{Clients, Kind, Moment, ORDERS, OperatedCluster, labelled, small_moves};
 use serde_json::json;
 
 fn await_members(
@@ -78,6 +78,47 @@ fn combined_nodes_join_are_downgraded_and_leave() -> TestResult<()> {
         ensure!(objects.get(Kind::KafkaNodePool, "both")?.is_null(), "it is not");
         Ok(())
     })?;
+    kafka.end_traffic(traffic)?;
+    drop(test);
+    work.succeeded();
+    Ok(())
+}
+
+/// Kafka's controllers refuse the operator's new certificate, so nothing tells it which replicas are in sync.
+#[test]
+fn deleted_claim_keeps_no_last_copy_after_the_loss_of_all_secrets() -> TestResult<()> {
+    let mut work = WorkDir::new("both-secrets")?;
+    let listeners = json!([{ "name": "plain", "port": 9092, "type": "internal", "tls": false }]);
+    let mut config = small_moves();
+    config["min.insync.replicas"] = json!(1);
+    let spec = json!({ "kafka": { "listeners": listeners, "config": config } });
+    let mut test = OperatedCluster::start_after(work.path(), spec, [0, 0], true, |objects| {
+        let storage = json!({ "type": "persistent-claim", "size": "1Gi" });
+        let spec = json!({ "replicas": 3, "roles": ["broker", "controller"], "storage": storage });
+        objects.apply(Kind::KafkaNodePool, labelled("both", "my", spec))
+    })?;
+    let (objects, claim) = (test.objects.clone(), "data-my-both-2");
+    let kafka = test.clients_of("both", &[0, 1, 2]);
+    let traffic = kafka.start_traffic(&[&[2, 0, 1]])?;
+
+    objects.delete(Kind::PersistentVolumeClaim, claim)?;
+    test.lose_secrets()?;
+    test.await_condition(Kind::Kafka, "my", "RestartBlocked: Node 2 would restart with empty")?;
+    kafka.create_filled("meanwhile", &[&[0, 1, 2]], 1)?;
+    (0..3).try_for_each(|id| objects.has_pod(&format!("my-both-{id}")))?;
+    ensure!(test.take_stops().is_empty(), "a node has stopped");
+
+    // The user follows the advice. Kubernetes releases a claim when no pod uses it.
+    objects.delete(Kind::Pod, "my-both-2")?;
+    test.await_condition(Kind::Kafka, "my", "claims of nodes [2] are being deleted")?;
+    test.kubelet.runner.lose_volume(claim);
+    objects.merge(
+        Kind::PersistentVolumeClaim,
+        claim,
+        json!({ "metadata": { "finalizers": null } }),
+    )?;
+    await_members(&mut test, &kafka, &[0, 1, 2], &[0, 1, 2])?;
+    test.until("all replicas are in sync", || kafka.are_in_sync())?;
     kafka.end_traffic(traffic)?;
     drop(test);
     work.succeeded();

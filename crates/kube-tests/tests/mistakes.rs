@@ -1,5 +1,5 @@
 //! What an administrator does to a small cluster that runs: it outgrows its only controller, gets ACLs, and a setting that kills it.
-//! Another one has a frozen voter, gets its controllers' ids back in another pool, and loses all Secrets.
+//! Another one has a frozen voter, gets its controllers' ids back in another pool, and loses that pool and all Secrets.
 
 use quorate_interop::{Failure, Signal, TestResult, WorkDir, ensure};
 use quorate_kube_tests::{Clients, Kind, OperatedCluster, labelled, small_moves};
@@ -112,6 +112,11 @@ fn brokers_learn_new_addresses_of_old_ids(
         ensure!(leader != 2, "they name the old one");
         Ok(())
     })?;
+    let objects = test.objects.clone();
+    test.until("the controller that knows no working voter gets another pod", || {
+        ensure!(objects.has_pod("my-controllers-2").is_err(), "it has its old one");
+        Ok(())
+    })?;
     test.kubelet.resume("my-controllers-2");
     each_restarts_once(test, kafka, &[BROKER, "my-brokers-1"])
 }
@@ -139,11 +144,7 @@ fn brokers_recover_from_lost_secrets(
     kafka: &Clients,
 ) -> TestResult<()> {
     let before = test.objects.secret("my-cluster-ca")?;
-    test.restart_operator(|objects| {
-        let secrets = objects.list(Kind::Secret)?;
-        let names = secrets.iter().filter_map(|it| it["metadata"]["name"].as_str());
-        names.filter(|it| it.starts_with("my-")).try_for_each(|it| objects.delete(Kind::Secret, it))
-    })?;
+    test.lose_secrets()?;
     let all = [BROKER, "my-brokers-1", "my-controllers-2", "my-others-3", "my-others-4"];
     each_restarts_once(test, kafka, &all)?;
     ensure!(test.objects.secret("my-cluster-ca")? != before, "the authority is the same");
@@ -162,6 +163,7 @@ fn records_survive_a_frozen_voter_reused_ids_and_lost_secrets() -> TestResult<()
     let traffic = kafka.start_traffic(&[&[0, 1], &[1, 0]])?;
     frozen_voter_is_named(&mut test)?;
     brokers_learn_new_addresses_of_old_ids(&mut test, &kafka)?;
+    test.hide_voters("others", "[3,4]")?;
     brokers_recover_from_lost_secrets(&mut test, &kafka)?;
     kafka.end_traffic(traffic)?;
     drop(test);
