@@ -69,6 +69,7 @@ impl<R: PodRunner> Kubelet<R> {
                 if lacks_variable(objects, &pod)? {
                     continue;
                 }
+                bind_claims(objects, &pod)?;
                 // The binding has added the labels of the node.
                 let ip = self.runner.start(&objects.get(Kind::Pod, name)?)?;
                 self.running.insert(name.to_owned(), pod["metadata"]["uid"].clone());
@@ -97,4 +98,15 @@ fn lacks_variable(objects: &Objects, pod: &Value) -> TestResult<bool> {
         }
     }
     Ok(false)
+}
+
+/// A pod starts only when its claims have volumes.
+fn bind_claims(objects: &Objects, pod: &Value) -> TestResult<()> {
+    let volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
+    for name in volumes.filter_map(|it| it["persistentVolumeClaim"]["claimName"].as_str()) {
+        if objects.get(Kind::PersistentVolumeClaim, name)?["status"]["phase"] == "Pending" {
+            objects.merge_status(Kind::PersistentVolumeClaim, name, json!({ "phase": "Bound" }))?;
+        }
+    }
+    Ok(())
 }

@@ -117,14 +117,12 @@ fn set_replicas(test: &mut OperatedCluster, replicas: usize) -> TestResult<()> {
 
 fn claims_grow_without_a_restart(test: &mut OperatedCluster) -> TestResult<()> {
     let objects = test.objects.clone();
-    for (name, claim) in claims(&objects)? {
+    for claim in claims(&objects)?.values() {
         ensure!(
             claim["metadata"]["ownerReferences"].is_null(),
             "it would go with the cluster: {claim}"
         );
         ensure!(claim["spec"]["volumeAttributesClassName"] == "for-1gi", "{claim}");
-        // Kubernetes enlarges only a bound claim.
-        objects.merge_status(Kind::PersistentVolumeClaim, &name, json!({ "phase": "Bound" }))?;
     }
     set_storage(test, &storage(&[0, 1], "2Gi", true))?;
     test.wait("the claims have grown, and belong to the cluster", |_| {

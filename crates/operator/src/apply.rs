@@ -261,7 +261,7 @@ fn already_exists(error: &kube::Error) -> bool {
 }
 
 /// The API for the kind of a manifest.
-fn api_of(place: &Place, object: &Value) -> Api<DynamicObject> {
+pub fn api_of(place: &Place, object: &Value) -> Api<DynamicObject> {
     let field = |name: &str| object[name].as_str().unwrap_or_default();
     let (group, version) = field("apiVersion").split_once('/').unwrap_or(("", field("apiVersion")));
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, field("kind")));

@@ -5,7 +5,7 @@ use crate::manifests::{ClusterSpec, claim_name};
 use crate::objects::{CLUSTER_ID, annotation, node_of};
 use crate::observe::{Place, Snapshot};
 use crate::specs::bytes;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use quorate_base::NodeId;
@@ -24,16 +24,33 @@ fn is_ending(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_some()
 }
 
+fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
+    bytes(&claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
+}
+
+/// The spec of a claim that waits for a new volume. One that names or selects a volume, or copies one, is about to have data.
+fn unbound(claim: &PersistentVolumeClaim) -> Option<&PersistentVolumeClaimSpec> {
+    let is_pending = claim.status.as_ref()?.phase.as_deref() == Some("Pending");
+    claim.spec.as_ref().filter(|it| {
+        is_pending
+            && it.volume_name.is_none()
+            && it.selector.is_none()
+            && it.data_source.is_none()
+            && it.data_source_ref.is_none()
+    })
+}
+
 /// Adds what the planner needs to know of the claims.
 pub fn observe(place: &Place, snapshot: &mut Snapshot) {
     let (spec, claims) = (snapshot.spec(place), &snapshot.claims);
     let outdated =
         spec.seen.nodes().filter(|id| !spec.claim_patches(*id, claims).is_empty()).collect();
-    let of_node = |(name, _): (&String, _)| {
+    let of_node = |name: &str| {
         let id = node_of(name)?;
         Some((id, name.strip_suffix(&format!("-{}", spec.node_name(id)?))?.to_owned()))
     };
-    let live = claims.iter().filter(|(_, it)| !is_ending(it)).filter_map(of_node).collect();
+    let live = claims.iter().filter(|(_, it)| !is_ending(it));
+    let live = Vec::from_iter(live.filter_map(|(name, it)| Some((of_node(name)?, it))));
     let needs_ending = |id: &NodeId| {
         spec.claims(*id).iter().any(|(it, _)| stored(it, claims).is_some_and(is_ending))
     };
@@ -43,7 +60,13 @@ pub fn observe(place: &Place, snapshot: &mut Snapshot) {
     let of_pools = names().filter_map(|it| spec.pool_of_claim(it)).collect();
     let seen = &mut snapshot.seen;
     (seen.claims, seen.pool_claims) = (nodes, of_pools);
-    (seen.small_claims, seen.volume_claims, seen.ending_claims) = (outdated, live, ending);
+    (seen.small_claims, seen.ending_claims) = (outdated, ending);
+    for (key, claim) in live {
+        seen.claim_bytes.extend(requested_bytes(claim).map(|it| (key.clone(), it)));
+        seen.unbound_claims
+            .extend(unbound(claim).map(|it| (key.clone(), it.storage_class_name.clone())));
+        seen.volume_claims.insert(key);
+    }
 }
 
 /// The cluster id of most claims. A single one may come from a backup of an earlier cluster.
@@ -111,12 +134,7 @@ impl ClusterSpec<'_> {
                     json!({ "spec": { "volumeAttributesClassName": class } }),
                 ));
             }
-            let requested = || {
-                bytes(
-                    &claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0,
-                )
-            };
-            if requested().is_some_and(|it| it < wanted_bytes) {
+            if requested_bytes(claim).is_some_and(|it| it < wanted_bytes) {
                 patches.push((
                     claim.name_any(),
                     json!({ "spec": { "resources": wanted["spec"]["resources"] } }),

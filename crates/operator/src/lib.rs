@@ -38,6 +38,7 @@ mod pods;
 mod progress;
 mod properties;
 mod readable;
+mod rejections;
 mod replicas;
 mod secrets;
 mod security;

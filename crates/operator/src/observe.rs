@@ -19,7 +19,7 @@ use crate::objects::{
 use crate::pods::{Pods, data_volumes, is_ready, selector};
 use crate::secrets::Secrets;
 use crate::strimzi::{self, Workloads};
-use crate::{ownership, progress, specs, support, topic_replicas};
+use crate::{ownership, progress, rejections, specs, support, topic_replicas};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -149,6 +149,9 @@ pub async fn observe_processes(
     snapshot: &mut Snapshot,
     memory: &mut Memory,
 ) -> Result<(), String> {
+    if snapshot.seen.is_in_charge() {
+        rejections::observe(place, snapshot).await?;
+    }
     processes(place, snapshot, memory).await?;
     if !snapshot.seen.is_in_charge() {
         let now = memory.now().wall_ms.unsigned_abs() / 1000;

@@ -111,6 +111,16 @@ pub fn roles(pool: &Value) -> Roles {
     Roles { is_broker: has_role("broker"), is_controller: has_role("controller") }
 }
 
+fn volume_id(volume: &Value) -> u32 {
+    volume["id"].as_u64().and_then(|it| u32::try_from(it).ok()).unwrap_or_default()
+}
+
+/// Whether the JBOD volume at this index has the id of an earlier one. It is ignored then.
+pub fn repeats_id(storage: &Value, index: usize) -> bool {
+    let volumes = &storage["volumes"];
+    (0..index).any(|earlier| volume_id(&volumes[earlier]) == volume_id(&volumes[index]))
+}
+
 /// The roles and volumes in the `spec` of a `KafkaNodePool`.
 pub fn shape(pool: &Value) -> Shape {
     let volume = |name: String, spec: &Value| {
@@ -123,14 +133,12 @@ pub fn shape(pool: &Value) -> Shape {
     };
     let storage = &pool["storage"];
     let volumes = if storage["type"] == "jbod" {
-        let id = |it: &Value| {
-            it["id"].as_u64().and_then(|it| u32::try_from(it).ok()).unwrap_or_default()
-        };
-        let mut volumes: Vec<&Value> =
-            storage["volumes"].as_array().into_iter().flatten().collect();
+        let all = storage["volumes"].as_array().into_iter().flatten().enumerate();
+        let mut volumes =
+            Vec::from_iter(all.filter(|(index, _)| !repeats_id(storage, *index)).map(|(_, it)| it));
         // The first one has the metadata log.
-        volumes.sort_by_key(|it| (it["kraftMetadata"] != "shared", id(it)));
-        volumes.into_iter().map(|it| volume(Volume::name_of(id(it)), it)).collect()
+        volumes.sort_by_key(|it| (it["kraftMetadata"] != "shared", volume_id(it)));
+        volumes.into_iter().map(|it| volume(Volume::name_of(volume_id(it)), it)).collect()
     } else {
         vec![volume("data".to_owned(), storage)]
     };

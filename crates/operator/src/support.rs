@@ -167,6 +167,9 @@ pub fn unsupported<'a>(
         ignore(&place, storage, STORAGE);
         for (index, volume) in storage["volumes"].as_array().into_iter().flatten().enumerate() {
             ignore(&format!("{place}.volumes[{index}]"), volume, VOLUME);
+            if specs::repeats_id(storage, index) {
+                more.push(format!("{place}.volumes[{index}] (another volume has its id)"));
+            }
         }
     }
     found.ignored.extend(more);

@@ -113,6 +113,10 @@ pub enum Mutant {
     KnowsOnlyStoppedVoters,
     /// Refused brokers restart before one that loses its volumes and has to wait.
     PassesBlockedBrokers,
+    /// A node stops although Kubernetes would refuse its next pod.
+    IgnoresRejections,
+    /// The removal of a volume that a node never had waits for that node's report.
+    WaitsForUnusedVolumes,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -49,6 +49,12 @@ pub struct Observed {
     pub ending_claims: BTreeSet<NodeId>,
     /// The nodes with a claim that is smaller than the queue says, or that has the wrong owner.
     pub small_claims: BTreeSet<NodeId>,
+    /// The bytes that each of the [`volume_claims`](Observed::volume_claims) requests.
+    pub claim_bytes: BTreeMap<(NodeId, String), u64>,
+    /// Those that still wait for a new, empty volume, each with its storage class.
+    pub unbound_claims: BTreeMap<(NodeId, String), Option<String>>,
+    /// The nodes in the queue's restarts whose next pod or claims Kubernetes would refuse, each with the reason.
+    pub rejections: BTreeMap<NodeId, String>,
     /// The nodes whose pod is current and not ready, and whose file or claims are missing or out of date.
     pub unprovided: BTreeSet<NodeId>,
     /// Whether an object that all nodes share is missing or out of date: a service, the disruption budget, or the balancer's pod.

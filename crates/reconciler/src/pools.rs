@@ -98,6 +98,7 @@ fn node_ids(
 fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
     let mut warnings = Vec::from_iter(limits::too_many_replicas(pool));
     warnings.extend(volumes::warning(seen, pool));
+    warnings.extend(shape::warning(seen, pool));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     let (shape, refused) = shape::merge(seen, name, pool);
     if !refused.is_empty() {

@@ -119,7 +119,7 @@ fn stale(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ {
 }
 
 /// The nodes in the queue that still have their old pod. Those that were down come first: their deletion may be under way.
-fn not_deleted(seen: &Observed) -> Vec<NodeId> {
+pub fn not_deleted(seen: &Observed) -> Vec<NodeId> {
     let is_old = |(id, restart): &(&NodeId, &Restart)| {
         let pod = seen.pods.get(id).filter(|it| !it.is_ending);
         pod.is_some_and(|it| it.uid == restart.pod || mutated!(seen, ForgetsPod))
@@ -228,6 +228,7 @@ pub(crate) fn changes(seen: &Observed) -> Vec<Change> {
     if next.is_empty() && is_known && waiting.len() == all.len() {
         next.extend(waiting.first().filter(|id| may_stop(seen, &[**id].into())));
     }
+    next.retain(|id| !seen.rejections.contains_key(id) || mutated!(seen, IgnoresRejections));
     next.retain(|id| !endangers_data(seen, *id));
     next.into_iter().map(Change::RestartPod).collect()
 }
@@ -248,6 +249,13 @@ pub(crate) fn status(seen: &Observed) -> Option<(Reason, String)> {
     if let Some((reason, message)) = last_copy(seen, erasure::awaited_broker(seen)) {
         let others = "The other brokers need new certificates too. They wait, so that this node is not left with the last copy.";
         return Some((reason, format!("{message} {others}")));
+    }
+    if let Some((id, why)) = seen.rejections.first_key_value() {
+        let message = format!(
+            "Node {id} needs a restart, but Kubernetes would refuse its {why}. The node keeps its pod. Correct the spec, or let \
+             Kubernetes accept it."
+        );
+        return Some((Reason::RestartBlocked, message));
     }
     seen.metadata.as_ref()?;
     let (current, next) = (join(seen.queue.restarts.keys()), stale(seen).collect::<Vec<_>>());

@@ -1,7 +1,8 @@
 //! The roles and volumes of a pool's nodes. The queue accepts only those changes of the spec that lose no data.
 
-use crate::observed::{NodePool, Observed};
+use crate::observed::{NodePool, Observed, Pod};
 use crate::queue::{Queue, VolumePhase};
+use crate::reason::{Reason, Warning};
 use crate::recovery;
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
@@ -101,6 +102,17 @@ impl Observed {
         all.filter(|it| !is_unmounted(it)).cloned().collect()
     }
 
+    /// Whether the volume with this name cannot have any data of a node, because Kubernetes has not provided it.
+    pub(crate) fn is_unused(&self, id: NodeId, name: &str) -> bool {
+        let claim = (id, name.to_owned());
+        let mounts = |pod: &&Pod| Volume::id_in(name).is_none_or(|it| pod.volumes.contains(&it));
+        let pod = self.pods.get(&id).filter(mounts);
+        if self.unbound_claims.contains_key(&claim) {
+            return pod.is_none_or(|it| !it.is_ready);
+        }
+        pod.is_none() && !self.volume_claims.contains(&claim) && !self.ending_claims.contains(&id)
+    }
+
     /// The volumes of a node whose claims exist and have `deleteClaim`.
     pub(crate) fn deletable_claims(&self, id: NodeId) -> impl Iterator<Item = &Volume> {
         self.shape(id).into_iter().flat_map(|it| &it.volumes).filter(move |it| {
@@ -170,6 +182,21 @@ impl Shape {
     }
 }
 
+/// Names the claims that wait for a volume of another class than their pool has now. Kubernetes cannot change their class.
+pub(crate) fn warning(seen: &Observed, pool: &NodePool) -> Option<Warning> {
+    let is_outdated = |((id, name), class): &(&(NodeId, String), &Option<String>)| {
+        let volume = seen.volumes(*id).into_iter().find(|it| it.name == *name);
+        let wanted = volume.and_then(|it| it.claim?.class);
+        pool.status.node_ids.contains(id) && wanted.is_some() && wanted != **class
+    };
+    let ((id, name), _) = seen.unbound_claims.iter().find(is_outdated)?;
+    let message = format!(
+        "The claim of volume {name} of node {id} waits for a volume of an earlier class. It has no data. Delete it, and the \
+         operator creates another one."
+    );
+    Some(Warning { reason: Reason::ChangeRefused, message })
+}
+
 /// The shape that a pool can get, and why it differs from the spec.
 pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec<String>) {
     let wanted = &pool.shape;
@@ -190,6 +217,10 @@ pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec
         if let (Some(old), Some(new)) = (&mut volume.claim, new.and_then(|it| it.claim.as_ref())) {
             old.is_deletable = new.is_deletable;
         }
+        // A size or class that Kubernetes has refused can be taken back.
+        let ids = || pool.status.node_ids.iter().copied();
+        let is_unused = ids().all(|id| seen.is_unused(id, &volume.name));
+        let largest = ids().filter_map(|id| seen.claim_bytes.get(&(id, volume.name.clone()))).max();
         let why = match (&mut volume.claim, new.map(|it| &it.claim)) {
             (_, None) if old.roles.is_controller => "cannot be removed from a controller",
             (Some(_), None) if keeps_ephemeral(old, wanted) => {
@@ -197,12 +228,16 @@ pub(crate) fn merge(seen: &Observed, name: &str, pool: &NodePool) -> (Shape, Vec
             }
             (_, None) => "cannot be removed",
             (None, Some(None)) => continue,
-            (Some(old), Some(Some(new))) if old.bytes == UNKNOWN_BYTES => {
+            (Some(old), Some(Some(new))) if old.bytes == UNKNOWN_BYTES || is_unused => {
                 old.clone_from(new);
                 continue;
             }
             (Some(old), Some(Some(new))) if old.class != new.class => "cannot change its class",
-            (Some(old), Some(Some(new))) if old.bytes > new.bytes => "cannot shrink",
+            (Some(old), Some(Some(new)))
+                if old.bytes > new.bytes && largest.is_none_or(|it| *it > new.bytes) =>
+            {
+                "cannot shrink"
+            }
             (Some(old), Some(Some(new))) => {
                 old.bytes = new.bytes;
                 continue;

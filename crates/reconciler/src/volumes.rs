@@ -10,7 +10,7 @@ use crate::observed::{NodePool, Observed};
 use crate::queue::{AfterStop, Outcome, Phase, Queue, QueuedRebalance, VolumePhase};
 use crate::reason::{Reason, Warning};
 use crate::request::{Mode, RebalanceSpec, VolumesOfBroker};
-use crate::shape;
+use crate::shape::{self, Volume};
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +30,10 @@ fn disk(seen: &Observed, (id, volume): NodeVolume) -> Option<&Disk> {
 
 fn is_mounted(seen: &Observed, (id, volume): NodeVolume) -> bool {
     seen.pods.get(&id).is_some_and(|it| it.volumes.contains(&volume))
+}
+
+fn is_unused(seen: &Observed, (id, volume): NodeVolume) -> bool {
+    seen.is_unused(id, &Volume::name_of(volume)) && !mutated!(seen, WaitsForUnusedVolumes)
 }
 
 /// Whether the broker's setting names the volume.
@@ -140,7 +144,9 @@ fn next_phase(seen: &Observed, it: NodeVolume, is_leaving: bool) -> Option<Volum
             Some(disk) if !stays_empty(seen, it, disk) => Some(Emptying),
             _ => phase,
         },
-        (Some(Abandoning), true) if is_mounted(seen, it) && !seen.spec.skips_check => {
+        (Some(Abandoning), true)
+            if is_mounted(seen, it) && !seen.spec.skips_check && !is_unused(seen, it) =>
+        {
             Some(Emptying)
         }
         (Some(Abandoning), true) => phase,
@@ -149,7 +155,10 @@ fn next_phase(seen: &Observed, it: NodeVolume, is_leaving: bool) -> Option<Volum
 
 /// The phase in which the next pod lacks the volume, if that loses nothing or the user accepts the loss.
 fn may_detach(seen: &Observed, it: NodeVolume) -> Option<VolumePhase> {
-    seen.metadata.as_ref()?;
+    // The quorum may be waiting for this node.
+    if seen.metadata.is_none() {
+        return is_unused(seen, it).then_some(VolumePhase::Abandoning);
+    }
     let (id, pod) = (it.0, seen.pods.get(&it.0));
     let has_no_replicas = seen.broker(id).is_none() && pod.is_none_or(|it| !it.is_broker);
     // An execution may have planned a move to this disk. And one that empties it would also move what comes there later.
@@ -160,7 +169,8 @@ fn may_detach(seen: &Observed, it: NodeVolume) -> Option<VolumePhase> {
         return Some(VolumePhase::Detaching);
     }
     let was_never_mounted = pod.is_some() && !is_mounted(seen, it);
-    (was_never_mounted || seen.spec.skips_check).then_some(VolumePhase::Abandoning)
+    (was_never_mounted || is_unused(seen, it) || seen.spec.skips_check)
+        .then_some(VolumePhase::Abandoning)
 }
 
 /// Whether the claim of a volume exists and has to go. Without a cordon, the volume may have got a replica after the last look.

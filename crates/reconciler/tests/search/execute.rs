@@ -123,6 +123,9 @@ impl World {
                 }
                 check_restart(seen, *id)?;
                 check_addresses(seen, *id)?;
+                if seen.rejections.contains_key(id) {
+                    return Err(Fault::StoppedWithoutNextPod);
+                }
                 self.restart(*id)?;
             }
             _ => self.tell_kafka(seen, change)?,

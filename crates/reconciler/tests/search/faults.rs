@@ -62,6 +62,8 @@ pub enum Fault {
     RefusedUsers,
     /// A restart has erased the only replica in sync, or has left it on volumes that are being deleted.
     ErasedLastCopy,
+    /// A node was stopped although Kubernetes refuses its next pod.
+    StoppedWithoutNextPod,
     /// The queue has a release that cannot read the cluster's metadata.
     TooOldRelease,
     /// Most voters have lost their log.

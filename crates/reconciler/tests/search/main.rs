@@ -5,6 +5,7 @@
 
 mod accidents;
 mod adoption;
+mod bad_volumes;
 mod balancer;
 mod disks;
 mod execute;

@@ -170,7 +170,9 @@ impl World {
         let node = &self.nodes[&id];
         let stored = self.truth.metadata.as_ref().and_then(|it| it.settings.get(BUFFER));
         let is_deadly = stored.into_iter().chain(&node.buffer).any(|it| it == DEADLY);
-        node.lacks_objects || (is_deadly && node.recipe.roles.is_some_and(|it| it.is_broker))
+        node.lacks_objects
+            || self.waits_for_volume(id)
+            || (is_deadly && node.recipe.roles.is_some_and(|it| it.is_broker))
     }
 
     /// Whether a node has a vote with its present volume.

@@ -6,6 +6,7 @@
 
 use crate::accidents::{Accident, Dropped, choose};
 use crate::adoption::adopt;
+use crate::bad_volumes::BadVolume;
 use crate::faults::{Fault, check};
 use crate::nodes::Process;
 use crate::steps::successors;
@@ -66,6 +67,11 @@ impl Walk {
         if seed % 16 == 6 {
             world.truth.spec.version = REFUSED_RELEASE.to_owned();
         }
+        world.bad_volume = match seed % 16 {
+            10 => Some(BadVolume::Rejected),
+            13 => Some(BadVolume::NeverBound),
+            _ => None,
+        };
         world.mishaps = Mishaps { crashes: 2, lost_responses: 2, ..Mishaps::default() };
         (world.has_slow_nodes, world.writes_status, world.truth.mutant) = (true, true, mutant);
         let story = has_story.then(|| format!("{scenario:?}, adopted: {is_adopted}\n"));
@@ -148,7 +154,10 @@ impl Walk {
 
     fn run(&mut self) -> Result<(), End> {
         let kinds = Accident::some_kinds(&mut self.random);
-        for _ in 0..ACCIDENTS {
+        for number in 0..ACCIDENTS {
+            if number == ACCIDENTS / 2 {
+                self.world.add_bad_volume();
+            }
             let kind = choose(&mut self.random, &kinds);
             let accident = Accident::random(&mut self.random, kind, &self.world);
             self.suffer(accident);
@@ -163,6 +172,7 @@ impl Walk {
         self.come_to_rest()?;
         self.world.truth.spec.version = "4.4.0".to_owned();
         self.world.repair_all(&mut self.dropped);
+        self.world.remove_bad_volume();
         self.tell(|| "THE USER repairs everything".to_owned());
         for _ in 0..ADVICE_MAX {
             self.come_to_rest()?;
@@ -353,6 +363,8 @@ fn walks_find_every_missing_rule() {
         (M::KnowsOnlyStoppedVoters, F::Stuck, 6433),
         (M::GuessesVoters, F::OtherStaticVoters, 238),
         (M::PassesBlockedBrokers, F::ErasedLastCopy, 103),
+        (M::IgnoresRejections, F::StoppedWithoutNextPod, 10),
+        (M::WaitsForUnusedVolumes, F::Stuck, 29),
     ] {
         let is_found = |seed: &u64| {
             fault_of(*seed, Some(mutant)) == Some(fault) && fault_of(*seed, None).is_none()

@@ -1,5 +1,6 @@
 //! A small Kubernetes cluster: its objects, Kafka, the balancer, the operator process, and a user.
 
+use crate::bad_volumes::BadVolume;
 use crate::balancer::{Balancer, Execution};
 use crate::disks::{DISK_DRAIN, second_volume};
 use crate::nodes::{Node, Process};
@@ -152,6 +153,8 @@ pub struct World {
     pub authority: u8,
     /// The controllers refuse the operator, because Kubernetes has not given them the new Secrets yet.
     pub is_cut_off: bool,
+    /// What Kubernetes does with the claims of a volume that a user has added by mistake.
+    pub bad_volume: Option<BadVolume>,
     pub checks_acls: bool,
     /// How many changes may have caused a restart, apart from the generations of the spec.
     pub other_changes: u8,
@@ -257,6 +260,7 @@ impl World {
     pub fn complete(&self, mut seen: Observed) -> Observed {
         seen.metadata = self.leaders_metadata().filter(|_| !self.is_cut_off);
         self.describe_disks(&mut seen);
+        self.describe_bad_volume(&mut seen);
         seen.responses = self.responses.clone();
         seen.balancer = self.balancer.state();
         if seen.metadata.is_some() {
@@ -271,6 +275,8 @@ impl World {
     pub fn plan(&self, seen: &Observed) -> Vec<Change> {
         let mut changes = plan(seen, Now::default());
         changes.retain(|it| self.writes_status || !matches!(it, Change::WriteKafka(_)));
+        // These fail each time, and delay nothing else.
+        changes.retain(|it| !matches!(it, Change::CreatePod(id) if self.rejects(seen, *id)));
         changes
     }
 
