@@ -4,14 +4,15 @@ use crate::apply::{only, text};
 use crate::manifests::{ClusterSpec, claim_name};
 use crate::objects::{CLUSTER_ID, annotation, node_of};
 use crate::observe::{Place, Snapshot};
+use crate::pods::is_ready;
 use crate::specs::bytes;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec};
-use kube::api::{Patch, PatchParams};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod};
+use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use quorate_base::NodeId;
 use quorate_reconciler::Volume;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The claims with the cluster's label, by name.
 pub type Claims = BTreeMap<String, PersistentVolumeClaim>;
@@ -40,8 +41,47 @@ fn unbound(claim: &PersistentVolumeClaim) -> Option<&PersistentVolumeClaimSpec> 
     })
 }
 
+/// The claims of a pod that has started, if they are missing or newer than that start. Its process still has the volumes of earlier
+/// ones. That happens if somebody removes the finalizer of a deleted claim.
+pub fn replaced<'a>(pod: &'a Pod, claims: &Claims) -> Vec<&'a str> {
+    let started = pod.status.as_ref().and_then(|it| it.start_time.as_ref());
+    let is_replaced = |name: &&str| match claims.get(*name) {
+        None => started.is_some() || is_ready(pod),
+        Some(claim) => {
+            let created = claim.metadata.creation_timestamp.as_ref();
+            // The kubelet has another clock.
+            started.is_some()
+                && created > started
+                && created > pod.metadata.creation_timestamp.as_ref()
+        }
+    };
+    let volumes = pod.spec.iter().flat_map(|it| it.volumes.iter().flatten());
+    let names = volumes
+        .filter(|it| Volume::is_name(&it.name))
+        .filter_map(|it| it.persistent_volume_claim.as_ref());
+    names.map(|it| it.claim_name.as_str()).filter(is_replaced).collect()
+}
+
+/// The nodes whose next pod would not get the volumes that this one has.
+async fn with_lost_claims(place: &Place, snapshot: &Snapshot) -> Result<BTreeSet<NodeId>, String> {
+    let mut nodes = BTreeSet::new();
+    for (id, pod) in &snapshot.pods.nodes {
+        for name in replaced(pod, &snapshot.claims) {
+            // A user may have brought a claim without the cluster's label.
+            let named = ListParams::default().fields(&format!("metadata.name={name}"));
+            let found = api(place).list(&named).await.map_err(text)?.items;
+            let found = Claims::from_iter(
+                found.into_iter().filter(|it| !is_ending(it)).map(|it| (it.name_any(), it)),
+            );
+            nodes.extend(replaced(pod, &found).contains(&name).then_some(*id));
+        }
+    }
+    Ok(nodes)
+}
+
 /// Adds what the planner needs to know of the claims.
-pub fn observe(place: &Place, snapshot: &mut Snapshot) {
+pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
+    let mut ending = with_lost_claims(place, snapshot).await?;
     let (spec, claims) = (snapshot.spec(place), &snapshot.claims);
     let outdated =
         spec.seen.nodes().filter(|id| !spec.claim_patches(*id, claims).is_empty()).collect();
@@ -54,7 +94,7 @@ pub fn observe(place: &Place, snapshot: &mut Snapshot) {
     let needs_ending = |id: &NodeId| {
         spec.claims(*id).iter().any(|(it, _)| stored(it, claims).is_some_and(is_ending))
     };
-    let ending = spec.seen.nodes().filter(needs_ending).collect();
+    ending.extend(spec.seen.nodes().filter(needs_ending));
     let names = || claims.iter().filter(|(_, it)| !is_ending(it)).map(|(name, _)| name);
     let nodes = names().filter_map(|it| node_of(it)).collect();
     let of_pools = names().filter_map(|it| spec.pool_of_claim(it)).collect();
@@ -67,6 +107,7 @@ pub fn observe(place: &Place, snapshot: &mut Snapshot) {
             .extend(unbound(claim).map(|it| (key.clone(), it.storage_class_name.clone())));
         seen.volume_claims.insert(key);
     }
+    Ok(())
 }
 
 /// The cluster id of most claims. A single one may come from a backup of an earlier cluster.

@@ -8,10 +8,11 @@ use crate::metrics::Metric;
 use crate::objects::Kind;
 use crate::observe::{Place, Snapshot, observe};
 use crate::replicas::Replicas;
+use kube::api::DynamicObject;
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
-    BalancerState, Change, Event, Mode, NodePool, Observed, Phase, Queue, Reason, RebalanceRequest,
-    RebalanceStatus, RequestKey, Response, TaskId, events, notice, plan,
+    BalancerState, Change, Event, KafkaRebalance, Mode, NodePool, Observed, Phase, Queue, Reason,
+    RebalanceRequest, RebalanceStatus, RequestKey, Response, TaskId, events, notice, plan, stalled,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,13 @@ const FRESH: Duration = Duration::from_secs(15);
 /// balancer may need a broker whose pod is missing.
 const REBALANCE_PATIENCE: Duration = Duration::from_secs(15);
 
+/// How long a failure that ends each plan stays out of the status. A conflict with another writer passes by itself.
+const FAILURE_PATIENCE: Duration = Duration::from_secs(15);
+/// How many failures of one plan the status names.
+const FAILURES_MAX: usize = 5;
+/// After this many plans in a row that only store the queue, edits of rebalances wait. A tenant could cause such plans for ever.
+const STORES_MAX: usize = 4;
+
 /// The balancer's response to a request, with the summary of the proposal.
 type Reply = (RequestKey, Response, Option<Value>);
 
@@ -48,8 +56,14 @@ pub struct Memory {
     pending: BTreeSet<RequestKey>,
     /// The last plan. If the next one is the same, the operator is waiting for something.
     last_plan: Vec<Change>,
-    /// Why an independent change of the last plan failed.
-    failure: Option<String>,
+    /// Why changes of the last plan failed.
+    failures: Vec<String>,
+    /// Since when a failure has ended each plan.
+    failing_since: Option<Instant>,
+    /// How many plans in a row have only stored the queue.
+    stores: usize,
+    /// The rebalances that the next plan gets in place of the newest ones.
+    held_rebalances: Option<(BTreeMap<String, DynamicObject>, BTreeMap<String, KafkaRebalance>)>,
     /// Since when each plan has had a failure around a rebalance.
     blocked_since: Option<Instant>,
     /// The `spec.replicas` of each pool, and when this process first saw that value.
@@ -73,7 +87,10 @@ impl Memory {
             summaries: BTreeMap::new(),
             pending: BTreeSet::new(),
             last_plan: Vec::new(),
-            failure: None,
+            failures: Vec::new(),
+            failing_since: None,
+            stores: 0,
+            held_rebalances: None,
             blocked_since: None,
             replicas: BTreeMap::new(),
             partitions: Replicas::default(),
@@ -119,11 +136,18 @@ impl Memory {
         }
     }
 
+    /// The failures as the rest of a sentence about the operator.
+    fn failure(&self) -> Option<String> {
+        let named = self.failures.chunks(FAILURES_MAX).next()?;
+        Some(named.join(". It "))
+    }
+
     /// Adds what only this process knows.
     fn complete(&mut self, seen: &mut Observed) {
         self.forget_old(&seen.queue);
         seen.responses = self.responses.clone();
-        seen.failure = self.failure.take();
+        seen.failure = self.failure();
+        self.failures.clear();
         seen.strimzi.status_age = self.status_written.elapsed();
         let since = |(name, pool): (&String, &mut NodePool)| {
             let known = self.replicas.get(name).filter(|(replicas, _)| *replicas == pool.replicas);
@@ -189,18 +213,23 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         ));
     }
     measure(place, &snapshot);
+    // No plan has touched them since they were read. So it is as if their edits came later.
+    if let Some(held) = memory.held_rebalances.take() {
+        (snapshot.rebalances, snapshot.seen.rebalances) = held;
+    }
     memory.complete(&mut snapshot.seen);
     announce(place, &snapshot, memory).await;
     // All certificates are renewed before the first restart, so that no broker restarts twice.
     match renew_certificates(place, &snapshot, memory.now()).await {
         Ok(true) => return Ok(Some(Duration::ZERO)),
         Ok(false) => {}
-        Err(why) => memory.failure = Some(format!("cannot issue certificates: {why}")),
+        Err(why) => memory.failures.push(format!("cannot issue certificates: {why}")),
     }
     let changes = plan(&snapshot.seen, memory.now());
     // A plan that stores the queue writes nothing else.
     let only_stores = matches!(changes.as_slice(), [Change::StoreQueue(_)]);
     let blocked_since = memory.blocked_since.take_if(|_| !only_stores).unwrap_or(observed);
+    let failing_since = memory.failing_since.take().unwrap_or(observed);
     let mut keeps_pods = false;
     for change in &changes {
         if keeps_pods && matches!(change, Change::DeletePod(_)) {
@@ -224,17 +253,26 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
             let is_given_up =
                 change.is_about_a_rebalance() && observed - blocked_since > REBALANCE_PATIENCE;
             if !change.is_independent() && !is_given_up {
-                memory.failure = snapshot.seen.failure;
+                memory.failing_since = Some(failing_since);
+                if observed - failing_since > FAILURE_PATIENCE {
+                    report_stall(place, &mut snapshot, memory, &why).await?;
+                } else {
+                    memory.failures = Vec::from_iter(snapshot.seen.failure);
+                }
                 return Err(why);
             }
-            memory.failure.get_or_insert(why);
+            memory.failures.push(why);
         } else if !matches!(change, Change::Request(_)) {
             info!(cluster = place.cluster, "{}", describe(change));
             publish(place, &snapshot, Some(change), &events(&snapshot.seen, change)).await;
         }
     }
-    if let Some(why) = &memory.failure {
-        return Err(why.clone());
+    memory.stores = if only_stores { memory.stores + 1 } else { 0 };
+    if memory.stores >= STORES_MAX {
+        memory.held_rebalances = Some((snapshot.rebalances, snapshot.seen.rebalances.clone()));
+    }
+    if let Some(why) = memory.failure() {
+        return Err(why);
     }
     let seen = &snapshot.seen;
     if seen.spec.is_deleted {
@@ -259,6 +297,23 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         (true, _) if !is_busy || seen.spec.is_paused => IDLE,
         _ => BUSY,
     }))
+}
+
+/// Puts the failure that ends each plan into the status.
+async fn report_stall(
+    place: &Place,
+    snapshot: &mut Snapshot,
+    memory: &mut Memory,
+    why: &str,
+) -> Result<(), String> {
+    memory.failures.insert(0, why.to_owned());
+    snapshot.seen.failure = memory.failure();
+    let Some(status) = stalled(&snapshot.seen) else { return Ok(()) };
+    apply(place, snapshot, memory, &status)
+        .await
+        .map_err(|it| format!("{why}; cannot write the status: {it}"))?;
+    publish(place, snapshot, Some(&status), &events(&snapshot.seen, &status)).await;
+    Ok(())
 }
 
 /// Publishes why the operator keeps out of a cluster, whenever that changes.

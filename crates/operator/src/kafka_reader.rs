@@ -16,11 +16,13 @@ use quorate_ops::{ObservedQuorum, may_stop};
 use quorate_reconciler::{Broker, Metadata, Quorum, Voter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use tracing::warn;
 
 /// How long one look may take. The metadata of a large cluster takes several looks.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// A voter that has not fetched for this long is reported as down, even if its pod is ready.
 const SILENCE: Duration = Duration::from_secs(30);
+const REPORT_PAUSE: Duration = Duration::from_secs(60);
 /// How many reassignments a status names.
 const REASSIGNMENTS_MAX: usize = 10;
 
@@ -29,6 +31,10 @@ const REASSIGNMENTS_MAX: usize = 10;
 pub struct KafkaReader {
     /// With the addresses and the revision of the credentials that it started with.
     live: Option<(Vec<String>, u64, LiveImage)>,
+    /// How often following the log has failed. Each attempt begins at another controller, because one may refuse the operator.
+    failures: usize,
+    /// When it last logged why it has no metadata.
+    reported: Option<Instant>,
 }
 
 /// A cluster that has an active controller.
@@ -43,6 +49,14 @@ pub struct RunningKafka {
 }
 
 impl KafkaReader {
+    /// Logs why a look has failed, unless it has just done so.
+    pub fn report(&mut self, cluster: &str, why: &str) {
+        if self.reported.is_none_or(|it| it.elapsed() > REPORT_PAUSE) {
+            warn!(cluster, "cannot read Kafka's metadata: {why}");
+            self.reported = Some(Instant::now());
+        }
+    }
+
     /// Looks at the cluster. The brokers are asked for the controllers only if no controller has an address.
     pub fn read(
         &mut self,
@@ -66,7 +80,9 @@ impl KafkaReader {
         let committed = quorum.high_watermark.ok_or("the new leader has committed nothing yet")?;
         self.live.take_if(|(first, known, _)| *first != controllers || known != revision);
         let (_, _, live) = self.live.get_or_insert_with(|| {
-            let anonymous = LiveOptions::anonymous(controllers.clone(), options.clone());
+            let mut order = controllers.clone();
+            order.rotate_left(self.failures % controllers.len().max(1));
+            let anonymous = LiveOptions::anonymous(order, options.clone());
             let cluster_id = Some(described.cluster_id.clone());
             (
                 controllers.clone(),
@@ -83,7 +99,7 @@ impl KafkaReader {
                     return Err("the active controller has changed".to_owned());
                 }
                 Err(error) => {
-                    self.live = None;
+                    (self.live, self.failures) = (None, self.failures + 1);
                     return Err(error.to_string());
                 }
             }

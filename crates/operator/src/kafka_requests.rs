@@ -3,7 +3,7 @@
 use crate::disks::cordon_setting;
 use crate::kafka_reader::RunningKafka;
 use quorate_base::NodeId;
-use quorate_client::{Admin, ClientError, Connection, Quorum};
+use quorate_client::{Admin, ClientError, Connection, Quorum, first_response};
 use quorate_metadata::{ConfigResource, ConfigResourceKind};
 use quorate_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -62,10 +62,22 @@ pub fn send(
         Change::Configure(name, value) => {
             let is_active =
                 |id: &NodeId| kafka.image.cluster.broker(*id).is_some_and(|it| it.is_active());
-            let address = brokers.iter().find(|(id, _)| is_active(id)).map(|(_, address)| address);
-            match address {
-                Some(_) => configure(kafka, address, "", name, value.as_deref()),
-                None => configure_at_controller(kafka, "", name, value.clone()),
+            let active = brokers.iter().filter(|(id, _)| is_active(id)).map(|(_, it)| it.clone());
+            let (active, options) = (Vec::from_iter(active), kafka.options.clone());
+            let resource = ConfigResource::default_broker();
+            let is_stored =
+                kafka.image.configs.get(&resource).is_some_and(|it| it.contains_key(name.as_str()));
+            match first_response(&active, move |it| Connection::connect(it, options.clone())) {
+                Ok(broker) => alter_settings(
+                    &mut Admin::over(broker),
+                    &resource,
+                    &[(name.clone(), value.clone())].into(),
+                ),
+                // The stored value may be the reason why no broker starts, or accepts a connection.
+                Err(mut errors) => match errors.pop().filter(|_| !is_stored) {
+                    Some((_, error)) => Err(error),
+                    None => configure_at_controller(kafka, "", name, value.clone()),
+                },
             }
         }
         _ => to_controller(kafka, change),

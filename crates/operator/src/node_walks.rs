@@ -10,6 +10,8 @@ use crate::properties::BOOTSTRAP;
 use crate::security::{AUTHORIZER, has_authorizer};
 use crate::specs::{is_dynamic, settings};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use quorate_base::{NodeId, Prng};
 use quorate_reconciler::{Adoption, AdoptionPhase, Founding, NodePool, Observed};
 use serde_json::{Value, from_value, json};
@@ -79,6 +81,10 @@ struct World<'a> {
     claims: Claims,
     /// The file that the running process has read.
     started_with: Option<String>,
+    /// Whether the pod has mounted a volume, and whether its claim was deleted since.
+    has_lost_claim: Option<bool>,
+    /// The number of the step.
+    second: i64,
 }
 
 fn parse(file: &str) -> BTreeMap<&str, &str> {
@@ -106,6 +112,8 @@ impl<'a> World<'a> {
             files: Files::new(),
             claims: Claims::new(),
             started_with: None,
+            has_lost_claim: None,
+            second: 0,
         };
         world.write(world.spec().node(BROKER).unwrap());
         if is_adopted {
@@ -122,14 +130,22 @@ impl<'a> World<'a> {
     }
 
     fn write(&mut self, objects: Vec<Value>) {
-        for object in objects {
+        for mut object in objects {
+            object["metadata"]["creationTimestamp"] = json!(self.now());
             let name = object["metadata"]["name"].as_str().unwrap().to_owned();
             match object["kind"].as_str().unwrap() {
                 "ConfigMap" => self.files.extend(node_files::read(&[from_value(object).unwrap()])),
-                "Pod" => (self.pod, self.started_with) = (from_value(object).unwrap(), None),
+                "Pod" => {
+                    (self.pod, self.started_with, self.has_lost_claim) =
+                        (from_value(object).unwrap(), None, None)
+                }
                 _ => drop(self.claims.entry(name).or_insert(from_value(object).unwrap())),
             }
         }
+    }
+
+    fn now(&self) -> Time {
+        Time(Timestamp::from_second(self.second).unwrap())
     }
 
     fn missing(&self) -> Vec<Value> {
@@ -137,6 +153,7 @@ impl<'a> World<'a> {
     }
 
     fn take(&mut self, step: Step) {
+        self.second += 1;
         match step {
             Step::Set(name, Some(value)) => self.kafka["kafka"]["config"][name] = json!(value),
             Step::Set(name, None) => {
@@ -153,18 +170,27 @@ impl<'a> World<'a> {
                 }
             }
             Step::DeleteFile => self.files.clear(),
-            Step::DeleteClaim => self.claims.clear(),
+            Step::DeleteClaim => {
+                self.claims.clear();
+                self.has_lost_claim = self.has_lost_claim.map(|_| true);
+            }
             Step::DeleteQueue => self.seen.queue.adoption = None,
             Step::DeleteStatus => self.seen.strimzi.cluster_id = None,
             Step::CreateKafkaAgain => {
                 self.uid.push('1');
                 (self.seen.queue.adoption, self.seen.strimzi.cluster_id) = (None, None);
             }
-            Step::Crash => (self.pod.status, self.started_with) = (None, None),
+            Step::Crash => {
+                self.pod.status.iter_mut().for_each(|it| it.conditions = None);
+                self.started_with = None;
+            }
             Step::Start if self.files.is_empty() || self.claims.is_empty() => {}
             Step::Start => {
-                let ready = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
-                self.pod.status = from_value(ready).unwrap();
+                let (now, status) = (self.now(), self.pod.status.get_or_insert_default());
+                status.conditions =
+                    from_value(json!([{ "type": "Ready", "status": "True" }])).unwrap();
+                status.start_time.get_or_insert(now);
+                self.has_lost_claim.get_or_insert(false);
                 self.started_with.get_or_insert(self.files[NAME].clone());
             }
             Step::WriteStatus => {
@@ -220,6 +246,13 @@ impl<'a> World<'a> {
     fn check(&self, step: Step, cluster_id: &str) -> Result<(), String> {
         let mut files = self.files.get(NAME).into_iter().chain(&self.started_with);
         files.try_for_each(|it| self.check_file(it))?;
+        if claims::replaced(&self.pod, &self.claims).is_empty()
+            == (self.has_lost_claim == Some(true))
+        {
+            return Err(
+                "the operator is wrong about whether a restart erases the volume".to_owned()
+            );
+        }
         if self.spec().cluster_id() != cluster_id {
             return Err("the cluster has another id".to_owned());
         }

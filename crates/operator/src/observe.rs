@@ -37,7 +37,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 use tokio::sync::Mutex;
-use tracing::debug;
 
 /// One Kafka cluster in Kubernetes.
 #[derive(Clone)]
@@ -305,8 +304,7 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     seen.lacks_services =
         lacks_services && seen.nodes().any(|id| seen.roles(id).is_some_and(|it| it.is_broker));
     (seen.pods, seen.balancer_pod, seen.has_old_details) = (pods, balancer_pod, has_old_details);
-    claims::observe(place, snapshot);
-    Ok(())
+    claims::observe(place, snapshot).await
 }
 
 /// Asks the balancer, and then Kafka: the metadata must show all that a completed task has done.
@@ -348,10 +346,11 @@ async fn processes(
         (snapshot.pods.controllers(), Vec::from_iter(snapshot.pods.brokers().into_values()));
     let (mut seen, min_isr) =
         (std::mem::take(seen), specs::min_insync_replicas(&snapshot.kafka.data["spec"]));
+    let cluster = place.cluster.clone();
     let reading = tokio::task::spawn_blocking(move || {
         let running = credentials
             .and_then(|it| reader.read(controllers, &brokers, &it, now_ms))
-            .inspect_err(|why| debug!("no metadata: {why}"))
+            .inspect_err(|why| reader.report(&cluster, why))
             .ok();
         drop(reader);
         if let Some(running) = &running {

@@ -1,11 +1,13 @@
 //! Keeps the settings in `spec.kafka.config` from changing or hiding the operator's own.
 
+use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
 use quorate_config::Properties;
 use serde_json::Value;
 
-/// Settings that the operator chooses, or that would move a node's identity or data.
-const RESERVED: [&str; 16] = [
+/// Settings that the operator chooses, or that would move a node's identity or data, or would lock the operator out.
+const RESERVED: [&str; 18] = [
     "advertised.listeners",
+    "authorizer.class.name",
     "broker.id",
     "controller.listener.names",
     "controller.quorum.auto.join.enable",
@@ -21,12 +23,17 @@ const RESERVED: [&str; 16] = [
     "node.id",
     "process.roles",
     "ssl.endpoint.identification.algorithm",
+    "ssl.principal.mapping.rules",
 ];
 
 /// Whether users may have a setting with this name. In a file, other characters can end the name or hide one.
 pub fn is_allowed(name: &str) -> bool {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
-    !name.is_empty() && name.chars().all(is_plain) && !RESERVED.contains(&name)
+    let listener = name.strip_prefix("listener.name.").and_then(|it| it.split('.').next());
+    let is_internal = [CONTROLLER_LISTENER, REPLICATION_LISTENER]
+        .iter()
+        .any(|own| listener.is_some_and(|it| it.eq_ignore_ascii_case(own)));
+    !name.is_empty() && name.chars().all(is_plain) && !RESERVED.contains(&name) && !is_internal
 }
 
 /// The settings that have no effect, with their place. `kafka` is the `spec` of a `Kafka` resource.
@@ -55,11 +62,13 @@ mod tests {
             "a": "x\\",
             "b": "x\nsuper.users=User:ü",
             "metadata.log.dir": "/",
+            "authorizer.class.name": "x",
+            "listener.name.controlplane-9090.ssl.principal.mapping.rules": "RULE:.*/x/",
             "super.users User:x": "",
             "super\\u002eusers": "User:x",
         });
         let kafka = json!({ "kafka": { "config": config } });
-        assert_eq!(ignored(&kafka).count(), 3);
+        assert_eq!(ignored(&kafka).count(), 5);
         let lines =
             settings(&kafka).into_iter().map(|(key, it)| format!("{key}={}\n", escape(&it)));
         let file = Properties::parse(lines.collect::<String>().as_bytes(), "file").unwrap();

@@ -88,6 +88,7 @@ fn is_trouble(reason: Reason) -> bool {
             | Reason::OfflinePartitions
             | Reason::WaitingForQuorum
             | Reason::RestartBlocked
+            | Reason::ChangeFailed
             | Reason::InvalidSpec
             | Reason::UnreadableQueue
             | Reason::Unsupported

@@ -206,8 +206,9 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
                  them. Look at their pods. To begin again, delete the Kafka resource and its claims.",
                 join(ids)
             ),
-            _ => "No active controller responds. The operator keeps trying. If most controllers lost their volumes, use quorate \
-                  recover."
+            _ => "No active controller responds. The operator keeps trying, and its log says why. If the controllers refuse it \
+                  since a change of the spec, take that back and delete their pods one by one. If most controllers lost their \
+                  volumes, use quorate recover."
                 .to_owned(),
         };
         return (Reason::WaitingForQuorum, message);

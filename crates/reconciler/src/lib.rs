@@ -74,7 +74,7 @@ pub use observed::{
     Observed, Pod, RequestKey, Response, TaskStatus,
 };
 pub use obstacles::{DryRun, dry_run};
-pub use plan::plan;
+pub use plan::{plan, stalled};
 pub use queue::{
     AfterStop, Founding, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, Restart,
     TaskId, VERSION, VolumePhase,

@@ -45,7 +45,8 @@ pub struct Observed {
     pub leftovers: Vec<String>,
     /// The claims that are not being deleted: the node, and the name of the volume.
     pub volume_claims: BTreeSet<(NodeId, String)>,
-    /// The nodes with a claim that is being deleted. A new pod would never start with it.
+    /// The nodes with a claim that is being deleted. A new pod would never start with it. A node also counts while its pod still
+    /// has the volume of a claim that is gone.
     pub ending_claims: BTreeSet<NodeId>,
     /// The nodes with a claim that is smaller than the queue says, or that has the wrong owner.
     pub small_claims: BTreeSet<NodeId>,
@@ -76,7 +77,7 @@ pub struct Observed {
     pub balancer: BalancerState,
     /// Responses of the balancer that this process received. They are lost if it ends, and the requests are repeated.
     pub responses: BTreeMap<RequestKey, Response>,
-    /// Why an [independent](crate::Change::is_independent) change of the last plan failed.
+    /// Why changes of the last plan failed: [independent](crate::Change::is_independent) ones, or one that has long been failing.
     pub failure: Option<String>,
     /// The rule that a test switched off.
     #[cfg(feature = "mutants")]

@@ -4,6 +4,7 @@ use crate::change::{BalancerRequest, Change};
 use crate::mutant::mutated;
 use crate::observed::{BalancerPod, BalancerState, Observed, Response, TaskStatus};
 use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
+use crate::reason::Reason;
 use crate::{
     adoption, auto_drain, auto_fill, kafka, limits, named_brokers, pools, rebalances, recovery,
     removal, restarts, settings, shape, status, turns, versions, volumes, voters,
@@ -46,6 +47,20 @@ pub fn plan(seen: &Observed, now: Now) -> Vec<Change> {
         return changes;
     }
     vec![Change::StoreQueue(queue)]
+}
+
+/// The status for a plan that has long failed before its end, for the reason in [`Observed::failure`]. Such a plan may never get to
+/// its own status. `None`: the stored status tells that reason.
+pub fn stalled(seen: &Observed) -> Option<Change> {
+    let mut status = kafka::status(seen, seen.pools.values().map(|it| &it.status));
+    let failure = status.warnings.iter().find(|it| it.reason == Reason::ChangeFailed)?;
+    if !seen.is_in_charge() || seen.kafka.as_ref().is_some_and(|it| it.warnings.contains(failure)) {
+        return None;
+    }
+    status.message =
+        format!("{} Until then it may replace no pod, and change nothing else.", failure.message);
+    (status.is_ready, status.reason) = (false, Reason::ChangeFailed);
+    Some(Change::WriteKafka(status))
 }
 
 /// The next queue. Stops at the first part that changes it. Each part relies on what the earlier ones have stored.
