@@ -122,6 +122,7 @@ struct State {
     injected: BTreeMap<ApiFault, usize>,
     late: Vec<ApiRequest>,
     hold: Option<(Moment, Pattern)>,
+    forbidden: Option<Pattern>,
     /// Whether a request has matched `hold`.
     is_held: bool,
     writes: Vec<ApiRequest>,
@@ -207,6 +208,11 @@ impl ApiProxy {
         self.replace_hold(Some((moment, Box::new(request))));
     }
 
+    /// Answers all such requests with 403, as an admission policy or a missing right would.
+    pub fn forbid(&self, request: impl Fn(&ApiRequest) -> bool + Send + 'static) {
+        self.shared.state().forbidden = Some(Box::new(request));
+    }
+
     /// Lets the operator continue.
     pub fn release(&self) {
         self.replace_hold(None);
@@ -256,6 +262,9 @@ async fn respond(shared: Arc<Shared>, request: Request<Incoming>) -> io::Result<
         original: Request::from_parts(head, bytes),
     };
     shared.wait(&request, Moment::Before).await;
+    if shared.state().forbidden.as_ref().is_some_and(|it| it(&request)) {
+        return Ok(refusal(403, "Forbidden"));
+    }
     let fault = shared.state().fault(&request);
     match fault {
         Some(ApiFault::Conflict) => return Ok(refusal(409, "Conflict")),

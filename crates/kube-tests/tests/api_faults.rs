@@ -1,7 +1,9 @@
 //! The operator with a Kubernetes API that fails, and with hostile resources. No pod runs.
 
 use quorate_interop::{Failure, TestResult, WorkDir, ensure};
-use quorate_kube_tests::{ApiFault, ApiProxy, Kind, KubeApi, LoneOperator, Moment, Objects};
+use quorate_kube_tests::{
+    ApiFault, ApiProxy, ApiRequest, Kind, KubeApi, LoneOperator, Moment, Objects,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -133,6 +135,56 @@ fn operator_outlasts_faults_and_hostile_resources() -> TestResult<()> {
     faults_only_delay(&test, &proxy, seed)?;
     old_plan_deletes_no_pod(&test, &proxy)?;
     mistakes_stay_in_their_cluster(&test)?;
+    drop((test, proxy, server));
+    work.succeeded();
+    Ok(())
+}
+
+/// What a request does, with `*` for the name of its cluster.
+fn purpose(request: &ApiRequest, cluster: &str) -> String {
+    let name = request.body["metadata"]["name"].as_str().unwrap_or_default();
+    format!("{} {} {name}", request.method, request.path).replace(cluster, "*")
+}
+
+/// Asks for a restart of the cluster's only node, if it has a pod.
+fn ask_for_restart(test: &LoneOperator, cluster: &str) -> TestResult<()> {
+    let pod = format!("{cluster}-{cluster}-0");
+    test.objects.annotate(Kind::Pod, &pod, "strimzi.io/manual-rolling-update", Some("true"))
+}
+
+/// The first cluster shows which writes the operator needs. Each further one is refused one of them.
+#[test]
+fn status_names_every_write_that_kubernetes_forbids() -> TestResult<()> {
+    let mut work = WorkDir::new("forbidden")?;
+    let server = KubeApi::start(work.path())?;
+    let (objects, proxy) = (Objects::new(&server)?, ApiProxy::start(&server)?);
+    let test = LoneOperator::start(&server, objects)?;
+    create(&test, "first", "first", 1)?;
+    await_pods(&test, "first", "first", 1)?;
+    let uid =
+        || TestResult::Ok(test.objects.get(Kind::Pod, "first-first-0")?["metadata"]["uid"].take());
+    let old = uid()?;
+    ask_for_restart(&test, "first")?;
+    test.until("the node has another pod", || {
+        ensure!(uid()? != old && uid()?.is_string(), "it has not");
+        Ok(())
+    })?;
+    let writes = proxy.take_writes().into_iter();
+    let writes = writes.filter(|it| !it.path.ends_with("/events") && !it.path.contains("/kafkas/"));
+    let purposes = BTreeSet::from_iter(writes.map(|it| purpose(&it, "first")));
+    ensure!(purposes.len() > 12, "{purposes:#?}");
+    let clusters = Vec::from_iter((10..).map(|it| format!("c{it}")).zip(purposes));
+    let forbidden = clusters.clone();
+    proxy.forbid(move |request| forbidden.iter().any(|(name, it)| purpose(request, name) == *it));
+    clusters.iter().try_for_each(|(name, _)| create(&test, name, name, 1))?;
+    for (name, purpose) in clusters.iter().filter(|(_, it)| it.starts_with("DELETE")) {
+        test.until(&format!("there is a pod for {purpose}"), || ask_for_restart(&test, name))?;
+    }
+    for (name, purpose) in &clusters {
+        test.until(&format!("{name} says that it cannot {purpose}"), || {
+            test.objects.has_condition(Kind::Kafka, name, "injected (Forbidden)").map(drop)
+        })?;
+    }
     drop((test, proxy, server));
     work.succeeded();
     Ok(())
