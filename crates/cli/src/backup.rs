@@ -20,7 +20,7 @@ pub fn command() -> Command {
             "Copies a quorum's committed metadata log and its snapshots to DIR, in Kafka's files, synced to disk. Each \
              snapshot is compared with the result of replaying the log. Reconnects when a connection breaks, and continues \
              where it was when it is started again on the same DIR. Works with Kafka's controllers and with Quorate's. \
-             `quorate restore`, `what-if --dir`, `fsck` and `dump` read DIR.",
+             `quorate restore`, `what-if --dir` and `fsck` read DIR, and `dump` reads its files.",
         )
         .args([
             bootstrap(),

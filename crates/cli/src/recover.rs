@@ -117,6 +117,17 @@ fn request(parsed: &Parsed) -> Result<Request, Failure> {
             .ok_or_else(|| Failure::usage("--voters takes node ids: 1,2,3"))
     });
     let endpoints = parsed.values("set-endpoint").map(endpoint).collect::<Result<Vec<_>, _>>()?;
+    for (index, it) in endpoints.iter().enumerate() {
+        let clashes = |other: &&EndpointChange| {
+            other.id == it.id || (&other.host, other.port) == (&it.host, it.port)
+        };
+        if let Some(other) = endpoints[..index].iter().find(clashes) {
+            return Err(Failure::usage(format!(
+                "--set-endpoint names a voter or an address twice: {}={}:{} and {}={}:{}",
+                other.id, other.host, other.port, it.id, it.host, it.port
+            )));
+        }
+    }
     let target = parsed.value("target").map(PathBuf::from);
     let ignore_majority = parsed.has("ignore-majority");
     let (voters, attempt) = (voters.transpose()?, Attempt::at(wall_ms()));

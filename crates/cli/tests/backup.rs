@@ -197,3 +197,13 @@ fn leader_whose_clock_is_ahead_deletes_no_history() {
     let kept = shadow.mirror().snapshots().list().unwrap();
     assert!(shadow.compared.iter().all(|it| kept.contains(&it.id)), "{kept:?}");
 }
+
+#[test]
+fn saved_log_without_a_manifest_does_not_become_a_backup() {
+    let (node, server) = lone_quorum(1);
+    let (to, address) = (node.dir().with_file_name("backup"), server.await_active());
+    fs::create_dir_all(to.join("__cluster_metadata-0")).expect("created");
+    fs::write(to.join("__cluster_metadata-0/00000000000000000000.log"), "").expect("written");
+    backup(&address, &to).assert_err(3, "give an empty directory");
+    assert!(!to.join("mirror.json").exists());
+}

@@ -222,3 +222,17 @@ fn leader_with_a_wrong_advertised_address_is_found() {
     support::wait_for("it is registered", || admin.describe_cluster(2).unwrap().brokers.pop());
     quorate(&["quorum", "status", "-b", &it.address]).assert_out(0, "LeaderId");
 }
+
+#[test]
+fn controller_that_has_just_stopped_is_started_for_its_replacement() {
+    let leader = support::running::alone(&[]);
+    let observer = leader.observer(2);
+    let mut admin = quorate_client::Admin::connect(&leader.address).unwrap();
+    support::wait_for("both are registered", || {
+        admin.describe_cluster(2).unwrap().brokers.get(1).map(drop)
+    });
+    let (node, _) = observer.stop();
+    let line = ["quorum", "replace-controller", "-b", &leader.address, "--timeout-ms", "20000"];
+    let answer = quorate(&[&line[..], &["-c", &node.file(), "--start", "false"]].concat());
+    answer.assert_err(1, "the command that was to start the controller failed");
+}

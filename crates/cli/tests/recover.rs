@@ -160,3 +160,25 @@ fn recovery_keeps_a_replaced_log() {
     let all = content(temp.path());
     assert!(all.iter().any(|(path, bytes)| path.ends_with(name) && bytes == b"the last copy"));
 }
+
+#[test]
+fn directories_with_one_name_get_separate_copies_and_no_endpoint_is_ignored() {
+    let temp = TempDir::new().expect("a temporary folder");
+    let dirs =
+        [("a/data", (1, 'Q')), ("b/data", (2, 'g'))].map(|(name, key)| voter(&temp, name, key));
+    let (copies, [a, b]) =
+        (temp.path().join("copies"), dirs.each_ref().map(|it| it.to_str().expect("text")));
+    let recover = |more: &[&str]| quorate(&[&["recover", a, b, "--no-probe"], more].concat());
+    for second in ["1=y:9", "2=x:9"] {
+        recover(&["--set-endpoint", "1=x:9", "--set-endpoint", second]).assert_err(2, "twice");
+    }
+    let done = recover(&[
+        "--execute",
+        "--accept-loss",
+        "--ignore-majority",
+        "--backup-dir",
+        copies.to_str().expect("text"),
+    ]);
+    assert_eq!(done.exit_code, 0, "{}", text(&done));
+    assert_eq!(fs::read_dir(copies).expect("it exists").count(), 2);
+}

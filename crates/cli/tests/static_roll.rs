@@ -77,6 +77,9 @@ fn static_voter_restarted_without_its_setting_stops_the_roll() {
         let reason = format!("node {} does not vote: kraft.version is 0", all[first].id);
         assert!(no.out.starts_with("no: ") && no.out.contains(&reason), "{no:?}");
     }
+    let transfer =
+        quorate(&["quorum", "-b", &bootstrap, "transfer-leader", &all[first].id.to_string()]);
+    transfer.assert_err(3, "does not vote: kraft.version is 0");
     // The node itself may be restarted, to fix it.
     let yes = safe_to_stop(all[first].id, &[]);
     assert_eq!(yes.exit_code, 0, "{yes:?}");
@@ -92,6 +95,11 @@ fn static_voter_restarted_without_its_setting_stops_the_roll() {
     std::fs::write(&file, text.replace(&voters.join(","), &bootstrap)).expect("written");
     let no = safe_to_stop(others[0].id, &["-c", &file]);
     no.assert_out(3, "would come back without a vote");
+    safe_to_stop(others[1].id, &["--wait", "-c", &file])
+        .assert_out(0, "was not checked, because it is the file of node");
+    let roles = text.replace("process.roles=controller", "process.roles=broker");
+    std::fs::write(&file, roles.replace(&voters.join(","), &bootstrap)).expect("written");
+    safe_to_stop(others[0].id, &["-c", &file]).assert_out(3, "process.roles has no controller");
 
     let last = servers[first].take().expect("it runs");
     last.signal("KILL");

@@ -181,6 +181,11 @@ pub fn keeps_vote(
     file: &str,
     config: &StorageConfig,
 ) -> Result<(), String> {
+    if config.node_id == id && observed.voters.contains_key(&id) && !config.is_controller {
+        return Err(format!(
+            "with {file}, node {id} would come back without a vote: process.roles has no controller"
+        ));
+    }
     let is_listed = config.static_voters.iter().any(|voter| voter.id == id);
     if config.node_id != id
         || !observed.is_static()

@@ -365,7 +365,10 @@ fn adopt(
         };
     }
     let names = disk.list(dir).map_err(|source| storage_at(dir, source))?;
-    if let Some(other) = names.iter().find(|name| *name != LOCK) {
+    // The list has no folders. A log in there may be that of any cluster.
+    let log = disk.list(&dir.join(METADATA_DIR)).unwrap_or_default();
+    let log = log.first().map(|name| format!("{METADATA_DIR}/{name}"));
+    if let Some(other) = names.into_iter().find(|name| name != LOCK).or(log) {
         return Err(refused(format!(
             "it holds {other} and no {COPY_MANIFEST}; give an empty directory, so that nothing else is touched"
         )));

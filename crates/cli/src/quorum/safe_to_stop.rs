@@ -24,6 +24,8 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
         Ok::<_, Failure>((file.to_owned(), config))
     };
     let next_configs = args.values("config").map(read).collect::<Result<Vec<_>, _>>()?;
+    let doubts =
+        String::from_iter(next_configs.iter().filter_map(|(file, it)| doubt(id, file, it)));
     let quorum = quorum_of(args)?;
     let mut live = LiveImage::new(quorum.observer());
     loop {
@@ -35,7 +37,8 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
             .and_then(|()| may_stop(&observed, id, args.has("accept-outage")))
             .and_then(|text| {
                 Ok(text
-                    + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?)
+                    + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?
+                    + &doubts)
             });
         if verdict.is_err() && args.has("wait") && !quorum.is_over() {
             quorum.pause();
@@ -53,6 +56,22 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
         }
         return if may { Ok(()) } else { Err(Failure { message: String::new(), exit_code: 3 }) };
     }
+}
+
+/// A sentence to append if a file may not be the one for the node's next start. It may only say how to connect, or come from
+/// another machine.
+fn doubt(id: NodeId, file: &str, config: &StorageConfig) -> Option<String> {
+    if config.node_id != id {
+        return Some(format!(
+            ". {file} was not checked, because it is the file of node {}",
+            config.node_id
+        ));
+    }
+    let dir = &config.metadata_dir;
+    let is_missing = dir.join("meta.properties").try_exists().is_ok_and(|it| !it);
+    is_missing.then(|| {
+        format!(". But {file} names {}, which is not formatted on this machine", dir.display())
+    })
 }
 
 /// Judges what the controllers report. Returns a sentence to append, or why the answer is no. Only a combined node needs the metadata.

@@ -13,6 +13,10 @@ use quorate_ops::majority;
 use quorate_ops::stop_node::enough_can_vote;
 use quorate_protocol::messages::{TransferLeadershipRequest, TransferLeadershipResponse};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
+use std::collections::BTreeSet;
+
+/// The command gives up after this many elections that others have won. Each one interrupts the quorum.
+const ELECTIONS_MAX: usize = 3;
 
 /// Sends the request to the current leader, until the controller leads or the timeout is over.
 pub fn transfer(args: &Parsed) -> Result<(), Failure> {
@@ -30,6 +34,7 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
         outln!("DRY RUN of transferring leadership from controller {first} to {to}");
         return Ok(());
     }
+    let mut epochs = BTreeSet::from([described.quorum.leader_epoch]);
     let epoch = loop {
         if let Some(epoch) = ask_leader(&quorum, &mut described, to)? {
             break epoch;
@@ -37,6 +42,14 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
         described = quorum.describe()?;
         if leads(&described, to)? {
             break described.quorum.leader_epoch;
+        }
+        epochs.insert(described.quorum.leader_epoch);
+        if epochs.len() > ELECTIONS_MAX {
+            return Err(Failure::failed(format!(
+                "leadership was not transferred: controller {to} has won none of {ELECTIONS_MAX} elections, and controller {} leads \
+                 now. Look at the log of controller {to}",
+                described.quorum.leader_id
+            )));
         }
     };
     outln!("Transferred leadership from controller {first} to {to} in epoch {epoch}");
@@ -102,7 +115,8 @@ fn check_election(
     let observed = observe_from(quorum, described, questions::TIMEOUT);
     let reports = questions::reports(&observed, quorum.options());
     let voters = [electors(&observed), vec![observed.leader_id]].concat();
-    enough_can_vote(&reports, &[to], 1)
+    (observed.missing_vote(to).map_or(Ok(()), Err))
+        .and_then(|()| enough_can_vote(&reports, &[to], 1))
         .and_then(|()| enough_can_vote(&reports, &voters, majority(observed.voters.len())))
         .map_err(|why| Failure {
             message: format!("refused, because the election would fail: {why}"),

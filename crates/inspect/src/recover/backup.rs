@@ -30,7 +30,11 @@ pub(super) fn back_up(
         || root.parent().map_or_else(|| PathBuf::from("."), Path::to_owned),
         Path::to_owned,
     );
-    let to = parent.join(format!("{name}.before-recover-{stamp}"));
+    // The directories of several nodes often have the same name.
+    let is_shared = backup_dir.is_some() && plan.candidates.len() > 1;
+    let place = plan.candidates.iter().position(|other| other.directory == it.directory);
+    let number = place.filter(|_| is_shared).map(|it| format!("-{}", it + 1)).unwrap_or_default();
+    let to = parent.join(format!("{name}{number}.before-recover-{stamp}"));
     let fail = ExecuteError::io;
     fs::create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
     let real = fs::canonicalize(&parent).map_err(|e| fail("open", &parent, e))?;

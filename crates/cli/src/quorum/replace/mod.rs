@@ -92,7 +92,12 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
         outln!("Formatted {} for cluster {}.", local.metadata.display(), view.cluster_id);
     }
     let new = from_file(file)?;
-    complete(args, &quorum, &new)?;
+    // The leader may still remember a fetch of the process that has just stopped.
+    let is_stopped = local.holder.is_none();
+    if is_stopped {
+        start(args, id)?;
+    }
+    complete(args, &quorum, &new, is_stopped)?;
     outln!("Controller {id} is a voter again, with directory id {}.", new.directory_id);
     Ok(())
 }
@@ -450,7 +455,12 @@ const TRANSIENT: [ErrorCode; 6] = [
 ];
 
 /// Observes the quorum and takes the next step, until the controller is a voter.
-fn complete(args: &Parsed, quorum: &Quorum, new: &NewVoter) -> Result<(), Failure> {
+fn complete(
+    args: &Parsed,
+    quorum: &Quorum,
+    new: &NewVoter,
+    is_started: bool,
+) -> Result<(), Failure> {
     let id = new.id;
     let key = ReplicaKey { id, directory_id: Some(new.directory_id) };
     let (mut told, mut last_error) = (None::<Step>, None::<String>);
@@ -461,7 +471,7 @@ fn complete(args: &Parsed, quorum: &Quorum, new: &NewVoter) -> Result<(), Failur
         let is_new = told.as_ref() != Some(&step);
         let changed = match &step {
             Step::Done => return Ok(()),
-            Step::Start if is_new && told.is_none() => {
+            Step::Start if told.is_none() && !is_started => {
                 start(args, id)?;
                 Ok(())
             }
