@@ -1,9 +1,10 @@
 //! What Kubernetes' own controllers do with the operator's objects. No process runs in the pods.
 
 use quorate_interop::{DEADLINE, Failure, Process, TestResult, WorkDir, ensure, wait_for};
-use quorate_kube_tests::{Kind, KubeApi, Kubelet, Objects, PodRunner, start_operator};
+use quorate_kube_tests::{Kind, KubeApi, Kubelet, Objects, PodRunner, labelled, start_operator};
 use serde_json::{Value, json};
 
+const PAUSE: &str = "strimzi.io/pause-reconciliation";
 const PODS: [&str; 3] = ["my-brokers-0", "my-brokers-1", "my-controllers-2"];
 /// Everything that the operator may create, besides events and the lease.
 const KINDS: &str =
@@ -90,6 +91,25 @@ fn new_resources_find_the_old_claims(test: &mut Test, cluster_id: &Value) -> Tes
     Ok(())
 }
 
+/// A `Kafka` resource is restored with its status, and its claims are not there yet.
+fn old_cluster_id_gets_no_new_quorum(test: &mut Test) -> TestResult<()> {
+    let spec = test.objects.get(Kind::Kafka, "my")?["spec"].take();
+    let metadata = json!({ "name": "old", "annotations": { PAUSE: "true" } });
+    test.objects.apply(Kind::Kafka, json!({ "metadata": metadata, "spec": spec }))?;
+    test.wait("it is paused", |it| {
+        it.objects.has_condition(Kind::Kafka, "old", "Paused").map(drop)
+    })?;
+    test.objects.merge_status(Kind::Kafka, "old", json!({ "kafkaMetadataVersion": "4.4-IV2" }))?;
+    let spec =
+        json!({ "replicas": 1, "roles": ["controller"], "storage": { "type": "ephemeral" } });
+    test.objects.apply(Kind::KafkaNodePool, labelled("old", "old", spec))?;
+    test.objects.annotate(Kind::Kafka, "old", PAUSE, None)?;
+    test.wait("the controller has a pod", |it| it.objects.has_pod("old-old-0"))?;
+    let founding = &test.objects.queue("old")?["founding"];
+    ensure!(founding == "Done", "brokers with old volumes would join a new quorum: {founding}");
+    Ok(())
+}
+
 #[test]
 fn evictions_take_turns_and_deletion_keeps_the_volumes() -> TestResult<()> {
     let mut work = WorkDir::new("controllers")?;
@@ -136,6 +156,7 @@ fn evictions_take_turns_and_deletion_keeps_the_volumes() -> TestResult<()> {
     }
     test.server.run("kubectl delete kafkanodepools --all --timeout=2m")?;
     new_resources_find_the_old_claims(&mut test, &cluster_id)?;
+    old_cluster_id_gets_no_new_quorum(&mut test)?;
     drop(test);
     work.succeeded();
     Ok(())

@@ -85,12 +85,9 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
     let (spec, claims) = (snapshot.spec(place), &snapshot.claims);
     let outdated =
         spec.seen.nodes().filter(|id| !spec.claim_patches(*id, claims).is_empty()).collect();
-    let of_node = |name: &str| {
-        let id = node_of(name)?;
-        Some((id, name.strip_suffix(&format!("-{}", spec.node_name(id)?))?.to_owned()))
-    };
     let live = claims.iter().filter(|(_, it)| !is_ending(it));
-    let live = Vec::from_iter(live.filter_map(|(name, it)| Some((of_node(name)?, it))));
+    let live =
+        Vec::from_iter(live.filter_map(|(name, it)| Some((spec.volume_of_claim(name)?, it))));
     let needs_ending = |id: &NodeId| {
         spec.claims(*id).iter().any(|(it, _)| stored(it, claims).is_some_and(is_ending))
     };
@@ -126,6 +123,13 @@ pub fn stored<'a>(manifest: &Value, claims: &'a Claims) -> Option<&'a Persistent
 }
 
 impl ClusterSpec<'_> {
+    /// The node and the volume of a claim. A user's copy, such as `backup-data-my-b-0`, has none.
+    fn volume_of_claim(&self, claim: &str) -> Option<(NodeId, String)> {
+        let id = node_of(claim)?;
+        let volume = claim.strip_suffix(&format!("-{}", self.node_name(id)?))?;
+        Volume::is_name(volume).then(|| (id, volume.to_owned()))
+    }
+
     /// The pool and the node in the name of a claim, even if that pool does not list the node.
     fn pool_of_claim(&self, claim: &str) -> Option<(String, NodeId)> {
         let id = node_of(claim)?;
@@ -264,5 +268,12 @@ mod tests {
             pools,
             [Some(("b".into(), NodeId(7))), Some(("c".into(), NodeId(0))), None, None]
         );
+    }
+
+    #[test]
+    fn copy_of_a_claim_is_no_volume() {
+        let names = ["data-3-my-b-0", "backup-data-3-my-b-0", "data-3-my-b-0-backup"];
+        let volumes = with_cluster(|_, _| {}, |it| names.map(|name| it.volume_of_claim(name)));
+        assert_eq!(volumes, [Some((NodeId(0), "data-3".into())), None, None]);
     }
 }

@@ -6,7 +6,7 @@ use crate::objects::{
     CONTROL_PLANE, DELETE_CLAIMS, FILE_CONTROLLERS, FILE_SETTINGS, Kind, POD_NAME, REPLICATION,
     REVISION, STRIMZI_REVISION, annotation, hash, is_set,
 };
-use crate::pods::has_ended;
+use crate::pods::{has_ended, pending_command};
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
 use crate::secrets::Secrets;
 use crate::security::authentication;
@@ -26,6 +26,8 @@ pub const CONTROLLER_PORT: u16 = 9090;
 pub const REPLICATION_PORT: u16 = 9091;
 /// Where a pod finds its configuration.
 pub const CONFIGURATION: &str = "/etc/quorate";
+/// Below this metadata version, controllers do not respond to the operator.
+const OLDEST_METADATA: &str = "3.7-IV0";
 /// The user and group of Strimzi's pods, so that volumes can be adopted.
 const USER: u32 = 1001;
 
@@ -141,7 +143,12 @@ impl ClusterSpec<'_> {
         // Without its dynamic value, a setting would fall back to the old one in the file.
         let settings = settings(self.kafka);
         let mut in_file = annotation(pod, FILE_SETTINGS).unwrap_or_default().split(',');
+        // How volumes are formatted matters only until that has succeeded. The cluster id changes if claims get their label late.
+        let format = &wanted["spec"]["initContainers"][0];
+        let is_stuck =
+            pending_command(pod, "format").is_some_and(|it| format["command"] != json!(it));
         wanted["metadata"]["annotations"][REVISION] == revision
+            && !is_stuck
             && in_file.all(|it| it.is_empty() || settings.contains_key(it))
     }
 
@@ -192,7 +199,9 @@ impl ClusterSpec<'_> {
                 .metadata_version
                 .as_deref()
                 .and_then(|it| MetadataVersion::from_name(it).ok());
-            format.extend(["--release-version", wanted.unwrap_or(newest).min(newest).name()]);
+            let oldest = MetadataVersion::from_name(OLDEST_METADATA).ok()?;
+            let first = wanted.unwrap_or(newest).min(newest).max(oldest);
+            format.extend(["--release-version", first.name()]);
         }
         if roles.is_controller && self.seen.queue.static_voters().is_none() {
             format.push("$(QUORATE_VOTERS)");

@@ -176,4 +176,28 @@ mod tests {
         let files = read(&[from_value(new).unwrap()]);
         assert!(!with_cluster(turn_on, |it| it.lacks_authorizer(&pod, &files)));
     }
+
+    #[test]
+    fn pod_that_formats_with_another_cluster_id_is_replaced() {
+        let is_current = |old: &ClusterSpec<'_>, phase: &str| {
+            let mut pod = old.node(NodeId(1)).unwrap().pop().unwrap();
+            pod["status"] = json!({ "phase": phase });
+            let pod = from_value(pod).unwrap();
+            let new = ClusterSpec { formatted_id: Some("restored"), ..old.clone() };
+            [old, &new].map(|it| it.is_current(NodeId(1), &pod))
+        };
+        let found =
+            with_cluster(|_, _| {}, |it| ["Pending", "Running"].map(|phase| is_current(it, phase)));
+        assert_eq!(found, [[true, false], [true, true]]);
+    }
+
+    #[test]
+    fn no_quorum_begins_too_old_for_the_operator() {
+        let pod = with_cluster(
+            |_, seen| seen.spec.metadata_version = Some("3.6".to_owned()),
+            |it| it.node(NodeId(1)).unwrap().pop().unwrap(),
+        );
+        let command = pod["spec"]["initContainers"][0]["command"].to_string();
+        assert!(command.contains(r#""--release-version","3.7-IV0""#), "{command}");
+    }
 }

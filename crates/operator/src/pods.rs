@@ -64,6 +64,13 @@ pub fn has_ended(pod: &Pod) -> bool {
     matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Failed" | "Succeeded"))
 }
 
+/// The command of the init container with this name, as long as the pod has not started.
+pub fn pending_command<'a>(pod: &'a Pod, name: &str) -> Option<&'a [String]> {
+    pod.status.as_ref().filter(|it| it.phase.as_deref() == Some("Pending"))?;
+    let containers = pod.spec.as_ref()?.init_containers.as_ref()?;
+    containers.iter().find(|it| it.name == name)?.command.as_deref()
+}
+
 /// The names of the volumes with a node's logs, in the order of their mounts.
 pub fn data_volumes(pod: &Pod) -> Vec<&str> {
     let main = pod.spec.iter().flat_map(|it| it.containers.iter().take(1));

@@ -94,14 +94,15 @@ fn password_in(
     user: &str,
 ) -> Result<String, String> {
     // Otherwise whoever may write a user could read the key of an authority, and so become a super user.
+    // The user's own login contains its password, so both would grow with each look.
     let is_forbidden = |it: &Secret| {
         belongs_to(it, Kind::Kafka)
-            || (belongs_to(it, Kind::KafkaUser) && name != user)
+            || (belongs_to(it, Kind::KafkaUser) && (name != user || key == LOGIN))
             || it.type_.as_deref().is_some_and(|it| !PASSWORD_TYPES.contains(&it))
     };
     if secret.is_some_and(is_forbidden) {
         return Err(format!(
-            "the Secret {name} belongs to a cluster or to another user, or its type is not for passwords. Use a Secret of your own"
+            "the Secret {name} belongs to a cluster or to another user, or is not meant for passwords. Use a Secret of your own"
         ));
     }
     let missing = || format!("the Secret {name} has no password under the key {key}. Add it");
@@ -180,5 +181,14 @@ mod tests {
         assert!(!is_given("bob", "KafkaUser", "Opaque"));
         assert!(!is_given("token", "", "kubernetes.io/service-account-token"));
         assert!(!is_given("listener", "", "kubernetes.io/tls"));
+    }
+
+    #[test]
+    fn login_never_becomes_its_own_password() {
+        let mut secret =
+            with_password("alice".into(), None, None).unwrap().unwrap().into_secret(None);
+        secret.labels_mut().insert("strimzi.io/kind".to_owned(), "KafkaUser".to_owned());
+        let is_given = |key| password_in(Some(&secret), ["alice", key], "alice").is_ok();
+        assert_eq!([PASSWORD, LOGIN].map(is_given), [true, false]);
     }
 }

@@ -84,7 +84,9 @@ pub(crate) fn status<'a>(
             .clone()
             .filter(|_| is_rolled)
             .or_else(|| before?.kafka_version.clone()),
+        // The controllers of an earlier cluster may still respond. With their version, the new one would get no quorum.
         metadata_version: versions::current(seen)
+            .filter(|_| seen.leftovers.is_empty())
             .map(|it| it.name().to_owned())
             .or_else(|| before?.metadata_version.clone()),
         auto_rebalance: auto_rebalance(seen),
@@ -203,7 +205,8 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         let message = match &seen.queue.founding {
             Founding::Voters(ids) => format!(
                 "No active controller responds yet. The first controllers [{}] must start, and no change of the pools replaces \
-                 them. Look at their pods. To begin again, delete the Kafka resource and its claims.",
+                 them. Look at their pods. Restored claims need their labels and annotations. To begin \
+                 again, delete the Kafka resource and its claims.",
                 join(ids)
             ),
             _ => "No active controller responds. The operator keeps trying, and its log says why. If the controllers refuse it \

@@ -5,6 +5,7 @@ use crate::queue::{Queue, QueuedRebalance};
 use crate::reason::{Reason, Warning};
 use crate::rebalances::fail;
 use crate::request::RebalanceRequest;
+use crate::shape::Roles;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -18,7 +19,11 @@ const QUEUE_BYTES_MAX: usize = 512 * 1024;
 const GROWN_BYTES_MAX: usize = 640 * 1024;
 
 /// Why a pool gets no new nodes.
-pub(crate) fn too_many_replicas(pool: &NodePool) -> Option<Warning> {
+pub(crate) fn no_new_nodes(pool: &NodePool) -> Option<Warning> {
+    if pool.shape.roles == Roles::default() && pool.wanted() > pool.status.node_ids.len() {
+        let message = "The pool gets no new nodes, because spec.roles is empty. Name a role.";
+        return Some(Warning { reason: Reason::InvalidSpec, message: message.to_owned() });
+    }
     (pool.wanted() > REPLICAS_MAX).then(|| Warning {
         reason: Reason::InvalidSpec,
         message: format!(

@@ -111,6 +111,10 @@ pub enum Mutant {
     KeepsOldStatus,
     /// A node that does not start may know only voters that do not work either.
     KnowsOnlyStoppedVoters,
+    /// `strimzi.io/delete-pod-and-pvc` also deletes the claims that the pod does not use.
+    ErasesAllClaims,
+    /// A cluster without queue, pods and claims gets a new quorum, although its status has the id of the old one.
+    FoundsWithOldId,
     /// Refused brokers restart before one that loses its volumes and has to wait.
     PassesBlockedBrokers,
     /// A node stops although Kubernetes would refuse its next pod.

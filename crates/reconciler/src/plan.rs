@@ -2,9 +2,10 @@
 
 use crate::change::{BalancerRequest, Change};
 use crate::mutant::mutated;
-use crate::observed::{BalancerPod, BalancerState, Observed, Response, TaskStatus};
+use crate::observed::{BalancerPod, BalancerState, Observed, Pod, Response, TaskStatus};
 use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
 use crate::reason::Reason;
+use crate::shape::Volume;
 use crate::{
     adoption, auto_drain, auto_fill, kafka, limits, named_brokers, pools, rebalances, recovery,
     removal, restarts, settings, shape, status, turns, versions, volumes, voters,
@@ -174,10 +175,17 @@ fn changes(seen: &Observed) -> Vec<Change> {
 
 /// A pod that has to lose its claims is deleted only after them, because the command is gone with the pod.
 fn claims_first(seen: &Observed, restart: Change) -> Vec<Change> {
-    let is_doomed = |id: &NodeId| {
-        restart == Change::RestartPod(*id) && seen.pods.get(id).is_some_and(|it| it.loses_claims)
+    let is_doomed = |(id, volume): &&(NodeId, String)| {
+        // The claim of a detached volume may have been kept for its replicas.
+        let is_mounted = |pod: &Pod| {
+            pod.log_volume.as_ref() == Some(volume)
+                || Volume::id_in(volume).is_some_and(|it| pod.volumes.contains(&it))
+                || mutated!(seen, ErasesAllClaims)
+        };
+        restart == Change::RestartPod(*id)
+            && seen.pods.get(id).is_some_and(|it| it.loses_claims && is_mounted(it))
     };
-    let claims = seen.volume_claims.iter().filter(|(id, _)| is_doomed(id));
+    let claims = seen.volume_claims.iter().filter(is_doomed);
     let deletions: Vec<Change> =
         claims.map(|(id, volume)| Change::DeleteClaim(*id, volume.clone())).collect();
     if deletions.is_empty() { vec![restart] } else { deletions }

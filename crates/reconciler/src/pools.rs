@@ -1,5 +1,6 @@
 //! Which nodes each `KafkaNodePool` has, and what prevents a change.
 
+use crate::auto_drain::Own;
 use crate::change::Change;
 use crate::metadata::Broker;
 use crate::mutant::mutated;
@@ -52,8 +53,7 @@ fn node_ids(
     let mut ids = pool.status.node_ids.clone();
     ids.retain(|id| !seen.is_leaving(*id) || !removal::is_gone(seen, *id));
     // A new node would run a broker that the scale-down does not include.
-    if ids.iter().any(|id| seen.only_loses_broker(*id)) || limits::too_many_replicas(pool).is_some()
-    {
+    if ids.iter().any(|id| seen.only_loses_broker(*id)) || limits::no_new_nodes(pool).is_some() {
         return ids;
     }
     let has_own_claim = |id: &NodeId| seen.pool_claims.contains(&(name.to_owned(), *id));
@@ -96,7 +96,7 @@ fn node_ids(
 }
 
 fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
-    let mut warnings = Vec::from_iter(limits::too_many_replicas(pool));
+    let mut warnings = Vec::from_iter(limits::no_new_nodes(pool));
     warnings.extend(volumes::warning(seen, pool));
     warnings.extend(shape::warning(seen, pool));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
@@ -214,6 +214,10 @@ fn blocked(
             "Brokers [{list}] still have replicas. The operator leaves them to the KafkaRebalance {}. If that waits for an \
              approval or is paused, let it run, or delete it. {undo}",
             replacement.join(", ")
+        ),
+        Some(drain) if Own::find(seen, &drain.name).is_some_and(|it| it.awaits_user()) => format!(
+            "Brokers [{list}] still have replicas. The KafkaRebalance {} has failed or was stopped. Read its status. {undo}",
+            drain.name
         ),
         Some(drain) => format!(
             "Brokers [{list}] still have replicas. The KafkaRebalance {} empties them. {undo}",

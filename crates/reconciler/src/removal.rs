@@ -30,7 +30,16 @@ enum Left {
 }
 
 fn left(seen: &Observed, id: NodeId) -> Left {
-    let Some(metadata) = &seen.metadata else { return Left::Waiting };
+    let Some(metadata) = &seen.metadata else {
+        // The quorum may still need its vote, and rolling restarts leave it out. An evicted pod never starts again.
+        let is_stuck =
+            seen.pods.get(&id).is_some_and(|it| !it.is_current && !it.is_ready && !it.is_ending);
+        let may_vote = seen.is_leaving(id) && seen.roles(id).is_some_and(|it| it.is_controller);
+        return match is_stuck && may_vote && !crate::erasure::erases(seen, id) {
+            true => Left::Next(Box::new(Change::RestartPod(id))),
+            false => Left::Waiting,
+        };
+    };
     let (quorum, stays) = (&metadata.quorum, seen.only_loses_broker(id));
     let votes = !stays && quorum.voters.contains_key(&id) && !mutated!(seen, DeletesVoters);
     if votes || !(may_go(seen, id) || mutated!(seen, LooksOnce)) {

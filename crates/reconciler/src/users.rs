@@ -116,6 +116,11 @@ pub fn plan_user(
         let requests = differences(&KafkaUser::default(), existing, has_authorizer);
         return match entity.claim {
             Some(_) if !requests.is_empty() => Step::Send(requests),
+            Some(_) if !existing.acls.is_empty() => entity.report(
+                Reason::NotSupported,
+                "Kafka has ACLs for the name in this status, and deletes none while it checks none. They would count again later. Set \
+                 spec.kafka.authorization in the Kafka resource. To keep them, delete this resource and remove its finalizer.",
+            ),
             _ if entity.is_deleted => Step::Release,
             _ => claim(&name),
         };
@@ -234,5 +239,15 @@ mod tests {
             _ => None,
         };
         assert_eq!([true, false].map(reason), [Reason::Completed, Reason::NotSupported].map(Some));
+    }
+
+    #[test]
+    fn user_is_not_forgotten_while_kafka_keeps_its_acls() {
+        let (mut user, has) = alice();
+        user.entity.is_deleted = true;
+        let has = ExistingUser { acls: has.acls, ..ExistingUser::default() };
+        let step = plan_user(&user, Ok(&has), false);
+        assert!(matches!(step, Step::Report(it) if it.claim == user.entity.claim));
+        assert_eq!(plan_user(&user, Ok(&ExistingUser::default()), false), Step::Release);
     }
 }

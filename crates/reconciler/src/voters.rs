@@ -20,9 +20,12 @@ pub(crate) fn controllers(seen: &Observed) -> impl Iterator<Item = NodeId> + '_ 
 /// Chooses the first voters once. Afterwards an empty controller gets a new directory id, so that it cannot vote as if it still had
 /// the log that it lost.
 pub(crate) fn found(seen: &Observed, queue: &mut Queue) {
+    // A new quorum would get the cluster id in that status. Brokers with old volumes would join it, and drop all their logs.
+    let had_quorum = seen.kafka.as_ref().is_some_and(|it| it.metadata_version.is_some())
+        && !mutated!(seen, FoundsWithOldId);
     match &queue.founding {
         // The queue was lost.
-        Founding::Undecided if !seen.pods.is_empty() || !seen.claims.is_empty() => {
+        Founding::Undecided if !seen.pods.is_empty() || !seen.claims.is_empty() || had_quorum => {
             queue.founding = Founding::Done;
         }
         Founding::Undecided => {

@@ -66,6 +66,8 @@ pub enum Fault {
     StoppedWithoutNextPod,
     /// The queue has a release that cannot read the cluster's metadata.
     TooOldRelease,
+    /// A new quorum begins with the cluster id of an earlier one.
+    SecondQuorum,
     /// Most voters have lost their log.
     LogsLost,
     /// A static quorum has other controllers than before, or its files name others.

@@ -15,6 +15,7 @@ mod hostile;
 mod mistakes;
 mod node_changes;
 mod nodes;
+mod probes;
 mod restores;
 mod rows_of_commands;
 mod rows_of_faults;

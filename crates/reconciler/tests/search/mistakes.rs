@@ -8,7 +8,7 @@ use crate::world::UserAction::{
 };
 use crate::world::{CONTROLLERS, DRAIN, LAST, POOL, Scenario, World, pool};
 use crate::{CRASH, FAILURE, NONE, TOPIC, is_correct, nodes, with};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Now};
 use quorate_reconciler::{Change, Founding, Mode, Queue, Reason, Shape, Volume};
 
 fn with_controllers(controllers: i32) -> World {
@@ -212,10 +212,12 @@ fn only_controller_keeps_its_ephemeral_log() {
 #[test]
 fn new_cluster_waits_for_the_end_of_the_old_one() {
     let mut world = with_controllers(1);
-    (world.truth.queue, world.truth.metadata) = (Queue::default(), None);
+    // The new resource has no status, and the old controller still responds.
+    (world.truth.queue, world.truth.kafka) = (Queue::default(), None);
     world.truth.leftovers = vec!["Pod my-pool-0".to_owned()];
     assert!(world.settle().is_only_status());
     says(&world.kafka().message, "Pod my-pool-0");
+    world.truth.metadata = None;
     world.truth.leftovers.clear();
     world.truth.claims.clear();
     world.when(|it| it.truth.pods.clear()).at(&Change::CreatePod(NodeId(10)));
@@ -351,4 +353,35 @@ fn controller_that_hangs_in_a_ready_pod_is_named() {
     assert!(world.kafka().is_ready, "it may be behind for a moment");
     world.when(|it| it.metadata().quorum.silent = [id].into());
     says(&world.kafka().message, "Controllers [11] are down");
+}
+
+#[test]
+fn pool_without_roles_gets_no_node() {
+    let mut world = started(&[]);
+    world.when(|it| drop(it.truth.pools.insert("none".to_owned(), pool(1, false, false))));
+    assert!(world.ids("none").is_empty());
+    says(warning(&world.kafka().warnings, Reason::InvalidSpec), "spec.roles is empty");
+}
+
+#[test]
+fn pool_says_that_its_drain_has_failed() {
+    let mut world = running(&Scenario { has_auto_drain: true, ..Scenario::default() });
+    world.metadata().widest_topic = Some(("wide".to_owned(), 3));
+    world.after(ScaleDown);
+    says(world.pool_warning(Reason::ScaleDownBlocked), "has failed or was stopped");
+}
+
+#[test]
+fn evicted_voter_is_replaced_until_it_is_removed() {
+    let mut world = with_controllers(2);
+    world.act(ScaleControllers(1));
+    while !world.truth.queue.is_deleting() {
+        assert_eq!(world.work(Now::default(), 1).changes.len(), 1);
+    }
+    world.break_node(11);
+    // The operator finds an evicted pod out of date.
+    world.node(NodeId(11)).recipe.revision = 9;
+    assert_eq!(world.when(|_| {}).restarts(), [11]);
+    world.repair_node(11);
+    assert_eq!(world.voters(), [10]);
 }

@@ -132,6 +132,7 @@ impl Walk {
         for _ in 0..steps {
             if !self.step()? {
                 self.world.check_statuses(!self.dropped.is_empty())?;
+                self.world.probe()?;
                 return Ok(false);
             }
         }
@@ -364,6 +365,8 @@ fn walks_find_every_missing_rule() {
         (M::GuessesVoters, F::OtherStaticVoters, 238),
         (M::PassesBlockedBrokers, F::ErasedLastCopy, 103),
         (M::IgnoresRejections, F::StoppedWithoutNextPod, 10),
+        (M::FoundsWithOldId, F::SecondQuorum, 0),
+        (M::ErasesAllClaims, F::DetachedWithReplicas, 0),
         (M::WaitsForUnusedVolumes, F::Stuck, 29),
     ] {
         let is_found = |seed: &u64| {

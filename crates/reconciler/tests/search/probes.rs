@@ -1,0 +1,53 @@
+//! Questions to the planner whenever a walk stands still: what would it do after one more mistake? They change nothing in the walk.
+
+use crate::faults::Fault;
+use crate::world::World;
+use quorate_reconciler::{Change, Founding, Observed, Queue, Restart};
+use std::collections::BTreeMap;
+
+/// The queue stops changing long before this many plans.
+const PLANS_MAX: usize = 10;
+/// A volume that no pod has.
+const DETACHED: &str = "data-9";
+
+impl World {
+    /// Asks all questions.
+    pub fn probe(&self) -> Result<(), Fault> {
+        self.probe_restore_without_claims()?;
+        self.probe_erasure()
+    }
+
+    /// Stores queues until a plan has other changes, and returns those.
+    fn effects(&self, seen: &mut Observed, complete: impl Fn(Observed) -> Observed) -> Vec<Change> {
+        for _ in 0..PLANS_MAX {
+            match self.plan(&complete(seen.clone())).as_slice() {
+                [Change::StoreQueue(queue)] => seen.queue = queue.clone(),
+                changes => return changes.to_vec(),
+            }
+        }
+        Vec::new()
+    }
+
+    /// Only the resources are back, with their statuses. The volumes may come later.
+    fn probe_restore_without_claims(&self) -> Result<(), Fault> {
+        let Observed { epoch, spec, kafka, pools, mutant, .. } = self.truth.clone();
+        let had_quorum = kafka.as_ref().is_some_and(|it| it.metadata_version.is_some());
+        let mut seen = Observed { epoch, spec, kafka, pools, mutant, ..Observed::default() };
+        self.effects(&mut seen, |it| it);
+        let founds = matches!(seen.queue.founding, Founding::Voters(_));
+        if had_quorum && founds { Err(Fault::SecondQuorum) } else { Ok(()) }
+    }
+
+    /// A node that has kept the claim of a detached volume gets `strimzi.io/delete-pod-and-pvc`.
+    fn probe_erasure(&self) -> Result<(), Fault> {
+        let mut seen = self.truth.clone();
+        let Some((id, pod)) = seen.pods.iter_mut().next() else { return Ok(()) };
+        (pod.loses_claims, pod.is_current) = (true, false);
+        let (id, restart) = (*id, Restart { pod: pod.uid.clone(), was_down: false });
+        seen.queue = Queue { restarts: BTreeMap::from([(id, restart)]), ..seen.queue };
+        seen.volume_claims.insert((id, DETACHED.to_owned()));
+        let changes = self.effects(&mut seen, |it| self.complete(it));
+        let erases = changes.contains(&Change::DeleteClaim(id, DETACHED.to_owned()));
+        if erases { Err(Fault::DetachedWithReplicas) } else { Ok(()) }
+    }
+}
