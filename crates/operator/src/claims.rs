@@ -62,17 +62,38 @@ pub fn replaced<'a>(pod: &'a Pod, claims: &Claims) -> Vec<&'a str> {
     names.map(|it| it.claim_name.as_str()).filter(is_replaced).collect()
 }
 
+/// The claim with this name, unless it is being deleted. A user may have brought it without the cluster's label.
+async fn named(place: &Place, name: &str) -> Result<Claims, String> {
+    // A list needs no further right.
+    let named = ListParams::default().fields(&format!("metadata.name={name}"));
+    let found = api(place).list(&named).await.map_err(text)?.items.into_iter();
+    Ok(found.filter(|it| !is_ending(it)).map(|it| (it.name_any(), it)).collect())
+}
+
+/// The claims without the cluster's label, among those of the volumes that are being removed.
+async fn unlabelled(
+    place: &Place,
+    snapshot: &Snapshot,
+) -> Result<BTreeSet<(NodeId, String)>, String> {
+    let mut found = BTreeSet::new();
+    for (id, phases) in &snapshot.seen.queue.volumes {
+        let Some(node) = snapshot.spec(place).node_name(*id) else { continue };
+        for volume in phases.keys().copied().map(Volume::name_of) {
+            let name = claim_name(&volume, &node);
+            if !snapshot.claims.contains_key(&name) && !named(place, &name).await?.is_empty() {
+                found.insert((*id, volume));
+            }
+        }
+    }
+    Ok(found)
+}
+
 /// The nodes whose next pod would not get the volumes that this one has.
 async fn with_lost_claims(place: &Place, snapshot: &Snapshot) -> Result<BTreeSet<NodeId>, String> {
     let mut nodes = BTreeSet::new();
     for (id, pod) in &snapshot.pods.nodes {
         for name in replaced(pod, &snapshot.claims) {
-            // A user may have brought a claim without the cluster's label.
-            let named = ListParams::default().fields(&format!("metadata.name={name}"));
-            let found = api(place).list(&named).await.map_err(text)?.items;
-            let found = Claims::from_iter(
-                found.into_iter().filter(|it| !is_ending(it)).map(|it| (it.name_any(), it)),
-            );
+            let found = named(place, name).await?;
             nodes.extend(replaced(pod, &found).contains(&name).then_some(*id));
         }
     }
@@ -81,6 +102,7 @@ async fn with_lost_claims(place: &Place, snapshot: &Snapshot) -> Result<BTreeSet
 
 /// Adds what the planner needs to know of the claims.
 pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
+    snapshot.seen.unlabelled_claims = unlabelled(place, snapshot).await?;
     let mut ending = with_lost_claims(place, snapshot).await?;
     let (spec, claims) = (snapshot.spec(place), &snapshot.claims);
     let outdated =

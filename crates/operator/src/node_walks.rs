@@ -92,7 +92,7 @@ fn parse(file: &str) -> BTreeMap<&str, &str> {
 }
 
 impl<'a> World<'a> {
-    fn new(first: &'a ClusterSpec<'a>, is_adopted: bool) -> World<'a> {
+    fn new(first: &'a ClusterSpec<'a>, [is_adopted, is_restored]: [bool; 2]) -> World<'a> {
         let mut seen = first.seen.clone();
         seen.pools.insert("d".to_owned(), NodePool::default());
         seen.queue.shapes.insert("d".to_owned(), seen.queue.shapes["c"].clone());
@@ -116,6 +116,12 @@ impl<'a> World<'a> {
             second: 0,
         };
         world.write(world.spec().node(BROKER).unwrap());
+        if is_restored {
+            // The pod was created before the operator saw the claim with the id.
+            let early =
+                ClusterSpec { formatted_id: Some("wrong"), seen: first.seen, ..world.spec() };
+            world.write(early.node(BROKER).unwrap());
+        }
         if is_adopted {
             world.claims.values_mut().for_each(|it| it.metadata.annotations = None);
         }
@@ -132,6 +138,7 @@ impl<'a> World<'a> {
     fn write(&mut self, objects: Vec<Value>) {
         for mut object in objects {
             object["metadata"]["creationTimestamp"] = json!(self.now());
+            object["status"] = json!({ "phase": "Pending" });
             let name = object["metadata"]["name"].as_str().unwrap().to_owned();
             match object["kind"].as_str().unwrap() {
                 "ConfigMap" => self.files.extend(node_files::read(&[from_value(object).unwrap()])),
@@ -184,12 +191,14 @@ impl<'a> World<'a> {
                 self.pod.status.iter_mut().for_each(|it| it.conditions = None);
                 self.started_with = None;
             }
-            Step::Start if self.files.is_empty() || self.claims.is_empty() => {}
+            Step::Start
+                if self.files.is_empty() || self.claims.is_empty() || !self.can_format() => {}
             Step::Start => {
                 let (now, status) = (self.now(), self.pod.status.get_or_insert_default());
                 status.conditions =
                     from_value(json!([{ "type": "Ready", "status": "True" }])).unwrap();
                 status.start_time.get_or_insert(now);
+                status.phase = Some("Running".to_owned());
                 self.has_lost_claim.get_or_insert(false);
                 self.started_with.get_or_insert(self.files[NAME].clone());
             }
@@ -203,6 +212,11 @@ impl<'a> World<'a> {
             Step::Operate => self.write(self.spec().node(BROKER).unwrap()),
         }
         self.formatted_id = claims::cluster_id(&self.claims);
+    }
+
+    /// The command fails on a volume of another cluster.
+    fn can_format(&self) -> bool {
+        json!(self.pod)["spec"]["initContainers"].to_string().contains(&self.spec().cluster_id())
     }
 
     /// Whether any object still has the cluster id.
@@ -265,7 +279,9 @@ impl<'a> World<'a> {
         if is_ready(&self.pod) {
             return Ok(());
         }
-        let Some(file) = self.files.get(NAME).filter(|_| !self.claims.is_empty()) else {
+        let Some(file) =
+            self.files.get(NAME).filter(|_| !self.claims.is_empty() && self.can_format())
+        else {
             return Err("the pod cannot start".to_owned());
         };
         let (file, users) = (parse(file), settings(&self.kafka));
@@ -279,7 +295,8 @@ impl<'a> World<'a> {
 #[test]
 fn conclusions_agree_with_what_the_process_has() {
     let walk = |first: &ClusterSpec<'_>, seed: u64| {
-        let (mut random, mut world) = (Prng::new(seed), World::new(first, seed.is_multiple_of(2)));
+        let (mut random, mut world) =
+            (Prng::new(seed), World::new(first, [2, 3].map(|it| seed.is_multiple_of(it))));
         let (cluster_id, mut story) = (world.spec().cluster_id(), Vec::new());
         for _ in 0..STEPS {
             let (step, mut next) = (Step::random(&mut random), world.clone());

@@ -121,6 +121,8 @@ pub enum Mutant {
     IgnoresRejections,
     /// The removal of a volume that a node never had waits for that node's report.
     WaitsForUnusedVolumes,
+    /// The evicted pod of a voter that is being removed is not replaced.
+    LeavesEvictedVoters,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

@@ -34,7 +34,9 @@ fn left(seen: &Observed, id: NodeId) -> Left {
         // The quorum may still need its vote, and rolling restarts leave it out. An evicted pod never starts again.
         let is_stuck =
             seen.pods.get(&id).is_some_and(|it| !it.is_current && !it.is_ready && !it.is_ending);
-        let may_vote = seen.is_leaving(id) && seen.roles(id).is_some_and(|it| it.is_controller);
+        let may_vote = seen.is_leaving(id)
+            && seen.roles(id).is_some_and(|it| it.is_controller)
+            && !mutated!(seen, LeavesEvictedVoters);
         return match is_stuck && may_vote && !crate::erasure::erases(seen, id) {
             true => Left::Next(Box::new(Change::RestartPod(id))),
             false => Left::Waiting,

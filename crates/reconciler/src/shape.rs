@@ -110,7 +110,10 @@ impl Observed {
         if self.unbound_claims.contains_key(&claim) {
             return pod.is_none_or(|it| !it.is_ready);
         }
-        pod.is_none() && !self.volume_claims.contains(&claim) && !self.ending_claims.contains(&id)
+        pod.is_none()
+            && !self.volume_claims.contains(&claim)
+            && !self.unlabelled_claims.contains(&claim)
+            && !self.ending_claims.contains(&id)
     }
 
     /// The volumes of a node whose claims exist and have `deleteClaim`.

@@ -241,6 +241,28 @@ mod tests {
         assert_eq!([true, false].map(reason), [Reason::Completed, Reason::NotSupported].map(Some));
     }
 
+    /// Tries each combination of what the user does, what Kafka has, and whether it checks ACLs.
+    #[test]
+    fn no_name_is_forgotten_while_kafka_has_something_for_it() {
+        for bits in 0..64 {
+            let [is_deleted, is_renamed, has_authorizer, password, acls, quotas] =
+                [0, 1, 2, 3, 4, 5].map(|it| bits >> it & 1 == 1);
+            let (mut user, mut has) = alice();
+            user.entity.is_deleted = is_deleted;
+            if is_renamed {
+                user.authentication = Authentication::Tls;
+            }
+            has.password_matches.take_if(|_| !password);
+            has.acls.retain(|_| acls);
+            has.quotas.retain(|_, _| quotas);
+            let step = plan_user(&user, Ok(&has), has_authorizer);
+            let forgets = matches!(&step, Step::Report(it) if it.claim != user.entity.claim)
+                || step == Step::Release;
+            let is_due = (is_deleted || is_renamed) && has == ExistingUser::default();
+            assert_eq!(forgets, is_due, "{bits:06b}: {step:?}");
+        }
+    }
+
     #[test]
     fn user_is_not_forgotten_while_kafka_keeps_its_acls() {
         let (mut user, has) = alice();

@@ -40,6 +40,8 @@ pub enum Accident {
     RestoreWithout(NodeId),
     /// The process ends, and does not start again until it is repaired.
     Break(NodeId),
+    /// The process ends, and starts only in another pod.
+    Evict(NodeId),
     Hang(NodeId),
     Repair(NodeId),
 }
@@ -85,7 +87,7 @@ impl Accident {
             A::DeleteClaims(id),
             A::DeletePod(id),
             if replicas == 4 { A::RestoreWithout(id) } else { A::DeleteAllPods },
-            A::Break(id),
+            if replicas == 1 { A::Evict(id) } else { A::Break(id) },
             A::Hang(id),
             A::Repair(id),
         ];
@@ -162,6 +164,7 @@ impl World {
             | Accident::DeleteClaims(id)
             | Accident::DeletePod(id)
             | Accident::Break(id)
+            | Accident::Evict(id)
             | Accident::Hang(id) => self.harm(accident, id)?,
         }
         self.other_changes += 1;
@@ -200,6 +203,10 @@ impl World {
             }
             Accident::DeletePod(_) => self.delete_pod(id),
             Accident::Break(_) => self.break_node(id.0),
+            Accident::Evict(_) => {
+                self.node(id).is_evicted = true;
+                self.fail(id);
+            }
             _ => {
                 (self.node(id).process == Process::Working).then(|| self.fail(id))?;
                 self.node(id).process = Process::Hung;

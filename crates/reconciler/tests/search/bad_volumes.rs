@@ -1,7 +1,7 @@
 //! A user asks for storage that Kubernetes does not provide, and then takes that back.
 
 use crate::script::{running, says};
-use crate::world::{Operator, POOL, Scenario, World};
+use crate::world::{LAST, Operator, POOL, Scenario, UserAction, World};
 use quorate_base::NodeId;
 use quorate_reconciler::{Claim, Observed, Reason, Volume, not_deleted};
 
@@ -97,4 +97,15 @@ fn growth_can_be_taken_back_until_a_claim_has_it() {
     assert_eq!([9000, 100, 99, 200].map(|it| resize(&mut world, it)), [9000, 100, 100, 200]);
     world.truth.claim_bytes.insert((NodeId(1), Volume::name_of(0)), 200);
     assert_eq!(resize(&mut world, 100), 200);
+}
+
+#[test]
+fn claim_without_its_label_may_have_replicas() {
+    let mut world = running(&Scenario { has_two_volumes: true, ..Scenario::default() });
+    world.break_node(LAST.0);
+    world.delete_pod(LAST);
+    world.truth.unlabelled_claims.insert((LAST, Volume::name_of(1)));
+    world.truth.volume_claims.remove(&(LAST, Volume::name_of(1)));
+    world.after(UserAction::RemoveVolume);
+    assert!(world.truth.pods[&LAST].volumes.contains(&1));
 }

@@ -61,6 +61,8 @@ pub struct Node {
     pub buffer: Option<String>,
     /// Its file or a claim is gone, so its pod cannot start a process.
     pub lacks_objects: bool,
+    /// The kubelet has given up on its pod.
+    pub is_evicted: bool,
 }
 
 impl Node {
@@ -107,6 +109,7 @@ impl World {
             // Without its dynamic value, a setting would fall back to the one in the file.
             pod.is_current = wanted.roles.is_none()
                 || (wanted == node.recipe && (node.buffer.is_none() || buffer.is_some()));
+            pod.is_current &= !node.is_evicted;
             // Quorate reads new certificates while it runs.
             pod.is_refused |= pod.is_broker && node.recipe.authority != self.authority;
             pod.lacks_authorizer = self.checks_acls && !node.recipe.checks_acls;
@@ -160,6 +163,7 @@ impl World {
         let has_lost_volume = self.truth.ending_claims.contains(&id);
         let node = self.node(id);
         node.has_lost_volume |= has_lost_volume;
+        node.is_evicted = false;
         node.process = match node.process {
             Process::Down | Process::Hung => Process::Down,
             _ => Process::Dead,
@@ -171,6 +175,7 @@ impl World {
         let stored = self.truth.metadata.as_ref().and_then(|it| it.settings.get(BUFFER));
         let is_deadly = stored.into_iter().chain(&node.buffer).any(|it| it == DEADLY);
         node.lacks_objects
+            || node.is_evicted
             || self.waits_for_volume(id)
             || (is_deadly && node.recipe.roles.is_some_and(|it| it.is_broker))
     }

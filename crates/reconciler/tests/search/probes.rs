@@ -1,7 +1,7 @@
 //! Questions to the planner whenever a walk stands still: what would it do after one more mistake? They change nothing in the walk.
 
 use crate::faults::Fault;
-use crate::world::World;
+use crate::world::{CONTROLLERS, World};
 use quorate_reconciler::{Change, Founding, Observed, Queue, Restart};
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ impl World {
     /// Asks all questions.
     pub fn probe(&self) -> Result<(), Fault> {
         self.probe_restore_without_claims()?;
+        self.probe_eviction()?;
         self.probe_erasure()
     }
 
@@ -36,6 +37,28 @@ impl World {
         self.effects(&mut seen, |it| it);
         let founds = matches!(seen.queue.founding, Founding::Voters(_));
         if had_quorum && founds { Err(Fault::SecondQuorum) } else { Ok(()) }
+    }
+
+    /// A scale-down of controllers begins, and the kubelet gives up on all their pods. The quorum needs new ones.
+    fn probe_eviction(&self) -> Result<(), Fault> {
+        let mut seen = self.truth.clone();
+        let pool = seen.pools.get_mut(CONTROLLERS).filter(|it| it.status.node_ids.len() > 1);
+        let Some(pool) = pool.filter(|_| self.truth.kafka.as_ref().is_some_and(|it| it.is_ready))
+        else {
+            return Ok(());
+        };
+        pool.replicas = 1;
+        let mut evicted = pool.status.node_ids.clone();
+        self.effects(&mut seen, |it| self.complete(it));
+        // Only the user may decide to erase a log.
+        evicted.retain(|id| seen.pods.contains_key(id) && !seen.ending_claims.contains(id));
+        for (_, pod) in seen.pods.iter_mut().filter(|(id, _)| evicted.contains(id)) {
+            (pod.is_ready, pod.is_current) = (false, false);
+        }
+        seen.metadata = None;
+        let changes = self.effects(&mut seen, |it| it);
+        let is_replaced = evicted.iter().all(|id| changes.contains(&Change::RestartPod(*id)));
+        if is_replaced { Ok(()) } else { Err(Fault::Stuck) }
     }
 
     /// A node that has kept the claim of a detached volume gets `strimzi.io/delete-pod-and-pvc`.

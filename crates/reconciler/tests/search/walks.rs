@@ -339,7 +339,7 @@ fn walks_find_every_missing_rule() {
         (M::KnowsOneController, F::UnknownLeader, 12),
         (M::RemembersIds, F::UnknownLeader, 84),
         (M::CorrectsThroughBroker, F::Stuck, 4),
-        (M::ProvidesOnce, F::Stuck, 3),
+        (M::ProvidesOnce, F::Stuck, 4),
         (M::RollsRefusedBrokers, F::Stuck, 23),
         (M::ErasesRefusedBrokersLast, F::ErasedLastCopy, 25),
         (M::KnowsNoVoter, F::Stuck, 1),
@@ -350,7 +350,7 @@ fn walks_find_every_missing_rule() {
         (M::CountsOldCordons, F::HandBackBlocked, 94),
         (M::TrustsReadyPods, F::WronglyReady, 7),
         (M::OverlooksLostVoters, F::WronglyReady, 303),
-        (M::HidesLostNodes, F::Stuck, 357),
+        (M::HidesLostNodes, F::Stuck, 313),
         (M::TakesControllerForBroker, F::WronglyReady, 405),
         (M::HidesForeignSettings, F::Stuck, 4653),
         (M::WaitsSilently, F::Unexplained, 30),
@@ -368,6 +368,7 @@ fn walks_find_every_missing_rule() {
         (M::FoundsWithOldId, F::SecondQuorum, 0),
         (M::ErasesAllClaims, F::DetachedWithReplicas, 0),
         (M::WaitsForUnusedVolumes, F::Stuck, 29),
+        (M::LeavesEvictedVoters, F::Stuck, 1),
     ] {
         let is_found = |seed: &u64| {
             fault_of(*seed, Some(mutant)) == Some(fault) && fault_of(*seed, None).is_none()
