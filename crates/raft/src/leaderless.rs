@@ -299,7 +299,9 @@ fn response_text(place: &PeerAddress, response: Option<LastResponse>) -> String 
         None => "was not called yet",
         Some(LastResponse::Responds) => "responds",
         Some(LastResponse::Silent) => "does not respond",
-        Some(LastResponse::ConnectionRefused) => "cannot be reached: no process listens there",
+        Some(LastResponse::ConnectionRefused) => {
+            "cannot be reached: no process listens there, or DNS does not resolve its name"
+        }
         Some(LastResponse::AccessDenied) => "denies access to this node",
         Some(LastResponse::OtherCluster) => "belongs to another cluster",
         Some(LastResponse::OtherDirectory) => "responds, but is not the voter that this node knows",

@@ -42,12 +42,13 @@ impl Raft {
             && self.epoch.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP
     }
 
-    /// The epoch in which the leader's log was recovered, or may have been, if that was after this log's last record.
+    /// The epoch in which the leader's log was recovered, or may have been, if that was after this log's last record. Not if
+    /// this replica has saved the same epoch: then `quorate recover`, or the replica itself, has compared the logs.
     pub(crate) fn recovery_since_log_end(&self) -> Option<Epoch> {
         match &self.role {
-            RoleState::Follower(state) => {
-                state.last_recovery.filter(|it| *it > self.log.last_epoch())
-            }
+            RoleState::Follower(state) => state
+                .last_recovery
+                .filter(|it| *it > self.log.last_epoch() && *it != self.last_recovery()),
             _ => None,
         }
     }

@@ -88,6 +88,15 @@ fn recovered_quorum_does_not_replace_committed_records() {
     }
 }
 
+/// `quorate recover` had its directory too. It starts late, and the leader has deleted the records to compare.
+#[test]
+fn voter_follows_only_the_recovery_that_it_took_part_in() {
+    for (took_part_in, follows) in [(LATER - 1, true), (LATER - 2, false)] {
+        let actions = follow_with_snapshot(&mut restarted(Some(took_part_in)), Some(LATER - 1));
+        assert_eq!(downloads(&actions), follows, "{actions:?}");
+    }
+}
+
 /// What it has learned holds for its own log from then on, even after a restart.
 #[test]
 fn follower_remembers_the_recovery() {
