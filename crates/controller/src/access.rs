@@ -4,6 +4,7 @@ use crate::apis::{Handler, cluster_operation, error_response, handler};
 use crate::env::{allowed, may_forward};
 use crate::request_size::excess;
 use crate::{ControllerConfig, Operation, RaftView, RequestContext, Resource, impostor, lockout};
+use quorate_base::NodeId;
 use quorate_metadata::Image;
 use quorate_protocol::messages::EnvelopeResponse;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
@@ -24,8 +25,10 @@ impl Access<'_> {
         self,
         context: &RequestContext,
         request: &ControllerRequest,
+        is_voter: &dyn Fn(NodeId) -> bool,
     ) -> Option<AnyResponse> {
-        self.acls_not_loaded(context, request).or_else(|| self.unauthorized(context, request))
+        self.acls_not_loaded(context, request)
+            .or_else(|| self.unauthorized(context, request, is_voter))
     }
 
     /// The response to a request that the principal may not send, or that is too large.
@@ -35,8 +38,9 @@ impl Access<'_> {
         request: &ControllerRequest,
     ) -> Option<AnyResponse> {
         let too_early = self.acls_not_loaded(context, request);
+        // The voters matter only for fetches, which go to raft.
         if too_early.is_none()
-            && let Some(response) = self.unauthorized(context, request)
+            && let Some(response) = self.unauthorized(context, request, &|_| true)
         {
             return Some(response);
         }
@@ -52,6 +56,7 @@ impl Access<'_> {
         self,
         context: &RequestContext,
         request: &ControllerRequest,
+        is_voter: &dyn Fn(NodeId) -> bool,
     ) -> Option<AnyResponse> {
         let (config, image) = (self.config, self.image);
         if let Some(sender) = &context.envelope_sender
@@ -67,7 +72,7 @@ impl Access<'_> {
         let may = |operation| allowed(config, image, context, operation, &Resource::Cluster);
         let may_act =
             may(operation) || lockout::compares_quorums(request) && may(Operation::ClusterAction);
-        if may_act && !impostor::acts_as_controller(config, image, context, request) {
+        if may_act && !impostor::acts_as_controller(config, image, context, request, is_voter) {
             return None;
         }
         let (error, why) = (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed.");

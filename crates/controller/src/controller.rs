@@ -182,8 +182,9 @@ impl Controller {
         &self,
         context: &RequestContext,
         request: &ControllerRequest,
+        is_voter: impl Fn(NodeId) -> bool,
     ) -> Option<AnyResponse> {
-        self.access().deny(context, request)
+        self.access().deny(context, request, &is_voter)
     }
 
     fn access(&self) -> Access<'_> {

@@ -14,6 +14,7 @@ pub(crate) fn acts_as_controller(
     image: &Image,
     context: &RequestContext,
     request: &ControllerRequest,
+    is_voter: &dyn Fn(NodeId) -> bool,
 ) -> bool {
     let Some(authorizer) = config.authorizer.as_ref().filter(|it| !it.controllers.is_empty())
     else {
@@ -22,11 +23,19 @@ pub(crate) fn acts_as_controller(
     // A broker decides whose name is in an Envelope.
     let is_controller =
         context.envelope_sender.is_none() && context.principal.is_among(&authorizer.controllers);
-    !is_controller && is_of_controller(image, request)
+    !is_controller && is_of_controller(image, request, is_voter)
 }
 
-fn is_of_controller(image: &Image, request: &ControllerRequest) -> bool {
-    let is_controller = |id: NodeId| image.cluster.controllers().any(|it| it.id == id);
+fn is_of_controller(
+    image: &Image,
+    request: &ControllerRequest,
+    is_voter: &dyn Fn(NodeId) -> bool,
+) -> bool {
+    // A removed controller stays registered, and a broker may have its id now.
+    let is_controller = |id: NodeId| {
+        image.cluster.controller(id).is_some()
+            && (is_voter(id) || image.cluster.broker(id).is_none())
+    };
     match request {
         ControllerRequest::Vote(_)
         | ControllerRequest::BeginQuorumEpoch(_)

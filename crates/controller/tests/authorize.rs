@@ -233,16 +233,16 @@ fn every_cluster_api_has_authorization_error() {
         let api = request.api_key();
         let context = RequestContext::internal(*api.versions().end());
         let request = ControllerRequest::try_from(request).expect("controllers serve it");
-        let response = guarded.deny(&context, &request).expect("refused");
+        let response = guarded.deny(&context, &request, |_| true).expect("refused");
         assert_eq!(response.api_key(), api);
         let denied = ErrorCode::ClusterAuthorizationFailed.code();
         assert!(response.error_codes().contains(&denied), "{api}: {response:?}");
-        assert!(open.deny(&context, &request).is_none(), "{api}");
+        assert!(open.deny(&context, &request, |_| true).is_none(), "{api}");
     }
     for request in of_resources() {
         let context = RequestContext::internal(0);
         let request = ControllerRequest::try_from(request).expect("controllers serve it");
-        assert!(guarded.deny(&context, &request).is_none(), "checked by its decision");
+        assert!(guarded.deny(&context, &request, |_| true).is_none(), "checked by its decision");
     }
     let mut known: Vec<ApiKey> = [of_the_cluster(), of_resources()]
         .iter()
@@ -264,7 +264,7 @@ fn denied_voter_change_has_message_field() {
     let mut guarded = Controller::new(config, 1);
     let now = Now { time: Time::ZERO, wall_ms: 0 };
     guarded.step(now, 0, RaftView::default(), Event::CaughtUp, &mut Vec::new());
-    match guarded.deny(&RequestContext::internal(0), &request) {
+    match guarded.deny(&RequestContext::internal(0), &request, |_| true) {
         Some(AnyResponse::AddRaftVoter(response)) => assert!(response.error_message.is_some()),
         other => panic!("{other:?}"),
     }

@@ -589,7 +589,7 @@ fn missing_acls_block_raft_and_controller_requests() {
     world.step(Event::CaughtUp);
     let context = RequestContext::internal(0);
     let fetch = ControllerRequest::DescribeQuorum(Default::default());
-    let denied = world.controller.deny(&context, &fetch).expect("denied");
+    let denied = world.controller.deny(&context, &fetch, |_| true).expect("denied");
     assert_eq!(denied.error_codes(), [ErrorCode::ClusterAuthorizationFailed.code()]);
     let response = world.ask(ControllerRequest::BrokerRegistration(broker(1)));
     assert_eq!(response.error_codes(), [ErrorCode::ClusterAuthorizationFailed.code()]);
@@ -620,8 +620,8 @@ fn only_cluster_action_may_forward_requests() {
         ..RequestContext::internal(0)
     };
     let request = ControllerRequest::DeleteAcls(DeleteAclsRequest::default());
-    assert_eq!(world.controller.deny(&as_root_by("broker"), &request), None);
-    match world.controller.deny(&as_root_by("mallory"), &request) {
+    assert_eq!(world.controller.deny(&as_root_by("broker"), &request, |_| true), None);
+    match world.controller.deny(&as_root_by("mallory"), &request, |_| true) {
         Some(AnyResponse::Envelope(refused)) => {
             assert_eq!(refused.error_code, ErrorCode::ClusterAuthorizationFailed.code());
             assert_eq!(refused.response_data, None);
@@ -666,14 +666,21 @@ fn only_named_principals_may_act_as_controllers() {
         ControllerRequest::UpdateRaftVoter(Default::default()),
         fetch(3),
     ] {
-        assert_eq!(world.controller.deny(&by("controller"), &request), None);
+        assert_eq!(world.controller.deny(&by("controller"), &request, |_| true), None);
         for impostor in [&by("broker"), &wrapped] {
-            let denied = world.controller.deny(impostor, &request).expect("denied");
+            let denied = world.controller.deny(impostor, &request, |_| true).expect("denied");
             let code = ErrorCode::ClusterAuthorizationFailed.code();
             assert_eq!(denied.error_codes(), [code], "{request:?}");
         }
     }
     for request in [fetch(7), ControllerRequest::BrokerHeartbeat(Default::default())] {
-        assert_eq!(world.controller.deny(&by("broker"), &request), None);
+        assert_eq!(world.controller.deny(&by("broker"), &request, |_| true), None);
     }
+    // A broker may get the id of a removed controller, but not that of a voter or of a controller that joins.
+    let may_fetch = |world: &World, is_voter| {
+        world.controller.deny(&by("broker"), &fetch(3), |_| is_voter).is_none()
+    };
+    assert!(!may_fetch(&world, false));
+    replay(&mut world, vec![RegisterBrokerRecord { broker_id: 3, ..Default::default() }.into()]);
+    assert!(may_fetch(&world, false) && !may_fetch(&world, true));
 }

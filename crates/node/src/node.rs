@@ -299,7 +299,8 @@ impl Node {
             self.note_forwarded_change(token, &context, &request);
             return self.step_controller(now, ControllerEvent::Request { token, context, request });
         }
-        if let Some(response) = self.controller.deny(&context, &request) {
+        let is_voter = |id| self.raft.voters().get(id).is_some();
+        if let Some(response) = self.controller.deny(&context, &request, is_voter) {
             return self.from_controller.push_back(ControllerAction::Respond { token, response });
         }
         self.note_voter_user(&context, &request);
