@@ -3,9 +3,17 @@
 use crate::support::requests::quota;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Node, decides, quorate, wait_for};
+use quorate_base::Uuid;
 use quorate_client::Admin;
+use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use quorate_protocol::messages::fetch_snapshot_request::{
+    PartitionSnapshot, SnapshotId, TopicSnapshot,
+};
+use quorate_protocol::messages::{FetchRequest, FetchSnapshotRequest};
+use quorate_storage::parse_snapshot_file_name;
 use std::cell::RefCell;
 use std::fs;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::PathBuf;
 
 #[test]
@@ -111,4 +119,114 @@ fn copy_of_a_directory_does_not_write_into_a_linked_log() {
     wait_for("it ends", || (!second.is_running()).then_some(()));
     let (exit_code, log) = second.end();
     assert!(exit_code == Some(3) && log.contains("log of another controller"), "{log}");
+}
+
+/// Each append begins a new segment, so it fails before the check of that second.
+#[test]
+fn changes_survive_deletion_before_a_new_segment() {
+    let node = Node::standalone(1);
+    let settings = ["internal.metadata.log.segment.bytes=1", "metadata.max.idle.interval.ms=10"];
+    let server = node.start_with(&settings.map(str::to_owned));
+    server.signal("STOP");
+    let gone = node.dir().with_file_name("gone");
+    fs::rename(node.dir(), gone).expect("moved");
+    server.signal("CONT");
+    let (_, output) = server.end();
+    assert!(output.contains("has written them again"), "{output}");
+    assert!(node.start().ready.contains("role leader"));
+}
+
+#[test]
+fn overwritten_byte_in_the_log_is_repaired_when_it_is_read() {
+    overwrite_and_read("log", &[], |address, _| {
+        let Ok(mut admin) = Admin::connect(address) else { return };
+        let Ok(quorum) = admin.describe_quorum() else { return };
+        let partition = FetchPartition {
+            current_leader_epoch: quorum.leader_epoch,
+            last_fetched_epoch: 0,
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let (topic_id, partitions) = (Uuid::METADATA_TOPIC, vec![partition]);
+        let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+        let request = FetchRequest { topics, max_bytes: 1 << 20, ..Default::default() };
+        let _ = admin.connection().call(request);
+    });
+}
+
+#[test]
+fn overwritten_byte_in_the_snapshot_is_repaired_when_it_is_read() {
+    let settings =
+        ["metadata.log.max.record.bytes.between.snapshots=1", "metadata.max.retention.bytes=1"];
+    overwrite_and_read("checkpoint", &settings, |address, name| {
+        let Ok(mut admin) = Admin::connect(address) else { return };
+        let (Ok(quorum), Some(id)) = (admin.describe_quorum(), parse_snapshot_file_name(name))
+        else {
+            return;
+        };
+        let snapshot_id =
+            SnapshotId { end_offset: id.offset, epoch: id.epoch, ..Default::default() };
+        let partition = PartitionSnapshot {
+            current_leader_epoch: quorum.leader_epoch,
+            snapshot_id,
+            ..Default::default()
+        };
+        let topic = TopicSnapshot {
+            name: "__cluster_metadata".into(),
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        // The controller may end before it responds.
+        let _ = admin
+            .connection()
+            .call(FetchSnapshotRequest { topics: vec![topic], ..Default::default() });
+    });
+}
+
+/// Damages a record, as a failing disk would. `read` gets the address and the name of the file.
+fn overwrite_and_read(suffix: &str, settings: &[&str], read: impl Fn(&str, &str)) {
+    let node = Node::standalone(1);
+    let settings = [settings, &["metadata.max.idle.interval.ms=0"]].concat();
+    let settings: Vec<String> = settings.into_iter().map(str::to_owned).collect();
+    let server = node.start_with(&settings);
+    let mut admin = Admin::connect(&server.await_active()).expect("it leads");
+    admin.connection().send(&quota("precious", 1.0)).expect("a response");
+    drop(server);
+    // After a restart, only the disk has the records.
+    let server = node.start_with(&settings);
+    let address = server.await_active();
+    let server = RefCell::new(server);
+    wait_for("it has noticed the damage", || {
+        // Retention may delete the file at any time.
+        if let Some((path, at)) = find_in(&node, suffix)
+            && fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).is_ok()
+            && let Ok(file) = fs::File::options().write(true).open(&path)
+            // Otherwise this may be the repaired file.
+            && decides(&address)
+        {
+            file.write_all_at(b"X", at as u64).expect("written");
+            read(&address, &path.file_name().expect("a name").to_string_lossy());
+        }
+        (!server.borrow_mut().is_running()).then_some(())
+    });
+    let (_, output) = server.into_inner().end();
+    assert!(output.contains("has written the metadata again"), "{output}");
+    let server = node.start_with(&settings);
+    server.await_active();
+    let dump = || {
+        quorate(&[
+            "dump",
+            &find_in(&node, "checkpoint").unwrap_or_default().0.display().to_string(),
+        ])
+    };
+    wait_for("a whole snapshot has the record", || (dump().exit_code == 0).then_some(()));
+}
+
+/// The newest file with this suffix, and where it has the name of the user.
+fn find_in(node: &Node, suffix: &str) -> Option<(PathBuf, usize)> {
+    let all = fs::read_dir(node.dir().join("__cluster_metadata-0")).expect("it exists");
+    let all = all.map(|it| it.expect("readable").path());
+    let file = all.filter(|it| it.extension().is_some_and(|it| it == suffix)).max()?;
+    let at = fs::read(&file).ok()?.windows(8).position(|bytes| bytes == b"precious")?;
+    Some((file, at))
 }

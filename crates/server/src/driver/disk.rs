@@ -40,6 +40,8 @@ enum Job {
         in_use: Vec<OffsetAndEpoch>,
         done: Sender<RetentionResult>,
     },
+    /// Another thread has read a damaged file.
+    Damaged(StorageError),
     Close(Option<Box<MemoryCopy>>),
 }
 
@@ -132,6 +134,11 @@ impl DiskThread {
         wait.recv().map_err(|_| DiskThreadStopped)
     }
 
+    /// Reports a [`StorageError::FileDamaged`]. The node stops, and writes its metadata again from memory.
+    pub(super) fn report_damage(&self, damage: StorageError) {
+        let _ = self.jobs.send(Job::Damaged(damage));
+    }
+
     /// Syncs queued appends and ends the thread. If the files are damaged, it writes them again from `copy`.
     pub fn close(&self, copy: Option<MemoryCopy>) {
         let _ = self.jobs.send(Job::Close(copy.map(Box::new)));
@@ -165,6 +172,8 @@ fn run(
             }
         },
         Err(error) => {
+            // A write also fails if its directory was deleted. Only this process has the files then.
+            let error = files.now(&mut log).err().unwrap_or(error);
             core.fail(format!("the metadata log cannot be written: {error}"), error.exit_code());
             if !matches!(error, StorageError::FileDamaged { .. }) {
                 return;
@@ -257,6 +266,7 @@ fn work(
                     quorate_node_io::apply_retention(log, &snapshots, retention, now_ms, &in_use);
                 let _ = done.send(retained);
             }
+            Job::Damaged(damage) => return Err(damage),
             Job::Close(copy) => return Ok(copy),
         }
     }

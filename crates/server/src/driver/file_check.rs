@@ -1,7 +1,9 @@
 //! Decides when the disk thread checks that no other program has deleted or damaged its files, and reports the result.
 
 use crate::telemetry::Telemetry;
+use nix::libc::EIO;
 use quorate_storage::{LogWriter, StorageError};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -51,12 +53,45 @@ impl FileCheck<'_> {
                 self.telemetry.missing_file.send_replace(Some(error.to_string()));
                 interval = INTERVAL_AFTER_FAILURE;
             }
-            // This error does not mean that a file is lost. For example, there may be too many open files.
+            // Other errors do not mean that a file is lost. For example, there may be too many open files.
             Err(error) => {
+                as_damage(&error).map_or(Ok(()), Err)?;
                 tracing::debug!("the files of the metadata log could not be checked: {error}")
             }
         }
         self.due = Instant::now() + interval;
         Ok(())
     }
+}
+
+/// The damage that a failed read shows, if the next start would fail there too.
+pub(super) fn as_damage(error: &StorageError) -> Option<StorageError> {
+    match error {
+        StorageError::Corrupt { file, position, why } => {
+            Some(damage(file.clone(), format_args!("at byte {position}, {why}")))
+        }
+        StorageError::Io { doing: "read", path, source } if source.raw_os_error() == Some(EIO) => {
+            Some(damage(path.clone(), format_args!("it cannot be read ({source})")))
+        }
+        _ => None,
+    }
+}
+
+/// The error after which the disk thread writes the metadata again from memory.
+pub(super) fn damage(file: PathBuf, why: impl std::fmt::Display) -> StorageError {
+    StorageError::FileDamaged {
+        file,
+        why: format!("{why}. If no program did that, replace the disk"),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn only_a_read_that_the_disk_fails_is_damage() {
+    let shows_damage = |doing, code| {
+        let source = std::io::Error::from_raw_os_error(code);
+        as_damage(&StorageError::Io { doing, path: "a.log".into(), source }).is_some()
+    };
+    assert!(shows_damage("read", EIO));
+    assert!(!shows_damage("read", nix::libc::ENOMEM) && !shows_damage("open", nix::libc::EMFILE));
 }

@@ -2,20 +2,24 @@
 //! is slow, so it has its own thread.
 
 use super::disk::DiskThread;
+use super::file_check::as_damage;
 use super::queue::{CoreQueue, FailIfPanicking};
 use crate::telemetry::Telemetry;
 use bytes::Bytes;
 use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_node::{Event, SnapshotJob};
 use quorate_node_io::{InstallError, LoadedSnapshot, SnapshotManager};
-use quorate_storage::{Retention, Snapshots};
+use quorate_storage::{Retention, Snapshots, StorageError};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often retention is applied, in addition to after each snapshot.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Readers cause a check of the same snapshot at most this often.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Jobs for the thread, executed in order.
 enum Job {
@@ -70,7 +74,15 @@ impl SnapshotThread {
         let guard = FailIfPanicking { core: tools.core.clone(), thread: "snapshot" };
         let SnapshotTools { snapshots, disk, core, retention, wall_ms, prng, telemetry } = tools;
         let desk = SnapshotManager::new(snapshots, prng, wall_ms());
-        let worker = Worker { desk, disk, core, retention, wall_ms, telemetry: telemetry.clone() };
+        let worker = Worker {
+            desk,
+            disk,
+            core,
+            retention,
+            wall_ms,
+            telemetry: telemetry.clone(),
+            verified: None,
+        };
         let thread =
             std::thread::Builder::new().name("quorate-snapshot".to_owned()).spawn(move || {
                 let _guard = guard;
@@ -131,6 +143,8 @@ struct Worker {
     retention: Retention,
     wall_ms: fn() -> i64,
     telemetry: Arc<Telemetry>,
+    /// The snapshot that was checked last, and when.
+    verified: Option<(OffsetAndEpoch, Instant)>,
 }
 
 /// If this thread ends, no other thread may keep waiting for it.
@@ -165,6 +179,10 @@ impl Worker {
                 }
                 Err(RecvTimeoutError::Timeout) => self.retain(),
                 Ok(Job::Read { id }) => {
+                    if let Some(damage) = self.verify_if_due(id).err().as_ref().and_then(as_damage)
+                    {
+                        self.disk.report_damage(damage);
+                    }
                     if self.desk.note_follower_read(id, (self.wall_ms)()) {
                         self.retain();
                     }
@@ -172,6 +190,20 @@ impl Worker {
                 Ok(Job::Close) | Err(RecvTimeoutError::Disconnected) => return,
             }
         }
+    }
+
+    /// Followers get a snapshot in slices, which cannot be checked. They would reject a damaged one again and again.
+    fn verify_if_due(&mut self, id: OffsetAndEpoch) -> Result<(), StorageError> {
+        let snapshots = self.desk.snapshots();
+        if self.verified.is_some_and(|(last, at)| last == id && at.elapsed() < VERIFY_INTERVAL)
+            || snapshots.newest()? != Some(id)
+        {
+            return Ok(());
+        }
+        self.verified = Some((id, Instant::now()));
+        let mut reader = snapshots.open(id)?;
+        while reader.next_values()?.is_some() {}
+        Ok(())
     }
 
     fn install(&mut self, id: OffsetAndEpoch) {

@@ -1,10 +1,12 @@
 //! Reads the log and snapshots for responses, outside the core thread.
 
 use super::disk::DiskThread;
+use super::file_check::{as_damage, damage};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 pub use quorate_node_io::LogSource;
-use quorate_storage::{LogReader, Snapshots};
+use quorate_protocol::batch::batches;
+use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader, Snapshots};
 use std::io;
 
 /// The log and snapshots of the metadata directory.
@@ -19,11 +21,26 @@ impl DiskSource {
     pub fn new(log: LogReader, snapshots: Snapshots, disk: DiskThread) -> DiskSource {
         DiskSource { log, snapshots, disk }
     }
+
+    /// A leader that only returned the error would keep every follower from catching up.
+    fn note_failure(&self, error: &io::Error) {
+        if let Some(damage) = error.get_ref().and_then(|it| as_damage(it.downcast_ref()?)) {
+            self.disk.report_damage(damage);
+        }
+    }
 }
 
 impl LogSource for DiskSource {
     fn read_log(&self, from: Offset, end: Offset, max_bytes: u32) -> io::Result<Bytes> {
-        quorate_node_io::read_log(&self.log, from, end, max_bytes)
+        let read = quorate_node_io::read_log(&self.log, from, end, max_bytes);
+        let bytes = read.inspect_err(|error| self.note_failure(error))?;
+        if batches(bytes.clone()).all(|it| it.is_ok_and(|batch| batch.is_valid_crc())) {
+            return Ok(bytes);
+        }
+        let why = format!("a batch of the log after offset {from} does not match its checksum");
+        let segments = self.snapshots.path(BOOTSTRAP_SNAPSHOT_ID).with_file_name("*.log");
+        self.disk.report_damage(damage(segments, &why));
+        Err(io::Error::other(why))
     }
 
     fn read_snapshot(
@@ -33,6 +50,7 @@ impl LogSource for DiskSource {
         max_bytes: u32,
     ) -> io::Result<Option<(Bytes, u64)>> {
         quorate_node_io::read_snapshot(&self.snapshots, id, position, max_bytes)
+            .inspect_err(|error| self.note_failure(error))
     }
 
     fn generation(&self) -> u64 {
