@@ -151,7 +151,8 @@ impl Crowd {
     /// Closes one connection to make room for a new one. Returns false if there is none to close. Candidates are
     /// connections from addresses that pass `may_go`, if they have sent no request for `silent_for` (a shorter time,
     /// if they never sent one). With `also_served`, all connections from these addresses are candidates. Selects the
-    /// address with the most connections, and there the connection that has been idle longest.
+    /// address with the most connections, and there the connection that has been idle longest. If most connections wait for a
+    /// response, one of those goes first. Otherwise each new connection would replace the previous one before its request arrives.
     pub fn make_room(
         &self,
         may_go: impl Fn(IpAddr) -> bool,
@@ -169,9 +170,12 @@ impl Crowd {
             all.take(considered)
         };
         let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        let mut served = 0;
         for (_, member) in some() {
             *counts.entry(member.from).or_default() += 1;
+            served += usize::from(member.presence.is_served.load(Relaxed));
         }
+        let are_most_served = 2 * served > members.by_id.len();
         let next = some().last().map_or(0, |(id, _)| id + 1);
         let candidates = some().filter_map(|(id, it)| {
             let (is_served, since) =
@@ -183,7 +187,12 @@ impl Crowd {
             let is_silent = !is_served && since.saturating_add(may_be_silent_ms) <= now_ms;
             let is_meant = may_go(it.from) && it.task.is_some();
             let crowd = Reverse(counts.get(&it.from).copied().unwrap_or(0));
-            (is_meant && (also_served || is_silent)).then_some((crowd, is_served, since, *id))
+            (is_meant && (also_served || is_silent)).then_some((
+                crowd,
+                is_served != are_most_served,
+                since,
+                *id,
+            ))
         });
         let found = candidates.min();
         members.search_from = next;
@@ -214,6 +223,24 @@ impl Crowd {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_requests_leave_room_for_new_connections() {
+        let crowd = Arc::new(Crowd::default());
+        let mut places = Vec::new();
+        for host in 0..9 {
+            let address = IpAddr::from([10, 0, 0, host]);
+            crowd.join(address, address, |place| {
+                place.is_served(host < 8);
+                places.push(place);
+                tokio::spawn(std::future::pending::<()>()).abort_handle()
+            });
+        }
+        for _ in 0..4 {
+            assert!(crowd.make_room(|_| true, Duration::ZERO, true));
+        }
+        assert!(crowd.lock().by_id.contains_key(&places[8].id));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn whoever_never_asked_gives_way_sooner() {
