@@ -141,6 +141,9 @@ impl Risks {
             self.find(&image, telemetry.certificates.first_ends_seconds(), state.now().wall_ms);
         let Some(view) = state.view() else { return found };
         found.extend(self.not_renewed(&view).map(|it| (Incident::LoginRefused, it)));
+        let namesake =
+            broker_with_own_id(state.identity.node_id, &image).filter(|_| view.caught_up.is_some());
+        found.extend(namesake.map(|it| (Incident::DuplicateNode, it)));
         let broker = telemetry.supervised_broker.get().filter(|_| view.caught_up.is_some());
         let missing = broker.and_then(|id| missing_broker(*id, &image, telemetry.uptime()));
         found.extend(missing.map(|it| (Incident::BrokerRejected, it)));
@@ -236,6 +239,16 @@ fn own_user(config: &ServerConfig) -> Option<Principal> {
     Some(Principal::user(&listener.mapping.name(&subject)?))
 }
 
+/// A dynamic quorum tells the two apart by their directories, so nothing else shows it before this controller leads.
+fn broker_with_own_id(id: NodeId, image: &Image) -> Option<String> {
+    image.cluster.broker(id).filter(|it| !it.fenced).map(|_| {
+        format!(
+            "a running broker has node.id {id}, like this controller. Kafka's broker exits when a controller with its id leads. \
+             Replace this controller by one with an id of its own"
+        )
+    })
+}
+
 /// A broker that never registers is missing from the metadata, so nothing else would show it.
 fn missing_broker(id: NodeId, image: &Image, uptime: Duration) -> Option<String> {
     (uptime > BROKER_REGISTERS_WITHIN && image.cluster.broker(id).is_none()).then(|| {
@@ -281,6 +294,18 @@ mod tests {
     use super::*;
     use quorate_protocol::records::register_broker_record::BrokerFeature;
     use quorate_protocol::records::{FeatureLevelRecord, RegisterBrokerRecord};
+
+    #[test]
+    fn running_broker_with_the_id_of_this_controller_is_found() {
+        let mut image = Image::empty();
+        for (broker_id, fenced) in [(1, false), (2, true)] {
+            image
+                .apply(&RegisterBrokerRecord { broker_id, fenced, ..Default::default() }.into())
+                .unwrap();
+        }
+        let found = [1, 2, 3].map(|id| broker_with_own_id(NodeId(id), &image).is_some());
+        assert_eq!(found, [true, false, false]);
+    }
 
     #[test]
     fn old_broker_and_expiring_certificate_are_found() {
