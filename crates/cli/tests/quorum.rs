@@ -223,6 +223,48 @@ fn leader_with_a_wrong_advertised_address_is_found() {
     quorate(&["quorum", "status", "-b", &it.address]).assert_out(0, "LeaderId");
 }
 
+/// A quorum of one needs its second voter at once.
+#[test]
+fn controller_that_could_not_vote_is_not_added() {
+    let (first, second) =
+        (Node::standalone(1), Node::dynamic(2).formatted(&["--no-initial-controllers"]));
+    let leader = first.start();
+    let address = leader.await_active();
+    let bootstrap = format!("controller.quorum.bootstrap.servers={address}");
+    let meta = std::fs::read_to_string(second.dir().join("meta.properties")).expect("formatted");
+    let directory = meta.lines().find_map(|it| it.strip_prefix("directory.id=")).expect("an id");
+    let add = |at: &str| {
+        let endpoint = format!("CONTROLLER://{at}");
+        quorate(&[
+            "quorum",
+            "-b",
+            &address,
+            "add-controller",
+            "-i",
+            "2",
+            "-d",
+            directory,
+            "--endpoint",
+            &endpoint,
+        ])
+    };
+    let denying = second.start_with(&[bootstrap.clone(), support::running::AUTHORIZER.to_owned()]);
+    let at = denying.address();
+    let denies =
+        || quorate(&["quorum", "-b", &at, "--timeout-ms", "1000", "status"]).err.contains("Alter");
+    support::wait_for("it has read its ACLs", || denies().then_some(()));
+    add(&at).assert_err(1, "nothing was changed");
+    drop(denying);
+
+    let unwritable = second.start_with(&[bootstrap]);
+    let obstacle = second.dir().join("quorate.committed.tmp");
+    support::wait_for("the name is free", || std::fs::create_dir(&obstacle).ok());
+    let has_noticed = || quorate(&["status", "-b", &address]).out.contains("could not save a vote");
+    support::wait_for("it has noticed that", || has_noticed().then_some(()));
+    add(&unwritable.address()).assert_err(3, "could not save a vote");
+    assert!(support::decides(&address));
+}
+
 #[test]
 fn controller_that_has_just_stopped_is_started_for_its_replacement() {
     let leader = support::running::alone(&[]);

@@ -5,9 +5,11 @@ use crate::support::running::AUTHORIZER;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Server, free_ports, quorate, wait_until};
 use quorate_client::{Connection, Options};
-use quorate_protocol::messages::CreateAclsRequest;
+use quorate_protocol::messages::controller_registration_request::Listener;
 use quorate_protocol::messages::create_acls_request::AclCreation;
+use quorate_protocol::messages::{ControllerRegistrationRequest, CreateAclsRequest};
 use serde_json::Value;
+use std::net::TcpListener;
 
 fn restart(voter: &Controller, server: &mut Option<Server>, settings: &[String]) {
     let old = server.take().expect("it runs");
@@ -21,6 +23,28 @@ fn endpoint(all: &[Controller], id: &str) -> (u16, String) {
     let leader = all[0].leader();
     let leader = all.iter().find(|it| it.id == leader).expect("a voter");
     leader.get(&format!("/safe-to-stop?node={id}")).expect("a response")
+}
+
+/// Creates ACLs on the cluster for the anonymous user, each with its operation and permission. Returns the leader.
+fn create_acls<'a>(all: &'a [Controller], acls: &[(i8, i8)]) -> &'a Controller {
+    let acl = |&(operation, permission_type): &(i8, i8)| AclCreation {
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        resource_pattern_type: 3,
+        principal: "User:ANONYMOUS".into(),
+        host: "*".into(),
+        operation,
+        permission_type,
+        ..Default::default()
+    };
+    let request =
+        CreateAclsRequest { creations: acls.iter().map(acl).collect(), ..Default::default() };
+    let leader = all.iter().find(|it| it.id == all[0].leader()).expect("a voter");
+    let mut connection = Connection::connect(&leader.address, Options::default()).expect("it runs");
+    assert!(
+        connection.call(request).expect("a response").results.iter().all(|it| it.error_code == 0)
+    );
+    leader
 }
 
 #[test]
@@ -210,20 +234,88 @@ fn endpoint_says_that_it_may_not_ask_the_others() {
     let all = three_with(&[], &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
     let _servers: Vec<Server> = all.iter().map(Controller::start).collect();
     all.iter().for_each(Controller::await_ready);
-    let only_cluster_action = AclCreation {
-        resource_type: 4,
-        resource_name: "kafka-cluster".into(),
-        resource_pattern_type: 3,
-        principal: "User:ANONYMOUS".into(),
-        host: "*".into(),
-        operation: 9,
-        permission_type: 3,
-        ..Default::default()
-    };
-    let request = CreateAclsRequest { creations: vec![only_cluster_action], ..Default::default() };
-    let leader = all.iter().find(|it| it.id == all[0].leader()).expect("a voter");
-    let mut connection = Connection::connect(&leader.address, Options::default()).expect("it runs");
-    assert_eq!(connection.call(request).expect("a response").results[0].error_code, 0);
+    let (cluster_action, allow) = (9, 3);
+    create_acls(&all, &[(cluster_action, allow)]);
     let why = "it could not ask the other controllers";
     assert_eq!(wait_until(why, || endpoint(&all, "1"), |it| it.1.contains(why)).0, 200);
+}
+
+/// The leader remembers the last fetch of the process before the restart. The new one denies the leader, and so never counts.
+#[test]
+fn fetch_before_a_restart_does_not_count() {
+    let all = three_with(&[], &["controller.quorum.fetch.timeout.ms=60000"]);
+    let mut servers: Vec<Option<Server>> = all.iter().map(|it| Some(it.start())).collect();
+    all.iter().for_each(Controller::await_ready);
+    let leader = all[0].leader();
+    let followers: Vec<usize> = (0..3).filter(|it| all[*it].id != leader).collect();
+    let (first, next) = (followers[0], all[followers[1]].id.to_string());
+    let ask = || quorate(&["quorum", "safe-to-stop", &next, "-b", &all[followers[1]].address]);
+    wait_until("yes", ask, |it| it.exit_code == 0);
+    let wrong = [
+        AUTHORIZER,
+        "allow.everyone.if.no.acl.found=true",
+        "quorate.controller.principals=User:typo",
+    ];
+    restart(&all[first], &mut servers[first], &wrong.map(str::to_owned));
+    all[first].await_ready();
+    ask().assert_out(3, &format!("node {} has never caught up", all[first].id));
+}
+
+/// A removed controller stays registered. Whoever has its address now must not get the controllers' password.
+#[test]
+fn endpoint_calls_only_voters() {
+    let all = three_with(&[], &[]);
+    let _servers: Vec<Server> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let stranger = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = stranger.local_addr().expect("bound").port();
+    let listener = Listener {
+        name: "CONTROLLER".into(),
+        host: "127.0.0.1".into(),
+        port,
+        ..Default::default()
+    };
+    let request = ControllerRegistrationRequest {
+        controller_id: 4,
+        listeners: vec![listener],
+        ..Default::default()
+    };
+    let leader = all.iter().find(|it| it.id == all[0].leader()).expect("a voter");
+    let mut connection = Connection::connect(&leader.address, Options::default()).expect("it runs");
+    assert_eq!(connection.call(request).expect("a response").error_code, 0);
+    wait_until("yes", || endpoint(&all, "1"), |it| it.0 == 200);
+    stranger.set_nonblocking(true).expect("a socket");
+    assert!(stranger.accept().is_err(), "the leader has connected");
+}
+
+/// Below metadata.version 3.7 no command can ask a controller. And a static quorum works whatever its nodes advertise.
+#[test]
+fn endpoint_says_yes_in_every_quorum_that_works() {
+    let wrong = format!("advertised.listeners=CONTROLLER://127.0.0.1:{}", free_ports(1)[0]);
+    for (level, settings, is_asked) in [("3.6", vec![], false), ("3.9", vec![wrong.as_str()], true)]
+    {
+        let all = three_with(&["--release-version", level], &settings);
+        let _servers: Vec<Server> = all.iter().map(Controller::start).collect();
+        all.iter().for_each(Controller::await_ready);
+        for id in ["1", "2", "3"] {
+            let (_, text) = wait_until("yes", || endpoint(&all, id), |it| it.0 == 200);
+            assert_eq!(!text.contains("could not ask"), is_asked, "{text}");
+        }
+    }
+}
+
+/// The user may not read the settings, so the command cannot know that this node has no vote.
+#[test]
+fn transfer_to_a_voter_that_cannot_win_is_given_up() {
+    let all = three_with(&[], &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let mut servers: Vec<Option<Server>> = all.iter().map(|it| Some(it.start())).collect();
+    all.iter().for_each(Controller::await_ready);
+    let (all_operations, describe_configs, deny, allow) = (2, 10, 2, 3);
+    let leader = create_acls(&all, &[(all_operations, allow), (describe_configs, deny)]);
+    let first = all.iter().position(|it| it.id != leader.id).expect("a follower");
+    let bootstrap = format!("controller.quorum.bootstrap.servers={}", leader.address);
+    restart(&all[first], &mut servers[first], &["controller.quorum.voters=".to_owned(), bootstrap]);
+    let id = all[first].id.to_string();
+    let transfer = || quorate(&["quorum", "transfer-leader", &id, "-b", &leader.address]);
+    wait_until("it gives up", transfer, |it| it.err.contains("has won none of 3 elections"));
 }

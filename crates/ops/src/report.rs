@@ -73,6 +73,8 @@ pub struct AuditLines {
 pub struct NodeReport {
     /// Its wall clock, in milliseconds since 1970.
     pub wall_ms: i64,
+    /// How long its process has run.
+    pub uptime_ms: Option<u64>,
     /// Why it is not ready; `None` if it is.
     pub not_ready: Option<String>,
     /// The newest incidents of each kind.

@@ -210,6 +210,15 @@ fn may_stop_observer(observed: &ObservedQuorum, id: NodeId) -> Result<String, St
         let voters = list(observed.voters.keys());
         return Err(format!("node {id} is unknown to the quorum; its voters are {voters}"));
     }
+    // A removed controller stays registered, and a broker may have its id now.
+    let fetches =
+        observed.replica(id).is_some_and(|it| it.fetched_within(observed.fetch_timeout()));
+    if let Some((address, _)) = observed.unreachable_reason(id).filter(|_| fetches) {
+        return Err(format!(
+            "node {id} reads the metadata, but no controller responds at {address}: a broker may have the id of a removed \
+             controller. `quorate what-if --stop {id}` shows what stopping a broker does"
+        ));
+    }
     if observed.controllers.contains_key(&id) {
         return Ok(format!("node {id} is not a voter; the quorum does not count on it"));
     }
@@ -394,6 +403,10 @@ mod tests {
         let observer = |id| replica(ReplicaKey { id, directory_id: None }, Some(0));
         seen.observers = vec![observer(NodeId(7)), observer(NodeId(11))];
         seen.controllers.insert(NodeId(7), unreachable());
+        assert!(ask(&seen, NodeId(7)).unwrap_err().contains("a broker may have the id"));
+        let (program, supported, settings) = (Program::Quorate, BTreeMap::new(), BTreeMap::new());
+        let info = Ok(ControllerInfo { program, supported, settings });
+        seen.controllers.insert(NodeId(7), Controller { info, ..unreachable() });
         assert!(ask(&seen, NodeId(7)).is_ok());
         assert!(ask(&seen, NodeId(11)).unwrap_err().contains("it is a broker"));
         assert!(ask(&seen, NodeId(8)).unwrap_err().contains("its voters are 1, 2, 3"));

@@ -373,7 +373,7 @@ impl Server {
             security.outgoing.clone(),
         )
         .in_cluster(&state.identity.cluster_id);
-        let authorizes = config.authorizer.is_some();
+        let (peer_names, authorizes) = (peers.names(), config.authorizer.is_some());
         let (stats, dir) = (telemetry.audit.clone(), &config.metadata_dir);
         let audit = Audit::start(&config.audit, config.node_id, dir, authorizes, stats)?;
         let audit = Arc::new(audit);
@@ -408,7 +408,7 @@ impl Server {
         let members = {
             let _runtime = runtimes.listeners.enter();
             let authorizer = config.authorizer.as_ref().map(authorizer_config);
-            Members::follow(views_of_members, image_seen.clone(), authorizer)
+            Members::follow(views_of_members, image_seen.clone(), authorizer, peer_names)
         };
         let audit_dir = config.audit.dir.as_ref().unwrap_or(&config.metadata_dir);
         let observations = observations.keep_writing(state.clone())?;

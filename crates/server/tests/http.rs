@@ -367,7 +367,9 @@ fn health_and_status_follow_the_view() {
         http.get("/safe-to-stop?node=4"),
         (503, "4 is not a voter; the voters are 1, 2, 3\n".to_owned())
     );
-    assert_eq!(http.get("/safe-to-stop?node=x").0, 400);
+    for query in ["node=x", "id=3", "node=3&node=1"] {
+        assert_eq!(http.get(&format!("/safe-to-stop?{query}")).0, 400, "{query}");
+    }
     assert_eq!(status["waits_for"]["what"], "the leader is silent");
     assert_eq!(status["image_hash"]["offset"], 9);
     let hash = format!("{:016x}", Image::empty().content_hash());

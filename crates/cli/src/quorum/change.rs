@@ -6,10 +6,11 @@ use super::{node_id, questions};
 use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_base::{NodeId, Uuid};
-use quorate_client::{ClientError, DescribedQuorum, Quorum};
+use quorate_client::{ClientError, DescribedQuorum, Quorum, host_port};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
 use quorate_ops::majority;
+use quorate_ops::names::printable;
 use quorate_ops::stop_node::enough_can_vote;
 use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
@@ -39,6 +40,12 @@ impl ChangeError {
     pub fn failure(self, what: &str) -> Failure {
         match self {
             ChangeError::Connection(error) => error.into(),
+            ChangeError::Refused { code, why } if code == ErrorCode::NotLeaderOrFollower.code() => {
+                Failure::failed(format!(
+                    "the leader has lost its leadership while it tried to {what} ({why}). The change may have taken effect. Stop \
+                     no controller and delete no directory before `quorate status` shows a leader and its voters"
+                ))
+            }
             ChangeError::Refused { why, .. } => Failure::failed(format!("cannot {what}: {why}")),
         }
     }
@@ -132,10 +139,28 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
         return Ok(());
     }
     let mut described = quorum.describe()?;
+    check_addition(&quorum, &voter)?;
     add_voter(&mut described, &voter, quorum.timeout_ms())
         .map_err(|error| error.failure(&format!("add {what}")))?;
     outln!("Added {what}");
     Ok(())
+}
+
+/// A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
+fn check_addition(quorum: &Quorum, voter: &NewVoter) -> Result<(), Failure> {
+    let first = voter.listeners.first().map(|it| host_port(&it.host, it.port));
+    let reports = questions::reports_at(first.as_slice(), quorum.options());
+    match reports.into_values().flatten().find_map(|it| it.unwritable) {
+        None => Ok(()),
+        Some(why) => Err(Failure {
+            message: format!(
+                "refused, because controller {} could not save a vote: {}",
+                voter.id,
+                printable(&why)
+            ),
+            exit_code: 3,
+        }),
+    }
 }
 
 /// Makes a voter an observer.

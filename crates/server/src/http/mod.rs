@@ -19,6 +19,7 @@ pub use request::Request;
 pub use server::{HttpLimits, HttpTls, bind, serve};
 
 use crate::driver::meter::CoreView;
+use crate::survey::stop_checks::not_asked;
 use health::StopCheck;
 use quorate_base::{NodeId, Now};
 use state::HttpState;
@@ -142,15 +143,14 @@ async fn stoppable(
     now: Now,
 ) -> Answer {
     let me = state.identity.node_id;
-    let node = match request.query.iter().find(|(key, _)| key == "node") {
-        None => me,
-        Some((_, text)) => match text.parse() {
-            Ok(node) => node,
-            Err(_) => {
-                let body = "the query is ?node=ID, with the id of a voter\n".to_owned();
-                return Answer { status: 400, content_type: TEXT, body };
-            }
-        },
+    let node = match request.query.as_slice() {
+        [] => Some(me),
+        [(key, text)] if key == "node" => text.parse().ok(),
+        _ => None,
+    };
+    let Some(node) = node else {
+        let body = "the query is ?node=ID, with the id of a voter\n".to_owned();
+        return Answer { status: 400, content_type: TEXT, body };
     };
     let Some(view) = view else {
         return verdict(Err("starting: nothing is known of the quorum yet".to_owned()));
@@ -174,9 +174,12 @@ async fn stoppable(
 
 /// A leader does not know everything that an election needs. Returns a sentence to append, or why the answer is no.
 async fn ask_voters(state: &HttpState, view: &CoreView, node: NodeId) -> Result<String, String> {
-    let voters = &view.node.quorum.voters;
-    match state.stop_checks.get().filter(|_| voters.iter().any(|it| it.key.id == node)) {
-        Some(checks) => checks.verdict(voters, node).await,
+    let (quorum, level) = (&view.node.quorum, state.image().features.metadata_version());
+    match state.stop_checks.get().filter(|_| quorum.voters.iter().any(|it| it.key.id == node)) {
+        Some(_) if !level.supports_controller_registration() => {
+            Ok(not_asked("that needs metadata.version 3.7 or later"))
+        }
+        Some(checks) => checks.verdict(quorum, node).await,
         None => Ok(String::new()),
     }
 }

@@ -15,6 +15,7 @@ impl HttpState {
         let risks = self.risks.get();
         NodeReport {
             wall_ms: now.wall_ms,
+            uptime_ms: u64::try_from(telemetry.uptime().as_millis()).ok(),
             not_ready: self.readiness(view.as_deref(), now).err(),
             incidents: telemetry.incidents.newest(now.time),
             certificate_expires_ms: telemetry

@@ -25,6 +25,8 @@ use tokio::task::JoinSet;
 
 /// How often addresses are resolved. A voter that moves to another address keeps its host name.
 const LOOK_UP_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause while no node is known, as after the start.
+const FIRST_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout for one DNS lookup.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent DNS lookups.
@@ -50,10 +52,13 @@ impl Members {
     }
 
     /// Follows the published voters and brokers, and resolves their addresses on the current runtime.
+    ///
+    /// `peer_names` resolves the voters. Followers first call each other in an election, which must not depend on DNS.
     pub fn follow(
         views: watch::Receiver<Option<Arc<CoreView>>>,
         published: watch::Receiver<PublishedImage>,
         authorizer: Option<AuthorizerConfig>,
+        peer_names: Resolver,
     ) -> Members {
         let rights = authorizer.map(|config| {
             // A permission that every client has does not identify a cluster member.
@@ -62,8 +67,9 @@ impl Members {
         });
         // Any client that can register a broker can register unknown host names. So lookups for voters do not wait
         // for those for brokers.
-        let voters = look_up_always(move |round| voter_hosts(&views, round));
-        let brokers = look_up_always(move |_| broker_hosts(&published));
+        let voters = look_up_always(peer_names, move |round| voter_hosts(&views, round));
+        let brokers =
+            look_up_always(Resolver::new(LOOK_UPS_MAX), move |_| broker_hosts(&published));
         Members { voters, brokers, rights }
     }
 
@@ -152,10 +158,10 @@ fn broker_hosts(published: &watch::Receiver<PublishedImage>) -> BTreeMap<NodeId,
 
 /// Keeps the addresses of nodes up to date, as long as there is a receiver.
 fn look_up_always(
+    names: Resolver,
     hosts: impl Fn(i64) -> BTreeMap<NodeId, Hosts> + Send + 'static,
 ) -> watch::Receiver<Addresses> {
     let (found, seen) = watch::channel(Addresses::new());
-    let names = Resolver::new(LOOK_UPS_MAX);
     tokio::spawn(async move {
         let mut done = BTreeMap::new();
         for round in 0.. {
@@ -163,7 +169,8 @@ fn look_up_always(
                 return;
             }
             look_up(&names, hosts(round), &mut done, &found).await;
-            tokio::time::sleep(LOOK_UP_INTERVAL).await;
+            let knows_none = found.borrow().is_empty();
+            tokio::time::sleep(if knows_none { FIRST_INTERVAL } else { LOOK_UP_INTERVAL }).await;
         }
     });
     seen
@@ -238,6 +245,26 @@ mod tests {
         assert_eq!(trust(NodeId(2), ELSEWHERE), Trust::Stranger);
         assert_eq!(trust(NodeId(3), VOTER), Trust::Known, "the address of another voter");
         assert_eq!(trust(NodeId(-1), VOTER), Trust::Known, "a client on a voter's machine");
+    }
+
+    #[tokio::test]
+    async fn voter_that_was_never_called_is_reached_without_dns() {
+        static IS_DOWN: AtomicBool = AtomicBool::new(false);
+        let names = Resolver::with(1, |_| match IS_DOWN.load(Relaxed) {
+            true => Err(std::io::Error::other("Temporary failure in name resolution")),
+            false => Ok(vec![VOTER]),
+        });
+        // The core thread has published no voters before the first round.
+        let mut found = look_up_always(names.clone(), |round| {
+            (round > 0)
+                .then(|| (NodeId(2), (round, ["two".to_owned()].into())))
+                .into_iter()
+                .collect()
+        });
+        let resolved = found.wait_for(|it| it.values().any(|all| all.contains(&VOTER)));
+        assert!(tokio::time::timeout(LOOK_UP_INTERVAL / 2, resolved).await.is_ok());
+        IS_DOWN.store(true, Relaxed);
+        assert_eq!(names.addresses("two", 1).await.unwrap()[0].ip(), VOTER);
     }
 
     /// Otherwise one host could log in, or use memory, as any number of clients.

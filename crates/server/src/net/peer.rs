@@ -6,6 +6,7 @@
 
 use super::dial::{AddressOrder, dial};
 use super::resolver::Resolver;
+use super::voter_calls::empty_vote;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
 use quorate_base::{Incident, Time};
@@ -229,6 +230,11 @@ impl Peers {
         self
     }
 
+    /// Its resolver. What others look up there is known when DNS fails.
+    pub fn names(&self) -> Resolver {
+        self.shared.names.clone()
+    }
+
     /// Sends a request in the background. `Event::PeerAnswered` always follows. If the peer's process has ended,
     /// `Event::PeerDown` follows after it.
     pub fn send(&self, rpc: RpcId, to: PeerAddress, request: AnyRequest, timeout: Duration) {
@@ -346,6 +352,11 @@ impl Shared {
             self.check_identity(&mut peer, to, timeout).await?;
         }
         let response = peer.connection.send_and_watch(request, timeout, arriving).await?;
+        if let AnyRequest::ApiVersions(probe) = request
+            && let Some(cluster_id) = &probe.cluster_id
+        {
+            check_permission(&mut peer, cluster_id, timeout).await?;
+        }
         peer.count_traffic();
         self.give_back(to, peer);
         if is_denied(&response) {
@@ -464,6 +475,25 @@ impl Shared {
         self.order.note(name, reached, false);
         stream.set_nodelay(true)?;
         Ok((stream, reached))
+    }
+}
+
+/// A leader probes a node before it makes it a voter, and a probe needs no permission. A voter that denies its leader gets no pass,
+/// and never counts. So that would stop a quorum of one.
+async fn check_permission(
+    peer: &mut Peer,
+    cluster_id: &str,
+    timeout: Duration,
+) -> Result<(), Failed> {
+    let request = empty_vote(cluster_id).into();
+    match peer.connection.send_and_watch(&request, timeout, || {}).await {
+        Ok(response) if is_denied(&response) => {
+            let why = "its authorizer denies this controller's user; check super.users and quorate.controller.principals there";
+            Err(Failed::new(RpcFailure::Authentication, why))
+        }
+        // A broker does not know the request. Its response to the probe shows what it is.
+        Ok(_) | Err(ClientError::Unsupported { .. }) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -5,8 +5,9 @@ use quorate_client::{ClientError, Connection, Options, host_port, identity_reque
 use quorate_config::ServerConfig;
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::VoteRequest;
-use quorate_raft::ReplicaStatus;
+use quorate_raft::{QuorumView, ReplicaStatus};
 use quorate_security::outgoing::ClientSecurity;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
@@ -23,6 +24,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct VoterCalls {
     listener: String,
     cluster_id: String,
+    /// The addresses in `controller.quorum.voters`.
+    configured: BTreeMap<NodeId, String>,
     options: Options,
     turns: Arc<Semaphore>,
 }
@@ -37,6 +40,11 @@ impl VoterCalls {
         VoterCalls {
             listener: config.controller_listener_names.first().cloned().unwrap_or_default(),
             cluster_id: cluster_id.to_owned(),
+            configured: config
+                .static_voters
+                .iter()
+                .map(|it| (it.id, host_port(&it.host, it.port)))
+                .collect(),
             options: Options {
                 client_id: format!("quorate-{}", config.node_id),
                 connect_timeout: TIMEOUT,
@@ -53,8 +61,16 @@ impl VoterCalls {
         &self.options
     }
 
-    /// Where this controller calls a voter.
-    pub(crate) fn address(&self, voter: &ReplicaStatus) -> Option<String> {
+    /// Where this controller calls the voters. For itself, the view has what it advertises, and a static quorum does not need that
+    /// to be right.
+    pub(crate) fn addresses(&self, quorum: &QuorumView) -> BTreeMap<NodeId, String> {
+        if quorum.kraft_version == 0 {
+            return self.configured.clone();
+        }
+        quorum.voters.iter().filter_map(|it| Some((it.key.id, self.address(it)?))).collect()
+    }
+
+    fn address(&self, voter: &ReplicaStatus) -> Option<String> {
         let at = voter.listeners.iter().find(|it| it.name.eq_ignore_ascii_case(&self.listener))?;
         Some(host_port(&at.host, at.port))
     }
@@ -91,6 +107,11 @@ impl VoterCalls {
     }
 }
 
+/// Without a partition, this changes nothing. Kafka and Quorate check the permission before they call it invalid.
+pub(super) fn empty_vote(cluster_id: &str) -> VoteRequest {
+    VoteRequest { cluster_id: Some(cluster_id.into()), ..Default::default() }
+}
+
 /// Why the node at this address would not consider a request for the vote of `id`.
 fn refusal(
     address: &str,
@@ -102,9 +123,7 @@ fn refusal(
     if connection.call(identity_request(cluster_id, id))?.error_code != 0 {
         return Ok(Some(format!("another node responds at {address}")));
     }
-    // Without a partition, this changes nothing. Kafka and Quorate check the permission before they call it invalid.
-    let vote = VoteRequest { cluster_id: Some(cluster_id.into()), ..Default::default() };
-    let code = connection.call(vote)?.error_code;
+    let code = connection.call(empty_vote(cluster_id))?.error_code;
     Ok(if code == ErrorCode::InvalidRequest.code() {
         None
     } else if code == ErrorCode::ClusterAuthorizationFailed.code() {

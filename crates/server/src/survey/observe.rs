@@ -1,18 +1,19 @@
 //! Observes a running quorum: asks its leader about all replicas, and each controller about itself. Works with Kafka's
 //! controllers from 3.9 on.
 
-use super::questions::at_once;
+use super::questions::{self, at_once};
 use crate::driver::clock::wall_ms;
 use quorate_base::NodeId;
 use quorate_client::{
     Admin, CONTROLLERS, ClientError, DescribedQuorum, NoLeader, Quorum, host_port,
 };
+use quorate_ops::report::{NodeReport, Question};
 use quorate_ops::{Controller, ControllerInfo, ObservedQuorum, Program, Setting};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode, KStr};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The resource type of a node's own settings in DescribeConfigs.
 const NODE: i8 = 4;
@@ -47,7 +48,18 @@ pub fn observe_from(
     described: &mut DescribedQuorum,
     patience: Duration,
 ) -> ObservedQuorum {
-    let mut observed = of_leader(described);
+    let addresses = addresses(described);
+    observe_at(quorum, described, addresses, patience)
+}
+
+/// The same for the controllers at these addresses only.
+pub fn observe_at(
+    quorum: &Quorum,
+    described: &mut DescribedQuorum,
+    addresses: BTreeMap<NodeId, String>,
+    patience: Duration,
+) -> ObservedQuorum {
+    let (mut observed, described_at) = (of_leader(described), Instant::now());
     let fetches = |id| {
         observed
             .voters
@@ -56,7 +68,7 @@ pub fn observe_from(
             .chain(&observed.observers)
             .any(|it| it.key.id == id && it.fetched_within(FETCHES_WITHIN))
     };
-    let controllers = at_once(addresses(described).into_iter(), |(id, address)| {
+    let controllers = at_once(addresses.into_iter(), |(id, address)| {
         ask_one(
             quorum,
             (Some(&observed.cluster_id), id),
@@ -64,7 +76,16 @@ pub fn observe_from(
             if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) },
         )
     });
-    observed.controllers = controllers;
+    for (id, (controller, started)) in controllers {
+        // A restart takes less time than a fetch counts. The leader may never count a fetch of the new process.
+        if let (Some(voter), Some(started)) = (observed.voters.get_mut(&id), started)
+            && voter.since_fetch.is_some_and(|it| started + it > described_at)
+            && id != observed.leader_id
+        {
+            (voter.since_fetch, voter.since_caught_up) = (None, None);
+        }
+        observed.controllers.insert(id, controller);
+    }
     observed
 }
 
@@ -74,18 +95,24 @@ pub fn ask_each(
     addresses: BTreeMap<NodeId, String>,
 ) -> BTreeMap<NodeId, Controller> {
     at_once(addresses.into_iter(), |(id, address)| {
-        ask_one(quorum, (None, id), address, Duration::MAX)
+        let (id, (controller, _)) = ask_one(quorum, (None, id), address, Duration::MAX);
+        (id, controller)
     })
 }
 
+/// Also returns when its process has started, if it tells that.
 fn ask_one(
     quorum: &Quorum,
     (cluster_id, id): (Option<&str>, NodeId),
     address: String,
     patience: Duration,
-) -> (NodeId, Controller) {
+) -> (NodeId, (Controller, Option<Instant>)) {
+    let mut started = None;
     let info = quorum.connect_within(&address, patience).and_then(|mut admin| {
         let info = ask(&mut admin, id)?;
+        if info.program == Program::Quorate {
+            started = start_of(&mut admin);
+        }
         match cluster_id {
             Some(it) if admin.connection().is_other_node(it, id)? => {
                 Err(ClientError::Unexpected(OTHER_CLUSTER.to_owned()))
@@ -93,7 +120,12 @@ fn ask_one(
             _ => Ok(info),
         }
     });
-    (id, Controller { address, info: info.map_err(|why| why.to_string()) })
+    (id, (Controller { address, info: info.map_err(|why| why.to_string()) }, started))
+}
+
+fn start_of(admin: &mut Admin) -> Option<Instant> {
+    let report: NodeReport = questions::ask(admin.connection(), Question::Report).ok()?;
+    Instant::now().checked_sub(Duration::from_millis(report.uptime_ms?))
 }
 
 /// The addresses at which no node responded.
@@ -197,7 +229,6 @@ mod tests {
     use super::*;
     use quorate_client::Options;
     use std::net::TcpListener;
-    use std::time::Instant;
 
     #[test]
     fn controller_that_does_not_respond_delays_no_other() {

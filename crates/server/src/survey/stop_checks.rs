@@ -1,12 +1,12 @@
 //! The checks of `quorate quorum safe-to-stop`, for the endpoint `/safe-to-stop`. They run on a thread of their own.
 
-use super::observe::observe;
+use super::observe::observe_at;
 use super::questions::{TIMEOUT, check_stop, reports};
 use crate::net::voter_calls::VoterCalls;
 use quorate_base::NodeId;
-use quorate_client::{ClientError, Quorum};
+use quorate_client::{ClientError, Options, Quorum};
 use quorate_ops::may_stop;
-use quorate_raft::ReplicaStatus;
+use quorate_raft::QuorumView;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,20 +33,19 @@ impl StopChecks {
         StopChecks { cluster_id: cluster_id.to_owned(), calls, last: Arc::default() }
     }
 
-    /// Whether these voters know a reason not to stop the voter `id`. The check begins after this call, so it
+    /// Whether the voters know a reason not to stop the voter `id`. The check begins after this call, so it
     /// sees every earlier restart. Callers that wait together share one check.
-    pub(crate) async fn verdict(&self, voters: &[ReplicaStatus], id: NodeId) -> Verdict {
+    pub(crate) async fn verdict(&self, quorum: &QuorumView, id: NodeId) -> Verdict {
         let asked = Instant::now();
         let on_own_thread = async {
             let mut last = self.last.clone().lock_owned().await;
             if let Some((_, verdict)) = last.get(&id).filter(|(began, _)| *began > asked) {
                 return verdict.clone();
             }
-            let addresses = voters.iter().filter_map(|it| self.calls.address(it)).collect();
-            let quorum = Quorum::new(addresses, self.calls.options().clone(), TIMEOUT);
+            let (voters, client) = (self.calls.addresses(quorum), self.calls.options().clone());
             let (cluster_id, (done, result)) = (self.cluster_id.clone(), oneshot::channel());
             let work = move || {
-                let (began, verdict) = (Instant::now(), check(&quorum, &cluster_id, id));
+                let (began, verdict) = (Instant::now(), check(voters, &client, &cluster_id, id));
                 last.insert(id, (began, verdict.clone()));
                 let _ = done.send(verdict);
                 std::thread::sleep(PAUSE);
@@ -60,14 +59,24 @@ impl StopChecks {
     }
 }
 
-fn check(quorum: &Quorum, cluster_id: &str, id: NodeId) -> Verdict {
-    let observed = match observe(quorum) {
-        Ok(observed) => observed,
+/// Logs in at the voters only. A removed controller stays registered, and anybody may have its address now.
+fn check(
+    voters: BTreeMap<NodeId, String>,
+    client: &Options,
+    cluster_id: &str,
+    id: NodeId,
+) -> Verdict {
+    let with_new_deadline =
+        || Quorum::new(voters.values().cloned().collect(), client.clone(), TIMEOUT);
+    let observed = match with_new_deadline().describe() {
+        Ok(mut described) => {
+            observe_at(&with_new_deadline(), &mut described, voters.clone(), TIMEOUT)
+        }
         // ClusterAction is all that a quorum needs. Its rolling restart must still be possible.
-        Err(_) if lacks_permission(quorum) => {
-            return Ok(". This is only what the leader knows: it could not ask the other controllers, because its user lacks \
-                       the permissions for `quorate quorum safe-to-stop`"
-                .to_owned());
+        Err(_) if lacks_permission(&with_new_deadline()) => {
+            return Ok(not_asked(
+                "its user lacks the permissions for `quorate quorum safe-to-stop`",
+            ));
         }
         Err(error) => return Err(format!("the other controllers cannot be asked: {error}")),
     };
@@ -75,12 +84,18 @@ fn check(quorum: &Quorum, cluster_id: &str, id: NodeId) -> Verdict {
         return Err("a controller of another cluster responds at the address of a voter; check advertised.listeners".to_owned());
     }
     may_stop(&observed, id, false)?;
-    check_stop(&observed, &reports(&observed, quorum.options()), quorum.options(), id)?;
+    check_stop(&observed, &reports(&observed, client), client, id)?;
     Ok(String::new())
+}
+
+/// The sentence to append to a yes that the other controllers have not confirmed.
+pub(crate) fn not_asked(because: &str) -> String {
+    format!(
+        ". This is only what the leader knows: it could not ask the other controllers, because {because}"
+    )
 }
 
 /// Whether a controller accepts the login, but denies the request. A login that fails is a reason to say no.
 fn lacks_permission(quorum: &Quorum) -> bool {
-    let again = Quorum::new(quorum.addresses().to_vec(), quorum.options().clone(), TIMEOUT);
-    again.describe_each().iter().any(|(_, it)| matches!(it, Err(ClientError::Denied { .. })))
+    quorum.describe_each().iter().any(|(_, it)| matches!(it, Err(ClientError::Denied { .. })))
 }
