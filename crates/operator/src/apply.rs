@@ -276,17 +276,22 @@ async fn create_once(place: &Place, object: Value) -> Result<(), String> {
     created.or_else(|it| if already_exists(&it) { Ok(()) } else { Err(text(it)) })
 }
 
-/// Creates or updates objects in their order. They are deleted with the `Kafka` resource, but claims have their own rule.
+/// Lets Kubernetes delete an object with the `Kafka` resource. Claims have their own rule.
+pub fn set_owner(snapshot: &Snapshot, object: &mut Value) {
+    if object["kind"] != "PersistentVolumeClaim" {
+        let owner = snapshot.kafka.controller_owner_ref(&Kind::Kafka.resource());
+        object["metadata"]["ownerReferences"] = json!([owner]);
+    }
+}
+
+/// Creates or updates objects in their order.
 pub async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> Result<(), String> {
-    let owner = snapshot.kafka.controller_owner_ref(&Kind::Kafka.resource());
     for mut object in objects {
         let kind = object["kind"].as_str().unwrap_or_default().to_owned();
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let is_own = ownership::check(&api_of(place, &object), &name, &place.cluster).await;
         is_own.map_err(|why| format!("{kind} {name}: {why}"))?;
-        if kind != "PersistentVolumeClaim" {
-            object["metadata"]["ownerReferences"] = json!([owner]);
-        }
+        set_owner(snapshot, &mut object);
         // A pod cannot be changed. A claim that cannot grow must not prevent its pod.
         let created = if kind == "Pod" || kind == "PersistentVolumeClaim" {
             create_once(place, object).await

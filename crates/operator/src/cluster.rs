@@ -42,6 +42,14 @@ const STORES_MAX: usize = 4;
 /// The balancer's response to a request, with the summary of the proposal.
 type Reply = (RequestKey, Response, Option<Value>);
 
+/// The rebalances that the next plan gets in place of the newest ones.
+struct HeldRebalances {
+    objects: BTreeMap<String, DynamicObject>,
+    seen: BTreeMap<String, KafkaRebalance>,
+    /// The queue that was made from them. If another one is stored, another operator may have seen newer ones.
+    queue: Queue,
+}
+
 /// What the operator remembers of a cluster. It may be lost at any time.
 pub struct Memory {
     started: Instant,
@@ -62,8 +70,7 @@ pub struct Memory {
     failing_since: Option<Instant>,
     /// How many plans in a row have only stored the queue.
     stores: usize,
-    /// The rebalances that the next plan gets in place of the newest ones.
-    held_rebalances: Option<(BTreeMap<String, DynamicObject>, BTreeMap<String, KafkaRebalance>)>,
+    held_rebalances: Option<HeldRebalances>,
     /// Since when each plan has had a failure around a rebalance.
     blocked_since: Option<Instant>,
     /// The `spec.replicas` of each pool, and when this process first saw that value.
@@ -214,8 +221,8 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
     }
     measure(place, &snapshot);
     // No plan has touched them since they were read. So it is as if their edits came later.
-    if let Some(held) = memory.held_rebalances.take() {
-        (snapshot.rebalances, snapshot.seen.rebalances) = held;
+    if let Some(held) = memory.held_rebalances.take().filter(|it| it.queue == snapshot.seen.queue) {
+        (snapshot.rebalances, snapshot.seen.rebalances) = (held.objects, held.seen);
     }
     memory.complete(&mut snapshot.seen);
     announce(place, &snapshot, memory).await;
@@ -268,8 +275,9 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         }
     }
     memory.stores = if only_stores { memory.stores + 1 } else { 0 };
-    if memory.stores >= STORES_MAX {
-        memory.held_rebalances = Some((snapshot.rebalances, snapshot.seen.rebalances.clone()));
+    if let ([Change::StoreQueue(queue)], STORES_MAX..) = (changes.as_slice(), memory.stores) {
+        let (objects, seen) = (snapshot.rebalances, snapshot.seen.rebalances.clone());
+        memory.held_rebalances = Some(HeldRebalances { objects, seen, queue: queue.clone() });
     }
     if let Some(why) = memory.failure() {
         return Err(why);

@@ -1,6 +1,6 @@
 //! Asks Kubernetes whether it would accept a node's next pod, before the operator deletes the one that works.
 
-use crate::apply::{api_of, text};
+use crate::apply::{api_of, set_owner, text};
 use crate::claims::stored;
 use crate::observe::{Place, Snapshot};
 use kube::api::PostParams;
@@ -23,7 +23,9 @@ async fn of_node(place: &Place, snapshot: &Snapshot, id: NodeId) -> Result<Optio
             || (it["kind"] == "PersistentVolumeClaim" && stored(it, &snapshot.claims).is_none())
     };
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
-    for manifest in snapshot.spec(place).node(id).into_iter().flatten().filter(is_new) {
+    for mut manifest in snapshot.spec(place).node(id).into_iter().flatten().filter(is_new) {
+        // A policy may refuse pods without an owner.
+        set_owner(snapshot, &mut manifest);
         let [kind, name] = [&manifest["kind"], &manifest["metadata"]["name"]]
             .map(|it| it.as_str().unwrap_or_default());
         let rejected = |why: String| Ok(Some(format!("{kind} {name}: {why}")));
