@@ -11,7 +11,7 @@ use quorate_config::StorageConfig;
 use quorate_controller::ControllerConfig;
 use quorate_ops::stop_node::{may_stop_broker, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
-use quorate_storage::read_properties;
+use quorate_storage::{META_PROPERTIES, read_properties};
 use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
@@ -68,7 +68,7 @@ fn doubt(id: NodeId, file: &str, config: &StorageConfig) -> Option<String> {
         ));
     }
     let dir = &config.metadata_dir;
-    let is_missing = dir.join("meta.properties").try_exists().is_ok_and(|it| !it);
+    let is_missing = dir.join(META_PROPERTIES).try_exists().is_ok_and(|it| !it);
     is_missing.then(|| {
         format!(". But {file} names {}, which is not formatted on this machine", dir.display())
     })

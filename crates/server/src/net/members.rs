@@ -25,8 +25,6 @@ use tokio::task::JoinSet;
 
 /// How often addresses are resolved. A voter that moves to another address keeps its host name.
 const LOOK_UP_INTERVAL: Duration = Duration::from_secs(10);
-/// The pause while no node is known, as after the start.
-const FIRST_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout for one DNS lookup.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent DNS lookups.
@@ -67,9 +65,9 @@ impl Members {
         });
         // Any client that can register a broker can register unknown host names. So lookups for voters do not wait
         // for those for brokers.
-        let voters = look_up_always(peer_names, move |round| voter_hosts(&views, round));
+        let voters = look_up_always(peer_names, views, voter_hosts);
         let brokers =
-            look_up_always(Resolver::new(LOOK_UPS_MAX), move |_| broker_hosts(&published));
+            look_up_always(Resolver::new(LOOK_UPS_MAX), published, |it, _| broker_hosts(it));
         Members { voters, brokers, rights }
     }
 
@@ -156,10 +154,11 @@ fn broker_hosts(published: &watch::Receiver<PublishedImage>) -> BTreeMap<NodeId,
     image.cluster.brokers().map(|it| (it.id, (it.epoch, hosts(it)))).collect()
 }
 
-/// Keeps the addresses of nodes up to date, as long as there is a receiver.
-fn look_up_always(
+/// Keeps the addresses of nodes up to date, as long as there is a receiver. While it knows no node, it waits for `source` to change.
+fn look_up_always<T: Send + Sync + 'static>(
     names: Resolver,
-    hosts: impl Fn(i64) -> BTreeMap<NodeId, Hosts> + Send + 'static,
+    mut source: watch::Receiver<T>,
+    hosts: impl Fn(&watch::Receiver<T>, i64) -> BTreeMap<NodeId, Hosts> + Send + 'static,
 ) -> watch::Receiver<Addresses> {
     let (found, seen) = watch::channel(Addresses::new());
     tokio::spawn(async move {
@@ -168,9 +167,13 @@ fn look_up_always(
             if found.is_closed() {
                 return;
             }
-            look_up(&names, hosts(round), &mut done, &found).await;
-            let knows_none = found.borrow().is_empty();
-            tokio::time::sleep(if knows_none { FIRST_INTERVAL } else { LOOK_UP_INTERVAL }).await;
+            look_up(&names, hosts(&source, round), &mut done, &found).await;
+            let knows_some = !found.borrow().is_empty();
+            if knows_some {
+                tokio::time::sleep(LOOK_UP_INTERVAL).await;
+            } else if source.changed().await.is_err() {
+                return;
+            }
         }
     });
     seen
@@ -255,12 +258,14 @@ mod tests {
             false => Ok(vec![VOTER]),
         });
         // The core thread has published no voters before the first round.
-        let mut found = look_up_always(names.clone(), |round| {
+        let (publish, source) = watch::channel(());
+        let mut found = look_up_always(names.clone(), source, |_, round| {
             (round > 0)
                 .then(|| (NodeId(2), (round, ["two".to_owned()].into())))
                 .into_iter()
                 .collect()
         });
+        publish.send_replace(());
         let resolved = found.wait_for(|it| it.values().any(|all| all.contains(&VOTER)));
         assert!(tokio::time::timeout(LOOK_UP_INTERVAL / 2, resolved).await.is_ok());
         IS_DOWN.store(true, Relaxed);
