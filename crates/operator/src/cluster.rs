@@ -11,8 +11,9 @@ use crate::replicas::Replicas;
 use kube::api::DynamicObject;
 use quorate_base::{Now, Time};
 use quorate_reconciler::{
-    BalancerState, Change, Event, KafkaRebalance, Mode, NodePool, Observed, Phase, Queue, Reason,
-    RebalanceRequest, RebalanceStatus, RequestKey, Response, TaskId, events, notice, plan, stalled,
+    AfterFailure, BalancerState, Change, Event, KafkaRebalance, Mode, NodePool, Observed, Pacer,
+    Phase, Queue, RebalanceRequest, RebalanceStatus, RequestKey, Response, TaskId, Turn, events,
+    notice, plan, stalled,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,29 +27,14 @@ use tracing::{info, warn};
 const BUSY: Duration = Duration::from_secs(1);
 /// The pause while nothing is expected to happen.
 const IDLE: Duration = Duration::from_secs(30);
-/// How long a plan is fresh.
-const FRESH: Duration = Duration::from_secs(15);
-/// How long failures around a rebalance delay the rest of its cluster. A tenant can make a resource too large for a status, and the
-/// balancer may need a broker whose pod is missing.
-const REBALANCE_PATIENCE: Duration = Duration::from_secs(15);
-
-/// How long a failure that ends each plan stays out of the status. A conflict with another writer passes by itself.
-const FAILURE_PATIENCE: Duration = Duration::from_secs(15);
 /// How many failures of one plan the status names.
 const FAILURES_MAX: usize = 5;
-/// After this many plans in a row that only store the queue, edits of rebalances wait. A tenant could cause such plans for ever.
-const STORES_MAX: usize = 4;
 
 /// The balancer's response to a request, with the summary of the proposal.
 type Reply = (RequestKey, Response, Option<Value>);
 
-/// The rebalances that the next plan gets in place of the newest ones.
-struct HeldRebalances {
-    objects: BTreeMap<String, DynamicObject>,
-    seen: BTreeMap<String, KafkaRebalance>,
-    /// The queue that was made from them. If another one is stored, another operator may have seen newer ones.
-    queue: Queue,
-}
+/// The `KafkaRebalance` resources by uid, as they were read and as the planner sees them.
+type Rebalances = (BTreeMap<String, DynamicObject>, BTreeMap<String, KafkaRebalance>);
 
 /// What the operator remembers of a cluster. It may be lost at any time.
 pub struct Memory {
@@ -66,13 +52,6 @@ pub struct Memory {
     last_plan: Vec<Change>,
     /// Why changes of the last plan failed.
     failures: Vec<String>,
-    /// Since when a failure has ended each plan.
-    failing_since: Option<Instant>,
-    /// How many plans in a row have only stored the queue.
-    stores: usize,
-    held_rebalances: Option<HeldRebalances>,
-    /// Since when each plan has had a failure around a rebalance.
-    blocked_since: Option<Instant>,
     /// The `spec.replicas` of each pool, and when this process first saw that value.
     replicas: BTreeMap<String, (usize, Instant)>,
     /// The summary of Kafka's partitions.
@@ -95,10 +74,6 @@ impl Memory {
             pending: BTreeSet::new(),
             last_plan: Vec::new(),
             failures: Vec::new(),
-            failing_since: None,
-            stores: 0,
-            held_rebalances: None,
-            blocked_since: None,
             replicas: BTreeMap::new(),
             partitions: Replicas::default(),
             sender,
@@ -179,11 +154,11 @@ impl Memory {
 
 /// Works on a cluster while this process holds the lease, until nothing is left of it. `changed` signals that an object has changed.
 pub async fn run(place: Place, changed: Arc<Notify>) {
-    let mut memory = Memory::new(changed.clone());
+    let (mut memory, mut pacer) = (Memory::new(changed.clone()), Pacer::default());
     let mut last_error = String::new();
     loop {
         let epoch = place.tenure.held().await;
-        let result = pass(&place, epoch, &mut memory).await;
+        let result = pass(&place, epoch, &mut memory, &mut pacer).await;
         place.metrics.count_pass(&place.cluster, "nodes", result.is_err());
         let pause = match result {
             Ok(Some(pause)) => {
@@ -209,10 +184,15 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
 }
 
 /// Makes and executes one plan. Returns how long to wait before the next one; `None` if nothing is left of the cluster.
-async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<Duration>, String> {
+async fn pass(
+    place: &Place,
+    epoch: u32,
+    memory: &mut Memory,
+    pacer: &mut Pacer<Rebalances>,
+) -> Result<Option<Duration>, String> {
     memory.take_replies();
     let mut snapshot = observe(place, epoch, memory).await?;
-    let observed = Instant::now();
+    let observed = memory.now().time;
     if let Some(newer) = newer_epoch(&snapshot.seen) {
         place.tenure.refused_by(newer);
         return Err(format!(
@@ -220,9 +200,8 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         ));
     }
     measure(place, &snapshot);
-    // No plan has touched them since they were read. So it is as if their edits came later.
-    if let Some(held) = memory.held_rebalances.take().filter(|it| it.queue == snapshot.seen.queue) {
-        (snapshot.rebalances, snapshot.seen.rebalances) = (held.objects, held.seen);
+    if let Some(held) = pacer.held_rebalances(&snapshot.seen) {
+        (snapshot.rebalances, snapshot.seen.rebalances) = held;
     }
     memory.complete(&mut snapshot.seen);
     announce(place, &snapshot, memory).await;
@@ -233,52 +212,39 @@ async fn pass(place: &Place, epoch: u32, memory: &mut Memory) -> Result<Option<D
         Err(why) => memory.failures.push(format!("cannot issue certificates: {why}")),
     }
     let changes = plan(&snapshot.seen, memory.now());
-    // A plan that stores the queue writes nothing else.
-    let only_stores = matches!(changes.as_slice(), [Change::StoreQueue(_)]);
-    let blocked_since = memory.blocked_since.take_if(|_| !only_stores).unwrap_or(observed);
-    let failing_since = memory.failing_since.take().unwrap_or(observed);
-    let mut keeps_pods = false;
+    let mut execution = pacer.begin(&snapshot.seen, &changes, observed);
     for change in &changes {
-        if keeps_pods && matches!(change, Change::DeletePod(_)) {
-            continue;
-        }
         if place.tenure.epoch() != Some(epoch) {
             return Err(format!(
                 "StaleOperatorFenced: epoch {epoch} has ended, so the rest of its plan is dropped"
             ));
         }
-        if change.needs_fresh_plan() && observed.elapsed() > FRESH {
-            return Err(format!("the plan has become too old to {}", describe(change)));
+        match execution.turn(change, memory.now().time) {
+            Turn::Execute => {}
+            Turn::Skip => continue,
+            Turn::TooOld => {
+                return Err(format!("the plan has become too old to {}", describe(change)));
+            }
         }
         if let Err(why) = apply(place, &mut snapshot, memory, change).await {
             let why = format!("cannot {}: {why}", describe(change));
-            if change.is_about_a_rebalance() {
-                memory.blocked_since = Some(blocked_since);
-            }
-            // A drain is `Ready` before its brokers are deleted.
-            keeps_pods |= matches!(change, Change::WriteRebalance(_, it) if it.reason == Reason::CompletedBrokersRemoved);
-            let is_given_up =
-                change.is_about_a_rebalance() && observed - blocked_since > REBALANCE_PATIENCE;
-            if !change.is_independent() && !is_given_up {
-                memory.failing_since = Some(failing_since);
-                if observed - failing_since > FAILURE_PATIENCE {
-                    report_stall(place, &mut snapshot, memory, &why).await?;
-                } else {
+            match execution.failed(change) {
+                AfterFailure::Continue => memory.failures.push(why),
+                AfterFailure::End => {
                     memory.failures = Vec::from_iter(snapshot.seen.failure);
+                    return Err(why);
                 }
-                return Err(why);
+                AfterFailure::Report => {
+                    report_stall(place, &mut snapshot, memory, &why).await?;
+                    return Err(why);
+                }
             }
-            memory.failures.push(why);
         } else if !matches!(change, Change::Request(_)) {
             info!(cluster = place.cluster, "{}", describe(change));
             publish(place, &snapshot, Some(change), &events(&snapshot.seen, change)).await;
         }
     }
-    memory.stores = if only_stores { memory.stores + 1 } else { 0 };
-    if let ([Change::StoreQueue(queue)], STORES_MAX..) = (changes.as_slice(), memory.stores) {
-        let (objects, seen) = (snapshot.rebalances, snapshot.seen.rebalances.clone());
-        memory.held_rebalances = Some(HeldRebalances { objects, seen, queue: queue.clone() });
-    }
+    execution.finish(&changes, || (snapshot.rebalances, snapshot.seen.rebalances.clone()));
     if let Some(why) = memory.failure() {
         return Err(why);
     }

@@ -7,7 +7,7 @@
 //! # How to drive it
 //!
 //! A driver reads everything that [`Observed`] contains, calls [`plan`], and executes the [`Change`]s in their order.
-//! After a failure it skips the remaining changes, unless the failed change [is independent](Change::is_independent). Then it
+//! Its [`Pacer`] decides which changes wait, and whether a failure ends the plan. Then it
 //! begins again. It also begins again when an object changes, and after a pause. It plans only while its [`Elector`] holds the
 //! lease.
 //!
@@ -38,6 +38,7 @@ mod mutant;
 mod named_brokers;
 mod observed;
 mod obstacles;
+mod pacer;
 mod plan;
 mod pools;
 mod queue;
@@ -74,6 +75,7 @@ pub use observed::{
     Observed, Pod, RequestKey, Response, TaskStatus,
 };
 pub use obstacles::{DryRun, dry_run};
+pub use pacer::{AfterFailure, Execution, Pacer, Turn};
 pub use plan::{plan, stalled};
 pub use queue::{
     AfterStop, Founding, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, Restart,

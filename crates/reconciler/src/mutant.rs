@@ -123,6 +123,16 @@ pub enum Mutant {
     WaitsForUnusedVolumes,
     /// The evicted pod of a voter that is being removed is not replaced.
     LeavesEvictedVoters,
+    /// Each plan gets the newest rebalances, although all plans only store the queue.
+    FollowsEveryEdit,
+    /// A failure around a rebalance always ends its plan.
+    WaitsForRebalances,
+    /// Each plan works on the rebalances, although that makes it too old for the nodes.
+    WritesRebalancesFirst,
+    /// Without queue and pods, the spec decides which volume has a controller's log.
+    GuessesLogVolume,
+    /// The status does not say what to do about controllers that refuse the operator.
+    HidesLockOut,
 }
 
 /// Whether that rule is switched off: `false`, at compile time, without the feature.

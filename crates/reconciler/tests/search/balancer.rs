@@ -29,7 +29,7 @@ pub struct Balancer {
     /// Its response to all requests for plans.
     pub refusal: Option<(bool, &'static str)>,
     /// The number of the next task.
-    next: u8,
+    next: u32,
 }
 
 impl Balancer {

@@ -23,6 +23,7 @@ mod rows_of_scaling;
 mod scale_up;
 mod script;
 mod steps;
+mod tenants;
 mod volumes;
 mod walks;
 mod world;
