@@ -358,12 +358,20 @@ fn row_52_flapping_replicas_start_no_drain(my: &mut Rebalancing) -> TestResult<(
             Ok(())
         })?;
     }
+    objects.template(DRAIN, json!({}))?;
     delay(Some("5"))?;
     let lowered = Instant::now();
     objects.set_replicas("brokers", 2)?;
     my.pool_says("ScaleDownBlocked")?;
     ensure!(lowered.elapsed() >= Duration::from_secs(5), "the scale-down has not waited");
-    delay(None)?;
+    delay(None)
+}
+
+fn template_with_the_name_of_the_drain_is_kept(my: &mut Rebalancing) -> TestResult<()> {
+    my.test.await_condition(Kind::Kafka, "my", "a template or another cluster's rebalance")?;
+    let template = my.test.objects.get(Kind::KafkaRebalance, DRAIN)?;
+    ensure!(template["spec"]["brokers"].is_null(), "it was overwritten: {template}");
+    my.test.objects.delete(Kind::KafkaRebalance, DRAIN)?;
     await_drain(my, &[2]).map(drop)
 }
 
@@ -530,6 +538,7 @@ fn overlapping_changes_take_their_turns() -> TestResult<()> {
     rows_30_37_change_of_replicas_follows_and_late_approval_starts_nothing(my, &task)?;
     let_the_operator_drain_and_fill(my)?;
     row_52_flapping_replicas_start_no_drain(my)?;
+    template_with_the_name_of_the_drain_is_kept(my)?;
     let task = row_20_scale_down_follows_changed_ids(my)?;
     row_22_new_broker_starts_and_its_filling_waits(my, &task)?;
     options_of_a_pool_replace_those_of_the_cluster(my)?;

@@ -6,6 +6,7 @@ use crate::objects::{
     AUTO_APPROVAL, CLUSTER, COMMAND, FINALIZER, Kind, MANAGER, QUEUE, queue_name,
 };
 use crate::observe::{Place, Snapshot};
+use crate::specs::is_template;
 use crate::{balancer, claims, exposure, kafka_requests, ownership, progress};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -56,6 +57,13 @@ pub async fn apply(
                 .map_err(text)
         }
         Change::ApplyDrain(name, spec) => {
+            let api = Kind::KafkaRebalance.api(&place.client, &place.namespace);
+            // The planner sees neither templates nor the resources of other clusters.
+            if find(&api, name).await?.is_some_and(|it| is_foreign(&it, &place.cluster)) {
+                return Err(
+                    "a template or another cluster's rebalance has this name; give that one another name".to_owned(),
+                );
+            }
             let mut spec = json!(spec);
             // The definition of the resource allows neither nulls nor an empty list of volumes.
             if let Some(fields) = spec.as_object_mut() {
@@ -73,7 +81,6 @@ pub async fn apply(
                 },
                 "spec": spec,
             });
-            let api = Kind::KafkaRebalance.api(&place.client, &place.namespace);
             let parameters = PatchParams::apply(MANAGER).force();
             api.patch(name, &parameters, &Patch::Apply(object)).await.map(drop).map_err(text)
         }
@@ -149,6 +156,10 @@ pub async fn apply(
             delete_pod(place, snapshot.pods.nodes.get(node)).await.map_err(text)
         }
     }
+}
+
+fn is_foreign(rebalance: &DynamicObject, cluster: &str) -> bool {
+    is_template(rebalance) || rebalance.labels().get(CLUSTER).is_some_and(|it| it != cluster)
 }
 
 /// Writes the status of a rebalance with the summary of its proposal, after the ConfigMap that the status names.
