@@ -2,7 +2,7 @@
 
 use crate::apply::{only, text};
 use crate::manifests::{ClusterSpec, claim_name};
-use crate::objects::{CLUSTER_ID, annotation, node_of};
+use crate::objects::{CLUSTER_ID, METADATA_LOG, annotation, is_set, node_of};
 use crate::observe::{Place, Snapshot};
 use crate::pods::is_ready;
 use crate::specs::bytes;
@@ -124,6 +124,7 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
         seen.claim_bytes.extend(requested_bytes(claim).map(|it| (key.clone(), it)));
         seen.unbound_claims
             .extend(unbound(claim).map(|it| (key.clone(), it.storage_class_name.clone())));
+        seen.log_claims.extend(is_set(claim, METADATA_LOG).then(|| key.clone()));
         seen.volume_claims.insert(key);
     }
     Ok(())
@@ -175,6 +176,14 @@ impl ClusterSpec<'_> {
         spec["volumeAttributesClass"].as_str().filter(|it| !it.is_empty())
     }
 
+    /// The claim with a controller's log, if it could be another one. Only a controller that has started proves which one it is.
+    fn log_claim(&self, id: NodeId) -> Option<String> {
+        self.seen.roles(id).filter(|it| it.is_controller)?;
+        let volume = self.seen.pods.get(&id).filter(|it| it.is_ready)?.log_volume.as_ref()?;
+        Volume::id_in(volume)?;
+        Some(claim_name(volume, &self.node_name(id)?))
+    }
+
     /// The merge patches that a node's claims need, each with the claim's name. Each change has a patch of its own, because
     /// Kubernetes may refuse another one.
     fn claim_patches(&self, id: NodeId, claims: &Claims) -> Vec<(String, Value)> {
@@ -191,6 +200,10 @@ impl ClusterSpec<'_> {
                 let owners: Vec<Value> =
                     others.iter().map(|it| json!(it)).chain(owner.cloned()).collect();
                 let metadata = json!({ "resourceVersion": claim.resource_version(), "ownerReferences": owners });
+                patches.push((claim.name_any(), json!({ "metadata": metadata })));
+            }
+            if !is_set(claim, METADATA_LOG) && self.log_claim(id) == claim.metadata.name {
+                let metadata = json!({ "annotations": { METADATA_LOG: "true" } });
                 patches.push((claim.name_any(), json!({ "metadata": metadata })));
             }
             let has = claim.spec.as_ref().and_then(|it| it.volume_attributes_class_name.as_deref());
@@ -212,7 +225,7 @@ impl ClusterSpec<'_> {
     }
 }
 
-/// Enlarges a node's claims, and updates their owner and attributes. One failure delays no other claim.
+/// Enlarges a node's claims, and updates their owner, annotations and attributes. One failure delays no other claim.
 pub async fn update(place: &Place, snapshot: &Snapshot, id: NodeId) -> Result<(), String> {
     let mut result = Ok(());
     for (name, patch) in snapshot.spec(place).claim_patches(id, &snapshot.claims) {
@@ -280,6 +293,19 @@ mod tests {
             let owners = patch["metadata"]["ownerReferences"].as_array().unwrap();
             assert!(owners.iter().map(|it| &it["kind"]).eq(["Kafka"]), "{patch}");
         });
+    }
+
+    #[test]
+    fn only_a_controller_that_has_started_marks_its_log() {
+        let patches = |(is_controller, is_ready)| {
+            let change = |_: &mut Value, seen: &mut Observed| {
+                seen.queue.shapes.get_mut("b").unwrap().roles.is_controller = is_controller;
+                let pod = seen.pods.entry(NodeId(0)).or_default();
+                (pod.is_ready, pod.log_volume) = (is_ready, Some("data-0".to_owned()));
+            };
+            with_cluster(change, |it| it.claim_patches(NodeId(0), &stored_claims(it, |_| {})).len())
+        };
+        assert_eq!([(true, true), (true, false), (false, true)].map(patches), [1, 0, 0]);
     }
 
     #[test]

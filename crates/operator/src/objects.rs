@@ -28,6 +28,8 @@ pub const CERTIFICATE_ISSUER: &str = "quorate.io/certificate-issuer";
 pub const FILE_CONTROLLERS: &str = "quorate.io/file-controllers";
 /// The annotation of a claim with the cluster id that its volume is formatted with.
 pub const CLUSTER_ID: &str = "quorate.io/cluster-id";
+/// The annotation of the claim on which a controller with JBOD volumes has its metadata log.
+pub const METADATA_LOG: &str = "quorate.io/metadata-log";
 /// The finalizer that keeps a deleted pool until its nodes are removed.
 pub const FINALIZER: &str = "quorate.io/remove-nodes";
 /// The name of the port of the balancer's REST API.

@@ -1,7 +1,7 @@
 //! The status of the `Kafka` resource.
 
 use crate::mutant::mutated;
-use crate::observed::{BalancerState, Observed};
+use crate::observed::{BalancerState, Observed, Pod};
 use crate::queue::Founding;
 use crate::reason::{Reason, Warning};
 use crate::request::join;
@@ -68,6 +68,7 @@ pub(crate) fn status<'a>(
     let pools: Vec<&PoolStatus> = pools.collect();
     let ids = pools.iter().flat_map(|it| &it.node_ids);
     let (reason, message) = state(seen, &join(ids.filter(|id| seen.nodes().all(|it| it != **id))));
+    let message = message + &lock_out_advice(seen, reason).unwrap_or_default();
     let mut warnings: Vec<Warning> = pools.iter().flat_map(|it| it.warnings.clone()).collect();
     warnings.extend(own_warnings(seen));
     let before = seen.kafka.as_ref();
@@ -91,6 +92,28 @@ pub(crate) fn status<'a>(
             .or_else(|| before?.metadata_version.clone()),
         auto_rebalance: auto_rebalance(seen),
     }
+}
+
+/// A setting in the controllers' files may be why the operator waits. It restarts no ready pod without seeing the quorum.
+fn lock_out_advice(seen: &Observed, reason: Reason) -> Option<String> {
+    let waits = match reason {
+        Reason::WaitingForQuorum => !matches!(seen.queue.founding, Founding::Voters(_)),
+        Reason::AdoptionBlocked => seen.was_adopted(),
+        _ => false,
+    };
+    let has_controller =
+        |pod: &Pod| seen.pools.get(&pod.pool).is_some_and(|it| it.shape.roles.is_controller);
+    let ready = seen.pods.iter().filter(|(_, it)| it.is_ready && !it.is_ending && has_controller(it));
+    let ready = Vec::from_iter(ready.map(|(id, _)| *id));
+    if !waits || seen.metadata.is_some() || ready.is_empty() || mutated!(seen, HidesLockOut) {
+        return None;
+    }
+    let advice = " If the controllers refuse the operator since a change of the spec, take that back and delete their pods one by one.";
+    let erased = join(ready.iter().filter(|id| erasure::erases(seen, **id)));
+    Some(match erased.is_empty() {
+        true => advice.to_owned(),
+        false => format!("{advice} But controllers [{erased}] lose their log with their pod."),
+    })
 }
 
 /// `new` lists the nodes that get their ids in this plan.
@@ -209,8 +232,7 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
                  again, delete the Kafka resource and its claims.",
                 join(ids)
             ),
-            _ => "No active controller responds. The operator keeps trying, and its log says why. If the controllers refuse it \
-                  since a change of the spec, take that back and delete their pods one by one. If most controllers lost their \
+            _ => "No active controller responds. The operator keeps trying, and its log says why. If most controllers lost their \
                   volumes, use quorate recover."
                 .to_owned(),
         };

@@ -45,10 +45,12 @@ pub struct Observed {
     pub leftovers: Vec<String>,
     /// The claims that are not being deleted: the node, and the name of the volume.
     pub volume_claims: BTreeSet<(NodeId, String)>,
+    /// Those on which a controller with JBOD volumes has started with its metadata log.
+    pub log_claims: BTreeSet<(NodeId, String)>,
     /// The nodes with a claim that is being deleted. A new pod would never start with it. A node also counts while its pod still
     /// has the volume of a claim that is gone.
     pub ending_claims: BTreeSet<NodeId>,
-    /// The nodes with a claim that is smaller than the queue says, or that has the wrong owner.
+    /// The nodes with a claim that is smaller than the queue says, or that has the wrong owner or annotations.
     pub small_claims: BTreeSet<NodeId>,
     /// The bytes that each of the [`volume_claims`](Observed::volume_claims) requests.
     pub claim_bytes: BTreeMap<(NodeId, String), u64>,

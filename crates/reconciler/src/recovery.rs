@@ -82,6 +82,7 @@ fn visible_shape(seen: &Observed, pool: &NodePool) -> Shape {
     if log.is_none() {
         names.extend(wanted.iter().filter(|it| it.claim.is_none()).map(|it| it.name.clone()));
     }
+    let log = log.or_else(|| marked_log(seen, ids));
     let volume = |name: String| {
         let claim = match claims().any(|(_, it)| *it == name) {
             true => Some(Claim { bytes: UNKNOWN_BYTES, class: None, is_deletable: false }),
@@ -95,6 +96,13 @@ fn visible_shape(seen: &Observed, pool: &NodePool) -> Shape {
         (log != Some(&volume.name), position.unwrap_or(usize::MAX))
     });
     Shape { roles: roles(seen, pool, pods()), volumes }
+}
+
+/// The volume on which most of these nodes have their log, according to their claims.
+fn marked_log<'a>(seen: &'a Observed, ids: &BTreeSet<NodeId>) -> Option<&'a String> {
+    let names = || seen.log_claims.iter().filter(|(id, _)| ids.contains(id)).map(|(_, it)| it);
+    let most = names().max_by_key(|name| names().filter(|it| it == name).count());
+    most.filter(|_| !mutated!(seen, GuessesLogVolume))
 }
 
 fn roles<'a>(seen: &Observed, pool: &NodePool, mut pods: impl Iterator<Item = &'a Pod>) -> Roles {

@@ -29,6 +29,8 @@ pub enum Accident {
     Rebalance,
     SetBuffer(Option<&'static str>),
     TurnOnAcls,
+    /// A setting in the files makes controllers refuse the operator. They still vote.
+    LockOut,
     MakeQuorumDynamic,
     /// `true`: the controllers get the new ones later than the operator.
     DeleteSecrets(bool),
@@ -140,6 +142,7 @@ impl World {
                     value.map(|it| (BUFFER.to_owned(), it.to_owned())).into_iter().collect();
             }
             Accident::TurnOnAcls => self.checks_acls = true,
+            Accident::LockOut => self.refuses_operator = true,
             Accident::MakeQuorumDynamic => {
                 let all_work = self.metadata().quorum.voters.values().all(|it| it.is_caught_up);
                 all_work.then(|| self.metadata().quorum.is_static = false)?;
@@ -227,6 +230,7 @@ impl World {
     pub fn repair_all(&mut self, dropped: &mut Dropped) {
         Vec::from_iter(self.nodes.keys().copied()).into_iter().for_each(|id| self.repair(id));
         self.truth.spec.dynamic_settings.values_mut().for_each(|it| *it = "small".to_owned());
+        self.refuses_operator = false;
         for (name, old) in std::mem::take(dropped) {
             let add_first = Vec::from_iter(old.status.node_ids.iter().copied());
             let (replicas, status) = (old.replicas.max(add_first.len()), PoolStatus::default());
@@ -257,8 +261,20 @@ impl World {
         Some("names the voters without a claim")
     }
 
+    /// Whether the operator is locked out, and the status says how to end that.
+    pub fn explains_lock_out(&self) -> bool {
+        let status = self.truth.kafka.as_ref().filter(|_| self.is_locked_out());
+        status.is_some_and(|it| it.message.contains("delete their pods one by one"))
+    }
+
     /// The user does what a status asks for. `None`: none asks for anything.
     pub fn follow_advice(&mut self) -> Option<&'static str> {
+        if self.explains_lock_out() {
+            let leader = self.metadata().quorum.leader;
+            self.other_changes += 1;
+            self.delete_pod(leader);
+            return Some("deletes the pod of a controller that refuses the operator");
+        }
         if !self.truth.is_in_charge() {
             return self.name_voters();
         }

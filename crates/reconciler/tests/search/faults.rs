@@ -68,6 +68,8 @@ pub enum Fault {
     TooOldRelease,
     /// A new quorum begins with the cluster id of an earlier one.
     SecondQuorum,
+    /// A controller looks for its log on another volume.
+    WrongLogVolume,
     /// Most voters have lost their log.
     LogsLost,
     /// A static quorum has other controllers than before, or its files name others.

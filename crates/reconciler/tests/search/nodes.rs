@@ -39,6 +39,7 @@ pub struct Recipe {
     /// The authority of its certificate.
     authority: u8,
     checks_acls: bool,
+    refuses_operator: bool,
     pub static_voters: Option<BTreeSet<NodeId>>,
 }
 
@@ -91,6 +92,7 @@ impl World {
             volumes: seen.volumes(id).len(),
             authority: self.authority,
             checks_acls: self.checks_acls,
+            refuses_operator: self.refuses_operator,
             // Only a pool gives a voter its address.
             static_voters: (seen.queue.static_voters())
                 .map(|it| seen.nodes().filter(|id| it.contains(id)).collect()),
@@ -178,6 +180,12 @@ impl World {
             || node.is_evicted
             || self.waits_for_volume(id)
             || (is_deadly && node.recipe.roles.is_some_and(|it| it.is_broker))
+    }
+
+    /// Whether the active controller refuses the operator because of its file.
+    pub fn is_locked_out(&self) -> bool {
+        let leader = self.truth.metadata.as_ref().and_then(|it| self.nodes.get(&it.quorum.leader));
+        leader.is_some_and(|it| it.recipe.refuses_operator)
     }
 
     /// Whether a node has a vote with its present volume.

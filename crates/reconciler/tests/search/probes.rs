@@ -1,7 +1,7 @@
 //! Questions to the planner whenever a walk stands still: what would it do after one more mistake? They change nothing in the walk.
 
 use crate::faults::Fault;
-use crate::world::{CONTROLLERS, World};
+use crate::world::{CONTROLLERS, POOL, World};
 use quorate_reconciler::{Change, Founding, Observed, Queue, Restart};
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ impl World {
     /// Asks all questions.
     pub fn probe(&self) -> Result<(), Fault> {
         self.probe_restore_without_claims()?;
+        self.probe_restore_with_other_log_volume()?;
         self.probe_eviction()?;
         self.probe_erasure()
     }
@@ -37,6 +38,26 @@ impl World {
         self.effects(&mut seen, |it| it);
         let founds = matches!(seen.queue.founding, Founding::Voters(_));
         if had_quorum && founds { Err(Fault::SecondQuorum) } else { Ok(()) }
+    }
+
+    /// Queue and pods are lost while the specs name another volume for the log.
+    fn probe_restore_with_other_log_volume(&self) -> Result<(), Fault> {
+        let mut seen = self.truth.clone();
+        let queue = std::mem::take(&mut seen.queue);
+        let Some(shape) = queue.shapes.get(POOL).filter(|it| it.roles.is_controller) else {
+            return Ok(());
+        };
+        let Some(pool) = seen.pools.get_mut(POOL).filter(|_| queue.adoption.is_none()) else {
+            return Ok(());
+        };
+        pool.shape.volumes.reverse();
+        let log = &shape.volumes[0].name;
+        let claims = pool.status.node_ids.iter().map(|id| (*id, log.clone()));
+        seen.log_claims = claims.filter(|it| seen.volume_claims.contains(it)).collect();
+        (seen.pods, seen.metadata) = ([].into(), None);
+        self.effects(&mut seen, |it| it);
+        let has_moved = seen.queue.shapes.get(POOL).is_some_and(|it| it.volumes[0].name != *log);
+        if has_moved && !seen.log_claims.is_empty() { Err(Fault::WrongLogVolume) } else { Ok(()) }
     }
 
     /// A scale-down of controllers begins, and the kubelet gives up on all their pods. The quorum needs new ones.

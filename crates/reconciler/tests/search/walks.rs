@@ -21,7 +21,7 @@ const EARLIER_FAULTS: [u64; 6] = [4616, 5337, 5617, 6433, 7146, 9955];
 const ACCIDENTS: usize = 12;
 /// The cluster stands still long before this many steps, unless the operator goes round in circles.
 const STEPS_MAX: usize = 5000;
-const ADVICE_MAX: usize = 8;
+const ADVICE_MAX: usize = 16;
 /// The specs of some walks ask for this downgrade until the user repairs everything.
 const REFUSED_RELEASE: &str = "4.3.1";
 
@@ -29,6 +29,8 @@ struct Walk {
     random: Prng,
     world: World,
     dropped: Dropped,
+    /// Whether the user adds a setting with which controllers refuse the operator.
+    locks_out: bool,
     /// What has happened. `None`: nobody reads it.
     story: Option<String>,
 }
@@ -75,7 +77,7 @@ impl Walk {
         world.mishaps = Mishaps { crashes: 2, lost_responses: 2, ..Mishaps::default() };
         (world.has_slow_nodes, world.writes_status, world.truth.mutant) = (true, true, mutant);
         let story = has_story.then(|| format!("{scenario:?}, adopted: {is_adopted}\n"));
-        Walk { random, world, dropped: Dropped::new(), story }
+        Walk { random, world, dropped: Dropped::new(), locks_out: seed % 16 == 2, story }
     }
 
     fn tell(&mut self, line: impl FnOnce() -> String) {
@@ -159,6 +161,9 @@ impl Walk {
             if number == ACCIDENTS / 2 {
                 self.world.add_bad_volume();
             }
+            if number == ACCIDENTS / 3 && self.locks_out {
+                self.suffer(Accident::LockOut);
+            }
             let kind = choose(&mut self.random, &kinds);
             let accident = Accident::random(&mut self.random, kind, &self.world);
             self.suffer(accident);
@@ -187,7 +192,7 @@ impl Walk {
 
 impl World {
     /// Whether all nodes work and run what the specs say, and exactly the controllers vote.
-    fn is_healthy(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         let (truth, Some(metadata)) = (&self.truth, &self.truth.metadata) else { return false };
         let works = |id: NodeId| {
             let is_controller = truth.roles(id).is_some_and(|it| it.is_controller);
@@ -241,7 +246,8 @@ impl World {
                 | Reason::WaitingForBroker
                 | Reason::Reconfiguring
         );
-        if all_work && self.has_majority() && promises_progress && !has_dropped_pools {
+        let needs_user = has_dropped_pools || self.explains_lock_out();
+        if all_work && self.has_majority() && promises_progress && !needs_user {
             return Err(Fault::Stuck);
         }
         let mut differing = truth
@@ -316,7 +322,8 @@ fn story(seed: u64) -> String {
     format!("{story}PLAN {:?}\nNODES {:?}\nTRUTH {:?}", world.next_plan(), world.nodes, world.truth)
 }
 
-fn number(variable: &str) -> Option<u64> {
+/// The value of an environment variable.
+pub fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|it| it.parse().expect("it is a number"))
 }
 
@@ -369,6 +376,8 @@ fn walks_find_every_missing_rule() {
         (M::ErasesAllClaims, F::DetachedWithReplicas, 0),
         (M::WaitsForUnusedVolumes, F::Stuck, 29),
         (M::LeavesEvictedVoters, F::Stuck, 1),
+        (M::GuessesLogVolume, F::WrongLogVolume, 0),
+        (M::HidesLockOut, F::Stuck, 2),
     ] {
         let is_found = |seed: &u64| {
             fault_of(*seed, Some(mutant)) == Some(fault) && fault_of(*seed, None).is_none()

@@ -156,6 +156,8 @@ pub struct World {
     /// What Kubernetes does with the claims of a volume that a user has added by mistake.
     pub bad_volume: Option<BadVolume>,
     pub checks_acls: bool,
+    /// The spec has a setting with which controllers refuse the operator.
+    pub refuses_operator: bool,
     /// How many changes may have caused a restart, apart from the generations of the spec.
     pub other_changes: u8,
     /// Whether plans have the status of the `Kafka` resource. Little depends on it, and it would multiply the states of a search.
@@ -258,7 +260,8 @@ impl World {
 
     /// The operator reads the balancer and Kafka, after everything else.
     pub fn complete(&self, mut seen: Observed) -> Observed {
-        seen.metadata = self.leaders_metadata().filter(|_| !self.is_cut_off);
+        seen.metadata =
+            self.leaders_metadata().filter(|_| !self.is_cut_off && !self.is_locked_out());
         self.describe_disks(&mut seen);
         self.describe_bad_volume(&mut seen);
         seen.responses = self.responses.clone();
