@@ -261,7 +261,7 @@ fn fetch_before_a_restart_does_not_count() {
     ask().assert_out(3, &format!("node {} has never caught up", all[first].id));
 }
 
-/// A removed controller stays registered. Whoever has its address now must not get the controllers' password.
+/// A removed controller stays registered. Whoever has its address now must not get the password of the controllers or of a command.
 #[test]
 fn endpoint_calls_only_voters() {
     let all = three_with(&[], &[]);
@@ -286,6 +286,13 @@ fn endpoint_calls_only_voters() {
     wait_until("yes", || endpoint(&all, "1"), |it| it.0 == 200);
     stranger.set_nonblocking(true).expect("a socket");
     assert!(stranger.accept().is_err(), "the leader has connected");
+    for command in
+        [&["status"][..], &["quorum", "status"], &["quorum", "safe-to-stop", "1"], &["history"]]
+    {
+        let answer = quorate(&[command, &["-b", &leader.address]].concat());
+        assert!(answer.exit_code == 0 || !answer.out.is_empty(), "{answer:?}");
+        assert!(stranger.accept().is_err(), "{command:?} has connected");
+    }
 }
 
 /// Below metadata.version 3.7 no command can ask a controller. And a static quorum works whatever its nodes advertise.

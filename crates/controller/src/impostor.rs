@@ -8,6 +8,13 @@ use quorate_base::NodeId;
 use quorate_metadata::Image;
 use quorate_protocol::ControllerRequest;
 
+/// Whether a request comes from a controller itself. `None` if the configuration does not name their principals.
+pub fn is_from_controller(config: &ControllerConfig, context: &RequestContext) -> Option<bool> {
+    let authorizer = config.authorizer.as_ref().filter(|it| !it.controllers.is_empty())?;
+    // A broker decides whose name is in an Envelope.
+    Some(context.envelope_sender.is_none() && context.principal.is_among(&authorizer.controllers))
+}
+
 /// Whether this is the request of a controller, from a principal that is not a controller.
 pub(crate) fn acts_as_controller(
     config: &ControllerConfig,
@@ -16,14 +23,7 @@ pub(crate) fn acts_as_controller(
     request: &ControllerRequest,
     is_voter: &dyn Fn(NodeId) -> bool,
 ) -> bool {
-    let Some(authorizer) = config.authorizer.as_ref().filter(|it| !it.controllers.is_empty())
-    else {
-        return false;
-    };
-    // A broker decides whose name is in an Envelope.
-    let is_controller =
-        context.envelope_sender.is_none() && context.principal.is_among(&authorizer.controllers);
-    !is_controller && is_of_controller(image, request, is_voter)
+    is_from_controller(config, context) == Some(false) && is_of_controller(image, request, is_voter)
 }
 
 fn is_of_controller(

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod action;
+mod admission;
 mod commit;
 mod config;
 mod event;

@@ -43,6 +43,8 @@ pub struct Node {
     pub(crate) forwarded: ForwardedChanges,
     /// The users as which other voters fetched from this node. They may differ from this node's own.
     pub(crate) voter_users: Arc<BTreeMap<NodeId, Principal>>,
+    /// When a user of `quorate.controller.principals` last fetched with each id.
+    pub(crate) controller_fetches: BTreeMap<NodeId, Time>,
     from_raft: VecDeque<RaftAction>,
     pub(crate) from_controller: VecDeque<ControllerAction>,
     /// What was published last, with the end of the applied records.
@@ -108,6 +110,7 @@ impl Node {
             registration: Registration::default(),
             forwarded: ForwardedChanges::default(),
             voter_users: Arc::default(),
+            controller_fetches: BTreeMap::new(),
             from_raft: raft_actions.into(),
             from_controller: VecDeque::new(),
             published: None,
@@ -299,11 +302,9 @@ impl Node {
             self.note_forwarded_change(token, &context, &request);
             return self.step_controller(now, ControllerEvent::Request { token, context, request });
         }
-        let is_voter = |id| self.raft.voters().get(id).is_some();
-        if let Some(response) = self.controller.deny(&context, &request, is_voter) {
+        if let Some(response) = self.admit(now.time, &context, &request) {
             return self.from_controller.push_back(ControllerAction::Respond { token, response });
         }
-        self.note_voter_user(&context, &request);
         let Ok(request) = PeerRequest::try_from(AnyRequest::from(request)) else {
             unreachable!("raft handles exactly the APIs of its request type");
         };

@@ -61,7 +61,7 @@ fn status_text(described: &DescribedQuorum) -> String {
 }
 
 fn other_quorums(quorum: &Quorum, described: &mut DescribedQuorum) -> String {
-    let warning = several::warning(quorum, observe::addresses(described).into_values());
+    let warning = several::warning(quorum, observe::distinct_addresses(described).into_values());
     warning.map(|it| format!("\nWARNING: {it}\n")).unwrap_or_default()
 }
 

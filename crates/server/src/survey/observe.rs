@@ -27,6 +27,9 @@ const FETCHES_WITHIN: Duration = Duration::from_secs(2);
 const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
 /// Why nothing is known about a controller, although its address responds.
 const OTHER_NODE: &str = "a node with another id has its address now";
+/// A removed controller stays registered. Whoever has its address now must not get this client's password.
+const NOT_ASKED: &str =
+    "it was not asked, because it is no voter and does not fetch from the leader";
 const OTHER_CLUSTER: &str =
     "a controller of another cluster responds there; check advertised.listeners";
 
@@ -69,6 +72,9 @@ pub fn observe_at(
             .any(|it| it.key.id == id && it.fetched_within(FETCHES_WITHIN))
     };
     let controllers = at_once(addresses.into_iter(), |(id, address)| {
+        if observed.replica(id).is_none() {
+            return (id, (Controller { address, info: Err(NOT_ASKED.to_owned()) }, None));
+        }
         ask_one(
             quorum,
             (Some(&observed.cluster_id), id),
@@ -135,11 +141,12 @@ pub fn silent_addresses(observed: &ObservedQuorum) -> Vec<&str> {
     silent.map(|it| it.address.as_str()).collect()
 }
 
-/// Like [`addresses`], with one id for each address. A controller that is gone stays registered, and another one may have its
-/// address now. The one that fetched last keeps the address.
+/// The addresses of the voters and of the controllers that fetch, with one id for each address. A controller that is gone stays
+/// registered, and anybody may have its address now. The one that fetched last keeps the address.
 pub fn distinct_addresses(described: &mut DescribedQuorum) -> BTreeMap<NodeId, String> {
     let mut all = Vec::from_iter(addresses(described));
     let replicas = described.quorum.current_voters.iter().chain(&described.quorum.observers);
+    all.retain(|(id, _)| replicas.clone().any(|it| it.replica_id == id.0));
     all.sort_by_key(|(id, _)| {
         replicas.clone().filter(|it| it.replica_id == id.0).map(|it| it.last_fetch_timestamp).max()
     });

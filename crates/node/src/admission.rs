@@ -1,0 +1,76 @@
+//! Which requests reach raft.
+//!
+//! The leader logs in at the address of a new voter, so whoever listens there may get its password or token. A broker can forward
+//! AddRaftVoter in any user's name, and can give itself any permission that way. But with `quorate.controller.principals`, only a
+//! controller can register an address. So all other clients can add a voter only at an address that it has registered.
+
+use crate::node::Node;
+use quorate_base::{NodeId, Time};
+use quorate_controller::{RequestContext, fetching_replica, is_from_controller};
+use quorate_metadata::Listener;
+use quorate_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
+use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
+
+impl Node {
+    /// Lets a request pass to raft, or returns the response that refuses it.
+    pub(crate) fn admit(
+        &mut self,
+        now: Time,
+        context: &RequestContext,
+        request: &ControllerRequest,
+    ) -> Option<AnyResponse> {
+        let is_voter = |id| self.raft.voters().get(id).is_some();
+        if let Some(response) = self.controller.deny(context, request, is_voter) {
+            return Some(response);
+        }
+        self.note_voter_user(context, request);
+        match (request, is_from_controller(&self.config.controller, context)) {
+            (ControllerRequest::Fetch(fetch), Some(true)) => {
+                self.controller_fetches.insert(fetching_replica(fetch), now);
+                None
+            }
+            (ControllerRequest::AddRaftVoter(request), Some(false)) => {
+                let why = self.check_new_voter(now, request).err()?;
+                Some(AnyResponse::AddRaftVoter(AddRaftVoterResponse {
+                    // Tools try again, and a controller that has just started registers in a moment.
+                    error_code: ErrorCode::RequestTimedOut.code(),
+                    error_message: Some(why.into()),
+                    ..Default::default()
+                }))
+            }
+            _ => None,
+        }
+    }
+
+    fn check_new_voter(&self, now: Time, request: &AddRaftVoterRequest) -> Result<(), String> {
+        let id = NodeId(request.voter_id);
+        if !self.raft.is_leader() || self.raft.voters().get(id).is_some() {
+            // Raft refuses it without a call.
+            return Ok(());
+        }
+        // A removed controller stays registered, and anybody may have its address now.
+        let lately = self.config.raft.fetch_timeout * 2;
+        let runs = self.controller_fetches.get(&id).is_some_and(|at| now < *at + lately);
+        let Some(registered) = self.committed().cluster.controller(id).filter(|_| runs) else {
+            return Err(format!(
+                "no controller {id} fetches from the leader and has registered; nothing was changed. Start it with a user of \
+                 quorate.controller.principals, wait until it is ready, and try again"
+            ));
+        };
+        let is_registered = |host: &str, port: u16| {
+            let is_it = |it: &Listener| it.port == port && it.host.eq_ignore_ascii_case(host);
+            registered.listeners.iter().any(is_it)
+        };
+        if request.listeners.iter().all(|it| is_registered(&it.host, it.port)) {
+            return Ok(());
+        }
+        let shown = |it: &Listener| format!("{}:{}", it.host, it.port);
+        let addresses: Vec<String> = registered.listeners.iter().map(shown).collect();
+        Err(format!(
+            "controller {id} has registered the addresses [{}], but the request names another one; nothing was changed. With \
+             quorate.controller.principals, the leader logs in only at registered addresses. Name one of them, or correct \
+             advertised.listeners of that controller",
+            addresses.join(", ")
+        ))
+    }
+}
