@@ -238,8 +238,12 @@ impl Raft {
             return Some(error);
         }
         let may_call = self.may_call(&endpoints);
+        // A leader that has moved must not delay the election of one that this replica may call.
+        let has_moved = !may_call
+            && !endpoints.is_empty()
+            && matches!(&self.role, RoleState::Follower(it) if !it.has_fetched && !it.leader_resigned);
         let endpoints = if may_call { endpoints } else { Vec::new() };
-        if !self.maybe_transition(cx, epoch, Some(leader), endpoints.clone()) {
+        if !self.maybe_transition(cx, epoch, Some(leader), endpoints.clone()) && !has_moved {
             self.leader_is_alive(cx, leader, endpoints);
         }
         if is_me {

@@ -59,6 +59,8 @@ pub enum Mutant {
     TrustsOneCall,
     /// A voter gets an address that another voter has.
     SharesAddresses,
+    /// A voter keeps the first address that it has learned for the leader of an epoch.
+    KeepsLeaderAddress,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.
     StaleImageAfterResigning,
 }

@@ -463,6 +463,24 @@ impl Raft {
         Some(PeerAddress { node: Some(leader), host: endpoint.host.clone(), port: endpoint.port })
     }
 
+    /// Another voter has named the address of the leader that this replica suspects. The leader may have moved, and cannot say so
+    /// itself if this replica has moved too. The address in the voter set is no news, because it is tried anyway.
+    pub(crate) fn note_leader_address(&mut self, leader: NodeId, named: Vec<Endpoint>) {
+        let listed =
+            self.voters().get(leader).map(|it| it.listeners.as_slice()).unwrap_or_default();
+        let is_new = |new: &Endpoint| {
+            let mut known = self.leader_endpoints.iter().chain(listed);
+            !known.any(|it| (&it.host, it.port) == (&new.host, new.port))
+        };
+        let is_suspected = [self.known_leader(), self.suspected_leader] == [Some(leader); 2];
+        if is_suspected && named.iter().any(is_new) && !mutated!(self, KeepsLeaderAddress) {
+            self.leader_endpoints = named;
+            self.peers.forget_failures(leader);
+            // Another quorum may have a leader with the same id in the same epoch.
+            self.compared = None;
+        }
+    }
+
     /// Whether an address in a request may be called. The sender can name any address, and the process there could then write
     /// this replica's log. So only known addresses count while any known controller responds: the others find out together who
     /// leads. A leader that has moved loses its majority, and reports its new address as a follower.

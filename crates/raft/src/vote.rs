@@ -363,12 +363,8 @@ impl AsCandidate<'_> {
             self.handle_error_code(cx, call, partition.error_code);
             return self.check_tally(cx);
         }
-        if self.maybe_transition(
-            cx,
-            partition.leader_epoch,
-            NodeId::known(partition.leader_id),
-            endpoints,
-        ) {
+        let leader = NodeId::known(partition.leader_id);
+        if self.maybe_transition(cx, partition.leader_epoch, leader, endpoints.clone()) {
             return;
         }
         if partition.leader_epoch != self.epoch {
@@ -378,6 +374,9 @@ impl AsCandidate<'_> {
         if partition.error_code != 0 {
             // For example INVALID_VOTER_KEY: another disk has that voter's id now.
             return self.handle_error_code(cx, call, partition.error_code);
+        }
+        if let Some(leader) = leader {
+            self.note_leader_address(leader, endpoints);
         }
         let is_outdated = self.is_outdated(cx, call, &partition.unknown_tags);
         let Some(election) = self.election(pre_vote) else { return };

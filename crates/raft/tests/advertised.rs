@@ -177,3 +177,40 @@ fn voter_is_added_at_the_address_of_another_only_if_that_is_gone() {
         world.crash(old);
     }
 }
+
+/// One of them is elected. The other first hears of it with the former address, and the leader cannot call it.
+#[test]
+fn two_voters_that_move_at_once_find_each_other() {
+    let (mut world, last) = settled(Kind::Dynamic, &VOTERS);
+    let [first, staying] = followers(&world)[..] else { panic!() };
+    for id in [first, last] {
+        world.crash(id);
+        world.unresolved.insert(format!("n{id}"));
+        advertise(&mut world, id, &format!("n0{id}"));
+    }
+    world.start(first);
+    assert!(world.run_until(LONG, |w| w.raft(staying).leader().is_some_and(|it| it.0 == first)));
+    world.start(last);
+    let zero = |id: NodeId| if id == staying { "" } else { "0" };
+    assert_eq!(listed(&mut world), VOTERS.map(|id| format!("n{}{id}", zero(id))));
+}
+
+/// The others do not call an address that only a request names. They must get their turn, or the two are elected in turn for ever.
+#[test]
+fn two_voters_that_have_moved_do_not_keep_the_others_from_leading() {
+    let ids = [1, 2, 3, 4, 5].map(NodeId);
+    for seed in 0..10 {
+        let mut world = World::new(Kind::Dynamic, &ids, seed);
+        world.nodes.values_mut().for_each(|it| it.config.fast_failover = false);
+        world.settle();
+        ids.iter().for_each(|id| world.crash(*id));
+        for id in &ids[..2] {
+            world.unresolved.insert(format!("n{id}"));
+            advertise(&mut world, *id, &format!("n0{id}"));
+            world.start(*id);
+        }
+        world.run(LONG);
+        ids[2..].iter().for_each(|id| world.start(*id));
+        assert_eq!(listed(&mut world), ["n01", "n02", "n3", "n4", "n5"], "{seed}");
+    }
+}

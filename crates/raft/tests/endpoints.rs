@@ -192,3 +192,19 @@ fn epoch_responses_contain_leader_endpoint_only() {
         }
     }
 }
+
+/// The leader has moved, and cannot call this voter. Another voter may still know only the address in the voter set.
+#[test]
+fn voter_learns_the_new_address_of_its_leader_in_a_pre_vote() {
+    let mut follower = replica(epoch(4));
+    follower.follow(3, 5);
+    for named in [MOVED, LISTED] {
+        let requested = follower.until(Role::Prospective);
+        let (host, port) = (named.0.into(), named.1);
+        let node = vote_response::NodeEndpoint { node_id: 3, host, port, ..Default::default() };
+        let refused = VoteResponse { node_endpoints: vec![node], ..vote_refusal(3, 5) };
+        follower.respond(sent_votes(&requested)[0].0, PeerResponse::Vote(refused));
+        assert_eq!(follower.raft.role(), Role::Follower);
+        assert_eq!(leader_of(&follower), Some((NodeId(3), MOVED.0, MOVED.1)));
+    }
+}

@@ -4,7 +4,7 @@
 use crate::replica::*;
 use quorate_base::RECOVERY_EPOCH_MARGIN;
 use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
-use quorate_raft::Role;
+use quorate_raft::{BatchId, Role};
 
 /// The tagged field of `recovered_quorum.rs`.
 const LAST_RECOVERY: u32 = 20_481;
@@ -34,7 +34,7 @@ fn describe_by_leader(one: &mut Replica, actions: &[Action], told: Option<i32>) 
         _ => None,
     });
     let [(rpc, NodeId(2), true)] = asked[..] else { panic!("no question for node 2: {actions:?}") };
-    let mut response = described(2, one.raft.epoch(), key(2).directory_id);
+    let mut response = described_with_known_voters(2, one.raft.epoch());
     if let (PeerResponse::DescribeQuorum(response), Some(epoch)) = (&mut response, told) {
         let tags = &mut response.topics[0].partitions[0].unknown_tags;
         tags.insert(LAST_RECOVERY, Bytes::copy_from_slice(&epoch.to_be_bytes()));
@@ -94,6 +94,37 @@ fn voter_follows_only_the_recovery_that_it_took_part_in() {
     for (took_part_in, follows) in [(LATER - 1, true), (LATER - 2, false)] {
         let actions = follow_with_snapshot(&mut restarted(Some(took_part_in)), Some(LATER - 1));
         assert_eq!(downloads(&actions), follows, "{actions:?}");
+    }
+}
+
+/// Another directory was recovered a minute after this quorum, so no wide gap lies between their epochs.
+#[test]
+fn recovered_voter_does_not_follow_a_second_recovery() {
+    let (first, second) = (LATER - 60, LATER - 1);
+    for (told, follows) in [(first, true), (second, false)] {
+        let log = LogSummary { start: 0, end: at(10, first), epoch_starts: vec![(first, 0)] };
+        let setup = Setup {
+            dynamic: true,
+            log,
+            state: Some(epoch(first)),
+            committed: Some(at(10, first)),
+            last_batches: vec![BatchId { epoch: first, ..id_of(&last_batch()) }],
+            last_recovery: Some(first),
+            ..Setup::default()
+        };
+        let mut one = setup.start().0;
+        one.ignores_describe = true;
+        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, LATER)));
+        let snapshot_id = SnapshotId { end_offset: 50, epoch: LATER, ..Default::default() };
+        let offered = PartitionData { snapshot_id, ..from(NodeId(2), LATER) };
+        let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
+        let actions = one.respond_to_fetch(rpc, offered.clone());
+        let mut actions = describe_by_leader(&mut one, &actions, Some(told));
+        if let Some((rpc, _)) = sent_fetch(&actions).filter(|_| one.raft.leader().is_some()) {
+            actions = one.respond_to_fetch(rpc, offered);
+        }
+        assert_eq!(downloads(&actions), follows, "{actions:?}");
+        assert_eq!(warnings(&actions).contains("without this node"), !follows, "{actions:?}");
     }
 }
 

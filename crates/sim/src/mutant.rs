@@ -143,5 +143,12 @@ impl Mutant {
             0..300,
             Some(Mistake::AdvertisesWrongly),
         ),
+        #[cfg(feature = "mutants")]
+        (
+            "keeps-leader-address",
+            Mutant::Raft(Raft::KeepsLeaderAddress),
+            0..300,
+            Some(Mistake::MovesTwoVoters),
+        ),
     ];
 }

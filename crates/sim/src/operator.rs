@@ -51,6 +51,8 @@ pub enum Mistake {
     CleansUp,
     /// All voters advertise one address: that of one of them, of a load balancer, or of nobody.
     AdvertisesWrongly,
+    /// Two voters of a dynamic quorum get new addresses at once.
+    MovesTwoVoters,
 }
 
 impl Mistake {
@@ -72,6 +74,7 @@ impl Mistake {
         ("recovers-alone", Mistake::RecoversAlone),
         ("cleans-up", Mistake::CleansUp),
         ("advertises-wrongly", Mistake::AdvertisesWrongly),
+        ("moves-two-voters", Mistake::MovesTwoVoters),
     ];
 
     fn draw(p: &mut Prng) -> Mistake {
@@ -82,7 +85,7 @@ impl Mistake {
     /// The kind of quorum that this mistake needs.
     fn voters(self) -> Option<Voters> {
         match self {
-            Mistake::FormatsAlone => Some(Voters::Dynamic),
+            Mistake::FormatsAlone | Mistake::MovesTwoVoters => Some(Voters::Dynamic),
             Mistake::ListsAlone | Mistake::EditsVoters | Mistake::ListsItself => {
                 Some(Voters::Static)
             }
@@ -91,10 +94,10 @@ impl Mistake {
     }
 
     /// Whether this can be the second mistake of a run. It must harm no disk. And if names lead to other machines, a wrong
-    /// advertised address may be right.
+    /// advertised address may be right. The other mistakes know only the first name of each machine.
     fn may_follow(self, first: Mistake) -> bool {
         match self {
-            _ if self == first => false,
+            _ if self == first || first == Mistake::MovesTwoVoters => false,
             Mistake::SwapsAddresses | Mistake::MeetsOtherQuorum => {
                 first != Mistake::AdvertisesWrongly
             }
@@ -179,6 +182,10 @@ pub struct Operator {
     lists: Vec<(NodeId, Vec<NodeId>)>,
     /// The list that all will have in the end.
     last_list: Option<Vec<NodeId>>,
+    /// The voters that have new names.
+    moved: Vec<NodeId>,
+    /// Their former names resolve again.
+    keeps_former_names: bool,
 }
 
 impl Operator {
@@ -193,6 +200,8 @@ impl Operator {
             recovered: None,
             lists: Vec::new(),
             last_list: None,
+            moved: Vec::new(),
+            keeps_former_names: false,
         }
     }
 }
@@ -205,7 +214,13 @@ impl World {
                 self.start_other_quorum();
             }
             let last = self.options.trouble.as_millis() as u64 * 2 / 3;
-            let pause = Duration::from_millis(3000 + self.operator.prng.below(last));
+            let pause = match mistake {
+                // The election after the next fault would hide a voter that stays out.
+                Mistake::MovesTwoVoters => {
+                    self.options.trouble - Duration::from_millis(self.operator.prng.below(8000))
+                }
+                _ => Duration::from_millis(3000 + self.operator.prng.below(last)),
+            };
             self.schedule_in(pause, SimEvent::Mistake(mistake));
         }
     }
@@ -233,6 +248,7 @@ impl World {
             Mistake::RecoversAlone => self.recover_alone(),
             Mistake::CleansUp => self.clean_up(),
             Mistake::AdvertisesWrongly => self.advertise_wrongly(),
+            Mistake::MovesTwoVoters => self.move_two_voters(),
         };
         if let Some(pause) = done {
             self.schedule_in(pause, SimEvent::Mistake(mistake));

@@ -150,6 +150,9 @@ fn settle(world: &mut World) {
             Some(_) if world.now >= deadline && world.replace_voter_that_never_met_leader() => {
                 return settle(world);
             }
+            Some(_) if world.now >= deadline && world.restore_former_names() => {
+                return settle(world);
+            }
             Some(why) => assert!(world.now < deadline, "LIVENESS: after {SETTLE:?}: {why}"),
         }
     }

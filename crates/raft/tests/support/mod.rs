@@ -79,6 +79,8 @@ pub struct World {
     pub instead_of_update: Option<PeerResponse>,
     /// The host of the first node leads to the second.
     pub moved: BTreeMap<NodeId, NodeId>,
+    /// Hosts that lead to no node.
+    pub unresolved: BTreeSet<String>,
     /// The host `balancer` leads each call to one of these nodes, at random.
     pub behind_balancer: Vec<NodeId>,
     /// The tagged fields of the last BeginQuorumEpoch to each voter.
@@ -124,6 +126,7 @@ impl World {
             stalled: BTreeSet::new(),
             instead_of_update: None,
             moved: BTreeMap::new(),
+            unresolved: BTreeSet::new(),
             behind_balancer: Vec::new(),
             kind,
             initial_voters: voters.to_vec(),

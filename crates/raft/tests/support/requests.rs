@@ -17,7 +17,8 @@ impl World {
             return Some(self.behind_balancer[at as usize]);
         }
         let named = NodeId(host.strip_prefix('n')?.parse().ok()?);
-        Some(self.moved.get(&named).copied().unwrap_or(named))
+        let node = self.moved.get(&named).copied().unwrap_or(named);
+        (!self.unresolved.contains(host)).then_some(node)
     }
 
     /// Sends a node the request to add node `id` to the voters.

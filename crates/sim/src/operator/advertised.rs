@@ -1,8 +1,9 @@
-//! A wrong address in `advertised.listeners`, and where calls to it end.
+//! A wrong or a new address in `advertised.listeners`, and where calls to it end.
 
 use crate::options::pick;
 use crate::world::{World, host_id, host_name};
 use quorate_base::NodeId;
+use quorate_raft::Voter;
 use std::time::Duration;
 
 /// A name that does not resolve.
@@ -11,6 +12,8 @@ const NOWHERE: &str = "nowhere";
 const BALANCER: &str = "balancer";
 /// A load balancer that leads all calls to the voter that has started last, because that has the fewest connections.
 const STICKY_BALANCER: &str = "sticky-balancer";
+/// The end of the name of a machine that has moved.
+const MOVED: &str = ".new";
 
 impl World {
     /// One voter after the other restarts with the same address in its file.
@@ -27,9 +30,50 @@ impl World {
         Some(Duration::from_millis(self.operator.prng.below(12_000)))
     }
 
+    /// Two voters restart with new names, and their former ones no longer resolve.
+    pub(super) fn move_two_voters(&mut self) -> Option<Duration> {
+        let (one, two) = (self.any_voter(), self.any_voter());
+        if one == two {
+            return Some(Duration::ZERO);
+        }
+        self.operator.moved = vec![one, two];
+        self.note("op", &format!("moves c{one} and c{two}"));
+        for id in [one, two] {
+            if self.hosts[&id].process.is_some() {
+                self.crash(id, "it moves");
+            }
+        }
+        None
+    }
+
+    /// Nobody can call a voter that has moved before a leader has written its address. If it takes such a voter to elect
+    /// one, the operator lets the former names resolve again. True if that was needed.
+    pub fn restore_former_names(&mut self) -> bool {
+        let reaches_too_few = |id: NodeId| {
+            let Some(process) = &self.hosts[&id].process else { return false };
+            let voters = process.node.raft().voters();
+            let is_current = |it: &&Voter| it.listeners[0].host == self.current_host(it.key.id);
+            voters.iter().filter(is_current).count() < voters.majority()
+        };
+        let is_needed = !self.operator.keeps_former_names
+            && self.active().is_none()
+            && !self.operator.moved.is_empty()
+            && self.options.voter_ids().any(reaches_too_few);
+        if is_needed {
+            self.operator.keeps_former_names = true;
+            self.note("op", "the former names resolve again");
+        }
+        is_needed
+    }
+
+    /// The name that a machine has now.
+    pub fn current_host(&self, id: NodeId) -> String {
+        host_name(id) + if self.operator.moved.contains(&id) { MOVED } else { "" }
+    }
+
     /// The host in the `advertised.listeners` of a machine.
     pub fn advertised_host(&self, id: NodeId) -> String {
-        self.hosts[&id].setup.advertised.clone().unwrap_or_else(|| host_name(id))
+        self.hosts[&id].setup.advertised.clone().unwrap_or_else(|| self.current_host(id))
     }
 
     /// The machine that a call to this host reaches.
@@ -40,7 +84,11 @@ impl World {
                 let started = |id: &NodeId| self.hosts[id].process.as_ref().map(|it| it.started);
                 self.options.voter_ids().max_by_key(started)
             }
-            _ => host_id(host).map(|named| self.network.resolve(named)),
+            _ => {
+                let named = host_id(host.trim_end_matches(MOVED))?;
+                let resolves = host == self.current_host(named) || self.operator.keeps_former_names;
+                resolves.then(|| self.network.resolve(named))
+            }
         }
     }
 

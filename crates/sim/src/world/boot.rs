@@ -420,7 +420,7 @@ impl World {
         config.listeners = vec![Endpoint { name, host: self.advertised_host(id), port: PORT }];
         let all: Vec<NodeId> = options.voter_ids().collect();
         let servers = setup.servers.as_ref().unwrap_or(&all).iter();
-        let servers = servers.map(|id| (host_name(*id), PORT));
+        let servers = servers.map(|id| (self.current_host(*id), PORT));
         if options.voters == Voters::Dynamic || setup.servers.is_some() {
             config.bootstrap_servers = servers.collect();
         } else {
