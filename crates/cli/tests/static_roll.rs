@@ -3,7 +3,7 @@
 
 use crate::support::running::AUTHORIZER;
 use crate::support::three::{Controller, three_with};
-use crate::support::{Server, free_ports, quorate, wait_until};
+use crate::support::{Server, free_ports, quorate, wait_for, wait_until};
 use quorate_client::{Connection, Options};
 use quorate_protocol::messages::controller_registration_request::Listener;
 use quorate_protocol::messages::create_acls_request::AclCreation;
@@ -257,7 +257,9 @@ fn fetch_before_a_restart_does_not_count() {
         "quorate.controller.principals=User:typo",
     ];
     restart(&all[first], &mut servers[first], &wrong.map(str::to_owned));
-    all[first].await_ready();
+    let why =
+        |(code, text): &(u16, String)| *code == 503 && text.contains("does not count this voter");
+    wait_for("it says why it is not ready", || all[first].get("/readyz").filter(why));
     ask().assert_out(3, &format!("node {} has never caught up", all[first].id));
 }
 

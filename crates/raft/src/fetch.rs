@@ -5,6 +5,7 @@ use crate::log_view::FetchPosition;
 use crate::pass::Pass;
 use crate::raft::Cx;
 use crate::responses::{TOPIC, respond};
+use crate::uncounted::{lacks_pass, voter_without_pass};
 use crate::voter_set::known_directory;
 use crate::{Action, LogRead, RequestId};
 use quorate_base::{NodeId, Offset, ReplicaKey, Time, Uuid};
@@ -91,6 +92,8 @@ struct FetchParams {
     version: i16,
     replica: Option<ReplicaKey>,
     pass: Option<Pass>,
+    /// A voter without a pass asks whether it needs one.
+    without_pass: Option<NodeId>,
     epoch: i32,
     offset: Offset,
     last_epoch: i32,
@@ -136,6 +139,7 @@ impl AsLeader<'_> {
             version,
             replica: (id >= 0).then_some(ReplicaKey { id: NodeId(id), directory_id }),
             pass: Pass::read(&partition.unknown_tags),
+            without_pass: voter_without_pass(&partition.unknown_tags),
             epoch: partition.current_leader_epoch,
             offset: partition.fetch_offset,
             last_epoch: partition.last_fetched_epoch,
@@ -235,6 +239,8 @@ impl AsLeader<'_> {
         if !partition.unknown_tags.is_empty() {
             // Only a Quorate voter shows a pass.
             self.add_acknowledged(&mut partition.unknown_tags);
+        } else if let Some(voter) = requested.without_pass.and_then(|id| self.voters().get(id)) {
+            partition.unknown_tags = lacks_pass(voter.key.id);
         }
         let mut read = None;
         match decision {

@@ -9,7 +9,6 @@ use crate::role::{Follower, RoleState};
 use crate::{LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
-use quorate_protocol::UnknownTags;
 use quorate_protocol::batch::batches;
 use quorate_protocol::control::{ControlRecord, control_records};
 use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -125,10 +124,7 @@ impl Raft {
             partition_max_bytes: 0,
             replica_directory_id: directory,
             high_watermark: self.high_watermark.unwrap_or(-1),
-            unknown_tags: match replica_id {
-                Some(_) => self.passes.show(self.epoch_leader, self.epoch),
-                None => UnknownTags::default(),
-            },
+            unknown_tags: self.pass_for_fetch(replica_id.is_some()),
         };
         PeerRequest::Fetch(FetchRequest {
             cluster_id: Some(self.config.cluster_id.as_str().into()),
@@ -216,6 +212,7 @@ impl Raft {
 impl AsFollower<'_> {
     pub(crate) fn poll_follower(&mut self, cx: &mut Cx) {
         self.poll_resignation(cx);
+        self.report_uncounted(cx);
         let now = cx.now.time;
         let overdue = self.fetch_overdue_at().is_some_and(|at| at <= now);
         let held =
@@ -352,6 +349,7 @@ impl AsFollower<'_> {
         self.leader_leads(call.sent);
         let epoch = self.epoch;
         self.passes_mut().note_recognized(leader, epoch, &partition.unknown_tags);
+        self.note_needed_pass(cx, &partition.unknown_tags);
         match self.apply_fetch_response(cx, partition) {
             Ok(is_followed) => {
                 if is_followed {

@@ -156,6 +156,7 @@ impl AsFollower<'_> {
         fn known_voter_keys() -> Vec<ReplicaKey>;
         fn persist(cx: &mut Cx);
         fn leave_leader(cx: &mut Cx);
+        fn warn_once_a_minute(cx: &mut Cx, node: NodeId, why: String);
         fn suspect_leader(cx: &mut Cx, leader: NodeId, reason: ElectionReason, lost_at: Option<Time>);
         fn become_candidate(cx: &mut Cx);
     }

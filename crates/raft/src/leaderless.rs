@@ -165,6 +165,9 @@ impl Raft {
         if let Some(why) = &self.leaderless.outdated_voter {
             return format!("But {why}");
         }
+        if let Some(why) = self.why_uncounted() {
+            return format!("But {why}");
+        }
         let ids = |wanted: &[Option<LastResponse>]| -> Vec<NodeId> {
             let found = heard.iter().filter(|(_, response)| wanted.contains(response));
             found.filter_map(|(place, _)| place.node).collect()
@@ -285,7 +288,7 @@ impl Raft {
     }
 
     /// Logs at most once a minute per node.
-    fn warn_once_a_minute(&mut self, cx: &mut Cx, node: NodeId, why: String) {
+    pub(crate) fn warn_once_a_minute(&mut self, cx: &mut Cx, node: NodeId, why: String) {
         let caller = PeerAddress { node: Some(node), host: String::new(), port: 0 };
         if self.peers.should_log_failure(&caller, &why, cx.now.time) {
             self.warn(cx, why);

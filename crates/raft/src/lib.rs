@@ -49,6 +49,7 @@ mod snapshot;
 mod static_lists;
 mod transfer;
 mod transitions;
+mod uncounted;
 mod view;
 mod vote;
 mod voter_change;

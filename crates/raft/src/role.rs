@@ -95,6 +95,8 @@ pub(crate) struct Follower {
     /// When a fetch last succeeded, and the high watermark in its response.
     pub last_fetch: Option<Time>,
     pub leader_high_watermark: Option<quorate_base::Offset>,
+    /// When the leader first said that this voter needs a pass (`uncounted.rs`).
+    pub needs_pass_since: Option<Time>,
     /// The leader has responded to a fetch with records or an empty result, so this log is the beginning of its log. A
     /// response with a diverging epoch or a snapshot does not show this yet.
     pub log_matches_leader: bool,

@@ -278,6 +278,7 @@ impl Raft {
             has_fetched: false,
             last_fetch: None,
             leader_high_watermark: None,
+            needs_pass_since: None,
             log_matches_leader: false,
             leader_log: match self.compared {
                 Some(compared) if compared == (leader, epoch) => LeaderLog::Same,

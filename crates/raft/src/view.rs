@@ -16,6 +16,8 @@ pub struct QuorumView {
     pub is_voter: bool,
     /// Why this replica does not vote although the quorum counts it as a voter.
     pub missing_vote: Option<MissingVote>,
+    /// Why the leader does not count this follower, and what to do.
+    pub uncounted: Option<String>,
     /// The current epoch.
     pub epoch: Epoch,
     /// The replica that got this replica's vote in the epoch.
@@ -78,7 +80,7 @@ pub struct FetchStatus {
     /// How far this machine's clock is ahead of the leader's, in milliseconds; negative if it is behind. Known after a
     /// minute.
     pub clock_ahead_ms: Option<i64>,
-    /// The leader runs Quorate: it has sent this voter a pass. Kafka's leaders send none.
+    /// The leader runs Quorate: it has sent this voter a pass, or requires one. Kafka's leaders do neither.
     pub leader_is_quorate: bool,
 }
 
@@ -110,7 +112,8 @@ impl Raft {
                 leader_high_watermark: state.leader_high_watermark,
                 download: state.download.map(|it| (it.id, it.position)),
                 clock_ahead_ms: self.clock.known(state.leader),
-                leader_is_quorate: self.passes.has_pass_of(state.leader, self.epoch),
+                leader_is_quorate: state.needs_pass_since.is_some()
+                    || self.passes.has_pass_of(state.leader, self.epoch),
             }),
             _ => None,
         };
@@ -118,6 +121,7 @@ impl Raft {
             role: self.role(),
             is_voter: self.is_voter(),
             missing_vote: self.missing_vote(),
+            uncounted: self.why_uncounted(),
             epoch: self.epoch,
             voted: self.voted,
             leader: self.leader().map(|(leader, _)| leader),

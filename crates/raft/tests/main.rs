@@ -44,6 +44,7 @@ mod slow_disks;
 mod snapshot_pause;
 mod static_lists;
 mod transcripts;
+mod uncounted;
 mod unsynced;
 mod voter_set;
 mod wrong_hints;

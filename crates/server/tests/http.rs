@@ -54,6 +54,7 @@ fn view(role: Role, name: &'static str, at: Now) -> CoreView {
                 role,
                 is_voter: true,
                 missing_vote: None,
+                uncounted: None,
                 epoch,
                 voted: None,
                 leader: Some(NodeId(1)),

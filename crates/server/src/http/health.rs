@@ -68,6 +68,9 @@ pub fn ready(signs: &HealthInputs<'_>) -> Result<(), String> {
     if let Some(missing) = &view.node.quorum.missing_vote {
         return Err(missing_vote(missing));
     }
+    if let Some(why) = &view.node.quorum.uncounted {
+        return Err(why.clone());
+    }
     let status = &view.node.status;
     match view.node.quorum.role {
         Role::Leader if status.active => Ok(()),
