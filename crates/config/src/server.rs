@@ -270,7 +270,7 @@ impl ServerConfig {
         let (log_dirs, metadata_dir) = read_dirs(v);
         let (static_voters, bootstrap_servers) = read_quorum(v, node_id);
         let quorum = QuorumConfig {
-            election_timeout: v.millis("controller.quorum.election.timeout.ms"),
+            election_timeout: read_election_timeout(v),
             election_backoff_max: v.millis("controller.quorum.election.backoff.max.ms"),
             fetch_timeout: v.millis("controller.quorum.fetch.timeout.ms"),
             request_timeout: v.millis("controller.quorum.request.timeout.ms"),
@@ -464,10 +464,35 @@ const REQUEST_ARRIVAL_MAX: Duration = Duration::from_secs(30);
 /// Memory for requests where none is configured. A low limit for one request says nothing about all of them together.
 const QUEUED_BYTES_MIN: usize = 100 * 1024 * 1024;
 
+/// Kafka accepts less. But only an election shows that it is too little, so it would pass a rolling restart.
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(10);
+/// The same for the size of requests. Those of an election are larger than fetches, and a broker's registration is larger still.
+const REQUEST_BYTES_MIN: usize = 1024;
+
+fn read_election_timeout(v: &mut Values<'_>) -> Duration {
+    let name = "controller.quorum.election.timeout.ms";
+    let timeout = v.millis(name);
+    if timeout < ELECTION_TIMEOUT_MIN {
+        let why = format!(
+            "no vote would arrive in time, so no leader could be elected. The value is in milliseconds: use at least {}",
+            ELECTION_TIMEOUT_MIN.as_millis()
+        );
+        v.wrong_named(name, &why);
+    }
+    timeout
+}
+
 fn read_network(v: &mut Values<'_>) -> NetworkConfig {
     let idle: i64 = v.number("connections.max.idle.ms");
     let queued: i64 = v.number("queued.max.request.bytes");
-    let request_max_bytes = v.number("socket.request.max.bytes");
+    let name = "socket.request.max.bytes";
+    let request_max_bytes = v.number(name);
+    if request_max_bytes < REQUEST_BYTES_MIN {
+        let why = format!(
+            "the requests of elections and of brokers may not fit. The value is in bytes: use at least {REQUEST_BYTES_MIN}"
+        );
+        v.wrong_named(name, &why);
+    }
     NetworkConfig {
         request_max_bytes,
         queued_max_bytes: usize::try_from(queued)

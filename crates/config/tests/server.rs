@@ -75,6 +75,25 @@ fn quorum_settings_below_range_are_rejected() {
     }
 }
 
+/// A follower works with them, so a rolling restart would give them to all voters.
+#[test]
+fn settings_that_fail_only_in_an_election_are_rejected() {
+    for (name, wrong, least) in [
+        ("controller.quorum.election.timeout.ms", [0, 1, 9], 10),
+        ("socket.request.max.bytes", [1, 130, 1023], 1024),
+    ] {
+        for value in wrong {
+            let line = format!("{name}={value}");
+            let message = load_with(&line).expect_err(&line);
+            assert!(
+                message.contains(&line) && message.contains(&format!("at least {least}")),
+                "{message}"
+            );
+        }
+        load_with(&format!("{name}={least}")).expect("it is enough");
+    }
+}
+
 #[test]
 fn each_error_names_its_setting() {
     for (lines, setting, hint) in [

@@ -40,7 +40,7 @@ const NODE: &[Setting] = &[
 const QUORUM: &[Setting] = &[
     list("controller.quorum.voters").default("").doc("The voters of a static quorum (`kraft.version` 0), as `id@host:port`; must contain this node. Leave it out for a dynamic quorum."),
     list("controller.quorum.bootstrap.servers").default("").doc("Addresses of controllers of a dynamic quorum (`kraft.version` 1), as `host:port`. Names are resolved again on each attempt."),
-    int("controller.quorum.election.timeout.ms").default("1000").at_least(0).doc("How long a candidate waits for votes before it tries again."),
+    int("controller.quorum.election.timeout.ms").default("1000").at_least(0).doc("How long a candidate waits for votes before it tries again. A controller does not start with less than 10."),
     int("controller.quorum.election.backoff.max.ms").default("1000").at_least(0).doc("Upper limit of the random wait after a lost election."),
     int("controller.quorum.fetch.timeout.ms").default("2000").at_least(0).doc("A follower without a successful fetch for this long starts an election. A leader without fetches from a majority for one and a half times this long resigns."),
     int("controller.quorum.request.timeout.ms").default("2000").at_least(0).doc("How long another controller may take to respond."),
@@ -120,7 +120,7 @@ const TOPICS: &[Setting] = &[
 
 #[rustfmt::skip]
 const NETWORK: &[Setting] = &[
-    int("socket.request.max.bytes").default("104857600").at_least(1).doc("Largest request. A larger one closes its connection. Memory is allocated only as bytes arrive."),
+    int("socket.request.max.bytes").default("104857600").at_least(1).doc("Largest request. A larger one closes its connection. Memory is allocated only as bytes arrive. A controller does not start with less than 1024."),
     long("queued.max.request.bytes").default("-1").doc("Memory for requests above 16 KiB on all connections, from their first bytes until the response. A connection that needs more is closed. Unauthenticated clients at unknown addresses share half of it, and one address gets half of that. A quarter is reserved for the quorum. Parsed requests have the same limit again, and so have unread responses. If it is not above 0, the limit is 100 MiB, or the size of the largest request if that is larger."),
     int("socket.listen.backlog.size").default("50").at_least(1).doc("Number of connections that the system queues before they are accepted, at least 1,024."),
     long("connections.max.idle.ms").default("600000").doc("A connection without a request for this long is closed. Negative: never."),
