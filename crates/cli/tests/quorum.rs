@@ -116,12 +116,46 @@ fn a_refused_change_says_why_and_changes_nothing() {
     let answer = quorate(&remove);
     answer.assert_err(1, "cannot remove controller 7");
     assert!(answer.err.contains("VOTER_NOT_FOUND"), "{answer:?}");
+}
 
-    let add = ["quorum", "-b", &bootstrap, "add-controller", "-c", &node.file(), "--dry-run"];
-    let answer = quorate(&add);
-    assert_eq!(answer.exit_code, 0, "{answer:?}");
-    assert!(answer.out.starts_with("DRY RUN of adding controller 1 with directory id "));
-    assert!(answer.out.trim_end().ends_with("CONTROLLER://127.0.0.1:9093"), "{answer:?}");
+#[test]
+fn dry_run_of_a_change_ends_like_the_real_one() {
+    let leader = support::running::alone(&[]);
+    let new = leader.observer(2);
+    let meta = std::fs::read_to_string(new.node.dir().join("meta.properties")).expect("formatted");
+    let directory = meta.lines().find_map(|it| it.strip_prefix("directory.id=")).expect("an id");
+    let run = |line: &[&str], more: &[&str]| {
+        quorate(&[&["quorum", "-b", &leader.address, "--timeout-ms", "20000"], line, more].concat())
+    };
+    let (own_file, file) = (leader.node.file(), new.node.file());
+    let add = ["add-controller", "-c", &file];
+    let remove = ["remove-controller", "-i", "2", "-d", directory];
+    let answer = support::wait_until(
+        "it has caught up",
+        || run(&add, &["--dry-run"]),
+        |it| it.exit_code == 0,
+    );
+    assert!(answer.out.starts_with("DRY RUN of adding controller 2 with directory id "));
+    assert!(
+        answer.out.trim_end().ends_with(&format!("CONTROLLER://{}", new.address)),
+        "{answer:?}"
+    );
+
+    let wrong = format!("CONTROLLER://{}", leader.address);
+    for (line, why) in [
+        (&["add-controller", "-c", &own_file][..], "is a voter already"),
+        (
+            &["add-controller", "-i", "2", "-d", directory, "--endpoint", &wrong],
+            "another controller than 2",
+        ),
+        (&remove, "cannot remove controller 2"),
+    ] {
+        run(line, &["--dry-run"]).assert_err(1, why);
+        run(line, &[]).assert_err(1, why);
+    }
+    run(&add, &[]).assert_out(0, "Added controller 2");
+    run(&remove, &["--dry-run"]).assert_out(0, "DRY RUN of removing");
+    run(&remove, &[]).assert_out(0, "Removed KRaft controller 2");
 }
 
 #[test]

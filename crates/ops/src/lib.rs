@@ -20,6 +20,7 @@ pub mod stop;
 pub mod stop_brokers;
 pub mod stop_node;
 pub mod undo;
+pub mod voter_changes;
 pub mod what_if;
 pub mod zookeeper;
 

@@ -5,13 +5,14 @@ use super::observe::observe_from;
 use super::{node_id, questions};
 use crate::args::Parsed;
 use crate::failure::Failure;
-use quorate_base::{NodeId, Uuid};
+use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, DescribedQuorum, Quorum, host_port};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
-use quorate_ops::majority;
 use quorate_ops::names::printable;
 use quorate_ops::stop_node::enough_can_vote;
+use quorate_ops::voter_changes::{may_add, may_remove};
+use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
@@ -66,13 +67,10 @@ pub fn add_voter(
     voter: &NewVoter,
     timeout_ms: i32,
 ) -> Result<(), ChangeError> {
-    if let Some(own) = voter.cluster_id.as_ref().filter(|it| **it != described.cluster_id) {
-        let why = format!(
-            "its directory belongs to cluster {own}, but this quorum to cluster {}",
-            described.cluster_id
-        );
-        return Err(ChangeError::Refused { code: ErrorCode::InconsistentClusterId.code(), why });
-    }
+    check_cluster(described, voter).map_err(|why| ChangeError::Refused {
+        code: ErrorCode::InconsistentClusterId.code(),
+        why,
+    })?;
     let request = AddRaftVoterRequest {
         cluster_id: Some(described.cluster_id.as_str().into()),
         timeout_ms,
@@ -83,6 +81,16 @@ pub fn add_voter(
         ..Default::default()
     };
     change(described, &AnyRequest::AddRaftVoter(request))
+}
+
+fn check_cluster(described: &DescribedQuorum, voter: &NewVoter) -> Result<(), String> {
+    match voter.cluster_id.as_ref().filter(|it| **it != described.cluster_id) {
+        None => Ok(()),
+        Some(own) => Err(format!(
+            "its directory belongs to cluster {own}, but this quorum to cluster {}",
+            described.cluster_id
+        )),
+    }
 }
 
 /// Asks the leader to make a voter an observer.
@@ -134,12 +142,14 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
         voter.listeners.iter().map(|l| format!("{}://{}:{}", l.name, l.host, l.port)).collect();
     let what = format!("controller {id} with directory id {directory} and endpoints: ");
     let what = what + &endpoints.join(", ");
+    let mut described = quorum.describe()?;
+    check_addition(&quorum, &voter)?;
     if args.has("dry-run") {
+        check_as_leader(&quorum, &mut described, &voter)
+            .map_err(|why| Failure::failed(format!("cannot add {what}: {why}")))?;
         outln!("DRY RUN of adding {what}");
         return Ok(());
     }
-    let mut described = quorum.describe()?;
-    check_addition(&quorum, &voter)?;
     add_voter(&mut described, &voter, quorum.timeout_ms())
         .map_err(|error| error.failure(&format!("add {what}")))?;
     outln!("Added {what}");
@@ -163,19 +173,41 @@ fn check_addition(quorum: &Quorum, voter: &NewVoter) -> Result<(), Failure> {
     }
 }
 
+/// The checks that the leader makes before it adds a voter. This machine calls the voter in the leader's place.
+fn check_as_leader(
+    quorum: &Quorum,
+    described: &mut DescribedQuorum,
+    voter: &NewVoter,
+) -> Result<(), String> {
+    check_cluster(described, voter)?;
+    let (id, observed) = (voter.id, observe_from(quorum, described, questions::TIMEOUT));
+    may_add(&observed, ReplicaKey { id, directory_id: Some(voter.directory_id) })?;
+    let Some(first) = voter.listeners.first() else { return Ok(()) };
+    let address = host_port(&first.host, first.port);
+    let is_other = questions::connect(&address, quorum.options())
+        .and_then(|mut it| it.is_other_node(&observed.cluster_id, id).map_err(|it| it.to_string()))
+        .map_err(|why| format!("node {id} cannot be reached at {address} ({why})"))?;
+    if is_other {
+        return Err(format!("a broker or another controller than {id} responds at {address}"));
+    }
+    Ok(())
+}
+
 /// Makes a voter an observer.
 pub fn remove(args: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(args)?;
     let (id, directory_id) = key(args)?;
+    let mut described = quorum.describe()?;
+    let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
+    check_removal(&quorum, &observed, id)?;
+    let what = format!("remove controller {id} with directory id {directory_id}");
     if args.has("dry-run") {
+        may_remove(&observed, ReplicaKey { id, directory_id: Some(directory_id) })
+            .map_err(|why| Failure::failed(format!("cannot {what}: {why}")))?;
         outln!("DRY RUN of removing KRaft controller {id} with directory id {directory_id}");
         return Ok(());
     }
-    let mut described = quorum.describe()?;
-    check_removal(&quorum, &mut described, id)?;
-    remove_voter(&mut described, id, directory_id).map_err(|error| {
-        error.failure(&format!("remove controller {id} with directory id {directory_id}"))
-    })?;
+    remove_voter(&mut described, id, directory_id).map_err(|error| error.failure(&what))?;
     outln!("Removed KRaft controller {id} with directory id {directory_id}");
     let voters = described.quorum.current_voters.iter().map(|it| NodeId(it.replica_id));
     let left: Vec<NodeId> = voters.filter(|it| *it != id).collect();
@@ -189,26 +221,19 @@ pub fn remove(args: &Parsed) -> Result<(), Failure> {
 }
 
 /// The leader checks that the other voters have caught up. Only they know whether they can save votes, and call each other.
-fn check_removal(
-    quorum: &Quorum,
-    described: &mut DescribedQuorum,
-    id: NodeId,
-) -> Result<(), Failure> {
-    let observed = observe_from(quorum, described, questions::TIMEOUT);
+fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Result<(), Failure> {
     if observed.is_static() || !observed.voters.contains_key(&id) {
         return Ok(());
     }
-    let reports = questions::reports(&observed, quorum.options());
+    let reports = questions::reports(observed, quorum.options());
     if id != observed.leader_id && enough_can_vote(&reports, &[id], 1).is_err() {
         // The quorum loses nothing with it.
         return Ok(());
     }
     let needed = majority(observed.voters.len() - 1);
-    questions::check_rest(&observed, &reports, quorum.options(), id, needed).map_err(|why| {
-        Failure {
-            message: format!("refused, because the quorum needs controller {id}: {why}"),
-            exit_code: 3,
-        }
+    questions::check_rest(observed, &reports, quorum.options(), id, needed).map_err(|why| Failure {
+        message: format!("refused, because the quorum needs controller {id}: {why}"),
+        exit_code: 3,
     })
 }
 

@@ -28,7 +28,7 @@ pub fn command() -> Command {
             .alias("controller-directory-id")
             .allow_hyphen_values(true)
     };
-    let dry_run = || flag("dry-run", "Only show what would be done");
+    let dry_run = || flag("dry-run", "Only check and show what would be done");
     let one = |help: &'static str| words("ID", help).required(true).num_args(1);
     let accept_outage =
         flag("accept-outage", "Accept that a quorum of one or two voters has no leader meanwhile");

@@ -1,0 +1,108 @@
+//! Whether the leader would add or remove a voter. Kafka's protocol has no request that only checks this, so a dry run applies the
+//! leader's rules to what it reports.
+
+use crate::majority;
+use crate::quorum::{ObservedQuorum, list};
+use quorate_base::{NodeId, ReplicaKey};
+
+/// Why the leader would not add this replica to the voters.
+pub fn may_add(observed: &ObservedQuorum, key: ReplicaKey) -> Result<(), String> {
+    must_be_dynamic(observed)?;
+    let id = key.id;
+    if observed.voters.contains_key(&id) {
+        return Err(format!(
+            "node {id} is a voter already; remove it first to change its directory"
+        ));
+    }
+    if !observed.observers.iter().any(|it| it.key == key && observed.is_caught_up(it)) {
+        return Err(format!(
+            "no process with that directory has caught up with the leader. Start node {id}, and check the directory id in its \
+             meta.properties"
+        ));
+    }
+    can_commit(observed, observed.voters.len() + 1, None)
+}
+
+/// Why the leader would not remove this replica from the voters.
+pub fn may_remove(observed: &ObservedQuorum, key: ReplicaKey) -> Result<(), String> {
+    must_be_dynamic(observed)?;
+    if !observed.voters.values().any(|it| it.key == key) {
+        let voters: Vec<String> = observed.voters.values().map(|it| it.key.to_string()).collect();
+        return Err(format!("it is not one of the voters {}", voters.join(", ")));
+    }
+    match observed.voters.len() - 1 {
+        0 => Err("a quorum keeps at least one voter".to_owned()),
+        left => can_commit(observed, left, Some(key.id)),
+    }
+}
+
+fn must_be_dynamic(observed: &ObservedQuorum) -> Result<(), String> {
+    if observed.is_static() {
+        return Err("kraft.version is 0. Raise it with kafka-features, or change controller.quorum.voters on all nodes".to_owned());
+    }
+    Ok(())
+}
+
+/// A majority of the `count` voters after the change must fetch.
+fn can_commit(
+    observed: &ObservedQuorum,
+    count: usize,
+    removed: Option<NodeId>,
+) -> Result<(), String> {
+    let stays = |id: &&NodeId| ![removed, Some(observed.leader_id)].contains(&Some(**id));
+    let is_silent = |id: &&NodeId| !observed.voters[*id].fetched_within(observed.fetch_timeout());
+    let silent: Vec<&NodeId> = observed.voters.keys().filter(stays).filter(is_silent).collect();
+    if count - silent.len() >= majority(count) {
+        return Ok(());
+    }
+    Err(format!(
+        "voters {} do not fetch from the leader, so the new voters could not commit anything. Start those voters first, or remove \
+         one of them instead",
+        list(silent)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quorum::tests::quorum;
+    use quorate_base::Uuid;
+
+    /// Voter 3 is down, and node 4 observes.
+    fn observed() -> (ObservedQuorum, impl Fn(i32) -> ReplicaKey) {
+        let key = |id: i32| ReplicaKey { id: NodeId(id), directory_id: Some(Uuid::from_u128(7)) };
+        let mut observed =
+            quorum(&[1, 2, 3, 4].map(|id| (NodeId(id), Some(if id == 3 { 9000 } else { 1 }))));
+        observed.finalized.insert("kraft.version".to_owned(), 1);
+        observed.voters.values_mut().for_each(|it| it.key = key(it.key.id.0));
+        observed.observers.extend(observed.voters.remove(&NodeId(4)));
+        (observed, key)
+    }
+
+    fn assert_refused(result: Result<(), String>, part: &str) {
+        assert!(result.as_ref().is_err_and(|it| it.contains(part)), "{result:?}");
+    }
+
+    #[test]
+    fn only_an_observer_that_has_caught_up_may_be_added() {
+        let (mut observed, key) = observed();
+        assert_eq!(may_add(&observed, key(4)), Ok(()));
+        assert_refused(may_add(&observed, key(2)), "a voter already");
+        let other_disk = ReplicaKey { directory_id: Some(Uuid::from_u128(8)), ..key(4) };
+        assert_refused(may_add(&observed, other_disk), "no process with that directory");
+        observed.finalized.insert("kraft.version".to_owned(), 0);
+        assert_refused(may_add(&observed, key(4)), "kraft.version is 0");
+    }
+
+    #[test]
+    fn voter_may_be_removed_if_a_majority_of_the_rest_fetches() {
+        let (mut observed, key) = observed();
+        assert_eq!(may_remove(&observed, key(3)), Ok(()));
+        for needed in [1, 2] {
+            assert_refused(may_remove(&observed, key(needed)), "voters 3 do not fetch");
+        }
+        assert_refused(may_remove(&observed, key(4)), "not one of the voters");
+        observed.voters.retain(|id, _| id.0 == 1);
+        assert_refused(may_remove(&observed, key(1)), "at least one voter");
+    }
+}
