@@ -34,6 +34,7 @@ mod storage_tool;
 mod table;
 mod undo;
 mod verify;
+mod wall_clock;
 mod what_if;
 
 use args::Parsed;

@@ -5,7 +5,7 @@ mod preview;
 use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::{lockout, peers, stale_brokers};
+use crate::{lockout, peers, stale_brokers, wall_clock};
 use clap::Command;
 use quorate_base::{Attempt, NodeId};
 use quorate_client::Options;
@@ -58,6 +58,7 @@ pub fn command() -> Command {
                 "Continue even if the directories form a majority and could simply be started. For old copies of disks",
             ),
             stale_brokers::option(),
+            wall_clock::option(),
             flag("accept-loss", "Accept the loss of changes that only the missing voters have"),
             option("backup-dir", "DIR", "Where the copies are made [default: next to each directory]"),
             flag("execute", "Write the changes"),
@@ -209,7 +210,8 @@ fn ask(parsed: &Parsed, plan: &Plan, request: &Request) -> Result<Vec<ProbeResul
 fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String> {
     let ignored: Vec<&str> =
         parsed.values("ignore-voter").flat_map(|list| list.split(',')).map(str::trim).collect();
-    let mut out = Vec::new();
+    let clock = wall_clock::doubt(parsed, plan.attempt, plan.source().inspection.log.written_ms());
+    let mut out = Vec::from_iter(clock.map(|why| format!("- {why}")));
     for it in probed {
         let id = it.id.map(|id| id.to_string());
         let is_ignored = |name: &str| ignored.contains(&name);

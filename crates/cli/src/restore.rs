@@ -67,6 +67,7 @@ pub fn command() -> Command {
                  seconds since 1970 [default: now]",
             ),
             stale_brokers::option(),
+            crate::wall_clock::option(),
             repeated(
                 "add-scram",
                 "MECHANISM=[name=NAME,password=PASSWORD]",
@@ -106,7 +107,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if let Some(fault) = &restored.clock_fault {
         outln!("\n{}", clock_warning(fault, restored.target.offset));
     }
+    let clock = crate::wall_clock::doubt(parsed, attempt, Some(restored.timestamp_ms));
     if parsed.has("dry-run") {
+        if let Some(why) = clock {
+            outln!("\nWARNING: {why}");
+        }
         if let Some(why) = parsed.value("config").and_then(|it| locked_out(it, &restored)) {
             outln!("\nWARNING: {why}");
         }
@@ -116,6 +121,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }
         outln!("\nnothing was written");
         return Ok(());
+    }
+    if let Some(why) = clock {
+        return Err(Failure {
+            message: format!("refused, nothing was written: {why}"),
+            exit_code: 3,
+        });
     }
     let file = parsed.value("config");
     let file = file.ok_or_else(|| Failure::usage("argument --config/-c is required"))?;

@@ -81,12 +81,13 @@ fn recover_previews_refuses_and_writes() {
     let root = directory(&temp);
     let path = root.to_str().expect("text");
     let log = root.join("__cluster_metadata-0/00000000000000000042.log");
-    let preview = quorate(&["recover", path, "--no-probe"]);
+    let preview = quorate(&["recover", path, "--no-probe", "--trust-clock"]);
     preview.assert_out(0, "Could be lost");
-    let refused = quorate(&["recover", path, "--no-probe", "--execute"]);
+    let refused = quorate(&["recover", path, "--no-probe", "--trust-clock", "--execute"]);
     assert_eq!(refused.exit_code, 3);
     assert!(refused.err.contains("--accept-loss") && !log.exists());
-    let done = quorate(&["recover", path, "--no-probe", "--execute", "--accept-loss"]);
+    let done =
+        quorate(&["recover", path, "--no-probe", "--trust-clock", "--execute", "--accept-loss"]);
     assert_eq!(done.exit_code, 0, "{}", done.err);
     assert!(log.exists() && done.out.contains("manifest.json"), "{}", done.out);
     // The same from within the directory.
@@ -96,6 +97,7 @@ fn recover_previews_refuses_and_writes() {
                 "recover",
                 ".",
                 "--no-probe",
+                "--trust-clock",
                 "--execute",
                 "--ignore-majority",
                 "--accept-loss",
@@ -125,7 +127,7 @@ fn after_a_change_of_addresses_recover_does_not_call_the_voters_former_ones() {
     let temp = TempDir::new().expect("a temporary folder");
     let nodes = [("c1", (1, 'Q')), ("c2", (2, 'g')), ("c3", (3, 'w'))];
     let directories = nodes.map(|(name, node)| voter(&temp, name, node).display().to_string());
-    let mut args = vec!["recover", "--no-probe", "--execute"];
+    let mut args = vec!["recover", "--no-probe", "--trust-clock", "--execute"];
     args.extend(directories.iter().map(String::as_str));
     for change in ["1=new1:9093", "2=new2:9093", "3=new3:9093"] {
         args.extend(["--set-endpoint", change]);

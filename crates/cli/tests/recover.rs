@@ -4,6 +4,8 @@ use crate::support::killed::voter;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Answer, DEADLINE, Node, binary, quorate, wait_for};
 use quorate_client::Admin;
+use quorate_protocol::batch::encode_control_batch;
+use quorate_protocol::control::ControlRecord;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -61,7 +63,7 @@ fn killed_recovery_leaves_the_old_log_or_the_new_one() {
         let path = root.to_str().expect("text");
         let segment = root.join("__cluster_metadata-0/00000000000000000042.log");
         let mut running = binary()
-            .args(["recover", path, "--no-probe", "--execute", "--accept-loss"])
+            .args(["recover", path, "--no-probe", "--trust-clock", "--execute", "--accept-loss"])
             .stdout(Stdio::null())
             .spawn()
             .expect("it starts");
@@ -74,7 +76,7 @@ fn killed_recovery_leaves_the_old_log_or_the_new_one() {
         }
         let _ = running.kill();
         running.wait().expect("it ends");
-        let again = text(&quorate(&["recover", path, "--no-probe"]));
+        let again = text(&quorate(&["recover", path, "--no-probe", "--trust-clock"]));
         if again.contains("is a majority") {
             // The numbers that brokers compare were raised above any that they can have seen.
             let log = text(&quorate(&["fsck", path]));
@@ -85,7 +87,14 @@ fn killed_recovery_leaves_the_old_log_or_the_new_one() {
         } else {
             assert!(again.contains("Could be lost"), "{again}");
             assert!(!segment.exists(), "{again}");
-            let done = quorate(&["recover", path, "--no-probe", "--execute", "--accept-loss"]);
+            let done = quorate(&[
+                "recover",
+                path,
+                "--no-probe",
+                "--trust-clock",
+                "--execute",
+                "--accept-loss",
+            ]);
             assert_eq!(done.exit_code, 0, "{}", text(&done));
             assert!(!unfinished.exists() && segment.exists());
             old += 1;
@@ -155,7 +164,8 @@ fn recovery_keeps_a_replaced_log() {
     let path = root.to_str().expect("text");
     let checked = text(&quorate(&["fsck", path]));
     assert!(!checked.contains("strange-directory"), "{checked}");
-    let done = quorate(&["recover", path, "--no-probe", "--execute", "--accept-loss"]);
+    let done =
+        quorate(&["recover", path, "--no-probe", "--trust-clock", "--execute", "--accept-loss"]);
     assert_eq!(done.exit_code, 0, "{}", text(&done));
     let all = content(temp.path());
     assert!(all.iter().any(|(path, bytes)| path.ends_with(name) && bytes == b"the last copy"));
@@ -168,7 +178,9 @@ fn directories_with_one_name_get_separate_copies_and_no_endpoint_is_ignored() {
         [("a/data", (1, 'Q')), ("b/data", (2, 'g'))].map(|(name, key)| voter(&temp, name, key));
     let (copies, [a, b]) =
         (temp.path().join("copies"), dirs.each_ref().map(|it| it.to_str().expect("text")));
-    let recover = |more: &[&str]| quorate(&[&["recover", a, b, "--no-probe"], more].concat());
+    let recover = |more: &[&str]| {
+        quorate(&[&["recover", a, b, "--no-probe", "--trust-clock"], more].concat())
+    };
     for second in ["1=y:9", "2=x:9"] {
         recover(&["--set-endpoint", "1=x:9", "--set-endpoint", second]).assert_err(2, "twice");
     }
@@ -181,4 +193,22 @@ fn directories_with_one_name_get_separate_copies_and_no_endpoint_is_ignored() {
     ]);
     assert_eq!(done.exit_code, 0, "{}", text(&done));
     assert_eq!(fs::read_dir(copies).expect("it exists").count(), 2);
+}
+
+/// Its epoch would be one that controllers with a right clock ignore.
+#[test]
+fn recovery_is_refused_if_the_clock_is_years_ahead_of_the_log() {
+    const IN_2020: i64 = 1_600_000_000_000;
+    let temp = TempDir::new().expect("a temporary folder");
+    let root = voter(&temp, "node", (1, 'Q'));
+    let records = [ControlRecord::KRaftVersion(1)];
+    let mut log = fs::read(root.join(LOG)).expect("readable");
+    log.extend(encode_control_batch(42, 1, IN_2020, &records));
+    fs::write(root.join(LOG), &log).expect("written");
+    let path = root.to_str().expect("text");
+    let line = ["recover", path, "--no-probe", "--execute", "--accept-loss"];
+    quorate(&line).assert_err(3, "but the last record is of 2020-09-13");
+    assert!(!root.join("quorate.vote").exists());
+    let done = quorate(&[&line[..], &["--trust-clock"]].concat());
+    assert!(done.exit_code == 0 && root.join("quorate.vote").exists(), "{}", text(&done));
 }

@@ -84,6 +84,14 @@ pub struct LogState {
     pub damaged: Option<(PathBuf, u64)>,
 }
 
+impl LogState {
+    /// The time of the last record, in milliseconds since the Unix epoch. It may be in a snapshot.
+    pub fn written_ms(&self) -> Option<i64> {
+        let newest = self.snapshots.iter().rfind(|it| it.is_whole);
+        self.last_timestamp_ms.or_else(|| newest?.last_contained_log_timestamp_ms)
+    }
+}
+
 /// Reads segments (base offset and path, ascending) and snapshots (id and path, ascending). `stop_at` is the offset for
 /// the image; the rest of the log is still read. `committed` is the offset that the node has saved as committed, if
 /// any. The first segment is read from byte `skipped_bytes` on.

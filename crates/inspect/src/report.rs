@@ -62,8 +62,8 @@ impl Inspection {
         let bytes: u64 = log.segments.iter().map(|it| it.bytes).sum();
         let whole = log.snapshots.iter().filter(|it| it.is_whole).count();
         let newest = log.snapshots.iter().rfind(|it| it.is_whole);
-        let written_ms = log.last_timestamp_ms.or_else(|| newest?.last_contained_log_timestamp_ms);
-        let written = written_ms
+        let written = log
+            .written_ms()
             .filter(|it| *it > 0)
             .map(|it| format!("; newest record: {}", quorate_base::utc_text(it)));
         let newest = newest.map(|it| format!(", the newest with {}", it.id));

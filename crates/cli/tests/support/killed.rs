@@ -1,4 +1,4 @@
-//! The directories of three voters, as Kafka left them when it was killed.
+//! The directories of three voters, as Kafka left them when it was killed. They grow older, so `recover` needs `--trust-clock`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
