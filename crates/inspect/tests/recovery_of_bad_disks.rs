@@ -2,12 +2,15 @@
 
 use crate::golden::Golden;
 use bytes::Bytes;
-use quorate_base::{Attempt, CommittedMark, NodeId, OffsetAndEpoch, Prng};
+use quorate_base::{Attempt, CommittedMark, NodeId, OffsetAndEpoch, Prng, RECOVERY_EPOCH_MARGIN};
 use quorate_inspect::recover::{EndpointChange, NewVoters, Refusal, Request, execute, plan};
 use quorate_inspect::{InspectOptions, Inspection, inspect};
 use quorate_protocol::batch::{Batch, batches, encode_control_batch};
 use quorate_protocol::control::ControlRecord;
-use quorate_storage::{CommittedStore, FileDisk, SnapshotVoters, Snapshots};
+use quorate_storage::{
+    CommittedStore, ElectionState, FileDisk, QuorumStateVersion, SnapshotVoters, Snapshots,
+    VoteStore,
+};
 use std::fs;
 use std::sync::Arc;
 
@@ -133,4 +136,21 @@ fn voters_are_known_after_retention() {
         assert!(matches!(found.new_voters, NewVoters::Dynamic { kraft_version: 1, .. }));
         assert_eq!(found.old_voters.len(), 2);
     }
+}
+
+/// An earlier recovery or a hostile request has left the same high epoch on both disks. A voter knows a recovery by its epoch.
+#[test]
+fn two_recoveries_of_one_quorum_get_different_epochs() {
+    let disks = three();
+    let raised = Attempt::from_number(1_800_000_000).leader_epoch();
+    let epochs = [(&disks[0], 60), (&disks[1], 120)].map(|(disk, seconds_later)| {
+        let state = ElectionState { epoch: raised, ..ElectionState::default() };
+        let votes = VoteStore::new(Arc::new(FileDisk), &disk.root, &disk.dir);
+        votes.save(&state, QuorumStateVersion::V1).expect("can be written");
+        let attempt = Attempt::from_number(1_800_000_000 + seconds_later);
+        let directories = vec![disk.root.clone()];
+        plan(&Request { directories, attempt, ..Request::default() }).expect("a plan").epoch
+    });
+    assert!(epochs.iter().all(|it| *it >= raised + RECOVERY_EPOCH_MARGIN), "{epochs:?}");
+    assert_ne!(epochs[0], epochs[1]);
 }

@@ -447,7 +447,9 @@ impl AsFollower<'_> {
         // A voter that was restored alone looks like the one whose disk was lost, because their ids are the same.
         let end = OffsetAndEpoch { offset: leader_end.unwrap_or(0), epoch };
         let was_recovered = match match_quorum {
-            QuorumMatch::Same => self.was_restored_since(end),
+            QuorumMatch::Same if !(is_offered && self.holds_committed_records()) => {
+                self.was_restored_since(end)
+            }
             _ => self.was_recovered_without_this(end),
         };
         if !may_give_up && was_recovered {

@@ -7,6 +7,9 @@
 //! So each replica keeps the last epoch in which its log may have been recovered, next to the committed offset. Before it
 //! follows a leader across a wide gap, it asks for the leader's value. Kafka's leaders do not know one; with them, a
 //! wide gap counts as a recovery.
+//!
+//! Two recoveries of one cluster may be only seconds apart, and so are their epochs. So a replica whose own log may have been
+//! recovered heeds the leader's value without a gap too, if it cannot compare the logs.
 
 use crate::Action;
 use crate::handler::AsFollower;
@@ -62,13 +65,13 @@ impl Raft {
 impl AsFollower<'_> {
     /// Handles the leader's description, or a response without one.
     pub(crate) fn note_leaders_recovery(&mut self, described: Option<&PartitionData>) {
-        if !self.has_to_ask_for_recovery() {
-            return;
-        }
         let told = described.and_then(told_recovery);
-        let epoch = self.epoch;
+        let told = match self.has_to_ask_for_recovery() {
+            true => Some(told.unwrap_or(self.epoch)),
+            false => told.filter(|_| self.last_recovery() >= RECOVERY_EPOCH_GAP),
+        };
         if let Some(state) = self.state_mut() {
-            state.last_recovery = Some(told.unwrap_or(epoch));
+            state.last_recovery = state.last_recovery.or(told);
         }
     }
 

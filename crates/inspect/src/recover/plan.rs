@@ -378,9 +378,12 @@ fn addresses(kept: &Inspection) -> Vec<(NodeId, String)> {
     voters.iter().flat_map(of).collect()
 }
 
+/// Voters know a recovery by its epoch. Two recoveries may begin at the same high epoch, so the margin depends on the time: the result
+/// is the attempt's own epoch, plus a multiple of the gap.
 fn new_epoch(candidates: &[Candidate], attempt: Attempt) -> Result<Epoch, PlanError> {
     let highest = candidates.iter().map(|it| it.inspection.epoch()).max().unwrap_or(0);
-    attempt.epoch(highest, RECOVERY_EPOCH_MARGIN).ok_or_else(|| {
+    let own = attempt.leader_epoch().saturating_sub(highest).rem_euclid(RECOVERY_EPOCH_GAP);
+    attempt.epoch(highest, RECOVERY_EPOCH_MARGIN + own).ok_or_else(|| {
         PlanError::Wrong(format!("epoch {highest} is too close to the largest possible"))
     })
 }
