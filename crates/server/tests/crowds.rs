@@ -95,17 +95,17 @@ fn clients_that_send_one_byte_delay_no_login() {
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
-/// More clients than there are places for logins arrive while the administrator's next message is on its way.
+/// There are more clients than places for logins.
 #[test]
 fn clients_that_send_one_byte_end_no_slow_login() {
-    const LATENCY: Duration = Duration::from_secs(1);
     let context = TestEdge::start_guarded(limits(), passwords());
     let mut flood: Vec<Client> = (1..=250).map(|n| context.client_from([127, 1, 0, n])).collect();
+    flood.iter_mut().for_each(|client| client.send_raw(&[0]));
+    context.wait_until("all were accepted", || context.open_connections() == flood.len());
     let mut admin = context.client_from([127, 0, 0, 9]);
     versions(&mut admin);
-    std::thread::sleep(LATENCY / 2);
-    flood.iter_mut().for_each(|client| client.send_raw(&[0]));
-    std::thread::sleep(LATENCY / 2);
+    // Only a login that needs a place ends another one, however slow that is.
+    assert_eq!(context.pending_logins(), 1, "the flood has begun logins");
     log_in(&mut admin, b"\0admin\0a");
 }
 

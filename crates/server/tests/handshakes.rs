@@ -10,7 +10,6 @@ use quorate_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use quorate_security::sasl::{Credentials, Hash, ScramSecret, TokenSecret};
 use quorate_server::net::security::Security;
 use quorate_testkit::requests::api_versions;
-use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::PathBuf;
@@ -132,26 +131,19 @@ fn a_flood_of_handshakes_that_stop_half_way_does_not_hold_up_others() {
     });
 }
 
-/// Sends a request over TLS, with a network latency of `delay` for each message.
+/// Sends a request over TLS. `meanwhile` happens after the server's first response, while the server waits for the client.
 fn log_in(
     tls: &Arc<ClientConfig>,
     address: SocketAddr,
     from: IpAddr,
-    delay: Duration,
+    meanwhile: impl FnOnce(),
 ) -> std::io::Result<()> {
     let name = ServerName::try_from("localhost").expect("a name");
     let mut client = ClientConnection::new(tls.clone(), name).expect("a client");
     let mut stream = support::connect_from(from, address)?;
-    while client.is_handshaking() || client.wants_write() {
-        if client.wants_write() {
-            std::thread::sleep(delay);
-            client.write_tls(&mut stream)?;
-        } else if client.read_tls(&mut stream)? == 0 {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        } else {
-            client.process_new_packets().map_err(std::io::Error::other)?;
-        }
-    }
+    client.write_tls(&mut stream)?;
+    stream.peek(&mut [0; 1])?;
+    meanwhile();
     let mut tls = Stream::new(&mut client, &mut stream);
     let frame = encode_request(&api_versions(), 3, 1, Some("test".into())).expect("it is valid");
     tls.write_all(&i32::try_from(frame.len()).expect("small").to_be_bytes())?;
@@ -159,45 +151,30 @@ fn log_in(
     tls.read_exact(&mut [0; 4])
 }
 
-/// The flood may come from the same machine as a controller, or from behind the same router.
+/// The flood may come from the same machine as a controller, or from behind the same router. Each of its clients waits for the server,
+/// so a slow machine slows the flood too. `net/logins.rs` tests a flood that does not wait.
 #[test]
 fn voter_at_the_address_of_a_flood_logs_in() {
-    const OPEN: usize = 800;
-    const LOGINS: usize = 20;
     let (voter, broker) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 3]));
     let context = TestEdge::start_with(limits(), security(), [(NodeId(2), [voter].into())].into());
     let secured = context.listen("SECURED");
     let tls = context.security().outgoing.tls.as_ref().expect("it has TLS").current();
-    let (over, opened) = (AtomicBool::new(false), AtomicUsize::new(0));
-    let hello = hello();
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let mut open = VecDeque::new();
-            while !over.load(Relaxed) {
-                if open.len() == OPEN {
-                    open.pop_front();
-                }
-                let mut stream = TcpStream::connect(secured).expect("the port accepts");
-                let _ = stream.write_all(&hello);
-                open.push_back(stream);
-                opened.fetch_add(1, Relaxed);
-                // About as many as a busy machine can sign.
-                std::thread::sleep(Duration::from_millis(1));
-            }
-        });
-        context.wait_until("the flood has begun", || opened.load(Relaxed) > OPEN);
-        let log_in_often = |from, delay| {
-            let all = (0..LOGINS).map(|_| log_in(&tls, secured, from, delay));
-            all.filter(Result::is_ok).count()
-        };
-        // The voter is on another continent.
-        let done =
-            [log_in_often(voter, Duration::from_millis(200)), log_in_often(broker, Duration::ZERO)];
-        over.store(true, Relaxed);
-        // A busy machine cannot sign as fast as the flood arrives, and some have to connect again. Without its own places, the
-        // voter failed in 16 of 20 attempts.
-        assert!(done.iter().all(|it| *it > LOGINS / 2), "{done:?}");
-    });
+    let (hello, mut open) = (hello(), Vec::new());
+    let mut flood = |clients: usize| {
+        for _ in 0..clients {
+            let mut stream = support::connect_from(voter, secured).expect("the port accepts");
+            stream.write_all(&hello).expect("sent");
+            assert_eq!(stream.read(&mut [0; 1]).expect("a response"), 1);
+            open.push(stream);
+        }
+    };
+    // The voter is on another continent. More clients arrive during its login than strangers have places.
+    log_in(&tls, secured, voter, || flood(200)).expect("the voter has its own places");
+    // Now the address has used all its places.
+    flood(100);
+    for from in [voter, broker] {
+        log_in(&tls, secured, from, || {}).expect("a client of the flood gives way");
+    }
 }
 
 /// A credential store with one token.

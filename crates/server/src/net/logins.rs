@@ -118,6 +118,11 @@ impl Logins {
         Some(Login { _place: place, places, under_way, id, who, began, deadline, end })
     }
 
+    /// The number of pending logins.
+    pub fn pending(&self) -> usize {
+        lock(&self.under_way).logins.len()
+    }
+
     /// Runs an expensive calculation when it is this client's turn. `None` if too many others are already waiting.
     pub async fn compute<T>(&self, who: Holder, work: impl FnOnce() -> T) -> Option<T> {
         let _turn = self.computing.take(who).await?;
@@ -334,6 +339,44 @@ mod tests {
         let elsewhere = Holder { trust: Trust::Known, address: [10, 0, 0, 2].into() };
         let broker = timeout_at(Instant::now(), logins.begin(elsewhere, deadline)).await;
         assert!(broker.is_ok_and(|it| it.is_some()), "one address does not have all places");
+    }
+
+    /// How many of 20 logins succeed if the client needs 200 ms to respond. A silent client arrives from its address each millisecond.
+    async fn distant_logins_in_flood(who: Holder) -> usize {
+        let logins = Arc::new(Logins::default());
+        let flooded = logins.clone();
+        let flood = tokio::spawn(async move {
+            let mut ticks = tokio::time::interval(Duration::from_millis(1));
+            loop {
+                ticks.tick().await;
+                let logins = flooded.clone();
+                tokio::spawn(async move { respond_after(&logins, who, LOGIN_TIMEOUT).await });
+            }
+        });
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let mut done = 0;
+        for _ in 0..20 {
+            done += usize::from(respond_after(&logins, who, Duration::from_millis(200)).await);
+        }
+        flood.abort();
+        done
+    }
+
+    /// Whether a login is still there when its client responds.
+    async fn respond_after(logins: &Logins, who: Holder, latency: Duration) -> bool {
+        let Some(login) = logins.begin(who, Instant::now() + LOGIN_TIMEOUT).await else {
+            return false;
+        };
+        login.client_is_silent(true);
+        timeout_at(Instant::now() + latency, login.expired()).await.is_err()
+    }
+
+    /// The clock is paused, so the speed of the machine does not matter.
+    #[tokio::test(start_paused = true)]
+    async fn distant_voter_logs_in_during_a_flood_from_its_address() {
+        let voter = Holder { trust: Trust::Quorum, ..stranger(1) };
+        assert_eq!(distant_logins_in_flood(voter).await, 20);
+        assert_eq!(distant_logins_in_flood(stranger(1)).await, 0, "strangers have fewer places");
     }
 
     fn stranger(last: usize) -> Holder {

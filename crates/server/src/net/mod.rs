@@ -231,6 +231,11 @@ impl ConnectionContext {
         Ok(ConnectionGuard { context: self.clone(), address, listener: listener.clone() })
     }
 
+    /// The number of connections that have begun a login, and have not finished it.
+    pub fn pending_logins(&self) -> usize {
+        self.logins.pending()
+    }
+
     /// The number of open connections.
     pub fn open_connections(&self) -> usize {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).total

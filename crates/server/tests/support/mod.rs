@@ -171,6 +171,10 @@ impl TestEdge {
         self.rote.principals.lock().unwrap().clone()
     }
 
+    pub fn pending_logins(&self) -> usize {
+        self.context.pending_logins()
+    }
+
     pub fn open_connections(&self) -> usize {
         self.context.open_connections()
     }
