@@ -99,7 +99,7 @@ fn await_leader(quorum: &Quorum, json: bool) -> Result<DescribedQuorum, Failure>
 }
 
 fn examine(quorum: &Quorum, observed: &ObservedQuorum, described: &mut DescribedQuorum) -> Health {
-    let mut health = health(observed, &questions::reports(observed, quorum.options()));
+    let mut health = health(observed, &observed.reports);
     let failed = questions::failed_calls(observed, quorum.options());
     health.problems.splice(..0, quorate_ops::calls::problems(&failed));
     health.problems.splice(..0, several::warning_for(quorum, observed));

@@ -4,7 +4,7 @@ use crate::args::{Parsed, bootstrap, command_config, flag, option};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::quorum::observe::observe;
-use crate::quorum::questions::{check_stop, reports};
+use crate::quorum::questions::check_stop;
 use crate::quorum::several::check_one_cluster;
 use crate::shadow::arguments::{Bootstrap, rules};
 use clap::{ArgGroup, Command};
@@ -223,7 +223,7 @@ impl State {
         };
         let observed = self.quorum.as_ref().ok_or_else(unknown)?;
         let mut answer = Answer::of_controller(&stop_controller(observed, id));
-        if let Err(why) = check_stop(observed, &reports(observed, &self.client), &self.client, id) {
+        if let Err(why) = check_stop(observed, &self.client, id) {
             answer.fine = false;
             answer.text += &format!("BUT DO NOT STOP IT NOW: {why}\n");
             answer.json["obstacle"] = json!(why);

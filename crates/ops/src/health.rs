@@ -21,7 +21,7 @@ const COUNTED_CHANGE_MATTERS_MS: i64 = 3_600_000;
 const WRONG_GUESS_MATTERS_MS: i64 = 24 * 3_600_000;
 
 /// A controller's report, with the times around it on this machine's clock, in milliseconds since 1970.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TimedReport {
     pub report: NodeReport,
     pub asked_ms: i64,

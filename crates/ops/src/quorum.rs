@@ -1,6 +1,7 @@
 //! A running quorum: what its leader reports about all replicas, and what each controller reports about itself. Kafka's
 //! controllers report the same from 3.9 on.
 
+use crate::health::Reports;
 use quorate_base::{Epoch, NodeId, Offset, ReplicaKey};
 use quorate_protocol::features::Feature;
 use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
@@ -32,6 +33,8 @@ pub struct ObservedQuorum {
     pub observers: Vec<Replica>,
     /// What each controller with a known address reports about itself; empty if none was asked.
     pub controllers: BTreeMap<NodeId, Controller>,
+    /// The reports of the voters among them, and of the others that run.
+    pub reports: Reports,
 }
 
 /// A replica as the leader sees it.
@@ -166,6 +169,7 @@ impl ObservedQuorum {
                 .collect(),
             observers: quorum.observers.iter().map(replica).collect(),
             controllers: BTreeMap::new(),
+            reports: Reports::new(),
         }
     }
 
@@ -284,6 +288,7 @@ pub(crate) mod tests {
             voters: voters.iter().map(|(id, ms)| (*id, replica(*id, *ms))).collect(),
             observers: Vec::new(),
             controllers: BTreeMap::new(),
+            reports: Reports::new(),
         }
     }
 

@@ -166,6 +166,7 @@ impl World {
             finalized: BTreeMap::new(),
             voters: [3000, 3001].map(|id| (NodeId(id), voter(id))).into(),
             observers: Vec::new(),
+            reports: Default::default(),
             controllers: [(NodeId(3000), Controller { address: "c:9093".to_owned(), info })].into(),
         };
         let quorum = match &self.image {

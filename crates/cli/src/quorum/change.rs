@@ -225,13 +225,12 @@ fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Resu
     if observed.is_static() || !observed.voters.contains_key(&id) {
         return Ok(());
     }
-    let reports = questions::reports(observed, quorum.options());
-    if id != observed.leader_id && enough_can_vote(&reports, &[id], 1).is_err() {
+    if id != observed.leader_id && enough_can_vote(&observed.reports, &[id], 1).is_err() {
         // The quorum loses nothing with it.
         return Ok(());
     }
     let needed = majority(observed.voters.len() - 1);
-    questions::check_rest(observed, &reports, quorum.options(), id, needed).map_err(|why| Failure {
+    questions::check_rest(observed, quorum.options(), id, needed).map_err(|why| Failure {
         message: format!("refused, because the quorum needs controller {id}: {why}"),
         exit_code: 3,
     })

@@ -82,9 +82,8 @@ fn beyond_vote(
     id: NodeId,
     accept_outage: bool,
 ) -> Result<String, String> {
-    let reports = questions::reports(observed, quorum.options());
-    questions::check_stop(observed, &reports, quorum.options(), id)?;
-    let brokers = own_brokers(observed, &reports);
+    questions::check_stop(observed, quorum.options(), id)?;
+    let brokers = own_brokers(observed, &observed.reports);
     let Some(&broker) = brokers.get(&id) else { return Ok(String::new()) };
     let time =
         Duration::from_millis(quorum.left_ms().unsigned_abs().into()).max(questions::TIMEOUT);

@@ -113,11 +113,10 @@ fn check_election(
     to: NodeId,
 ) -> Result<(), Failure> {
     let observed = observe_from(quorum, described, questions::TIMEOUT);
-    let reports = questions::reports(&observed, quorum.options());
     let voters = [electors(&observed), vec![observed.leader_id]].concat();
     (observed.missing_vote(to).map_or(Ok(()), Err))
-        .and_then(|()| enough_can_vote(&reports, &[to], 1))
-        .and_then(|()| enough_can_vote(&reports, &voters, majority(observed.voters.len())))
+        .and_then(|()| enough_can_vote(&observed.reports, &[to], 1))
+        .and_then(|()| enough_can_vote(&observed.reports, &voters, majority(observed.voters.len())))
         .map_err(|why| Failure {
             message: format!("refused, because the election would fail: {why}"),
             exit_code: 3,

@@ -7,7 +7,7 @@ use quorate_base::NodeId;
 use quorate_client::{
     Admin, CONTROLLERS, ClientError, DescribedQuorum, NoLeader, Quorum, host_port,
 };
-use quorate_ops::report::{NodeReport, Question};
+use quorate_ops::health::TimedReport;
 use quorate_ops::{Controller, ControllerInfo, ObservedQuorum, Program, Setting};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -73,22 +73,21 @@ pub fn observe_at(
     };
     let controllers = at_once(addresses.into_iter(), |(id, address)| {
         if observed.replica(id).is_none() {
-            return (id, (Controller { address, info: Err(NOT_ASKED.to_owned()) }, None));
+            return (id, Asked::failed(address, NOT_ASKED.to_owned()));
         }
-        ask_one(
-            quorum,
-            (Some(&observed.cluster_id), id),
-            address,
-            if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) },
-        )
+        let patience = if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) };
+        (id, ask_one(quorum, (&observed.cluster_id, id), address, patience))
     });
-    for (id, (controller, started)) in controllers {
+    for (id, Asked { controller, report, started }) in controllers {
         // A restart takes less time than a fetch counts. The leader may never count a fetch of the new process.
         if let (Some(voter), Some(started)) = (observed.voters.get_mut(&id), started)
             && voter.since_fetch.is_some_and(|it| started + it > described_at)
             && id != observed.leader_id
         {
             (voter.since_fetch, voter.since_caught_up) = (None, None);
+        }
+        if controller.info.is_ok() || observed.voters.contains_key(&id) {
+            observed.reports.insert(id, report);
         }
         observed.controllers.insert(id, controller);
     }
@@ -101,37 +100,47 @@ pub fn ask_each(
     addresses: BTreeMap<NodeId, String>,
 ) -> BTreeMap<NodeId, Controller> {
     at_once(addresses.into_iter(), |(id, address)| {
-        let (id, (controller, _)) = ask_one(quorum, (None, id), address, Duration::MAX);
-        (id, controller)
+        let info =
+            quorum.connect_within(&address, Duration::MAX).and_then(|mut it| ask(&mut it, id));
+        (id, Controller { address, info: info.map_err(|why| why.to_string()) })
     })
 }
 
-/// Also returns when its process has started, if it tells that.
-fn ask_one(
-    quorum: &Quorum,
-    (cluster_id, id): (Option<&str>, NodeId),
-    address: String,
-    patience: Duration,
-) -> (NodeId, (Controller, Option<Instant>)) {
-    let mut started = None;
-    let info = quorum.connect_within(&address, patience).and_then(|mut admin| {
-        let info = ask(&mut admin, id)?;
-        if info.program == Program::Quorate {
-            started = start_of(&mut admin);
-        }
-        match cluster_id {
-            Some(it) if admin.connection().is_other_node(it, id)? => {
-                Err(ClientError::Unexpected(OTHER_CLUSTER.to_owned()))
-            }
-            _ => Ok(info),
-        }
-    });
-    (id, (Controller { address, info: info.map_err(|why| why.to_string()) }, started))
+/// What one controller has said on one connection.
+struct Asked {
+    controller: Controller,
+    report: Result<TimedReport, String>,
+    /// When its process has started, if it tells that.
+    started: Option<Instant>,
 }
 
-fn start_of(admin: &mut Admin) -> Option<Instant> {
-    let report: NodeReport = questions::ask(admin.connection(), Question::Report).ok()?;
-    Instant::now().checked_sub(Duration::from_millis(report.uptime_ms?))
+impl Asked {
+    fn failed(address: String, why: String) -> Asked {
+        let controller = Controller { address, info: Err(why.clone()) };
+        Asked { controller, report: Err(why), started: None }
+    }
+}
+
+fn ask_one(
+    quorum: &Quorum,
+    (cluster_id, id): (&str, NodeId),
+    address: String,
+    patience: Duration,
+) -> Asked {
+    let asked = quorum.connect_within(&address, patience).and_then(|mut admin| {
+        let info = ask(&mut admin, id)?;
+        if admin.connection().is_other_node(cluster_id, id)? {
+            return Err(ClientError::Unexpected(OTHER_CLUSTER.to_owned()));
+        }
+        Ok((info, questions::report(admin.connection())))
+    });
+    let (info, report) = match asked {
+        Ok(both) => both,
+        Err(why) => return Asked::failed(address, why.to_string()),
+    };
+    let uptime = report.as_ref().ok().and_then(|it| it.report.uptime_ms).map(Duration::from_millis);
+    let started = uptime.and_then(|it| Instant::now().checked_sub(it));
+    Asked { controller: Controller { address, info: Ok(info) }, report, started }
 }
 
 /// The addresses at which no node responded.

@@ -4,7 +4,7 @@ use crate::driver::clock::wall_ms;
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};
 use quorate_ops::calls::{FailedCalls, can_elect, electors};
-use quorate_ops::health::{Reports, TimedReport};
+use quorate_ops::health::TimedReport;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question, field, tagged};
 use quorate_ops::stop_node::{can_return, enough_can_vote, others_can_log_in};
@@ -34,13 +34,11 @@ pub fn ask<T: DeserializeOwned>(
     serde_json::from_slice(content).map_err(|it| format!("its response cannot be read: {it}"))?
 }
 
-/// The reports of the controllers that belong to the quorum.
-pub fn reports(observed: &ObservedQuorum, client: &Options) -> Reports {
-    ask_all(observed, client, |connection| {
-        let asked_ms = wall_ms();
-        let report = ask(connection, Question::Report)?;
-        Ok(TimedReport { report, asked_ms, received_ms: wall_ms() })
-    })
+/// A controller's report.
+pub(super) fn report(connection: &mut Connection) -> Result<TimedReport, String> {
+    let asked_ms = wall_ms();
+    let report = ask(connection, Question::Report)?;
+    Ok(TimedReport { report, asked_ms, received_ms: wall_ms() })
 }
 
 /// Lets the followers that have caught up call each other.
@@ -56,29 +54,23 @@ pub fn failed_calls(observed: &ObservedQuorum, client: &Options) -> FailedCalls 
 }
 
 /// Fails if the controllers report a reason not to stop this voter.
-pub fn check_stop(
-    observed: &ObservedQuorum,
-    reports: &Reports,
-    client: &Options,
-    id: NodeId,
-) -> Result<(), String> {
+pub fn check_stop(observed: &ObservedQuorum, client: &Options, id: NodeId) -> Result<(), String> {
     if !observed.voters.contains_key(&id) {
         return Ok(());
     }
-    others_can_log_in(reports, id)?;
-    check_rest(observed, reports, client, id, majority(observed.voters.len()))?;
-    can_return(reports, id)
+    others_can_log_in(&observed.reports, id)?;
+    check_rest(observed, client, id, majority(observed.voters.len()))?;
+    can_return(&observed.reports, id)
 }
 
 /// Fails if the voters other than `id` look like `needed` working ones, but report that they are not.
 pub fn check_rest(
     observed: &ObservedQuorum,
-    reports: &Reports,
     client: &Options,
     id: NodeId,
     needed: usize,
 ) -> Result<(), String> {
-    enough_can_vote(reports, &stop_controller(observed, id).caught_up, needed)?;
+    enough_can_vote(&observed.reports, &stop_controller(observed, id).caught_up, needed)?;
     if id != observed.leader_id {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! The checks of `quorate quorum safe-to-stop`, for the endpoint `/safe-to-stop`. They run on a thread of their own.
 
 use super::observe::observe_at;
-use super::questions::{TIMEOUT, check_stop, reports};
+use super::questions::{TIMEOUT, check_stop};
 use crate::net::voter_calls::VoterCalls;
 use quorate_base::NodeId;
 use quorate_client::{ClientError, Options, Quorum};
@@ -84,7 +84,7 @@ fn check(
         return Err("a controller of another cluster responds at the address of a voter; check advertised.listeners".to_owned());
     }
     may_stop(&observed, id, false)?;
-    check_stop(&observed, &reports(&observed, client), client, id)?;
+    check_stop(&observed, client, id)?;
     Ok(String::new())
 }
 
