@@ -3,7 +3,7 @@
 
 use crate::support::running::AUTHORIZER;
 use crate::support::three::{Controller, three_with};
-use crate::support::{Server, free_ports, quorate, wait_until};
+use crate::support::{Server, free_ports, quorate, wait_for, wait_until};
 use quorate_client::{Connection, Options};
 use quorate_protocol::messages::controller_registration_request::Listener;
 use quorate_protocol::messages::create_acls_request::AclCreation;
@@ -257,11 +257,13 @@ fn fetch_before_a_restart_does_not_count() {
         "quorate.controller.principals=User:typo",
     ];
     restart(&all[first], &mut servers[first], &wrong.map(str::to_owned));
-    all[first].await_ready();
+    let why =
+        |(code, text): &(u16, String)| *code == 503 && text.contains("does not count this voter");
+    wait_for("it says why it is not ready", || all[first].get("/readyz").filter(why));
     ask().assert_out(3, &format!("node {} has never caught up", all[first].id));
 }
 
-/// A removed controller stays registered. Whoever has its address now must not get the controllers' password.
+/// A removed controller stays registered. Whoever has its address now must not get the password of the controllers or of a command.
 #[test]
 fn endpoint_calls_only_voters() {
     let all = three_with(&[], &[]);
@@ -286,6 +288,13 @@ fn endpoint_calls_only_voters() {
     wait_until("yes", || endpoint(&all, "1"), |it| it.0 == 200);
     stranger.set_nonblocking(true).expect("a socket");
     assert!(stranger.accept().is_err(), "the leader has connected");
+    for command in
+        [&["status"][..], &["quorum", "status"], &["quorum", "safe-to-stop", "1"], &["history"]]
+    {
+        let answer = quorate(&[command, &["-b", &leader.address]].concat());
+        assert!(answer.exit_code == 0 || !answer.out.is_empty(), "{answer:?}");
+        assert!(stranger.accept().is_err(), "{command:?} has connected");
+    }
 }
 
 /// Below metadata.version 3.7 no command can ask a controller. And a static quorum works whatever its nodes advertise.

@@ -7,7 +7,7 @@ use quorate_base::NodeId;
 use quorate_client::{
     Admin, CONTROLLERS, ClientError, DescribedQuorum, NoLeader, Quorum, host_port,
 };
-use quorate_ops::report::{NodeReport, Question};
+use quorate_ops::health::TimedReport;
 use quorate_ops::{Controller, ControllerInfo, ObservedQuorum, Program, Setting};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -27,6 +27,9 @@ const FETCHES_WITHIN: Duration = Duration::from_secs(2);
 const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
 /// Why nothing is known about a controller, although its address responds.
 const OTHER_NODE: &str = "a node with another id has its address now";
+/// A removed controller stays registered. Whoever has its address now must not get this client's password.
+const NOT_ASKED: &str =
+    "it was not asked, because it is no voter and does not fetch from the leader";
 const OTHER_CLUSTER: &str =
     "a controller of another cluster responds there; check advertised.listeners";
 
@@ -69,20 +72,22 @@ pub fn observe_at(
             .any(|it| it.key.id == id && it.fetched_within(FETCHES_WITHIN))
     };
     let controllers = at_once(addresses.into_iter(), |(id, address)| {
-        ask_one(
-            quorum,
-            (Some(&observed.cluster_id), id),
-            address,
-            if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) },
-        )
+        if observed.replica(id).is_none() {
+            return (id, Asked::failed(address, NOT_ASKED.to_owned()));
+        }
+        let patience = if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) };
+        (id, ask_one(quorum, (&observed.cluster_id, id), address, patience))
     });
-    for (id, (controller, started)) in controllers {
+    for (id, Asked { controller, report, started }) in controllers {
         // A restart takes less time than a fetch counts. The leader may never count a fetch of the new process.
         if let (Some(voter), Some(started)) = (observed.voters.get_mut(&id), started)
             && voter.since_fetch.is_some_and(|it| started + it > described_at)
             && id != observed.leader_id
         {
             (voter.since_fetch, voter.since_caught_up) = (None, None);
+        }
+        if controller.info.is_ok() || observed.voters.contains_key(&id) {
+            observed.reports.insert(id, report);
         }
         observed.controllers.insert(id, controller);
     }
@@ -95,37 +100,47 @@ pub fn ask_each(
     addresses: BTreeMap<NodeId, String>,
 ) -> BTreeMap<NodeId, Controller> {
     at_once(addresses.into_iter(), |(id, address)| {
-        let (id, (controller, _)) = ask_one(quorum, (None, id), address, Duration::MAX);
-        (id, controller)
+        let info =
+            quorum.connect_within(&address, Duration::MAX).and_then(|mut it| ask(&mut it, id));
+        (id, Controller { address, info: info.map_err(|why| why.to_string()) })
     })
 }
 
-/// Also returns when its process has started, if it tells that.
-fn ask_one(
-    quorum: &Quorum,
-    (cluster_id, id): (Option<&str>, NodeId),
-    address: String,
-    patience: Duration,
-) -> (NodeId, (Controller, Option<Instant>)) {
-    let mut started = None;
-    let info = quorum.connect_within(&address, patience).and_then(|mut admin| {
-        let info = ask(&mut admin, id)?;
-        if info.program == Program::Quorate {
-            started = start_of(&mut admin);
-        }
-        match cluster_id {
-            Some(it) if admin.connection().is_other_node(it, id)? => {
-                Err(ClientError::Unexpected(OTHER_CLUSTER.to_owned()))
-            }
-            _ => Ok(info),
-        }
-    });
-    (id, (Controller { address, info: info.map_err(|why| why.to_string()) }, started))
+/// What one controller has said on one connection.
+struct Asked {
+    controller: Controller,
+    report: Result<TimedReport, String>,
+    /// When its process has started, if it tells that.
+    started: Option<Instant>,
 }
 
-fn start_of(admin: &mut Admin) -> Option<Instant> {
-    let report: NodeReport = questions::ask(admin.connection(), Question::Report).ok()?;
-    Instant::now().checked_sub(Duration::from_millis(report.uptime_ms?))
+impl Asked {
+    fn failed(address: String, why: String) -> Asked {
+        let controller = Controller { address, info: Err(why.clone()) };
+        Asked { controller, report: Err(why), started: None }
+    }
+}
+
+fn ask_one(
+    quorum: &Quorum,
+    (cluster_id, id): (&str, NodeId),
+    address: String,
+    patience: Duration,
+) -> Asked {
+    let asked = quorum.connect_within(&address, patience).and_then(|mut admin| {
+        let info = ask(&mut admin, id)?;
+        if admin.connection().is_other_node(cluster_id, id)? {
+            return Err(ClientError::Unexpected(OTHER_CLUSTER.to_owned()));
+        }
+        Ok((info, questions::report(admin.connection())))
+    });
+    let (info, report) = match asked {
+        Ok(both) => both,
+        Err(why) => return Asked::failed(address, why.to_string()),
+    };
+    let uptime = report.as_ref().ok().and_then(|it| it.report.uptime_ms).map(Duration::from_millis);
+    let started = uptime.and_then(|it| Instant::now().checked_sub(it));
+    Asked { controller: Controller { address, info: Ok(info) }, report, started }
 }
 
 /// The addresses at which no node responded.
@@ -135,11 +150,12 @@ pub fn silent_addresses(observed: &ObservedQuorum) -> Vec<&str> {
     silent.map(|it| it.address.as_str()).collect()
 }
 
-/// Like [`addresses`], with one id for each address. A controller that is gone stays registered, and another one may have its
-/// address now. The one that fetched last keeps the address.
+/// The addresses of the voters and of the controllers that fetch, with one id for each address. A controller that is gone stays
+/// registered, and anybody may have its address now. The one that fetched last keeps the address.
 pub fn distinct_addresses(described: &mut DescribedQuorum) -> BTreeMap<NodeId, String> {
     let mut all = Vec::from_iter(addresses(described));
     let replicas = described.quorum.current_voters.iter().chain(&described.quorum.observers);
+    all.retain(|(id, _)| replicas.clone().any(|it| it.replica_id == id.0));
     all.sort_by_key(|(id, _)| {
         replicas.clone().filter(|it| it.replica_id == id.0).map(|it| it.last_fetch_timestamp).max()
     });
