@@ -36,7 +36,7 @@ fn delete_and_start_again(deleted: &str) {
     let has_files =
         || ["quorate.committed", "quorate-audit.log"].iter().all(|it| node.dir().join(it).exists());
     wait_for("it has written its first files", || has_files().then_some(()));
-    server.signal("STOP");
+    server.freeze();
     fs::remove_dir_all(node.dir().join(deleted)).expect("deleted");
     server.signal("CONT");
 
@@ -127,7 +127,7 @@ fn changes_survive_deletion_before_a_new_segment() {
     let node = Node::standalone(1);
     let settings = ["internal.metadata.log.segment.bytes=1", "metadata.max.idle.interval.ms=10"];
     let server = node.start_with(&settings.map(str::to_owned));
-    server.signal("STOP");
+    server.freeze();
     let gone = node.dir().with_file_name("gone");
     fs::rename(node.dir(), gone).expect("moved");
     server.signal("CONT");

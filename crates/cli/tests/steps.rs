@@ -51,7 +51,7 @@ fn pause_of_the_controller_does_not_count_for_sessions() {
     let mut broker = running.broker(11, 9092);
     let last_heartbeat = Instant::now();
     assert!(!broker.heartbeat().unwrap().is_fenced);
-    running.server.signal("STOP");
+    running.server.freeze();
     // The pause is the fault.
     std::thread::sleep(pause);
     running.server.signal("CONT");

@@ -229,7 +229,7 @@ fn status_does_not_wait_for_a_frozen_controller() {
     let leader = alone(&[]);
     let frozen = leader.observer(2);
     status_of(&leader, 2);
-    frozen.server.signal("STOP");
+    frozen.server.freeze();
     let problem =
         wait_for("it is frozen", || Some(status_of(&leader, 2)["problem"].as_str()?.to_owned()));
     assert!(

@@ -7,6 +7,8 @@ pub mod three;
 
 pub use quorate_testkit::{DEADLINE, http_get, wait_for, wait_until};
 
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::Pid;
 use quorate_base::{Prng, Uuid};
 use quorate_client::Admin;
 use quorate_protocol::AnyRequest;
@@ -257,6 +259,14 @@ impl Server {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill").args([&format!("-{name}"), &pid]).status();
         assert!(sent.expect("kill runs").success());
+    }
+
+    /// Sends SIGSTOP, and waits until all threads have stopped. They can still run after `kill` has returned.
+    pub fn freeze(&self) {
+        self.signal("STOP");
+        let pid = Pid::from_raw(self.child.id().try_into().expect("a pid"));
+        let status = waitpid(pid, Some(WaitPidFlag::WUNTRACED)).expect("a child");
+        assert!(matches!(status, WaitStatus::Stopped(..)), "{status:?}");
     }
 
     pub fn is_running(&mut self) -> bool {
