@@ -376,8 +376,8 @@ fn walks_find_every_missing_rule() {
         (M::ErasesAllClaims, F::DetachedWithReplicas, 0),
         (M::WaitsForUnusedVolumes, F::Stuck, 29),
         (M::LeavesEvictedVoters, F::Stuck, 1),
-        (M::GuessesLogVolume, F::WrongLogVolume, 0),
-        (M::HidesLockOut, F::Stuck, 2),
+        (M::GuessesLogVolume, F::WrongLogVolume, 48),
+        (M::HidesLockOut, F::Stuck, 18),
     ] {
         let is_found = |seed: &u64| {
             fault_of(*seed, Some(mutant)) == Some(fault) && fault_of(*seed, None).is_none()
