@@ -106,6 +106,24 @@ fn controller_that_cannot_create_files_stops_a_roll() {
 }
 
 #[test]
+fn controller_with_an_emptied_vote_may_not_stop() {
+    let all = three_with(&[], &[]);
+    let _servers: Vec<_> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let ask = |line: &[&str]| quorate(&[line, &["-b", &all[0].address]].concat());
+    let files = ["quorate.vote", "__cluster_metadata-0/quorum-state"];
+    let files = files.map(|it| all[0].node.dir().join(it));
+    // An election writes the file again.
+    wait_for("safe-to-stop names the file", || {
+        fs::write(&files[0], b"").expect("emptied");
+        let out = ask(&["quorum", "safe-to-stop", "1"]).out;
+        (out.starts_with("no: ") && out.contains("quorate.vote is not readable")).then_some(())
+    });
+    files.iter().for_each(|it| fs::remove_file(it).expect("deleted, as it advises"));
+    ask(&["quorum", "safe-to-stop", "1", "--wait"]).assert_out(0, "yes: ");
+}
+
+#[test]
 fn copy_of_a_directory_does_not_write_into_a_linked_log() {
     let (node, copy) = (Node::standalone(1), Node::dynamic(1));
     let (folder, disk) =

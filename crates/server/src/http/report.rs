@@ -41,7 +41,8 @@ impl HttpState {
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
                 .iter()
-                .find_map(|it| it.borrow().clone()),
+                .find_map(|it| it.borrow().clone())
+                .or_else(|| self.files.borrow().damaged_vote.clone()),
             unwritable: self.unwritable(view.as_deref(), now),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),

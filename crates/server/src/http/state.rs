@@ -262,7 +262,7 @@ impl HttpState {
             waiting_requests: self.waiting.count(),
             process: ProcessStats::read(),
             started_ms: self.started_ms,
-            files: *self.files.borrow(),
+            files: self.files.borrow().clone(),
             hash: (hash_offset >= 0).then(|| (hash_offset, self.metric_hash.1.load(Relaxed))),
             snapshot: view.as_deref().and_then(|view| self.snapshot(view, now)),
             standbys: view

@@ -1,12 +1,16 @@
 //! The state of the log directory's files and file system. It is checked at intervals, on another thread than the
 //! sockets, because a disk may be slow.
 
-use quorate_storage::{DiskSpace, QUORUM_STATE, VOTE, parse_quorum_state, parse_vote};
+use quorate_storage::{
+    DiskSpace, FileDisk, QUORUM_STATE, StorageError, VOTE, VoteStore, parse_quorum_state,
+    parse_vote,
+};
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 /// The result of one check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskStatus {
     /// Bytes that this process can still write to the file system.
     pub disk_free_bytes: Option<u64>,
@@ -15,16 +19,21 @@ pub struct DiskStatus {
     /// How many of the two vote files exist, are valid, and have the newest epoch; `None` before the first vote was
     /// saved.
     pub valid_vote_files: Option<u64>,
+    /// Why the next start would refuse the vote files, and how to repair them.
+    pub damaged_vote: Option<String>,
 }
 
 impl DiskStatus {
     /// Checks the log directory `root`. The metadata log is in `metadata_dir`.
     pub fn look(root: &Path, metadata_dir: &Path) -> DiskStatus {
         let space = DiskSpace::of(root).ok();
+        let vote = VoteStore::new(Arc::new(FileDisk), root, metadata_dir).load();
+        let damage = vote.err().filter(|it| matches!(it, StorageError::BadFile { .. }));
         DiskStatus {
             disk_free_bytes: space.map(|it| it.free_bytes),
             disk_size_bytes: space.map(|it| it.size_bytes),
             valid_vote_files: valid_vote_files(root, metadata_dir),
+            damaged_vote: damage.map(|it| it.to_string()),
         }
     }
 }
@@ -51,8 +60,7 @@ fn count_homes(root: &Path, metadata_dir: &Path) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_storage::{ElectionState, FileDisk, QuorumStateVersion, VoteStore};
-    use std::sync::Arc;
+    use quorate_storage::{ElectionState, QuorumStateVersion};
 
     #[test]
     fn a_lost_damaged_or_stale_home_of_the_vote_is_seen() {
