@@ -233,8 +233,10 @@ impl HeartbeatingBrokers {
         for id in 1..=count {
             let (incarnation, directory) = (Uuid::random(&mut prng), Uuid::random(&mut prng));
             let cluster_id = cluster_id.to_string();
-            let mut broker =
-                SimulatedBroker::register(leader, &cluster_id, id, incarnation, directory)?;
+            // Kafka's first leader refuses every broker until it has written the metadata version.
+            let mut broker = wait_for(&format!("broker {id} is registered"), DEADLINE, || {
+                Ok(SimulatedBroker::register(leader, &cluster_id, id, incarnation, directory)?)
+            })?;
             wait_for(&format!("broker {id} is unfenced"), DEADLINE, || {
                 let is_fenced = broker.heartbeat()?.is_fenced;
                 // A broker that registers again keeps its epoch, but its new registration has a later offset.
