@@ -19,6 +19,8 @@ use std::time::Duration;
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// When another node claims to lead, it looks sooner, but at most this often.
 const LOOK_AT_MOST: Duration = Duration::from_secs(1);
+/// How long a voter that was just recovered or restored lets the earlier voters elect a leader.
+const EARLIER_ELECTION: Duration = Duration::from_secs(10);
 /// How often the log repeats a warning about the same other quorum.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
 
@@ -29,6 +31,8 @@ pub(crate) struct LoneVoter {
     /// `lead_at` has come.
     open: BTreeSet<PeerAddress>,
     lead_at: Time,
+    /// Whether `lead_at` includes [`EARLIER_ELECTION`].
+    waits_for_election: bool,
     pub later_members: LaterMembers,
     looked_at: Time,
     look_at: Time,
@@ -52,6 +56,7 @@ impl Raft {
         LoneVoter {
             open: self.configured_others().into_iter().collect(),
             lead_at: now + self.config.request_timeout,
+            waits_for_election: false,
             later_members: LaterMembers::default(),
             looked_at: now,
             look_at: now + LOOK_AGAIN,
@@ -192,6 +197,7 @@ impl Raft {
         if leader == self.config.node_id.0 || !self.is_only_voter() {
             return;
         }
+        self.wait_for_earlier_voters(cx, &call.to, partition.current_leader.leader_epoch);
         if leader < 0 {
             if self.may_have_later_members(cx.now.time) {
                 self.send(cx, call.to.clone(), Purpose::DescribeOtherLeader, describe_request());
@@ -207,6 +213,28 @@ impl Raft {
         self.send(cx, to, Purpose::DescribeOtherLeader, describe_request());
     }
 
+    /// A controller has responded from `epoch`. If this log was just recovered or restored by mistake, the earlier voters may
+    /// be in an election. Once they have learned this voter's epoch, they elect nobody again. So it asks again for a while.
+    fn wait_for_earlier_voters(&mut self, cx: &mut Cx, at: &PeerAddress, epoch: Epoch) {
+        let has_never_led = self.is_about_to_lead_alone() && self.epoch == self.last_recovery();
+        if !has_never_led || epoch <= 0 || !self.was_recovered_since(epoch) {
+            return;
+        }
+        if !std::mem::replace(&mut self.lone_voter.waits_for_election, true) {
+            self.lone_voter.lead_at = cx.now.time + EARLIER_ELECTION;
+            let why = format!(
+                "the controller at {}:{} still runs in epoch {epoch}, from before this node was recovered or restored. This node \
+                 leads in {} s, unless the earlier quorum works by then",
+                at.host,
+                at.port,
+                EARLIER_ELECTION.as_secs()
+            );
+            self.warn(cx, why);
+        }
+        self.lone_voter.open.insert(at.clone());
+        self.peers.failed(at, cx.now.time);
+    }
+
     /// Handles the other leader's description of its quorum.
     pub(crate) fn other_leader_described(
         &mut self,
@@ -214,6 +242,11 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
+        let waits = self.lone_voter.waits_for_election && self.is_about_to_lead_alone();
+        if waits {
+            // This call has ended the pause before the next one.
+            self.peers.failed(&call.to, cx.now.time);
+        }
         let Some(other) = described_partition(&result) else { return };
         if self.leave_to_later_members(cx, call, other) {
             return;
@@ -228,6 +261,10 @@ impl Raft {
         // A node that leads without the only voter leads another quorum, even if both were once voters of the same
         // quorum.
         if !leads || other.leader_id == self.config.node_id.0 || !self.is_only_voter() {
+            return;
+        }
+        if waits && other.high_watermark < 0 {
+            // That leader has just been elected, and is asked again.
             return;
         }
         // Old voters that a recovery removed may be running again. By then the brokers follow the recovered node.

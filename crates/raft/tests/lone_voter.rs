@@ -1,6 +1,7 @@
 //! The only voter of a quorum finds another quorum of its cluster: one of the two is a mistake.
 
 use crate::replica::*;
+use quorate_base::RECOVERY_EPOCH_MARGIN;
 
 /// The directory of node 1 was formatted as a quorum of its own. Node 2 leads the real one.
 fn formatted_alone(configured: &[NodeId]) -> (Replica, Vec<Action>) {
@@ -132,12 +133,51 @@ fn recovered_node_yields_to_working_voters() {
     assert_eq!((told.leader_id, told.leader_epoch), (-1, 3), "they learn no epoch from it");
     let actions = one.respond(rpc, leads(2, 3));
     let rpc = sent_describe(&actions).expect("it asks the leader itself");
-    let mut quorum = quorum_of(2, 3, 5);
+    assert!(stops(&one.respond(rpc, two_voters(5))));
+}
+
+/// Node 2 leads two voters in epoch 3.
+fn two_voters(high_watermark: i64) -> PeerResponse {
+    let mut quorum = quorum_of(2, 3, high_watermark);
     if let PeerResponse::DescribeQuorum(response) = &mut quorum {
         let voters = &mut response.topics[0].partitions[0].current_voters;
         voters.push(voters[0].clone());
     }
-    assert!(stops(&one.respond(rpc, quorum)));
+    quorum
+}
+
+/// Node 1 was restored by mistake, and starts while the real voters restart one after the other.
+#[test]
+fn restored_node_waits_for_the_election_of_earlier_voters() {
+    let restored = || {
+        let setup = Setup {
+            dynamic: true,
+            voters: vec![NodeId(1)],
+            bootstrap_servers: vec![("n2".to_owned(), 9093)],
+            state: Some(epoch(RECOVERY_EPOCH_MARGIN)),
+            committed: Some(at(10, 4)),
+            last_recovery: Some(RECOVERY_EPOCH_MARGIN),
+            ..Setup::default()
+        };
+        let (mut one, actions) = setup.start();
+        one.ignores_describe = true;
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        let actions = one.respond(rpc, leads(-1, 2));
+        assert!(warnings(&actions).contains("still runs in epoch 2"), "{actions:?}");
+        one
+    };
+    let mut one = restored();
+    // A leader has no high watermark until its first record is committed.
+    for high_watermark in [-1, 5] {
+        let (rpc, _) = sent_fetch(&one.timeout()).expect("it asks again");
+        let rpc = sent_describe(&one.respond(rpc, leads(2, 3))).expect("it asks the leader itself");
+        let actions = one.respond(rpc, two_voters(high_watermark));
+        assert_eq!(stops(&actions), high_watermark > 0);
+        assert_eq!((one.raft.role(), warnings(&actions).as_str()), (Role::Unattached, ""));
+    }
+    let mut one = restored();
+    one.until(Role::Leader);
+    assert!((10_000..12_000).contains(&one.ms), "they elect nobody: {} ms", one.ms);
 }
 
 /// The real quorum has one voter. While it was down, new voters were formatted with its cluster id, or a backup was
