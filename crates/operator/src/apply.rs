@@ -300,15 +300,22 @@ pub async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> 
     for mut object in objects {
         let kind = object["kind"].as_str().unwrap_or_default().to_owned();
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let is_own = ownership::check(&api_of(place, &object), &name, &place.cluster).await;
-        is_own.map_err(|why| format!("{kind} {name}: {why}"))?;
+        let api = api_of(place, &object);
+        let existing = ownership::check(&api, &name, &place.cluster).await;
+        let existing = existing.map_err(|why| format!("{kind} {name}: {why}"))?;
         set_owner(snapshot, &mut object);
         // A pod cannot be changed. A claim that cannot grow must not prevent its pod.
-        let created = if kind == "Pod" || kind == "PersistentVolumeClaim" {
-            create_once(place, object).await
-        } else {
-            let (api, parameters) = (api_of(place, &object), PatchParams::apply(MANAGER).force());
-            api.patch(&name, &parameters, &Patch::Apply(&object)).await.map(drop).map_err(text)
+        let created = match (kind.as_str(), existing) {
+            ("Pod", Some(pod)) if !pod.labels().contains_key(CLUSTER) => {
+                Err(format!("it exists without the label {CLUSTER}; add that, or delete the pod"))
+            }
+            // Kubernetes would check the size and the quota before it notices the name.
+            ("Pod" | "PersistentVolumeClaim", Some(_)) => Ok(()),
+            ("Pod" | "PersistentVolumeClaim", None) => create_once(place, object).await,
+            _ => {
+                let parameters = PatchParams::apply(MANAGER).force();
+                api.patch(&name, &parameters, &Patch::Apply(&object)).await.map(drop).map_err(text)
+            }
         };
         created.map_err(|why| format!("{kind} {name}: {why}"))?;
     }

@@ -63,7 +63,7 @@ pub fn replaced<'a>(pod: &'a Pod, claims: &Claims) -> Vec<&'a str> {
 }
 
 /// The claim with this name, unless it is being deleted. A user may have brought it without the cluster's label.
-async fn named(place: &Place, name: &str) -> Result<Claims, String> {
+pub async fn named(place: &Place, name: &str) -> Result<Claims, String> {
     // A list needs no further right.
     let named = ListParams::default().fields(&format!("metadata.name={name}"));
     let found = api(place).list(&named).await.map_err(text)?.items.into_iter();

@@ -3,10 +3,10 @@
 use crate::exposure::Exposure;
 use crate::objects::{
     BROKER_ROLE, CERTIFICATE_END, CERTIFICATE_ISSUER, CLUSTER, CLUSTER_ID, COMPONENT,
-    CONTROL_PLANE, DELETE_CLAIMS, FILE_CONTROLLERS, FILE_SETTINGS, Kind, POD_NAME, REPLICATION,
-    REVISION, STRIMZI_REVISION, annotation, hash, is_set,
+    CONTROL_PLANE, DELETE_CLAIMS, FILE_CONTROLLERS, FILE_SETTINGS, FORMAT, Kind, POD_NAME,
+    REPLICATION, REVISION, STRIMZI_REVISION, annotation, hash, is_set,
 };
-use crate::pods::{has_ended, pending_command};
+use crate::pods::{NODE_CONTAINER, has_ended, is_pending};
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
 use crate::secrets::Secrets;
 use crate::security::authentication;
@@ -100,6 +100,7 @@ impl ClusterSpec<'_> {
         labels["strimzi.io/controller-role"] = json!(roles.is_controller.to_string());
         let mut annotations =
             json!({ REVISION: format!("{revision:x}"), FILE_SETTINGS: dynamic.join(",") });
+        annotations[FORMAT] = json!(format!("{:x}", hash(&format["command"].to_string())));
         if self.seen.queue.static_voters().is_none() {
             let is_controller =
                 |id: &NodeId| self.seen.roles(*id).is_some_and(|it| it.is_controller);
@@ -144,9 +145,8 @@ impl ClusterSpec<'_> {
         let settings = settings(self.kafka);
         let mut in_file = annotation(pod, FILE_SETTINGS).unwrap_or_default().split(',');
         // How volumes are formatted matters only until that has succeeded. The cluster id changes if claims get their label late.
-        let format = &wanted["spec"]["initContainers"][0];
-        let is_stuck =
-            pending_command(pod, "format").is_some_and(|it| format["command"] != json!(it));
+        let format = &wanted["metadata"]["annotations"][FORMAT];
+        let is_stuck = is_pending(pod) && annotation(pod, FORMAT).is_some_and(|it| format != it);
         wanted["metadata"]["annotations"][REVISION] == revision
             && !is_stuck
             && in_file.all(|it| it.is_empty() || settings.contains_key(it))
@@ -186,7 +186,7 @@ impl ClusterSpec<'_> {
                 "securityContext": container_security(),
             })
         };
-        let mut main = container("kafka", run, &variables);
+        let mut main = container(NODE_CONTAINER, run, &variables);
         main["ports"] = self.ports(roles);
         let port = if roles.is_broker { REPLICATION } else { CONTROL_PLANE };
         main["readinessProbe"] = json!({ "tcpSocket": { "port": port }, "periodSeconds": 5 });

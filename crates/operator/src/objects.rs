@@ -18,6 +18,8 @@ pub const BROKER_ROLE: &str = "strimzi.io/broker-role";
 pub const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 /// The annotation with a hash of what the operator wanted when it wrote an object.
 pub const REVISION: &str = "quorate.io/revision";
+/// The annotation of a pod with a hash of the command that formats its volumes. A webhook may change the command itself.
+pub const FORMAT: &str = "quorate.io/format";
 /// The annotation of a pod with the dynamic settings that its file has too.
 pub const FILE_SETTINGS: &str = "quorate.io/file-settings";
 /// The annotation of a pod with the end of the certificate that it read at its start, in seconds since 1970.

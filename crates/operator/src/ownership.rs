@@ -9,19 +9,17 @@ use quorate_reconciler::Founding;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 
-/// Fails if the object with this name belongs to another cluster. One without a cluster is fine: a user may bring a volume claim.
-pub async fn check<K>(api: &Api<K>, name: &str, cluster: &str) -> Result<(), String>
+/// The object with this name. Fails if it belongs to another cluster. One without a cluster is fine: a user may bring a volume claim.
+pub async fn check<K>(api: &Api<K>, name: &str, cluster: &str) -> Result<Option<K>, String>
 where
     K: Resource + Clone + Debug + DeserializeOwned,
 {
     // A list needs no further right.
-    let foreign = ListParams::default()
-        .fields(&format!("metadata.name={name}"))
-        .labels(&format!("{CLUSTER},{CLUSTER}!={cluster}"));
-    let found = api.list(&foreign).await.map_err(text)?.items;
-    match found.first().and_then(|it| it.meta().labels.as_ref()?.get(CLUSTER)) {
+    let named = ListParams::default().fields(&format!("metadata.name={name}"));
+    let found = api.list(&named).await.map_err(text)?.items.pop();
+    match found.as_ref().and_then(|it| it.labels().get(CLUSTER)).filter(|it| *it != cluster) {
         Some(other) => Err(format!("it belongs to cluster {other}; give the pool another name")),
-        None => Ok(()),
+        None => Ok(found),
     }
 }
 

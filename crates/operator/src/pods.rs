@@ -1,11 +1,14 @@
 //! The pods of a Kafka cluster, and the addresses of their processes.
 
-use crate::objects::{CLUSTER, COMPONENT, CONTROL_PLANE, REPLICATION, REST_API, node_of};
+use crate::objects::{CLUSTER, COMPONENT, CONTROL_PLANE, POD_NAME, REPLICATION, REST_API, node_of};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_base::NodeId;
 use quorate_reconciler::Volume;
 use std::collections::BTreeMap;
+
+/// The name of the container that runs a node. Strimzi has the same.
+pub const NODE_CONTAINER: &str = "kafka";
 
 /// The pods of one cluster.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +36,7 @@ impl Pods {
                     sorted.balancer_pod = Some(pod.clone());
                     sorted.balancer = sorted.balancer.or_else(|| address(pod, REST_API));
                 }
-                Some("kafka") => {
+                Some("kafka") if !is_copy(pod) => {
                     sorted.nodes.extend(node_of(&pod.name_any()).map(|id| (id, pod.clone())))
                 }
                 _ => {}
@@ -53,6 +56,13 @@ impl Pods {
     }
 }
 
+/// Whether a pod only has the labels of a node, such as `debug-0`.
+fn is_copy(pod: &Pod) -> bool {
+    let (name, labels) = (pod.name_any(), pod.labels());
+    labels.get(POD_NAME).is_some_and(|it| *it != name)
+        || labels.get(CLUSTER).is_some_and(|it| !name.starts_with(&format!("{it}-")))
+}
+
 /// Whether Kubernetes finds a pod ready.
 pub fn is_ready(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|it| it.conditions.iter().flatten());
@@ -64,16 +74,15 @@ pub fn has_ended(pod: &Pod) -> bool {
     matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Failed" | "Succeeded"))
 }
 
-/// The command of the init container with this name, as long as the pod has not started.
-pub fn pending_command<'a>(pod: &'a Pod, name: &str) -> Option<&'a [String]> {
-    pod.status.as_ref().filter(|it| it.phase.as_deref() == Some("Pending"))?;
-    let containers = pod.spec.as_ref()?.init_containers.as_ref()?;
-    containers.iter().find(|it| it.name == name)?.command.as_deref()
+/// Whether a pod has not started yet.
+pub fn is_pending(pod: &Pod) -> bool {
+    pod.status.as_ref().and_then(|it| it.phase.as_deref()) == Some("Pending")
 }
 
 /// The names of the volumes with a node's logs, in the order of their mounts.
 pub fn data_volumes(pod: &Pod) -> Vec<&str> {
-    let main = pod.spec.iter().flat_map(|it| it.containers.iter().take(1));
+    // A service mesh may put its container first.
+    let main = pod.spec.iter().flat_map(|it| &it.containers).filter(|it| it.name == NODE_CONTAINER);
     main.flat_map(|it| it.volume_mounts.iter().flatten())
         .filter(|it| Volume::is_name(&it.name) && it.mount_path == Volume::mount_path(&it.name))
         .map(|it| it.name.as_str())
@@ -91,4 +100,44 @@ fn address(pod: &Pod, port: &str) -> Option<String> {
 /// Selects the objects of a cluster.
 pub fn selector(cluster: &str) -> String {
     format!("{CLUSTER}={cluster}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifests::tests::with_cluster;
+    use serde_json::{Value, from_value, json};
+
+    fn edited(edit: impl Fn(&mut Value)) -> Pod {
+        let mut pod = with_cluster(|_, _| {}, |it| it.node(NodeId(0)).unwrap().pop().unwrap());
+        edit(&mut pod);
+        from_value(pod).unwrap()
+    }
+
+    #[test]
+    fn webhook_hides_no_volume_and_causes_no_restart() {
+        let pod = edited(|pod| {
+            for list in ["containers", "initContainers"] {
+                let all = pod["spec"][list].as_array_mut().unwrap();
+                all[0]["command"] = json!(["/wrapper"]);
+                all.insert(0, json!({ "name": "proxy" }));
+            }
+            pod["status"] = json!({ "phase": "Pending" });
+        });
+        assert_eq!(data_volumes(&pod), ["data-0"]);
+        assert!(with_cluster(|_, _| {}, |it| it.is_current(NodeId(0), &pod)));
+    }
+
+    #[test]
+    fn copy_of_a_pod_is_no_node() {
+        let nodes = |(name, label): (&str, &str)| {
+            let pod = edited(|pod| {
+                pod["metadata"]["name"] = json!(name);
+                pod["metadata"]["labels"][POD_NAME] = json!(label);
+            });
+            Pods::new(&[pod]).nodes.len()
+        };
+        let pods = [("my-b-0", "my-b-0"), ("my-b-0-copy-1", "my-b-0"), ("tools-0", "tools-0")];
+        assert_eq!(pods.map(nodes), [1, 0, 0]);
+    }
 }

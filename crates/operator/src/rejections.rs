@@ -1,12 +1,12 @@
 //! Asks Kubernetes whether it would accept a node's next pod, before the operator deletes the one that works.
 
 use crate::apply::{api_of, set_owner, text};
-use crate::claims::stored;
+use crate::claims::named;
+use crate::objects::MANAGER;
 use crate::observe::{Place, Snapshot};
-use kube::api::PostParams;
+use kube::api::{Patch, PatchParams, PostParams};
 use quorate_base::NodeId;
 use quorate_reconciler::not_deleted;
-use serde_json::Value;
 
 /// Adds the rejections of the nodes that are about to restart.
 pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
@@ -18,12 +18,14 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
 }
 
 async fn of_node(place: &Place, snapshot: &Snapshot, id: NodeId) -> Result<Option<String>, String> {
-    let is_new = |it: &Value| {
-        it["kind"] == "Pod"
-            || (it["kind"] == "PersistentVolumeClaim" && stored(it, &snapshot.claims).is_none())
+    let Some(manifests) = snapshot.spec(place).node(id) else {
+        return Ok(Some("next pod: there is no certificate for it".to_owned()));
     };
-    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
-    for mut manifest in snapshot.spec(place).node(id).into_iter().flatten().filter(is_new) {
+    let (post, patch) = (
+        PostParams { dry_run: true, ..PostParams::default() },
+        PatchParams::apply(MANAGER).force().dry_run(),
+    );
+    for mut manifest in manifests {
         // A policy may refuse pods without an owner.
         set_owner(snapshot, &mut manifest);
         let [kind, name] = [&manifest["kind"], &manifest["metadata"]["name"]]
@@ -33,7 +35,18 @@ async fn of_node(place: &Place, snapshot: &Snapshot, id: NodeId) -> Result<Optio
             Ok(object) => object,
             Err(error) => return rejected(error.to_string()),
         };
-        match api_of(place, &manifest).create(&dry_run, &object).await {
+        let api = api_of(place, &manifest);
+        let response = match kind {
+            "Pod" => api.create(&post, &object).await,
+            "PersistentVolumeClaim" => {
+                if snapshot.claims.contains_key(name) || !named(place, name).await?.is_empty() {
+                    continue;
+                }
+                api.create(&post, &object).await
+            }
+            _ => api.patch(name, &patch, &Patch::Apply(&manifest)).await,
+        };
+        match response {
             Ok(_) => {}
             // Kubernetes checks the name last. The old pod still counts towards a quota.
             Err(kube::Error::Api(it))

@@ -103,7 +103,8 @@ fn lock_out_advice(seen: &Observed, reason: Reason) -> Option<String> {
     };
     let has_controller =
         |pod: &Pod| seen.pools.get(&pod.pool).is_some_and(|it| it.shape.roles.is_controller);
-    let ready = seen.pods.iter().filter(|(_, it)| it.is_ready && !it.is_ending && has_controller(it));
+    let ready =
+        seen.pods.iter().filter(|(_, it)| it.is_ready && !it.is_ending && has_controller(it));
     let ready = Vec::from_iter(ready.map(|(id, _)| *id));
     if !waits || seen.metadata.is_some() || ready.is_empty() || mutated!(seen, HidesLockOut) {
         return None;
