@@ -14,11 +14,24 @@ use quorate_reconciler::Volume;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The claims with the cluster's label, by name.
+/// The claims of nodes that have the cluster's label, by name.
 pub type Claims = BTreeMap<String, PersistentVolumeClaim>;
 
 fn api(place: &Place) -> Api<PersistentVolumeClaim> {
     Api::namespaced(place.client.clone(), &place.namespace)
+}
+
+/// Leaves out the copies of users, such as `backup-data-my-b-0`. They have the same labels and annotations.
+pub fn of_nodes(cluster: &str, all: Vec<PersistentVolumeClaim>) -> Claims {
+    let named = all.into_iter().map(|it| (it.name_any(), it));
+    named.filter(|(name, _)| pool_of(cluster, name).is_some()).collect()
+}
+
+/// The pool and the node in the name of a claim, even if that pool is missing or does not list the node.
+fn pool_of(cluster: &str, claim: &str) -> Option<(String, NodeId)> {
+    let (volume, node) = claim.split_once(&format!("-{cluster}-"))?;
+    let (pool, _) = node.rsplit_once('-').filter(|_| Volume::is_name(volume))?;
+    Some((pool.to_owned(), node_of(node)?))
 }
 
 fn is_ending(claim: &PersistentVolumeClaim) -> bool {
@@ -116,7 +129,7 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
     ending.extend(spec.seen.nodes().filter(needs_ending));
     let names = || claims.iter().filter(|(_, it)| !is_ending(it)).map(|(name, _)| name);
     let nodes = names().filter_map(|it| node_of(it)).collect();
-    let of_pools = names().filter_map(|it| spec.pool_of_claim(it)).collect();
+    let of_pools = names().filter_map(|it| pool_of(spec.name, it)).collect();
     let seen = &mut snapshot.seen;
     (seen.claims, seen.pool_claims) = (nodes, of_pools);
     (seen.small_claims, seen.ending_claims) = (outdated, ending);
@@ -128,16 +141,6 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
         seen.volume_claims.insert(key);
     }
     Ok(())
-}
-
-/// The cluster id of most claims. A single one may come from a backup of an earlier cluster.
-pub fn cluster_id(claims: &Claims) -> Option<String> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    let live = claims.values().filter(|it| !is_ending(it));
-    for id in live.filter_map(|it| annotation(it, CLUSTER_ID)) {
-        *counts.entry(id).or_default() += 1;
-    }
-    counts.into_iter().max_by_key(|(_, count)| *count).map(|(id, _)| id.to_owned())
 }
 
 /// The claim with the name of this manifest.
@@ -153,14 +156,16 @@ impl ClusterSpec<'_> {
         Volume::is_name(volume).then(|| (id, volume.to_owned()))
     }
 
-    /// The pool and the node in the name of a claim, even if that pool does not list the node.
-    fn pool_of_claim(&self, claim: &str) -> Option<(String, NodeId)> {
-        let id = node_of(claim)?;
-        let is_own = |pool: &&&str| {
-            let volume = claim.strip_suffix(&format!("-{}-{pool}-{id}", self.name));
-            volume.is_some_and(Volume::is_name)
-        };
-        self.pools.keys().find(is_own).map(|it| ((*it).to_owned(), id))
+    /// The cluster id of most claims. Some may come from a backup of an earlier cluster, so those of the pools' nodes come first.
+    pub fn id_of_claims(&self, claims: &Claims) -> Option<String> {
+        let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+        for (name, claim) in claims.iter().filter(|(_, it)| !is_ending(it)) {
+            let Some(id) = annotation(claim, CLUSTER_ID) else { continue };
+            let (used, all) = counts.entry(id).or_default();
+            *used += usize::from(self.volume_of_claim(name).is_some());
+            *all += 1;
+        }
+        counts.into_iter().max_by_key(|(_, counts)| *counts).map(|(id, _)| id.to_owned())
     }
 
     /// The `volumeAttributesClass` in the spec of a node's volume. Without one, a claim keeps what it has.
@@ -266,13 +271,13 @@ mod tests {
         let check = |old: &ClusterSpec<'_>| {
             let new = ClusterSpec { uid: "another", ..old.clone() };
             assert_ne!(new.cluster_id(), old.cluster_id());
-            let id = cluster_id(&stored_claims(old, |_| {}));
+            let id = new.id_of_claims(&stored_claims(old, |_| {}));
             let new = ClusterSpec { formatted_id: id.as_deref(), ..new };
             assert_eq!(new.node(NodeId(0)), old.node(NodeId(0)));
             let end = |it: &mut Value| {
                 it["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z")
             };
-            assert_eq!(cluster_id(&stored_claims(old, end)), None);
+            assert_eq!(new.id_of_claims(&stored_claims(old, end)), None);
         };
         with_cluster(|_, _| {}, check);
     }
@@ -310,11 +315,10 @@ mod tests {
 
     #[test]
     fn name_of_a_claim_tells_its_pool() {
-        let names = ["data-my-b-7", "data-12-my-c-0", "data-my-my-b-7", "data-my-other-1"];
-        let pools = with_cluster(|_, _| {}, |cluster| names.map(|it| cluster.pool_of_claim(it)));
+        let names = ["data-my-b-7", "data-12-my-my-c-0", "backup-data-my-b-7", "data-my-b-7-old"];
         assert_eq!(
-            pools,
-            [Some(("b".into(), NodeId(7))), Some(("c".into(), NodeId(0))), None, None]
+            names.map(|it| pool_of("my", it)),
+            [Some(("b".into(), NodeId(7))), Some(("my-c".into(), NodeId(0))), None, None]
         );
     }
 

@@ -298,7 +298,16 @@ impl ClusterSpec<'_> {
         let known = adopted.or_else(|| self.formatted_id.map(str::to_owned));
         // If an adopted cluster loses its queue, only the status has the id. The next status must not replace it.
         let known = known.or_else(|| self.seen.strimzi.cluster_id.clone());
-        known.unwrap_or_else(|| self.uuid(u64::MAX).to_string())
+        known.unwrap_or_else(|| self.own_id())
+    }
+
+    /// Whether that id comes from an earlier cluster.
+    pub fn inherits_id(&self) -> bool {
+        self.cluster_id() != self.own_id()
+    }
+
+    fn own_id(&self) -> String {
+        self.uuid(u64::MAX).to_string()
     }
 
     /// An id that is derived from the uid and the number.

@@ -125,7 +125,7 @@ impl<'a> World<'a> {
         if is_adopted {
             world.claims.values_mut().for_each(|it| it.metadata.annotations = None);
         }
-        world.formatted_id = claims::cluster_id(&world.claims);
+        world.formatted_id = world.spec().id_of_claims(&world.claims);
         world
     }
 
@@ -211,7 +211,7 @@ impl<'a> World<'a> {
             }
             Step::Operate => self.write(self.spec().node(BROKER).unwrap()),
         }
-        self.formatted_id = claims::cluster_id(&self.claims);
+        self.formatted_id = self.spec().id_of_claims(&self.claims);
     }
 
     /// The command fails on a volume of another cluster.

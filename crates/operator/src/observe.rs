@@ -248,10 +248,13 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     let pods = place.list::<Pod>().await?;
     snapshot.pods = Pods::new(&pods);
     strimzi::observe(place, snapshot, &pods).await?;
-    snapshot.claims = claims.into_iter().map(|it| (it.name_any(), it)).collect();
+    snapshot.claims = claims::of_nodes(&place.cluster, claims);
     snapshot.files = node_files::read(&maps);
-    snapshot.formatted_id = claims::cluster_id(&snapshot.claims);
     snapshot.seen.leftovers = ownership::leftovers(snapshot);
+    // The status must not keep the id of claims that Kubernetes is about to delete.
+    let formatted_id = snapshot.spec(place).id_of_claims(&snapshot.claims);
+    snapshot.formatted_id = formatted_id.filter(|_| snapshot.seen.leftovers.is_empty());
+    snapshot.seen.inherits_id = snapshot.spec(place).inherits_id();
     // The next comparisons need to know which nodes have a pod.
     snapshot.seen.pods = snapshot.pods.nodes.keys().map(|id| (*id, Default::default())).collect();
     exposure::observe(place, snapshot, &services, &maps).await?;

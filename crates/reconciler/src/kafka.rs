@@ -233,6 +233,12 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
                  again, delete the Kafka resource and its claims.",
                 join(ids)
             ),
+            _ if seen.kafka.as_ref().is_none_or(|it| it.metadata_version.is_none()) => {
+                "No active controller responds yet. The operator begins no new quorum, because it has found claims, pods or the id of \
+                 an earlier cluster. Look at the controllers' pods, and restore their claims. If most are lost, use quorate recover. \
+                 For an empty cluster, delete the Kafka resource and its claims."
+                    .to_owned()
+            }
             _ => "No active controller responds. The operator keeps trying, and its log says why. If most controllers lost their \
                   volumes, use quorate recover."
                 .to_owned(),

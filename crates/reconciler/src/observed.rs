@@ -39,8 +39,10 @@ pub struct Observed {
     pub pods: BTreeMap<NodeId, Pod>,
     /// The nodes that have a volume claim which is not being deleted. Claims outlive their node.
     pub claims: BTreeSet<NodeId>,
-    /// The same with the pool in the claim's name, if that pool exists.
+    /// The same with the pool in the claim's name. That pool may be missing.
     pub pool_claims: BTreeSet<(String, NodeId)>,
+    /// Whether new volumes get the cluster id of an earlier `Kafka` resource. It comes from claims or from the status.
+    pub inherits_id: bool,
     /// Objects of an earlier `Kafka` resource with this name, such as `Pod a-b-0`. Kubernetes is about to delete them.
     pub leftovers: Vec<String>,
     /// The claims that are not being deleted: the node, and the name of the volume.

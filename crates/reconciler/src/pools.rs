@@ -57,10 +57,17 @@ fn node_ids(
         return ids;
     }
     let has_own_claim = |id: &NodeId| seen.pool_claims.contains(&(name.to_owned(), *id));
+    // Some claims are left from a scale-down, and nothing tells whether this one or that of another pool has the records.
+    let is_doubtful = |id: &NodeId| {
+        let own = seen.pool_claims.iter().filter(|(it, _)| it == name);
+        pool.shape.roles.is_broker
+            && seen.pool_claims.iter().any(|(other, it)| it == id && other != name)
+            && own.count() > pool.replicas
+    };
     // A node with empty volumes must not take the place of one that has data.
     let may_have_data = |id: &NodeId| match &seen.metadata {
         Some(it) => it.brokers.contains_key(id) || it.quorum.voters.contains_key(id),
-        None => seen.claims.contains(id) && !has_own_claim(id),
+        None => seen.claims.contains(id) && (!has_own_claim(id) || is_doubtful(id)),
     };
     // The quorum works without it, and it gets a new directory id like a controller that lost its volume.
     let is_lost_voter = |id: &NodeId| {

@@ -43,15 +43,19 @@ fn stopped_nodes(seen: &Observed, name: &str, pool: &NodePool) -> Vec<NodeId> {
         let metadata = seen.metadata.as_ref();
         metadata.is_none_or(|it| it.brokers.contains_key(id) || it.quorum.voters.contains_key(id))
     };
+    let own = seen.pool_claims.iter().filter(|(it, _)| it == name).map(|(_, id)| *id);
+    let own = Vec::from_iter(own.filter(is_known));
+    // A missing pool may still be restored. That matters only if some of these claims are left from a scale-down.
+    let may_want = |other| seen.pools.get(other).map_or(own.len() > pool.replicas, lacks_status);
     // An id may have been in several pools, one after the other.
     let is_disputed = |id: &NodeId| {
         seen.pods.get(id).is_some_and(|it| it.pool != name)
-            || seen.pool_claims.iter().any(|(other, it)| {
-                it == id && other != name && seen.pools.get(other).is_some_and(lacks_status)
-            })
+            || seen
+                .pool_claims
+                .iter()
+                .any(|(other, it)| it == id && other != name && may_want(other))
     };
-    let own = seen.pool_claims.iter().filter(|(it, _)| it == name).map(|(_, id)| *id);
-    own.filter(|id| is_known(id) && !is_disputed(id)).collect()
+    own.iter().copied().filter(|id| !is_disputed(id)).collect()
 }
 
 /// The roles and volumes that the nodes of a pool have. The queue may be lost, or come from a backup and lack the newer volumes.
@@ -65,6 +69,16 @@ pub(crate) fn shape(seen: &Observed, name: &str, pool: &NodePool) -> Shape {
     if !unknown.is_empty() {
         let visible = visible_shape(seen, pool).volumes.into_iter();
         stored.volumes.extend(visible.filter(|it| it.id().is_some_and(|it| unknown.contains(&it))));
+    }
+    // Claims may get their label after the queue has taken the volume of the log from the spec.
+    let ids = &pool.status.node_ids;
+    let is_proven = |id: &NodeId| {
+        let is_marked = |it: &Volume| seen.log_claims.contains(&(*id, it.name.clone()));
+        seen.has_ready_pod(*id) || stored.volumes.first().is_some_and(is_marked)
+    };
+    let is_guessed = stored.roles.is_controller && !ids.iter().any(is_proven);
+    if let Some(log) = marked_log(seen, ids).filter(|_| is_guessed) {
+        stored.volumes.sort_by_key(|it| it.name != *log);
     }
     stored
 }

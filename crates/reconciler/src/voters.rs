@@ -24,6 +24,10 @@ pub(crate) fn found(seen: &Observed, queue: &mut Queue) {
     let had_quorum = seen.kafka.as_ref().is_some_and(|it| it.metadata_version.is_some())
         && !mutated!(seen, FoundsWithOldId);
     match &queue.founding {
+        // The same is true for the id of another resource. Claims may bring it after the first voters were chosen.
+        _ if seen.inherits_id && !mutated!(seen, FoundsWithOldId) => {
+            queue.founding = Founding::Done
+        }
         // The queue was lost.
         Founding::Undecided if !seen.pods.is_empty() || !seen.claims.is_empty() || had_quorum => {
             queue.founding = Founding::Done;

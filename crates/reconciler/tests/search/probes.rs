@@ -14,7 +14,9 @@ impl World {
     /// Asks all questions.
     pub fn probe(&self) -> Result<(), Fault> {
         self.probe_restore_without_claims()?;
+        self.probe_inherited_id()?;
         self.probe_restore_with_other_log_volume()?;
+        self.probe_late_marks()?;
         self.probe_eviction()?;
         self.probe_erasure()
     }
@@ -38,6 +40,40 @@ impl World {
         self.effects(&mut seen, |it| it);
         let founds = matches!(seen.queue.founding, Founding::Voters(_));
         if had_quorum && founds { Err(Fault::SecondQuorum) } else { Ok(()) }
+    }
+
+    /// A new resource gets the id of this cluster from a user, or from claims that come after its first voters were chosen.
+    fn probe_inherited_id(&self) -> Result<(), Fault> {
+        let Observed { epoch, spec, pools, mutant, .. } = self.truth.clone();
+        let new = Observed { epoch, spec, pools, mutant, ..Observed::default() };
+        let mut founding = new.clone();
+        self.effects(&mut founding, |it| it);
+        for mut seen in [new, founding] {
+            seen.inherits_id = true;
+            self.effects(&mut seen, |it| it);
+            if matches!(seen.queue.founding, Founding::Voters(_)) {
+                return Err(Fault::SecondQuorum);
+            }
+        }
+        Ok(())
+    }
+
+    /// No pod starts, because the queue has another volume for the log than the claims, which have got their label only now.
+    fn probe_late_marks(&self) -> Result<(), Fault> {
+        let mut seen = self.truth.clone();
+        let is_settled = seen.kafka.as_ref().is_some_and(|it| it.is_ready);
+        let shape = seen.queue.shapes.get_mut(POOL).filter(|it| it.roles.is_controller);
+        let (Some(shape), Some(pool), true) = (shape, seen.pools.get(POOL), is_settled) else {
+            return Ok(());
+        };
+        let log = shape.volumes[0].name.clone();
+        shape.volumes.reverse();
+        seen.log_claims = pool.status.node_ids.iter().map(|id| (*id, log.clone())).collect();
+        seen.pods.values_mut().for_each(|it| it.is_ready = false);
+        seen.metadata = None;
+        self.effects(&mut seen, |it| it);
+        let has_moved = seen.queue.shapes[POOL].volumes[0].name != log;
+        if has_moved && !seen.log_claims.is_empty() { Err(Fault::WrongLogVolume) } else { Ok(()) }
     }
 
     /// Queue and pods are lost while the specs name another volume for the log.
