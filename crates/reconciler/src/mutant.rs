@@ -127,7 +127,7 @@ pub enum Mutant {
     FollowsEveryEdit,
     /// A failure around a rebalance always ends its plan.
     WaitsForRebalances,
-    /// Each plan works on the rebalances, although that makes it too old for the nodes.
+    /// Each plan works on the rebalances and all else that can wait, although that makes it too old for the nodes.
     WritesRebalancesFirst,
     /// Without queue and pods, the spec decides which volume has a controller's log.
     GuessesLogVolume,

@@ -1,14 +1,15 @@
 //! Decides which changes of a plan the driver executes, and what it does after a failure.
 //!
 //! Tenants write `KafkaRebalance` resources, and their statuses come first in a plan. Without these rules, edits of such a resource
-//! could keep the driver from ever getting to the nodes.
+//! could keep the driver from ever getting to the nodes. So could a request that hangs in each plan.
 
 use crate::change::Change;
 use crate::mutant::mutated;
 use crate::observed::Observed;
 use crate::queue::Queue;
 use crate::reason::Reason;
-use quorate_base::Time;
+use quorate_base::{NodeId, Time};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a plan is fresh.
@@ -31,8 +32,8 @@ pub struct Pacer<R> {
     blocked_since: Option<Time>,
     /// Since when a failure has ended each plan.
     failing_since: Option<Time>,
-    /// Whether the last plan became too old after it had worked on rebalances.
-    was_late: bool,
+    /// The change for which the last plan had become too old.
+    late: Option<Change>,
 }
 
 /// The execution of one plan.
@@ -41,10 +42,12 @@ pub struct Execution<'a, R> {
     observed: Time,
     blocked_since: Time,
     failing_since: Time,
-    skips_rebalances: bool,
-    has_worked_on_rebalances: bool,
-    /// The status of a drain was not written. A drain is `Ready` before its brokers are deleted.
-    keeps_pods: bool,
+    /// Until this change has its turn, all that can wait is skipped.
+    hurries_to: Option<Change>,
+    /// The brokers of each drain that gets its last status in this plan, by its uid.
+    drains: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The brokers of those whose status was not written. A drain is `Ready` before its brokers are deleted.
+    kept: BTreeSet<NodeId>,
 }
 
 /// What happens to the next change of a plan.
@@ -71,7 +74,7 @@ pub enum AfterFailure {
 
 impl<R> Default for Pacer<R> {
     fn default() -> Self {
-        Pacer { stores: 0, held: None, blocked_since: None, failing_since: None, was_late: false }
+        Pacer { stores: 0, held: None, blocked_since: None, failing_since: None, late: None }
     }
 }
 
@@ -94,14 +97,16 @@ impl<R> Pacer<R> {
         let has_effects = !matches!(changes, [Change::StoreQueue(_)]);
         let blocked_since = self.blocked_since.take_if(|_| has_effects);
         let blocked_since = blocked_since.filter(|_| !mutated!(seen, WaitsForRebalances));
-        let was_late = has_effects && std::mem::take(&mut self.was_late);
+        let late = self.late.take_if(|_| has_effects).filter(|it| changes.contains(it));
+        let ended = BTreeSet::from_iter(changes.iter().filter_map(ended_drain));
+        let drains = seen.queue.rebalances.iter().filter(|it| ended.contains(&it.uid));
         Execution {
             observed,
             blocked_since: blocked_since.unwrap_or(observed),
             failing_since: self.failing_since.take().unwrap_or(observed),
-            skips_rebalances: was_late && !mutated!(seen, WritesRebalancesFirst),
-            has_worked_on_rebalances: false,
-            keeps_pods: false,
+            hurries_to: late.filter(|_| !mutated!(seen, WritesRebalancesFirst)),
+            drains: drains.map(|it| (it.uid.clone(), it.emptied_brokers().clone())).collect(),
+            kept: BTreeSet::new(),
             pacer: self,
         }
     }
@@ -110,24 +115,30 @@ impl<R> Pacer<R> {
 impl<R> Execution<'_, R> {
     /// Decides about the next change.
     pub fn turn(&mut self, change: &Change, now: Time) -> Turn {
-        if self.skips_rebalances && change.is_about_a_rebalance() {
-            self.keeps_pods |= ends_a_drain(change);
+        self.hurries_to.take_if(|it| it == change);
+        let can_wait = change.is_about_a_rebalance() || change.is_independent();
+        if self.hurries_to.is_some() && can_wait {
+            self.keep_brokers_of(change);
             return Turn::Skip;
         }
-        if self.keeps_pods && matches!(change, Change::DeletePod(_)) {
+        if matches!(change, Change::DeletePod(id) if self.kept.contains(id)) {
             return Turn::Skip;
         }
         if change.needs_fresh_plan() && now.since(self.observed) > FRESH {
-            self.pacer.was_late = self.has_worked_on_rebalances;
+            self.pacer.late = Some(change.clone());
             return Turn::TooOld;
         }
-        self.has_worked_on_rebalances |= change.is_about_a_rebalance();
         Turn::Execute
+    }
+
+    fn keep_brokers_of(&mut self, change: &Change) {
+        self.kept
+            .extend(ended_drain(change).and_then(|it| self.drains.get(it)).into_iter().flatten());
     }
 
     /// Decides what follows the failure of this change.
     pub fn failed(&mut self, change: &Change) -> AfterFailure {
-        self.keeps_pods |= ends_a_drain(change);
+        self.keep_brokers_of(change);
         if change.is_about_a_rebalance() {
             self.pacer.blocked_since = Some(self.blocked_since);
             if self.observed.since(self.blocked_since) > REBALANCE_PATIENCE {
@@ -157,8 +168,14 @@ impl<R> Execution<'_, R> {
     }
 }
 
-fn ends_a_drain(change: &Change) -> bool {
-    matches!(change, Change::WriteRebalance(_, it) if it.reason == Reason::CompletedBrokersRemoved)
+/// The uid of the drain whose status says with this change that its brokers are deleted.
+fn ended_drain(change: &Change) -> Option<&String> {
+    match change {
+        Change::WriteRebalance(uid, it) if it.reason == Reason::CompletedBrokersRemoved => {
+            Some(uid)
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

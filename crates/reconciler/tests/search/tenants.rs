@@ -1,12 +1,13 @@
 //! A tenant writes `KafkaRebalance` resources as fast as the operator can act, while an administrator waits for a change of the nodes.
-//! The operator follows its [`Pacer`], as the real driver does. Whatever the tenant does, that change must be complete in time.
+//! The operator follows its [`Pacer`], as the real driver does. Whatever the tenant does, that change must be complete in time,
+//! also while another request of each plan hangs.
 
 use crate::accidents::choose;
 use crate::balancer::Execution;
 use crate::faults::Fault;
 use crate::nodes::BUFFER;
-use crate::script::running;
-use crate::world::{CONTROLLERS, LAST, POOL, Scenario, UserAction, World, rebalance, spec};
+use crate::script::{running, started};
+use crate::world::{CONTROLLERS, DRAIN, LAST, POOL, Scenario, UserAction, World, rebalance, spec};
 use quorate_base::{NodeId, Now, Prng, Time};
 use quorate_reconciler::{
     AfterFailure, Change, Command, KafkaRebalance, Mode, Mutant, Pacer, RebalanceSpec, Turn, plan,
@@ -19,6 +20,10 @@ const RUNS_IN_CI: u64 = 300;
 const PLANS_MAX: usize = 600;
 /// The driver's pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long a request takes that gets no response.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A broker that an earlier scale-down has removed.
+const REMOVED: i32 = 50;
 
 /// What the administrator waits for.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +63,8 @@ struct Run {
     /// Whether a label of all resources has changed since the operator has read them.
     is_touched: bool,
     replacements: usize,
+    /// Whether each plan updates the listeners, and gets no response.
+    hangs: bool,
 }
 
 impl Work {
@@ -97,9 +104,11 @@ impl Run {
         use {Edit as E, Work as W};
         let mut random = Prng::new(seed);
         let mut world = running(&Scenario { controllers: 3, mutant, ..Scenario::default() });
+        world.truth.queue.removed.insert(NodeId(REMOVED));
         let resources = choose(&mut random, &[1, 3, 20]);
         for name in (0..resources).map(|it| format!("tenant{it}")) {
-            let modes = [spec(Mode::Full, &[]), spec(Mode::AddBrokers, &[0])];
+            let old_drain = spec(Mode::RemoveBrokers, &[REMOVED]);
+            let modes = [spec(Mode::Full, &[]), spec(Mode::AddBrokers, &[0]), old_drain];
             let resource = rebalance(&name, choose(&mut random, &modes), random.chance(1, 2));
             world.truth.rebalances.insert(name, resource);
         }
@@ -112,10 +121,26 @@ impl Run {
         let edits = Vec::from_iter((0..=random.below(3)).map(|_| choose(&mut random, &all)));
         let latency = Duration::from_millis(choose(&mut random, &[200, 1000]));
         let rarity = choose(&mut random, &[1, 1, 2, 8]);
-        let story =
-            format!("{work:?}, {resources} resources, {edits:?} 1 in {rarity}, {latency:?}");
+        let hangs = random.chance(1, 4);
+        let story = format!(
+            "{work:?}, {resources} resources, {edits:?} 1 in {rarity}, {latency:?}, hangs: {hangs}"
+        );
         let (pacer, now, is_touched, replacements) = (Pacer::default(), Time::ZERO, false, 0);
-        (Run { random, world, pacer, now, latency, edits, rarity, is_touched, replacements }, story)
+        (
+            Run {
+                random,
+                world,
+                pacer,
+                now,
+                latency,
+                edits,
+                rarity,
+                is_touched,
+                replacements,
+                hangs,
+            },
+            story,
+        )
     }
 
     /// The tenant has an opportunity to edit all its resources.
@@ -155,6 +180,7 @@ impl Run {
         self.tenant();
         self.is_touched = false;
         let mut seen = self.world.complete(self.world.truth.clone());
+        seen.listeners.needs_update = self.hangs;
         self.world.balancer.admits(seen.queue.fence(seen.epoch));
         let mut pacer = std::mem::take(&mut self.pacer);
         if let Some(held) = pacer.held_rebalances(&seen) {
@@ -169,11 +195,12 @@ impl Run {
                 Turn::TooOld => is_complete = false,
                 Turn::Execute => {
                     self.tenant();
-                    self.now = self.now + self.latency;
+                    let hangs = *change == Change::UpdateListeners;
+                    self.now = self.now + if hangs { TIMEOUT } else { self.latency };
                     let is_write =
                         matches!(change, Change::WriteRebalance(..) | Change::RemoveCommand(..));
-                    let is_done =
-                        !(is_write && self.is_touched) && self.world.execute(&seen, change)?;
+                    let fails = hangs || (is_write && self.is_touched);
+                    let is_done = !fails && self.world.execute(&seen, change)?;
                     is_complete = is_done || execution.failed(change) == AfterFailure::Continue;
                 }
             }
@@ -224,4 +251,22 @@ fn tenants_find_every_missing_rule() {
         println!("{mutant:?}: {found:?}");
         assert_eq!(found.map(|(fault, _)| fault), Some(Fault::Stuck), "{mutant:?}");
     }
+}
+
+#[test]
+fn broker_stays_until_its_drain_has_its_status() {
+    let mut world = started(&[DRAIN]);
+    world.broker(LAST).replicas = 0;
+    world.act(UserAction::ScaleDown);
+    let deletion = Change::DeletePod(LAST);
+    while !world.next_plan().contains(&deletion) {
+        assert_eq!(world.work(Now::default(), 1).changes.len(), 1);
+    }
+    let (seen, changes) = (world.complete(world.truth.clone()), world.next_plan());
+    let status = changes.iter().find(|it| matches!(it, Change::WriteRebalance(..)));
+    let mut pacer = Pacer::<()>::default();
+    let mut execution = pacer.begin(&seen, &changes, Time::ZERO);
+    assert_eq!(execution.turn(&deletion, Time::ZERO), Turn::Execute);
+    execution.failed(status.expect("the drain ends in this plan"));
+    assert_eq!(execution.turn(&deletion, Time::ZERO), Turn::Skip);
 }
