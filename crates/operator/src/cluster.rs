@@ -1,8 +1,9 @@
 //! The task of one Kafka cluster: it reads, plans and executes, again and again.
 
-use crate::apply::{apply, publish};
+use crate::apply::{apply, publish, text, write_status};
 use crate::authority::Purpose;
 use crate::balancer::{self, Balancer};
+use crate::conditions::{kafka_json, kafka_status};
 use crate::kafka_reader::KafkaReader;
 use crate::metrics::Metric;
 use crate::objects::Kind;
@@ -13,7 +14,7 @@ use quorate_base::{Now, Time};
 use quorate_reconciler::{
     AfterFailure, BalancerState, Change, Event, KafkaRebalance, Mode, NodePool, Observed, Pacer,
     Phase, Queue, RebalanceRequest, RebalanceStatus, RequestKey, Response, TaskId, Turn, events,
-    notice, plan, stalled,
+    notice, plan, stalled, unobserved,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -191,8 +192,14 @@ async fn pass(
     pacer: &mut Pacer<Rebalances>,
 ) -> Result<Option<Duration>, String> {
     memory.take_replies();
-    let mut snapshot = observe(place, epoch, memory).await?;
+    let snapshot = observe(place, epoch, memory).await;
     let observed = memory.now().time;
+    let must_report = pacer.has_looked(snapshot.is_err(), observed);
+    if let (Err(why), true) = (&snapshot, must_report && place.tenure.epoch() == Some(epoch)) {
+        let written = report_unobserved(place, why, memory.now()).await;
+        written.map_err(|it| format!("{why}; cannot write the status: {}", text(it)))?;
+    }
+    let mut snapshot = snapshot?;
     if let Some(newer) = newer_epoch(&snapshot.seen) {
         place.tenure.refused_by(newer);
         return Err(format!(
@@ -288,6 +295,19 @@ async fn report_stall(
         .map_err(|it| format!("{why}; cannot write the status: {it}"))?;
     publish(place, snapshot, Some(&status), &events(&snapshot.seen, &status)).await;
     Ok(())
+}
+
+/// Puts into the status why no plan can be made.
+async fn report_unobserved(place: &Place, why: &str, now: Now) -> Result<(), kube::Error> {
+    let api = Kind::Kafka.api(&place.client, &place.namespace);
+    let Some(mut kafka) = api.get_opt(&place.cluster).await? else { return Ok(()) };
+    let before = &kafka.data["status"];
+    let Some(status) = kafka_status(before).and_then(|it| unobserved(&it, why)) else {
+        return Ok(());
+    };
+    let mut json = before.clone();
+    kafka_json(&status, before, now.wall_ms, &mut json);
+    write_status(place, Kind::Kafka, &mut kafka, json).await
 }
 
 /// Publishes why the operator keeps out of a cluster, whenever that changes.

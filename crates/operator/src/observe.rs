@@ -303,6 +303,9 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     snapshot.seen.unprovided =
         snapshot.pods.nodes.iter().filter(lacks).map(|(id, _)| *id).collect();
     let seen = &mut snapshot.seen;
+    seen.overdue_pods = snapshot.pods.overdue(now.wall_ms);
+    let rack = support::rack_label(&snapshot.kafka.data["spec"]);
+    seen.without_rack = rack.map(|it| snapshot.pods.brokers_without(it)).unwrap_or_default();
     // The balancer's first pod needs the addresses of brokers.
     seen.lacks_services =
         lacks_services && seen.nodes().any(|id| seen.roles(id).is_some_and(|it| it.is_broker));

@@ -1,12 +1,16 @@
 //! The pods of a Kafka cluster, and the addresses of their processes.
 
-use crate::objects::{CLUSTER, COMPONENT, CONTROL_PLANE, POD_NAME, REPLICATION, REST_API, node_of};
+use crate::objects::{
+    BROKER_ROLE, CLUSTER, COMPONENT, CONTROL_PLANE, POD_NAME, REPLICATION, REST_API, node_of,
+};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_base::NodeId;
 use quorate_reconciler::Volume;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+/// A kubelet that works needs less than this after a pod's grace period.
+const OVERDUE_MS: i64 = 30_000;
 /// The name of the container that runs a node. Strimzi has the same.
 pub const NODE_CONTAINER: &str = "kafka";
 
@@ -43,6 +47,27 @@ impl Pods {
             }
         }
         sorted
+    }
+
+    /// The nodes whose deleted pod should have ended a while ago.
+    pub fn overdue(&self, now_ms: i64) -> BTreeSet<NodeId> {
+        self.matching(|pod| {
+            let end = pod.metadata.deletion_timestamp.as_ref();
+            end.is_some_and(|it| it.0.as_millisecond() + OVERDUE_MS < now_ms)
+        })
+    }
+
+    /// The brokers whose pod has a Kubernetes node, and has not got this label from it.
+    pub fn brokers_without(&self, label: &str) -> BTreeSet<NodeId> {
+        self.matching(|pod| {
+            pod.labels().get(BROKER_ROLE).is_some_and(|it| it == "true")
+                && pod.spec.as_ref().is_some_and(|it| it.node_name.is_some())
+                && !pod.labels().contains_key(label)
+        })
+    }
+
+    fn matching(&self, is_wanted: impl Fn(&Pod) -> bool) -> BTreeSet<NodeId> {
+        self.nodes.iter().filter(|(_, pod)| is_wanted(pod)).map(|(id, _)| *id).collect()
     }
 
     /// `host:port` of the brokers that can respond.

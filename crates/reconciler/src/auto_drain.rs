@@ -27,6 +27,8 @@ pub(crate) struct Own<'a> {
     pub resource: &'a KafkaRebalance,
     /// `None`: it has not ended.
     pub outcome: Option<&'a Outcome>,
+    /// Whether its proposal is ready.
+    is_proposed: bool,
 }
 
 impl<'a> Own<'a> {
@@ -35,7 +37,8 @@ impl<'a> Own<'a> {
         let entry = seen.queue.rebalances.iter().find(|it| it.uid == *uid);
         let outcome =
             entry.and_then(|it| if let Phase::Ended(it) = &it.phase { Some(it) } else { None });
-        Some(Own { uid, resource, outcome })
+        let is_proposed = entry.is_some_and(|it| matches!(it.phase, Phase::Proposed(_)));
+        Some(Own { uid, resource, outcome, is_proposed })
     }
 
     /// Deletes it if it has ended.
@@ -50,6 +53,16 @@ impl<'a> Own<'a> {
             outcome => outcome == Some(&Outcome::Stopped),
         }
     }
+}
+
+/// The rest of a sentence about the rebalance with this name, if it moves nothing until a user acts.
+pub(crate) fn hindrance(seen: &Observed, name: &str) -> Option<&'static str> {
+    let own = Own::find(seen, name)?;
+    if own.awaits_user() {
+        return Some("has failed or was stopped. Read its status");
+    }
+    (own.resource.is_paused || (own.is_proposed && !own.resource.approves_itself))
+        .then_some("is paused, or waits for an approval. Let it run, or delete it")
 }
 
 /// Creates, changes or deletes the resource.

@@ -338,6 +338,22 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     if let Some((entry, why)) = running.and_then(|it| Some((it, missing_targets(seen, it)?))) {
         warn(Reason::MoveTargetUnavailable, format!("KafkaRebalance {}: {why}", entry.name));
     }
+    if !seen.overdue_pods.is_empty() {
+        let message = format!(
+            "The pods of nodes [{}] were deleted, but have not ended. The operator waits for them. Look at their finalizers. If \
+             their machine is lost for good, delete its Node in Kubernetes.",
+            join(&seen.overdue_pods)
+        );
+        warn(Reason::WaitingForBroker, message);
+    }
+    if !seen.without_rack.is_empty() {
+        let message = format!(
+            "Brokers [{}] have no rack, because their pods lack the label in spec.kafka.rack. Kubernetes' nodes must have it, and \
+             Kubernetes must copy it to pods. Then restart them with the annotation strimzi.io/manual-rolling-update.",
+            join(&seen.without_rack)
+        );
+        warn(Reason::Unsupported, message);
+    }
     if let Some(why) = &seen.failure {
         warn(Reason::ChangeFailed, format!("The operator {why}. It keeps trying."));
     }

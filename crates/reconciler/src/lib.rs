@@ -76,7 +76,7 @@ pub use observed::{
 };
 pub use obstacles::{DryRun, dry_run};
 pub use pacer::{AfterFailure, Execution, Pacer, Turn};
-pub use plan::{plan, stalled};
+pub use plan::{plan, stalled, unobserved};
 pub use queue::{
     AfterStop, Founding, Outcome, Phase, Queue, QueuedRebalance, Removal, RemovalPhase, Restart,
     TaskId, VERSION, VolumePhase,

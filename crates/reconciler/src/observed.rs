@@ -37,6 +37,10 @@ pub struct Observed {
     pub rebalances: BTreeMap<String, KafkaRebalance>,
     /// The pods of the nodes. A pod that is being deleted counts.
     pub pods: BTreeMap<NodeId, Pod>,
+    /// The nodes whose deleted pod should have ended a while ago.
+    pub overdue_pods: BTreeSet<NodeId>,
+    /// The brokers that should have a rack, and whose pod has not got the label with it from its Kubernetes node.
+    pub without_rack: BTreeSet<NodeId>,
     /// The nodes that have a volume claim which is not being deleted. Claims outlive their node.
     pub claims: BTreeSet<NodeId>,
     /// The same with the pool in the claim's name. That pool may be missing.

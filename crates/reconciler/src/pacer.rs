@@ -32,6 +32,8 @@ pub struct Pacer<R> {
     blocked_since: Option<Time>,
     /// Since when a failure has ended each plan.
     failing_since: Option<Time>,
+    /// Since when the driver has been unable to read the cluster.
+    unobserved_since: Option<Time>,
     /// The change for which the last plan had become too old.
     late: Option<Change>,
 }
@@ -74,11 +76,24 @@ pub enum AfterFailure {
 
 impl<R> Default for Pacer<R> {
     fn default() -> Self {
-        Pacer { stores: 0, held: None, blocked_since: None, failing_since: None, late: None }
+        Pacer {
+            stores: 0,
+            held: None,
+            blocked_since: None,
+            failing_since: None,
+            unobserved_since: None,
+            late: None,
+        }
     }
 }
 
 impl<R> Pacer<R> {
+    /// The driver has read the cluster, or has failed to. Returns whether it writes the status from [`unobserved`](crate::unobserved).
+    pub fn has_looked(&mut self, has_failed: bool, now: Time) -> bool {
+        self.unobserved_since = has_failed.then(|| self.unobserved_since.unwrap_or(now));
+        self.unobserved_since.is_some_and(|it| now.since(it) > FAILURE_PATIENCE)
+    }
+
     /// The rebalances that the next plan gets in place of those that were just read. No plan has written them since they were
     /// held, so it is as if their edits came later. If another queue is stored, another operator may have seen newer ones.
     pub fn held_rebalances(&mut self, seen: &Observed) -> Option<R> {

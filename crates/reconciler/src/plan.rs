@@ -1,6 +1,7 @@
 //! One plan: the next changes for a cluster.
 
 use crate::change::{BalancerRequest, Change};
+use crate::kafka::KafkaStatus;
 use crate::mutant::mutated;
 use crate::observed::{BalancerPod, BalancerState, Observed, Pod, Response, TaskStatus};
 use crate::queue::{Phase, Queue, QueuedRebalance, VERSION};
@@ -62,6 +63,23 @@ pub fn stalled(seen: &Observed) -> Option<Change> {
         format!("{} Until then it may replace no pod, and change nothing else.", failure.message);
     (status.is_ready, status.reason) = (false, Reason::ChangeFailed);
     Some(Change::WriteKafka(status))
+}
+
+/// The status while the operator has long been unable to read the cluster, for this reason. `None`: the stored one says so, or the
+/// operator does not run the cluster now.
+pub fn unobserved(stored: &KafkaStatus, why: &str) -> Option<KafkaStatus> {
+    use Reason::{Adopting, AdoptionBlocked, HandedBack, Other, PausedByUser};
+    let is_idle =
+        matches!(stored.reason, Adopting | AdoptionBlocked | HandedBack | Other | PausedByUser);
+    let message = format!(
+        "The operator cannot read the objects of the cluster: {why}. It keeps trying. Until then it replaces no pod, and changes nothing."
+    );
+    (!is_idle && stored.message != message).then(|| KafkaStatus {
+        is_ready: false,
+        reason: Reason::ChangeFailed,
+        message,
+        ..stored.clone()
+    })
 }
 
 /// The next queue. Stops at the first part that changes it. Each part relies on what the earlier ones have stored.

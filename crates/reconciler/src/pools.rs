@@ -1,6 +1,5 @@
 //! Which nodes each `KafkaNodePool` has, and what prevents a change.
 
-use crate::auto_drain::Own;
 use crate::change::Change;
 use crate::metadata::Broker;
 use crate::mutant::mutated;
@@ -222,13 +221,10 @@ fn blocked(
              approval or is paused, let it run, or delete it. {undo}",
             replacement.join(", ")
         ),
-        Some(drain) if Own::find(seen, &drain.name).is_some_and(|it| it.awaits_user()) => format!(
-            "Brokers [{list}] still have replicas. The KafkaRebalance {} has failed or was stopped. Read its status. {undo}",
-            drain.name
-        ),
         Some(drain) => format!(
-            "Brokers [{list}] still have replicas. The KafkaRebalance {} empties them. {undo}",
-            drain.name
+            "Brokers [{list}] still have replicas. The KafkaRebalance {} {}. {undo}",
+            drain.name,
+            auto_drain::hindrance(seen, &drain.name).unwrap_or("empties them")
         ),
         None => format!(
             "Brokers [{list}] are kept because they have {replicas} replicas. Apply a KafkaRebalance with the label \

@@ -237,9 +237,11 @@ pub(crate) fn changes(seen: &Observed) -> Vec<Change> {
 fn last_copy(seen: &Observed, nodes: impl IntoIterator<Item = NodeId>) -> Option<(Reason, String)> {
     let mut old = nodes.into_iter().filter(|id| outdated_pod(seen, *id).is_some());
     let (id, why) = old.find_map(|id| Some((id, erasure::obstacle(seen, id)?)))?;
+    // If somebody has deleted one claim, the others keep their data.
+    let claims = if seen.pods.get(&id)?.loses_claims { "the node's claims and " } else { "" };
     let message = format!(
-        "Node {id} would restart with empty volumes, but {why}. The operator waits. To accept the loss, delete the node's claims \
-         and its pod yourself."
+        "Node {id} would restart with empty volumes, but {why}. The operator waits. To accept the loss, delete {claims}its pod \
+         yourself."
     );
     Some((Reason::RestartBlocked, message))
 }

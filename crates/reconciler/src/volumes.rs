@@ -2,7 +2,7 @@
 //!
 //! Each node has its own phase, because each pod must keep the volume until that node's directory is empty.
 
-use crate::auto_drain::Own;
+use crate::auto_drain::{Own, hindrance};
 use crate::change::Change;
 use crate::metadata::Disk;
 use crate::mutant::mutated;
@@ -269,19 +269,24 @@ pub(crate) fn warning(seen: &Observed, pool: &NodePool) -> Option<Warning> {
     let holders = holders(seen, open());
     let message = if !holders.is_empty() {
         let next = match &seen.spec.disk_drain {
-            Some(name) => format!("The KafkaRebalance {name} moves them to the other volumes"),
+            Some(name) => {
+                let state = hindrance(seen, name).unwrap_or("moves them to the other volumes");
+                format!("The KafkaRebalance {name} {state}")
+            }
             None => "Add spec.cruiseControl to the Kafka resource, and the operator moves them"
                 .to_owned(),
         };
         format!(
             "Volumes stay mounted until they are empty: {holders}. {next}. To keep a volume, add it to spec.storage again."
         )
-    } else {
-        let (id, volume) = open().find(|it| disk(seen, *it).is_none())?;
+    } else if let Some((id, volume)) = open().find(|it| disk(seen, *it).is_none()) {
         format!(
             "Volume {volume} of node {id} stays mounted, because the node does not report what is on it. If the disk has failed, \
              strimzi.io/skip-broker-scaledown-check detaches it with its replicas."
         )
+    } else {
+        let name = open().next().and(seen.queue.running()).map(|it| &it.name)?;
+        format!("Empty volumes stay mounted until the KafkaRebalance {name} has ended.")
     };
     Some(Warning { reason: Reason::VolumeRemovalBlocked, message })
 }

@@ -1,15 +1,16 @@
 //! An administrator deletes, restores or edits the wrong object.
 
+use crate::balancer::Execution;
 use crate::disks::second_volume;
 use crate::script::{running, says, started, warning};
 use crate::world::UserAction::{
     DeleteQueue, Reconfigure, RemoveVolume, RestorePools, RestoreVolume, ScaleControllers,
     ScaleDown,
 };
-use crate::world::{CONTROLLERS, DRAIN, LAST, POOL, Scenario, World, pool};
+use crate::world::{CONTROLLERS, DRAIN, LAST, POOL, Scenario, World, pool, rebalance, spec};
 use crate::{CRASH, FAILURE, NONE, TOPIC, is_correct, nodes, with};
 use quorate_base::{NodeId, Now};
-use quorate_reconciler::{Change, Founding, Mode, Queue, Reason, Shape, Volume};
+use quorate_reconciler::{Change, Founding, KafkaRebalance, Mode, Queue, Reason, Shape, Volume};
 
 fn with_controllers(controllers: i32) -> World {
     running(&Scenario { controllers, ..Scenario::default() })
@@ -198,6 +199,7 @@ fn restart_completes_no_deletion_of_a_last_copy() {
     world.truth.ending_claims.insert(NodeId(10));
     assert_eq!(world.after(Reconfigure).restarts(), [0, 1, 2]);
     says(warning(&world.kafka().warnings, Reason::ClaimsDeleted), "nodes [10]");
+    says(&world.kafka().message, "delete its pod yourself");
 }
 
 #[test]
@@ -384,4 +386,74 @@ fn evicted_voter_is_replaced_until_it_is_removed() {
     assert_eq!(world.when(|_| {}).restarts(), [11]);
     world.repair_node(11);
     assert_eq!(world.voters(), [10]);
+}
+
+#[test]
+fn pool_says_that_its_drain_does_not_run() {
+    let paused = |it: &mut KafkaRebalance| it.is_paused = true;
+    let of_user = |it: &mut KafkaRebalance| it.approves_itself = false;
+    for edit in [paused, of_user] {
+        let mut world = running(&Scenario { has_auto_drain: true, ..Scenario::default() });
+        let name = world.truth.spec.auto_drain.clone().expect("it has one").name;
+        let mut drain = rebalance(&name, spec(Mode::RemoveBrokers, &[LAST.0]), true);
+        edit(&mut drain);
+        world.act(ScaleDown);
+        world.when(|it| drop(it.truth.rebalances.insert(name, drain)));
+        says(world.pool_warning(Reason::ScaleDownBlocked), "is paused, or waits for an approval");
+    }
+}
+
+#[test]
+fn pool_says_why_its_volume_stays() {
+    let mut world = running(&Scenario { has_two_volumes: true, ..Scenario::default() });
+    let mut busy = world.clone();
+    world.after(RemoveVolume);
+    world.when(|it| it.balancer.end(Execution::Stopped));
+    says(world.pool_warning(Reason::VolumeRemovalBlocked), "has failed or was stopped");
+    busy.node(LAST).uses_second_volume = false;
+    busy.create("slow", Mode::Full, &[]);
+    busy.after(RemoveVolume);
+    says(busy.pool_warning(Reason::VolumeRemovalBlocked), "KafkaRebalance slow");
+}
+
+/// The first pool has lost node 1 in a scale-down, and has kept its claim. Then the other one has got that id.
+#[test]
+fn restored_pool_takes_no_node_of_a_later_one() {
+    let mut world = World { has_slow_nodes: true, ..World::default() };
+    world.truth.spec.version = "4.4.0".to_owned();
+    for (name, id) in [(POOL, 0), (POOL, 1), ("late", 1)] {
+        world.truth.claims.insert(NodeId(id));
+        world.truth.pool_claims.insert((name.to_owned(), NodeId(id)));
+    }
+    for name in [POOL, "late"] {
+        world.when(|it| drop(it.truth.pools.insert(name.to_owned(), pool(1, true, false))));
+    }
+    assert_eq!((world.ids(POOL), world.ids("late")), (vec![0], vec![1]));
+}
+
+#[test]
+fn cluster_on_old_claims_says_how_to_begin_again() {
+    let mut world = World { has_slow_nodes: true, ..World::default() };
+    world.truth.spec.version = "4.4.0".to_owned();
+    world.truth.claims.insert(NodeId(7));
+    world.when(|it| drop(it.truth.pools.insert(POOL.to_owned(), pool(1, true, true))));
+    says(&world.kafka().message, "For an empty cluster, delete");
+}
+
+/// Each pool has one of the brokers 0 and 1, and an old claim of the other. With the wrong claim, a broker would lead empty logs.
+#[test]
+fn restored_pools_do_not_guess_their_brokers() {
+    let mut world = World { has_slow_nodes: true, ..World::default() };
+    world.truth.spec.version = "4.4.0".to_owned();
+    for (name, id) in [(POOL, 0), (POOL, 1), ("other", 0), ("other", 1)] {
+        world.truth.pools.insert(name.to_owned(), pool(1, true, false));
+        world.truth.claims.insert(NodeId(id));
+        world.truth.pool_claims.insert((name.to_owned(), NodeId(id)));
+    }
+    let mut named = world.clone();
+    world.settle();
+    assert_eq!((world.ids("other"), world.ids(POOL)), (vec![2], vec![3]));
+    named.pool("other").add_first = vec![NodeId(1)];
+    named.when(|it| it.pool(POOL).add_first = vec![NodeId(0)]);
+    assert_eq!((named.ids("other"), named.ids(POOL)), (vec![1], vec![0]));
 }
