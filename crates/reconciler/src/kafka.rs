@@ -233,6 +233,12 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
                  again, delete the Kafka resource and its claims.",
                 join(ids)
             ),
+            _ if seen.kafka.as_ref().is_none_or(|it| it.metadata_version.is_none()) => {
+                "No active controller responds yet. The operator begins no new quorum, because it has found claims, pods or the id of \
+                 an earlier cluster. Look at the controllers' pods, and restore their claims. If most are lost, use quorate recover. \
+                 For an empty cluster, delete the Kafka resource and its claims."
+                    .to_owned()
+            }
             _ => "No active controller responds. The operator keeps trying, and its log says why. If most controllers lost their \
                   volumes, use quorate recover."
                 .to_owned(),
@@ -331,6 +337,22 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     let running = seen.queue.running().filter(|_| seen.queue.restarts.is_empty());
     if let Some((entry, why)) = running.and_then(|it| Some((it, missing_targets(seen, it)?))) {
         warn(Reason::MoveTargetUnavailable, format!("KafkaRebalance {}: {why}", entry.name));
+    }
+    if !seen.overdue_pods.is_empty() {
+        let message = format!(
+            "The pods of nodes [{}] were deleted, but have not ended. The operator waits for them. Look at their finalizers. If \
+             their machine is lost for good, delete its Node in Kubernetes.",
+            join(&seen.overdue_pods)
+        );
+        warn(Reason::WaitingForBroker, message);
+    }
+    if !seen.without_rack.is_empty() {
+        let message = format!(
+            "Brokers [{}] have no rack, because their pods lack the label in spec.kafka.rack. Kubernetes' nodes must have it, and \
+             Kubernetes must copy it to pods. Then restart them with the annotation strimzi.io/manual-rolling-update.",
+            join(&seen.without_rack)
+        );
+        warn(Reason::Unsupported, message);
     }
     if let Some(why) = &seen.failure {
         warn(Reason::ChangeFailed, format!("The operator {why}. It keeps trying."));

@@ -1,6 +1,5 @@
 //! Which nodes each `KafkaNodePool` has, and what prevents a change.
 
-use crate::auto_drain::Own;
 use crate::change::Change;
 use crate::metadata::Broker;
 use crate::mutant::mutated;
@@ -57,10 +56,17 @@ fn node_ids(
         return ids;
     }
     let has_own_claim = |id: &NodeId| seen.pool_claims.contains(&(name.to_owned(), *id));
+    // Some claims are left from a scale-down, and nothing tells whether this one or that of another pool has the records.
+    let is_doubtful = |id: &NodeId| {
+        let own = seen.pool_claims.iter().filter(|(it, _)| it == name);
+        pool.shape.roles.is_broker
+            && seen.pool_claims.iter().any(|(other, it)| it == id && other != name)
+            && own.count() > pool.replicas
+    };
     // A node with empty volumes must not take the place of one that has data.
     let may_have_data = |id: &NodeId| match &seen.metadata {
         Some(it) => it.brokers.contains_key(id) || it.quorum.voters.contains_key(id),
-        None => seen.claims.contains(id) && !has_own_claim(id),
+        None => seen.claims.contains(id) && (!has_own_claim(id) || is_doubtful(id)),
     };
     // The quorum works without it, and it gets a new directory id like a controller that lost its volume.
     let is_lost_voter = |id: &NodeId| {
@@ -215,13 +221,10 @@ fn blocked(
              approval or is paused, let it run, or delete it. {undo}",
             replacement.join(", ")
         ),
-        Some(drain) if Own::find(seen, &drain.name).is_some_and(|it| it.awaits_user()) => format!(
-            "Brokers [{list}] still have replicas. The KafkaRebalance {} has failed or was stopped. Read its status. {undo}",
-            drain.name
-        ),
         Some(drain) => format!(
-            "Brokers [{list}] still have replicas. The KafkaRebalance {} empties them. {undo}",
-            drain.name
+            "Brokers [{list}] still have replicas. The KafkaRebalance {} {}. {undo}",
+            drain.name,
+            auto_drain::hindrance(seen, &drain.name).unwrap_or("empties them")
         ),
         None => format!(
             "Brokers [{list}] are kept because they have {replicas} replicas. Apply a KafkaRebalance with the label \
