@@ -8,7 +8,11 @@ use quorate_metadata::{ConfigResource, ConfigResourceKind};
 use quorate_protocol::messages::DescribeLogDirsRequest;
 use quorate_reconciler::{Disk, Observed, Volume, disk_questions};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 use tracing::debug;
+
+/// How long the brokers may take to describe their volumes. After that, the metadata from before is too old to restart a node.
+pub const DISKS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The id of the JBOD volume that has this log directory.
 fn volume_of(path: &str, broker: NodeId) -> Option<u32> {
@@ -41,8 +45,15 @@ fn describe(
 
 impl RunningKafka {
     /// Adds the disks, moves and stranded partitions to the observed metadata. `addresses` are those of the brokers.
-    pub fn add_details(&self, seen: &mut Observed, addresses: &BTreeMap<NodeId, String>) {
-        let Some(metadata) = &mut seen.metadata else { return };
+    /// Returns why no node may stop, if brokers took longer than `patience`: one that hangs may have been fenced meanwhile.
+    pub fn add_details(
+        &self,
+        seen: &mut Observed,
+        addresses: &BTreeMap<NodeId, String>,
+        patience: Duration,
+    ) -> Option<String> {
+        let metadata = seen.metadata.as_mut()?;
+        let (began, mut slowest) = (Instant::now(), None);
         let topics = &self.image.topics;
         for id in disk_questions(&seen.queue) {
             let Some(broker) = metadata.brokers.get_mut(&id) else { continue };
@@ -56,11 +67,14 @@ impl RunningKafka {
             broker.cordoned_volumes = paths.filter_map(|it| volume_of(it.trim(), id)).collect();
             // A broker that starts has not loaded all its logs yet.
             if let Some(address) = addresses.get(&id).filter(|_| !broker.is_fenced) {
+                let asked = Instant::now();
                 let disks = describe(address, id, &self.options)
                     .inspect_err(|why| debug!("no disks of broker {id}: {why}"));
                 broker.disks = disks.unwrap_or_default();
+                slowest = slowest.max(Some((asked.elapsed(), id)));
             }
         }
+        let late = slowest.filter(|_| began.elapsed() > patience);
         for partition in
             topics.reassigning().filter_map(|(topic, index)| topics.partition(topic, index))
         {
@@ -75,12 +89,45 @@ impl RunningKafka {
                 partitions.filter(|(_, it)| it.isr().iter().all(|it| leaving.contains(it)));
             metadata.stranded_partitions = stranded.count() as u64;
         }
+        late.map(|(_, id)| {
+            format!("broker {id} is slow to describe its volumes, and may no longer be in sync")
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_metadata::Image;
+    use quorate_ops::ObservedQuorum;
+    use quorate_reconciler::{Broker, Metadata};
+
+    #[test]
+    fn broker_that_hangs_makes_the_metadata_too_old() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let addresses = [(NodeId(4), silent.local_addr().unwrap().to_string())].into();
+        let timeout = Duration::from_millis(50);
+        let running = RunningKafka {
+            controllers: Vec::new(),
+            options: Options {
+                connect_timeout: timeout,
+                request_timeout: timeout,
+                ..Options::default()
+            },
+            image: Image::default(),
+            quorum: ObservedQuorum::new("", BTreeMap::new(), &Default::default(), 0),
+        };
+        let brokers = [(NodeId(4), Broker::default())].into();
+        let mut seen = Observed {
+            metadata: Some(Metadata { brokers, ..Metadata::default() }),
+            ..Observed::default()
+        };
+        assert_eq!(running.add_details(&mut seen, &addresses, Duration::ZERO), None, "not asked");
+        seen.queue.volumes.insert(NodeId(4), BTreeMap::new());
+        assert_eq!(running.add_details(&mut seen, &addresses, Duration::MAX), None);
+        let why = running.add_details(&mut seen, &addresses, timeout / 2).unwrap();
+        assert!(why.starts_with("broker 4 is slow"), "{why}");
+    }
 
     #[test]
     fn cordon_is_read_as_it_was_written() {

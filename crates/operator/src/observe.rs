@@ -6,6 +6,7 @@ use crate::claims::{self, Claims};
 use crate::cluster::Memory;
 use crate::conditions::kafka_status;
 use crate::credentials::{BalancerLogin, Credentials};
+use crate::disks::DISKS_PATIENCE;
 use crate::exposure::{self, Exposure};
 use crate::kafka_reader::{KafkaReader, RunningKafka};
 use crate::lease::Tenure;
@@ -361,9 +362,10 @@ async fn processes(
         drop(reader);
         if let Some(running) = &running {
             seen.metadata = Some(running.metadata(&mut partitions));
-            running.add_details(&mut seen, &addresses);
+            let too_old = running.add_details(&mut seen, &addresses, DISKS_PATIENCE);
             for nodes in stop_questions(&seen) {
-                let verdict = running.may_stop(&nodes, min_isr);
+                let verdict =
+                    too_old.clone().map_or_else(|| running.may_stop(&nodes, min_isr), Err);
                 seen.may_stop.insert(nodes, verdict);
             }
         }
