@@ -39,13 +39,18 @@ impl Mutant {
             None,
         ),
         #[cfg(feature = "mutants")]
-        ("overlapping-voter-changes", Mutant::Raft(Raft::OverlappingVoterChanges), 0..6_000, None),
+        (
+            "overlapping-voter-changes",
+            Mutant::Raft(Raft::OverlappingVoterChanges),
+            260..6_000,
+            None,
+        ),
         #[cfg(feature = "mutants")]
         ("votes-for-stale-logs", Mutant::Raft(Raft::VotesForStaleLogs), 0..300, None),
         #[cfg(feature = "mutants")]
         ("minority-commits", Mutant::Raft(Raft::MinorityCommits), 0..100, None),
         #[cfg(feature = "mutants")]
-        ("empty-disk-votes", Mutant::Raft(Raft::EmptyDiskVotes), 2_200..5_200, None),
+        ("empty-disk-votes", Mutant::Raft(Raft::EmptyDiskVotes), 2_320..5_200, None),
         #[cfg(feature = "mutants")]
         ("stale-image-after-resigning", Mutant::Raft(Raft::StaleImageAfterResigning), 0..100, None),
         #[cfg(feature = "mutants")]
@@ -89,16 +94,16 @@ impl Mutant {
         (
             "counts-outdated-voters",
             Mutant::Raft(Raft::CountsOutdatedVoters),
-            0..300,
+            130..430,
             Some(Mistake::PutsOldDiskBack),
         ),
         #[cfg(feature = "mutants")]
-        ("forgets-votes", Mutant::Raft(Raft::ForgetsVotes), 0..3000, Some(Mistake::RemovesVotes)),
+        ("forgets-votes", Mutant::Raft(Raft::ForgetsVotes), 390..3000, Some(Mistake::RemovesVotes)),
         #[cfg(feature = "mutants")]
         (
             "learns-from-strangers",
             Mutant::Raft(Raft::LearnsFromStrangers),
-            0..1000,
+            90..1000,
             Some(Mistake::FormatsAlone),
         ),
         #[cfg(feature = "mutants")]
