@@ -258,7 +258,8 @@ fn stray_objects_and_slow_requests_harm_no_node() -> TestResult<()> {
     let server = KubeApi::start(work.path())?;
     let (objects, proxy) = (Objects::new(&server)?, ApiProxy::start(&server)?);
     let test = LoneOperator::start(&server, objects)?;
-    let steps: [&dyn Fn(&LoneOperator) -> TestResult<()>; 13] = [
+    type Step<'a> = &'a dyn Fn(&LoneOperator) -> TestResult<()>;
+    let steps: [Step<'_>; 13] = [
         &cluster_id_in_the_status_gets_no_new_quorum,
         &claims_that_are_about_to_go_leave_no_id,
         &copies_of_claims_are_no_cluster,
