@@ -172,6 +172,7 @@ impl AsCandidate<'_> {
     may_call! {
         fn become_candidate(cx: &mut Cx);
         fn election_over(cx: &mut Cx);
+        fn leave_leader(cx: &mut Cx);
         fn note_leader_address(leader: NodeId, named: Vec<Endpoint>);
         fn note_outdated_voter(why: String);
         fn become_leader(cx: &mut Cx, granting: Vec<NodeId>);

@@ -376,6 +376,11 @@ impl AsCandidate<'_> {
             return self.handle_error_code(cx, call, partition.error_code);
         }
         if let Some(leader) = leader {
+            // A hostile process may have named the leader. That node corrects it only in a fetch, which may never be sent.
+            let unproven = self.epoch_leader.filter(|it| self.compared != Some((*it, self.epoch)));
+            if unproven.is_some_and(|it| it != leader) {
+                return self.leave_leader(cx);
+            }
             self.note_leader_address(leader, endpoints);
         }
         let is_outdated = self.is_outdated(cx, call, &partition.unknown_tags);

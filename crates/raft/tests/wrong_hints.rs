@@ -99,6 +99,21 @@ fn follower_leaves_node_that_names_another_leader() {
     assert_eq!(one.raft.leader(), Some((NodeId(3), 5)));
 }
 
+/// The same, but node 2 gets no fetch: it refuses the question that comes first.
+#[test]
+fn voter_leaves_unproven_leader_if_a_voter_names_another() {
+    let mut one = replica(epoch(4));
+    one.begin(2, 5);
+    let actions = one.until(Role::Prospective);
+    let mut response = granted(5);
+    let PeerResponse::Vote(vote) = &mut response else { panic!("{response:?}") };
+    let partition = &mut vote.topics[0].partitions[0];
+    (partition.vote_granted, partition.leader_id) = (false, 3);
+    one.respond(sent_votes(&actions)[0].0, response);
+    assert_eq!(one.begin(3, 5).0, ErrorCode::None);
+    assert_eq!(one.raft.leader(), Some((NodeId(3), 5)));
+}
+
 /// Node 1 had the first records of a leader that has lost them, and the truncation is interrupted by a power cut. The saved mark must
 /// not say that somebody deleted the log.
 #[test]
