@@ -99,6 +99,7 @@ fn lock_out_advice(seen: &Observed, reason: Reason) -> Option<String> {
     let waits = match reason {
         Reason::WaitingForQuorum => !matches!(seen.queue.founding, Founding::Voters(_)),
         Reason::AdoptionBlocked => seen.was_adopted(),
+        Reason::RestartBlocked => true,
         _ => false,
     };
     let has_controller =

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 const WALKS_IN_CI: u64 = 1000;
 /// Later walks that had a fault.
-const EARLIER_FAULTS: [u64; 6] = [4616, 5337, 5617, 6433, 7146, 9955];
+const EARLIER_FAULTS: [u64; 7] = [4616, 5337, 5617, 6433, 7146, 9955, 10610];
 const ACCIDENTS: usize = 12;
 /// The cluster stands still long before this many steps, unless the operator goes round in circles.
 const STEPS_MAX: usize = 5000;
