@@ -21,7 +21,9 @@ const EARLIER_FAULTS: [u64; 7] = [4616, 5337, 5617, 6433, 7146, 9955, 10610];
 const ACCIDENTS: usize = 12;
 /// The cluster stands still long before this many steps, unless the operator goes round in circles.
 const STEPS_MAX: usize = 5000;
-const ADVICE_MAX: usize = 16;
+const ADVICE_MAX: usize = 8;
+/// The same after a lock-out, because the user deletes the pod of each controller too.
+const ADVICE_MAX_AFTER_LOCK_OUT: usize = 16;
 /// The specs of some walks ask for this downgrade until the user repairs everything.
 const REFUSED_RELEASE: &str = "4.3.1";
 
@@ -180,7 +182,7 @@ impl Walk {
         self.world.repair_all(&mut self.dropped);
         self.world.remove_bad_volume();
         self.tell(|| "THE USER repairs everything".to_owned());
-        for _ in 0..ADVICE_MAX {
+        for _ in 0..if self.locks_out { ADVICE_MAX_AFTER_LOCK_OUT } else { ADVICE_MAX } {
             self.come_to_rest()?;
             let Some(advice) = self.world.follow_advice() else { break };
             self.world.compare_pods();
