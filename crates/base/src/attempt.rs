@@ -59,7 +59,7 @@ impl Attempt {
         let now_ms = self.seconds.saturating_mul(1000);
         let accepted = epoch_limit(now_ms.saturating_sub(CLOCK_DIFFERENCE_MS));
         // A hostile process has raised the epoch as far as it could. The other controllers would ignore an epoch with the
-        // whole margin. They accept any epoch near that of their log, which may be above the limit in a quorum of Kafka's.
+        // whole margin. If the log is above the limit, as it may be in a quorum of Kafka's, they accept the epoch that they saved.
         let is_raised = wanted > accepted && highest <= epoch_limit(now_ms);
         Some(if is_raised { accepted.max(highest + 1) } else { wanted })
     }

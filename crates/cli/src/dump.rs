@@ -233,7 +233,7 @@ fn control_json(record: &ControlRecord) -> String {
                 ids(granting_voters)
             )
         }
-        ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms } => format!(
+        ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, .. } => format!(
             "{{\"version\":0,\"lastContainedLogTimestamp\":{last_contained_log_timestamp_ms}}}"
         ),
         ControlRecord::SnapshotFooter => "{\"version\":0}".to_owned(),

@@ -166,7 +166,7 @@ impl Scan<'_> {
 
     fn control(&mut self, record: ControlRecord, place: &Location) {
         match record {
-            ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms } => {
+            ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, .. } => {
                 self.state.last_contained_log_timestamp_ms = Some(last_contained_log_timestamp_ms);
             }
             ControlRecord::SnapshotFooter => self.footer_seen = true,

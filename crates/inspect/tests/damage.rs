@@ -302,7 +302,8 @@ const SNAPSHOT_DAMAGES: &[Damage] = &[
 /// Replaces the records after the header of the newest snapshot with these two.
 fn replace_head(c: &Case, records: Vec<ControlRecord>) {
     let mut all = c.batches(NEWEST);
-    let header = ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms: 1 };
+    let header =
+        ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms: 1, cluster_id: None };
     let records: Vec<_> = std::iter::once(header).chain(records).collect();
     let head = encode_control_batch(0, EPOCH, 1, &records);
     assert_eq!(all[0].header.record_count, 3);

@@ -132,7 +132,7 @@ impl SnapshotStream {
         }
         for (_, record) in control_records(batch).map_err(|error| self.bad(error))? {
             match record {
-                ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms } => {
+                ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, .. } => {
                     self.header_seen = true;
                     self.loaded.last_contained_log_timestamp_ms = last_contained_log_timestamp_ms;
                 }

@@ -15,6 +15,8 @@ use quorate_base::{NodeId, Offset, ReplicaKey, Uuid};
 
 /// The schema version of every value.
 const VERSION: i16 = 0;
+/// The tagged field of a snapshot's header with the cluster id. Kafka numbers its tagged fields from 0.
+const CLUSTER_ID_TAG: u32 = 20_480;
 const TYPE_LEADER_CHANGE: i16 = 2;
 const TYPE_SNAPSHOT_HEADER: i16 = 3;
 const TYPE_SNAPSHOT_FOOTER: i16 = 4;
@@ -37,6 +39,8 @@ pub enum ControlRecord {
     SnapshotHeader {
         /// Timestamp of the last record contained, milliseconds since the Unix epoch.
         last_contained_log_timestamp_ms: i64,
+        /// The cluster of the controller that wrote it. Only Quorate's controllers add this, in a tagged field that Kafka ignores.
+        cluster_id: Option<String>,
     },
     /// The last record of every snapshot.
     SnapshotFooter,
@@ -160,10 +164,13 @@ impl ControlRecord {
                 };
                 encode_to_bytes(&message, VERSION)
             }
-            ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms } => {
+            ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, cluster_id } => {
                 let last_contained_log_timestamp = *last_contained_log_timestamp_ms;
-                let message =
+                let mut message =
                     SnapshotHeaderRecord { last_contained_log_timestamp, ..Default::default() };
+                if let Some(id) = cluster_id {
+                    message.unknown_tags.insert(CLUSTER_ID_TAG, Bytes::from(id.clone()));
+                }
                 encode_to_bytes(&message, VERSION)
             }
             ControlRecord::SnapshotFooter => {
@@ -226,7 +233,9 @@ impl ControlRecord {
             TYPE_SNAPSHOT_HEADER => {
                 let message: SnapshotHeaderRecord = decode_exact(value, VERSION)?;
                 let last_contained_log_timestamp_ms = message.last_contained_log_timestamp;
-                ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms }
+                let tag = message.unknown_tags.iter().find(|(tag, _)| *tag == CLUSTER_ID_TAG);
+                let cluster_id = tag.map(|(_, id)| String::from_utf8_lossy(id).into_owned());
+                ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, cluster_id }
             }
             TYPE_SNAPSHOT_FOOTER => {
                 decode_exact::<SnapshotFooterRecord>(value, VERSION)?;
@@ -313,7 +322,10 @@ mod tests {
                 voters: vec![NodeId(1), NodeId(2), NodeId(3)],
                 granting_voters: vec![NodeId(3)],
             },
-            ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms: 12 },
+            ControlRecord::SnapshotHeader {
+                last_contained_log_timestamp_ms: 12,
+                cluster_id: Some("c".to_owned()),
+            },
             ControlRecord::SnapshotFooter,
             ControlRecord::KRaftVersion(1),
             ControlRecord::Voters(vec![Voter {

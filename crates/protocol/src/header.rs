@@ -75,7 +75,7 @@ impl RequestFrame {
 }
 
 /// How many tagged fields a header may have. No client sends more than a few.
-const HEADER_ELEMENTS_MAX: usize = 100;
+pub(crate) const HEADER_ELEMENTS_MAX: usize = 100;
 
 /// How many elements the arrays of a request may have together. A user's request changes at most 10,000 things. A
 /// broker may report on each of its partitions.

@@ -35,3 +35,8 @@ pub use wire::{
     ErrorCodes, Message, Reader, Struct, UnknownTags, WireError, Writer, decode_exact,
     encode_to_bytes,
 };
+
+/// Whether Kafka would refuse this as the name or host of a listener. Java also trims control characters.
+pub fn is_blank(text: &str) -> bool {
+    text.chars().all(|it| it <= ' ' || it.is_whitespace())
+}

@@ -1,4 +1,5 @@
 use crate::KStr;
+use crate::header::HEADER_ELEMENTS_MAX;
 use crate::messages::DefaultPrincipalData;
 use crate::wire::{Message, Reader, WireError, Writer};
 use bytes::Bytes;
@@ -26,7 +27,7 @@ impl Principal {
 
     /// Reads what Kafka's default principal builder writes: an int16 version, then the data.
     pub fn decode(bytes: Bytes) -> Result<Principal, WireError> {
-        let mut r = Reader::new(bytes);
+        let mut r = Reader::new(bytes).with_elements_at_most(HEADER_ELEMENTS_MAX);
         let version = r.i16()?;
         let data = DefaultPrincipalData::decode(&mut r, version)?;
         r.finish()?;
@@ -57,4 +58,19 @@ impl std::fmt::Display for Principal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}", self.kind, self.name)
     }
+}
+
+/// Each field takes sixteen times its size in memory, and nobody has been authorized yet.
+#[cfg(test)]
+#[test]
+fn principal_with_many_unknown_fields_is_refused() {
+    let with_fields = |count: u32| {
+        let (mut data, mut w) = (DefaultPrincipalData::default(), Writer::new());
+        (0..count).for_each(|tag| data.unknown_tags.insert(tag, Bytes::new()));
+        w.i16(0);
+        data.encode(&mut w, 0).expect("it is valid");
+        Principal::decode(w.into_bytes())
+    };
+    assert!(with_fields(10).is_ok());
+    assert!(with_fields(1_000).is_err());
 }

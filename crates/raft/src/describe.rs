@@ -83,8 +83,10 @@ impl Raft {
                 state.voters.get(&voter.key.id).map(|progress| other(progress, directory_id))
             }
         });
+        // A controller asks between two fetches, and needs no observers. A long response would wait behind those for clients.
+        let listed = state.observers.values().filter(|_| tags.is_empty());
         let mut observers: Vec<ReplicaState> =
-            state.observers.values().map(|it| other(it, it.key.directory_id)).collect();
+            listed.map(|it| other(it, it.key.directory_id)).collect();
         if !is_voter {
             // A leader that removed itself leads until that is committed.
             observers.push(own(Some(self.config.directory_id)));

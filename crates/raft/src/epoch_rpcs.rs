@@ -216,15 +216,17 @@ impl Raft {
         partition: &begin_request::PartitionData,
     ) -> Option<ErrorCode> {
         let (leader, epoch) = (NodeId(partition.leader_id), partition.leader_epoch);
-        let endpoints: Vec<Endpoint> = request
-            .leader_endpoints
-            .iter()
-            .map(|e| Endpoint { name: e.name.to_string(), host: e.host.to_string(), port: e.port })
-            .collect();
+        let named = request.leader_endpoints.iter().map(|e| (&e.name, &e.host, e.port));
+        let endpoints = match crate::listeners::endpoints(named) {
+            Ok(endpoints) => endpoints,
+            Err((error, _)) => return Some(error),
+        };
         self.note_later_member(cx, leader, epoch, partition.voter_directory_id);
         let is_me = !self.is_about_to_lead_alone()
             && self.is_me(NodeId::known(request.voter_id), partition.voter_directory_id)
-            && !self.is_of_stranger(leader, epoch, partition.voter_directory_id);
+            && !self.is_of_stranger(leader, epoch, partition.voter_directory_id)
+            // Nobody can be elected without the only voter, not even a former voter.
+            && !(self.is_leader() && self.is_only_voter() && epoch >= self.epoch);
         // A voter ignores the epoch in a request that was meant for another directory. An observer uses it to find its
         // leader.
         if !is_me && self.is_voter() && !mutated!(self, LearnsFromStrangers) {
@@ -241,8 +243,15 @@ impl Raft {
         // A leader that has moved must not delay the election of one that this replica may call.
         let has_moved = !may_call
             && !endpoints.is_empty()
+            && !mutated!(self, WaitsForMovedLeader)
             && matches!(&self.role, RoleState::Follower(it) if !it.has_fetched && !it.leader_resigned);
-        let endpoints = if may_call { endpoints } else { Vec::new() };
+        let endpoints = match may_call {
+            true if self.passes.is_from_other(leader, epoch, &partition.unknown_tags) => {
+                self.with_known_listeners(&endpoints)
+            }
+            true => endpoints,
+            false => Vec::new(),
+        };
         if !self.maybe_transition(cx, epoch, Some(leader), endpoints.clone()) && !has_moved {
             self.leader_is_alive(cx, leader, endpoints);
         }
@@ -252,13 +261,17 @@ impl Raft {
         (!is_me).then_some(ErrorCode::InvalidVoterKey)
     }
 
+    /// This replica sends brokers to the leader's other listeners, and never calls those itself. So only the leader may change them.
+    fn with_known_listeners(&self, named: &[Endpoint]) -> Vec<Endpoint> {
+        let Some(called) = self.on_default_listener(named) else { return Vec::new() };
+        let is_other = |it: &&Endpoint| !it.name.eq_ignore_ascii_case(&called.name);
+        let others = self.leader_endpoints.iter().filter(is_other);
+        std::iter::once(called).chain(others).cloned().collect()
+    }
+
     /// The leader of this epoch has called.
     fn leader_is_alive(&mut self, cx: &mut Cx, leader: NodeId, endpoints: Vec<Endpoint>) {
-        let listener = &self.config.default_listener;
-        let on_default = |all: &[Endpoint]| {
-            let endpoint = all.iter().find(|it| it.name.eq_ignore_ascii_case(listener));
-            endpoint.map(|it| (it.host.clone(), it.port))
-        };
+        let on_default = |all| self.on_default_listener(all).map(|it| (&it.host, it.port));
         let (former, new) = (on_default(&self.leader_endpoints), on_default(&endpoints));
         let has_moved = former.is_some() && new.is_some() && new != former;
         if has_moved && matches!(&self.role, RoleState::Follower(it) if it.leader == leader) {
@@ -310,7 +323,9 @@ impl Raft {
         } else {
             partition.preferred_candidates.iter().map(|c| NodeId(c.candidate_id)).collect()
         };
-        if self.passes.is_from_leader(leader, epoch, &partition.unknown_tags) {
+        if self.passes.is_from_leader(leader, epoch, &partition.unknown_tags)
+            || mutated!(self, BelievesResignations)
+        {
             self.as_follower().node_refused(Some(leader));
         }
         self.as_follower().note_resignation(cx, leader, &successors);

@@ -2,6 +2,7 @@
 
 use crate::election_reason::ElectionReason;
 use crate::handler::{AsFollower, AsUnattached};
+use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::responses::TOPIC;
@@ -64,7 +65,8 @@ impl AsUnattached<'_> {
                 *self.discovery_turn_mut() = at + 1;
                 // Anonymous: a fetch under this replica's id is an acknowledgement, and it is not known yet whether the
                 // other node has the same log.
-                let request = self.fetch_request(Duration::ZERO, false);
+                let named = mutated!(self, ClaimsUnsyncedRecords);
+                let request = self.fetch_request(Duration::ZERO, named);
                 self.send(cx, to.clone(), Purpose::Fetch, request);
                 return;
             }
@@ -113,7 +115,7 @@ impl Raft {
     ) -> PeerRequest {
         // Records that are not synced yet must not count as acknowledged.
         let synced = self.log.persisted() == self.log.end().offset;
-        let named = named && synced;
+        let named = named && (synced || mutated!(self, ClaimsUnsyncedRecords));
         let (replica_id, directory) = self.fetch_identity(named);
         let partition = FetchPartition {
             partition: 0,

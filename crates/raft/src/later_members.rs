@@ -30,7 +30,9 @@ pub(crate) struct LaterMembers {
 impl Raft {
     /// Whether a request comes from a node that this log does not know. It may be a later member, or any other process.
     pub(crate) fn is_of_stranger(&self, sender: NodeId, epoch: Epoch, directory: Uuid) -> bool {
-        let is_member = self.is_named(directory) && self.has_known_directory(sender);
+        let is_member = self.is_named(directory)
+            && self.has_known_directory(sender)
+            && sender != self.config.node_id;
         self.is_of_other_quorum(sender, epoch) && !is_member
     }
 

@@ -331,6 +331,13 @@ impl AsFollower<'_> {
             self.accept_leader_log(cx);
             return Ok(true);
         }
+        if remote.base_offset == local.end_offset && !mutated!(self, MisreadsEarlierFetch) {
+            // The fetch began at the end of the batch, or was sent before the comparison began again.
+            if let Some(state) = self.state_mut() {
+                state.compare_from_end = false;
+            }
+            return Ok(false);
+        }
         if remote.end_offset <= local.base_offset || remote.base_offset > local.base_offset {
             return Err(format!("its first batch does not hold offset {}", local.base_offset));
         }
@@ -462,7 +469,7 @@ impl AsFollower<'_> {
         if is_same
             && !may_give_up
             && !self.keeps_known_voters(partition)
-            && !mutated!(self, TakesAnySnapshot)
+            && !mutated!(self, TakesAnySnapshot | TrustsOneKnownDirectory)
         {
             let why = format!(
                 "node {leader} seems to lead another quorum: its voters are {voters:?}, and most of the voters that this node knows are \
@@ -487,8 +494,7 @@ impl AsFollower<'_> {
         let deadline = cx.now.time + self.config.fetch_timeout;
         let start = self.log.start();
         // Node ids alone do not show that the observer's log is the beginning of the leader's log.
-        let begins_again =
-            match_quorum != QuorumMatch::Same && may_give_up && !mutated!(self, ContinuesOtherLog);
+        let begins_again = match_quorum != QuorumMatch::Same && may_give_up;
         if let Some(state) = self.state_mut() {
             state.leader_is_known_voter = true;
             state.fetch_deadline = deadline;

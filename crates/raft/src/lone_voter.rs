@@ -8,7 +8,7 @@ use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
-use crate::same_quorum::{QuorumMatch, describe_request, described_partition};
+use crate::same_quorum::{QuorumMatch, describe_request, described_partition, names_as_voter};
 use crate::{Endpoint, PeerAddress, PeerResponse, RpcFailure};
 use quorate_base::{Epoch, Incident, NodeId, OffsetAndEpoch, Time};
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
@@ -78,7 +78,9 @@ impl Raft {
                 self.request_other_leader(cx, to);
             }
         }
-        self.lone_voter.open.is_empty() && !self.is_looking_for_other_quorum()
+        self.lone_voter.open.is_empty()
+            && !self.lone_voter.waits_for_election
+            && !self.is_looking_for_other_quorum()
     }
 
     fn is_looking_for_other_quorum(&self) -> bool {
@@ -133,11 +135,16 @@ impl Raft {
         waits && !self.configured_others().is_empty() && !mutated!(self, LearnsFromStrangers)
     }
 
+    /// The same, and this replica has not led since its log was recovered or restored.
+    pub(crate) fn is_about_to_lead_first_time(&self) -> bool {
+        self.is_about_to_lead_alone() && self.epoch == self.last_recovery()
+    }
+
     /// Whether a request comes from another quorum than the one in which this replica is the only voter. A sender that
     /// a recovery left behind does not count as another quorum: it has to learn that it is out of date.
     pub(crate) fn is_of_other_quorum(&self, sender: NodeId, epoch: Epoch) -> bool {
         self.is_only_voter()
-            && !self.history.has_known(sender)
+            && (sender == self.config.node_id || !self.history.has_known(sender))
             && !self.was_recovered_since(epoch)
             && !mutated!(self, LearnsFromStrangers)
     }
@@ -173,7 +180,9 @@ impl Raft {
     pub(crate) fn warn_of_other_quorum(&mut self, cx: &mut Cx, leader: NodeId, message: String) {
         let now = cx.now.time;
         let known = self.lone_voter.warned;
-        if known.is_none_or(|(id, at)| id != leader || now >= at + WARN_AGAIN) {
+        if known.is_none_or(|(id, at)| id != leader || now >= at + WARN_AGAIN)
+            && self.peers.may_log(now)
+        {
             self.lone_voter.warned = Some((leader, now));
             self.report(cx, Incident::SecondQuorum, message);
         }
@@ -194,10 +203,14 @@ impl Raft {
         };
         let Some(partition) = only_partition(&response) else { return };
         let leader = partition.current_leader.leader_id;
-        if leader == self.config.node_id.0 || !self.is_only_voter() {
+        if !self.is_only_voter() {
             return;
         }
+        // If this node's lost disk was the leader, the others still name it.
         self.wait_for_earlier_voters(cx, &call.to, partition.current_leader.leader_epoch);
+        if leader == self.config.node_id.0 {
+            return;
+        }
         if leader < 0 {
             if self.may_have_later_members(cx.now.time) {
                 self.send(cx, call.to.clone(), Purpose::DescribeOtherLeader, describe_request());
@@ -216,8 +229,11 @@ impl Raft {
     /// A controller has responded from `epoch`. If this log was just recovered or restored by mistake, the earlier voters may
     /// be in an election. Once they have learned this voter's epoch, they elect nobody again. So it asks again for a while.
     fn wait_for_earlier_voters(&mut self, cx: &mut Cx, at: &PeerAddress, epoch: Epoch) {
-        let has_never_led = self.is_about_to_lead_alone() && self.epoch == self.last_recovery();
-        if !has_never_led || epoch <= 0 || !self.was_recovered_since(epoch) {
+        let is_earlier = epoch > 0 && self.was_recovered_since(epoch);
+        if !self.is_about_to_lead_first_time()
+            || !is_earlier
+            || mutated!(self, LeadsDuringEarlierElection)
+        {
             return;
         }
         if !std::mem::replace(&mut self.lone_voter.waits_for_election, true) {
@@ -261,6 +277,10 @@ impl Raft {
         // A node that leads without the only voter leads another quorum, even if both were once voters of the same
         // quorum.
         if !leads || other.leader_id == self.config.node_id.0 || !self.is_only_voter() {
+            return;
+        }
+        if other.current_voters.len() == 1 && names_as_voter(other, self.config.local_key()) {
+            // That leader has removed itself, and leads until this node has acknowledged that.
             return;
         }
         if waits && other.high_watermark < 0 {

@@ -71,6 +71,8 @@ impl Raft {
         self.refused_leader_to_ask = None;
         if (NodeId(partition.leader_id), partition.leader_epoch) == refused
             && self.match_quorum(partition) == QuorumMatch::Same
+            // One voter that leads alone from an old or reformatted disk says nothing about the quorum's later leaders.
+            && self.keeps_known_voters(partition)
             && !mutated!(self, ForgetsLostRecords)
         {
             self.mark.refused_epoch = Some(refused.1);

@@ -5,7 +5,8 @@
 //! leaves the quorum without a leader.
 
 use crate::raft::Raft;
-use quorate_base::{NodeId, Uuid};
+use crate::role::RoleState;
+use quorate_base::{NodeId, Offset, Uuid};
 
 /// Why a controller that the quorum counts as a voter does not vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,19 +21,32 @@ pub enum MissingVote {
         /// The directory in the voter set.
         voter: Uuid,
     },
+    /// This node has lost committed records, and the leader lacks them too. It votes again when its log reaches that offset.
+    LostRecords {
+        /// The end of the records that it knew to be committed.
+        committed: Offset,
+    },
 }
 
 impl Raft {
     /// Why this controller does not vote although the quorum counts it as a voter. `None` if it votes, or if the quorum
     /// does not count it.
     pub fn missing_vote(&self) -> Option<MissingVote> {
+        if let (Some(_), RoleState::Follower(state)) = (&self.recovery, &self.role)
+            && let committed = self.ever_committed()
+            && state.leader_high_watermark.is_some_and(|it| it < committed)
+        {
+            return Some(MissingVote::LostRecords { committed });
+        }
         if self.is_voter() || !self.config.is_controller {
             return None;
         }
         let id = self.config.node_id;
         if self.kraft_version() == 0 {
-            let voters = self.static_lists.newest().filter(|voters| voters.contains(&id))?;
-            return Some(MissingVote::NotConfigured { voters: voters.clone() });
+            let voters = self.static_lists.newest().unwrap_or(&self.static_lists.described);
+            return voters
+                .contains(&id)
+                .then(|| MissingVote::NotConfigured { voters: voters.clone() });
         }
         let voter = self.voters().get(id)?.key.directory_id?;
         Some(MissingVote::OtherDirectory { voter })

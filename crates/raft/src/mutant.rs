@@ -47,8 +47,6 @@ pub enum Mutant {
     BelievesAnyEpoch,
     /// A static voter list that differs by one voter from the list in effect decides alone.
     SimilarListDecidesAlone,
-    /// Where a leader offers a snapshot, its records are appended to those of another quorum.
-    ContinuesOtherLog,
     /// A candidate counts the vote of a voter that is known to have lost acknowledged records.
     CountsOutdatedVoters,
     /// A new leader writes the address that it advertises into the voter set at once.
@@ -61,6 +59,36 @@ pub enum Mutant {
     SharesAddresses,
     /// A voter keeps the first address that it has learned for the leader of an epoch.
     KeepsLeaderAddress,
+    /// A replica that looks for a leader fetches under its own id, and so acknowledges records that it has not synced.
+    ClaimsUnsyncedRecords,
+    /// A follower fetches a snapshot again at once after it could not store one.
+    RepeatsSnapshotAtOnce,
+    /// A voter keeps a leader that a request has named, although the other voters name another one.
+    KeepsUnprovenLeader,
+    /// A node that was restored alone leads at once, although the earlier voters are in an election.
+    LeadsDuringEarlierElection,
+    /// One known directory is enough to show that a leader with a snapshot belongs to this quorum.
+    TrustsOneKnownDirectory,
+    /// Each EndQuorumEpoch request causes an election, whoever has sent it.
+    BelievesResignations,
+    /// Deadlines of elections do not grow on slow disks.
+    IgnoresSlowDisks,
+    /// A leader changes the voters, although no majority of the new set fetches.
+    ChangesVotersUnconfirmed,
+    /// A voter whose log was deleted counts as new.
+    TakesDeletedLogForNew,
+    /// A leader at an unknown address delays the election of another one.
+    WaitsForMovedLeader,
+    /// Once the log has reached the limit for epochs, a voter accepts epochs far above it.
+    WidensEpochLimit,
+    /// A voter calls any address in a request that also names a known one.
+    TrustsAnyKnownEndpoint,
+    /// On a slow disk, a voter that has refused a shorter log starts an election before that candidate can have won.
+    HurriesOnSlowDisks,
+    /// A restored node that waits for the earlier voters tells them its epoch.
+    SpreadsRestoredEpoch,
+    /// A follower leaves its leader if the response to an earlier fetch arrives while it compares logs.
+    MisreadsEarlierFetch,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.
     StaleImageAfterResigning,
 }

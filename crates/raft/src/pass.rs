@@ -127,11 +127,17 @@ impl Passes {
 
     /// Whether such a request comes from this leader. Until the leader has recognized the pass, any process may have sent it.
     pub fn is_from_leader(&self, leader: NodeId, epoch: Epoch, request: &UnknownTags) -> bool {
-        self.received.is_some_and(|it| {
-            (it.leader, it.epoch) == (leader, epoch)
-                && it.is_recognized
-                && Pass::read(request) == Some(it.pass)
-        })
+        self.recognized_by(leader, epoch).is_some_and(|it| Pass::read(request) == Some(it))
+    }
+
+    /// Whether a request in the name of this leader lacks the pass that the leader has recognized.
+    pub fn is_from_other(&self, leader: NodeId, epoch: Epoch, request: &UnknownTags) -> bool {
+        self.recognized_by(leader, epoch).is_some_and(|it| Pass::read(request) != Some(it))
+    }
+
+    fn recognized_by(&self, leader: NodeId, epoch: Epoch) -> Option<Pass> {
+        let received = self.received.filter(|it| (it.leader, it.epoch) == (leader, epoch));
+        received.filter(|it| it.is_recognized).map(|it| it.pass)
     }
 
     /// The voter has accepted BeginQuorumEpoch at its address. Returns whether it shows its pass in fetches from now on.
@@ -154,9 +160,7 @@ impl Passes {
     /// The leader has called this voter.
     pub fn receive(&mut self, leader: NodeId, epoch: Epoch, request: &UnknownTags) {
         let Some(pass) = Pass::read(request) else { return };
-        let is_final =
-            |it: ReceivedPass| it.is_recognized && (it.leader, it.epoch) == (leader, epoch);
-        if !self.received.is_some_and(is_final) {
+        if self.recognized_by(leader, epoch).is_none() {
             self.received = Some(ReceivedPass { leader, epoch, pass, is_recognized: false });
         }
     }

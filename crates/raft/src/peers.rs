@@ -96,6 +96,8 @@ pub(crate) struct Peers {
     silent: BTreeSet<PeerAddress>,
     /// The last logged failure of each peer and its time, so that retries do not log it again.
     logged_failures: BTreeMap<PeerAddress, (Time, String)>,
+    /// When the current [`COMPLAIN_AGAIN`] ends, and how many lines were logged in it.
+    lines: (Time, usize),
     retry_backoff: Duration,
     backoff_max: Duration,
     prng: Prng,
@@ -110,6 +112,7 @@ impl Peers {
             failures_by_node: BTreeMap::new(),
             silent: BTreeSet::new(),
             logged_failures: BTreeMap::new(),
+            lines: (Time::ZERO, 0),
             retry_backoff,
             backoff_max,
             prng,
@@ -220,7 +223,8 @@ impl Peers {
     /// True if this failure of a peer is new, or was not logged for a while.
     pub fn should_log_failure(&mut self, to: &PeerAddress, why: &str, now: Time) -> bool {
         let known = self.logged_failures.get(to);
-        if known.is_some_and(|(at, text)| text == why && now < *at + COMPLAIN_AGAIN) {
+        let is_logged = known.is_some_and(|(at, text)| text == why && now < *at + COMPLAIN_AGAIN);
+        if is_logged || !self.may_log(now) {
             return false;
         }
         if self.logged_failures.len() >= MAX_COMPLAINTS {
@@ -228,6 +232,15 @@ impl Peers {
         }
         self.logged_failures.insert(to.clone(), (now, why.to_owned()));
         true
+    }
+
+    /// Counts a warning about a peer. False if there were too many lately: with requests, a sender can make each one a new one.
+    pub fn may_log(&mut self, now: Time) -> bool {
+        if now >= self.lines.0 {
+            self.lines = (now + COMPLAIN_AGAIN, 0);
+        }
+        self.lines.1 = self.lines.1.saturating_add(1);
+        self.lines.1 <= 2 * MAX_COMPLAINTS
     }
 
     /// The role has changed: forgets all outstanding requests and all pauses.
@@ -268,6 +281,10 @@ impl Peers {
             if peer.backoff_until.is_some_and(|until| until <= now) {
                 peer.backoff_until = None;
             }
+        }
+        if self.peers.len() > MAX_COMPLAINTS {
+            // Requests can name any number of addresses.
+            self.peers.retain(|_, peer| peer.in_flight.is_some() || peer.backoff_until.is_some());
         }
     }
 
@@ -380,5 +397,8 @@ mod tests {
         assert!(peers.should_log_failure(&peer(NodeId(2)), "worse", at(59_999)));
         assert!(peers.should_log_failure(&peer(NodeId(3)), "wrong", at(59_999)));
         assert!(peers.should_log_failure(&peer(NodeId(2)), "worse", at(119_999)));
+        let mut logs =
+            |text: &u32| peers.should_log_failure(&peer(NodeId(2)), &text.to_string(), at(200_000));
+        assert_eq!((0..3_000).filter(&mut logs).count(), 128, "whatever a sender changes");
     }
 }

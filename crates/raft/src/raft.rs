@@ -45,8 +45,7 @@ pub struct Raft {
     /// The leader that this replica has given up, until it responds or another one leads. No election waits for its
     /// vote.
     pub(crate) suspected_leader: Option<NodeId>,
-    /// An impossible epoch that a peer reported, so that it is logged only once.
-    pub(crate) disbelieved: Option<Epoch>,
+    pub(crate) epoch_check: crate::epoch_limit::EpochCheck,
     /// The leader is not suspected again before this time.
     pub(crate) no_suspicion_until: Time,
     /// Counts the calls in the search for a leader.
@@ -170,7 +169,7 @@ impl Raft {
             no_pre_vote: BTreeSet::new(),
             failed_elections: 0,
             suspected_leader: None,
-            disbelieved: None,
+            epoch_check: Default::default(),
             no_suspicion_until: now.time,
             discovery_turn: 0,
             installing: None,

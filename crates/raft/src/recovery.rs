@@ -162,7 +162,8 @@ impl Raft {
 
     /// Whether the log is empty, and nothing shows that it ever had records.
     fn may_be_new(&self) -> bool {
-        self.log.end() == NOTHING && !self.lost_committed_records()
+        self.log.end() == NOTHING
+            && (!self.lost_committed_records() || mutated!(self, TakesDeletedLogForNew))
     }
 
     /// The end of the log, for vote requests.

@@ -230,6 +230,8 @@ impl AsFollower<'_> {
         if !follows || partition.leader_epoch != self.epoch {
             return;
         }
+        self.static_lists_mut().described =
+            partition.current_voters.iter().map(|it| NodeId(it.replica_id)).collect();
         let named = named_voters(partition);
         let is_complete =
             partition.current_voters.iter().all(|it| named.0.contains_key(&NodeId(it.replica_id)));

@@ -1,6 +1,7 @@
 //! Elections on slow disks. The candidate and each voter save their state before they continue, and so do the new leader and
 //! its followers. If that takes longer than the configured timeouts, every election would fail, so deadlines grow with it.
 
+use crate::mutant::mutated;
 use crate::raft::Raft;
 use crate::role::RoleState;
 use quorate_base::{Offset, Time};
@@ -35,6 +36,9 @@ impl Raft {
     /// The deadline of the current role was set before the save, and the other voters may be as slow. A replica with a fast
     /// disk only notices that its elections lead to no commit.
     pub(crate) fn election_state_saved(&mut self, now: Time, took: Duration) {
+        if mutated!(self, IgnoresSlowDisks) {
+            return;
+        }
         let (election, fetch) = (self.config.election_timeout, self.config.fetch_timeout);
         let disks = &mut self.slow_disks;
         disks.slow_save = Some(took).filter(|it| *it > election / 4);

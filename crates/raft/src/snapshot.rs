@@ -2,6 +2,7 @@
 
 use crate::handler::{AsFollower, AsLeader};
 use crate::log_comparison::LeaderLog;
+use crate::mutant::mutated;
 use crate::pass::Pass;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
@@ -122,6 +123,7 @@ impl AsFollower<'_> {
     pub(crate) fn begin_download(&mut self, cx: &Cx, id: OffsetAndEpoch) {
         if let Some(pause) = self.snapshot_pause
             && cx.now.time < pause.until
+            && !mutated!(self, RepeatsSnapshotAtOnce)
         {
             // Keep fetching from the leader, so that it does not seem lost, and fetch the snapshot later.
             if let Some(to) = self.known_leader().and_then(|leader| self.leader_address(leader)) {

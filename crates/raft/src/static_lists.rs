@@ -23,6 +23,8 @@ pub(crate) struct StaticLists {
     by_offset: BTreeMap<Option<Offset>, Vec<NodeId>>,
     /// The lists in the last log line about them.
     reported: Vec<Vec<NodeId>>,
+    /// The voters that the leader has named in a response. A log that begins with a snapshot may have no list.
+    pub described: Vec<NodeId>,
 }
 
 impl StaticLists {

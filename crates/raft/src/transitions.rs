@@ -7,7 +7,7 @@ use crate::raft::{Cx, Raft};
 use crate::resignation::TermEnd;
 use crate::role::{Election, Follower, Resigned, RoleState, Unattached};
 use crate::{Action, ElectionState, Endpoint, PeerAddress};
-use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, Time, epoch_limit};
+use quorate_base::{Epoch, NodeId, ReplicaKey, Time};
 
 impl Raft {
     /// The first role of a process. A leader never resumes its epoch, and a candidate never resumes its election: both
@@ -204,6 +204,10 @@ impl Raft {
     /// voter learns it from them. If only this disk has an epoch and is lost, they would never follow the quorum again. So they
     /// learn only epochs that had a leader, and from a former leader that its own is over.
     pub(crate) fn epoch_for_fetcher(&self, replica: Option<ReplicaKey>) -> Epoch {
+        if self.is_about_to_lead_first_time() && !mutated!(self, SpreadsRestoredEpoch) {
+            // The earlier voters look for their leader here. With this epoch, they would no longer look like earlier voters.
+            return 0;
+        }
         let epoch = self.epoch_for_responses();
         let leader_responds = matches!(&self.role, RoleState::Follower(it) if it.has_fetched);
         if leader_responds || replica.is_none_or(|key| self.voters().contains(key)) {
@@ -372,25 +376,6 @@ impl Raft {
         self.enter(cx, RoleState::Resigned(resigned));
     }
 
-    /// Whether an epoch from a peer can be real. A voter that adopts the last possible epoch can never start an
-    /// election again, and spreads that epoch to all others. One damaged number would stop the quorum.
-    pub(crate) fn is_plausible_epoch(&mut self, cx: &mut Cx, epoch: Epoch) -> bool {
-        let limit = epoch_limit(cx.now.wall_ms);
-        // The log of a quorum of Kafka's controllers may be above the limit. Only elected leaders write records.
-        let in_log = self.log.last_epoch();
-        let is_near_log = in_log >= limit && epoch - in_log <= 2 * RECOVERY_EPOCH_MARGIN;
-        if epoch <= limit || is_near_log || mutated!(self, BelievesAnyEpoch) {
-            return true;
-        }
-        if self.disbelieved != Some(epoch) {
-            self.disbelieved = Some(epoch);
-            let known = self.epoch;
-            self.warn(cx, format!("ignoring epoch {epoch} from a peer: too far above the current epoch {known} to \
-                 be real"));
-        }
-        false
-    }
-
     /// Applies the epoch and leader that a peer reports. True if the epoch is newer than the known one, or if the
     /// current epoch gets its leader. In both cases the role has changed.
     pub(crate) fn maybe_transition(
@@ -456,7 +441,7 @@ impl Raft {
     /// The leader's address, from a peer's report (`may_call`) or from the voter set. After each failed call, the other one is tried.
     pub(crate) fn leader_address(&self, leader: NodeId) -> Option<PeerAddress> {
         let listener = &self.config.default_listener;
-        let told = self.leader_endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(listener));
+        let told = self.on_default_listener(&self.leader_endpoints);
         let listed = self.voters().get(leader).and_then(|v| v.endpoint(listener));
         let (first, second) = (told.or(listed)?, listed.or(told)?);
         let failures = self.peers.failures_of(leader);
@@ -486,8 +471,17 @@ impl Raft {
     /// this replica's log. So only known addresses count while any known controller responds: the others find out together who
     /// leads. A leader that has moved loses its majority, and reports its new address as a follower.
     pub(crate) fn may_call(&self, endpoints: &[Endpoint]) -> bool {
-        endpoints.iter().any(|it| self.is_known_address(&it.host, it.port))
+        let is_known = |it: &Endpoint| self.is_known_address(&it.host, it.port);
+        // If it would call none of them, it only logs their names.
+        let called = self.on_default_listener(endpoints);
+        called.map_or_else(|| endpoints.iter().any(is_known), is_known)
+            || mutated!(self, TrustsAnyKnownEndpoint) && endpoints.iter().any(is_known)
             || self.discovery_addresses().iter().all(|at| self.peers.is_silent(at))
+    }
+
+    /// The one of a node's endpoints that this replica would call.
+    pub(crate) fn on_default_listener<'a>(&self, all: &'a [Endpoint]) -> Option<&'a Endpoint> {
+        all.iter().find(|it| it.name.eq_ignore_ascii_case(&self.config.default_listener))
     }
 
     pub(crate) fn voter_address(&self, id: NodeId) -> Option<PeerAddress> {

@@ -154,6 +154,7 @@ impl Raft {
         if !self.config.fast_failover
             || !self.can_start_election()
             || !self.voters().contains(candidate)
+            || self.saves_slowly() && !mutated!(self, HurriesOnSlowDisks)
         {
             return;
         }
@@ -378,7 +379,7 @@ impl AsCandidate<'_> {
         if let Some(leader) = leader {
             // A hostile process may have named the leader. That node corrects it only in a fetch, which may never be sent.
             let unproven = self.epoch_leader.filter(|it| self.compared != Some((*it, self.epoch)));
-            if unproven.is_some_and(|it| it != leader) {
+            if unproven.is_some_and(|it| it != leader) && !mutated!(self, KeepsUnprovenLeader) {
                 return self.leave_leader(cx);
             }
             self.note_leader_address(leader, endpoints);

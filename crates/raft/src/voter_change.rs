@@ -6,6 +6,7 @@
 
 use crate::handler::AsLeader;
 use crate::leader::{LeaderState, voters_record};
+use crate::listeners::voter_endpoints;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
@@ -13,12 +14,12 @@ use crate::responses::respond;
 use crate::role::RoleState;
 use crate::voter_set::known_directory;
 use crate::voter_update::{is_of_other_node, probe_request};
-use crate::{Endpoint, PeerAddress, PeerResponse, RequestId, RpcFailure, Voter, VoterSet};
+use crate::{PeerAddress, PeerResponse, RequestId, RpcFailure, Voter, VoterSet};
 use quorate_base::{NodeId, Offset, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
-use quorate_protocol::{AnyResponse, ErrorCode, KStr};
+use quorate_protocol::{AnyResponse, ErrorCode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -26,11 +27,6 @@ use std::time::Duration;
 const FETCHES_OF_LIVING: u32 = 2;
 /// No change waits longer than this, whatever the request allows.
 const MAX_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// The maximum number of listeners that a voter may have.
-const LISTENERS_MAX: usize = 16;
-/// The longest host name in DNS. Listener names have the same limit.
-const NAME_BYTES_MAX: usize = 255;
 
 /// A voter change in progress.
 #[derive(Clone, Debug)]
@@ -135,7 +131,8 @@ impl AsLeader<'_> {
         }
         self.must_lead()?;
         let key = voter_key(NodeId(request.voter_id), request.voter_directory_id)?;
-        let listeners = endpoints(request.listeners.iter().map(|l| (&l.name, &l.host, l.port)))?;
+        let listeners =
+            voter_endpoints(request.listeners.iter().map(|l| (&l.name, &l.host, l.port)))?;
         let voter = Voter { key, listeners, kraft_version_range: (0, 0) };
         let to = self.default_address(&voter)?;
         self.must_be_free_to_change()?;
@@ -259,7 +256,8 @@ impl AsLeader<'_> {
         let silent = self.silent_voters(state, change, &set);
         let lacks_new_voter =
             matches!(&change.kind, Kind::Adds(voter) if silent.contains(&voter.key.id));
-        if set.len() - silent.len() >= set.majority() && !lacks_new_voter {
+        let works = set.len() - silent.len() >= set.majority() && !lacks_new_voter;
+        if works || mutated!(self, ChangesVotersUnconfirmed) {
             let at = self.append_voter_set(cx, &set);
             self.change_appended(cx, at);
         }
@@ -525,30 +523,6 @@ pub(crate) fn voter_key(id: NodeId, directory: Uuid) -> Result<ReplicaKey, Refus
             format!("a voter is named by its id and directory id, not by {id} and {directory}"),
         )),
     }
-}
-
-/// A voter's endpoints in a request. One record holds all voters, and Kafka reads no batch above 8 MiB.
-pub(crate) fn endpoints<'a>(
-    listeners: impl ExactSizeIterator<Item = (&'a KStr, &'a KStr, u16)>,
-) -> Result<Vec<Endpoint>, Refusal> {
-    let invalid = |text: String| Err((ErrorCode::InvalidRequest, text));
-    if listeners.len() > LISTENERS_MAX {
-        let count = listeners.len();
-        return invalid(format!("a voter has at most {LISTENERS_MAX} listeners, not {count}"));
-    }
-    let mut endpoints = Vec::with_capacity(listeners.len());
-    for (name, host, port) in listeners {
-        for (what, text) in [("name", name), ("host", host)] {
-            if text.len() > NAME_BYTES_MAX {
-                let length = text.len();
-                return invalid(format!(
-                    "the {what} of a voter's listener has at most {NAME_BYTES_MAX} bytes, not {length}"
-                ));
-            }
-        }
-        endpoints.push(Endpoint { name: name.to_string(), host: host.to_string(), port });
-    }
-    Ok(endpoints)
 }
 
 fn as_kafka_shows(key: ReplicaKey) -> String {

@@ -1,13 +1,14 @@
 //! A voter reports its endpoints and the kraft.version levels that it supports (UpdateRaftVoter, KIP-853).
 
 use crate::handler::AsLeader;
+use crate::listeners::voter_endpoints;
 use crate::mutant::mutated;
 use crate::outcome::error_of;
 use crate::pass::Pass;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::Cx;
 use crate::responses::respond;
-use crate::voter_change::{endpoints, voter_key};
+use crate::voter_change::voter_key;
 use crate::{PeerAddress, PeerRequest, PeerResponse, RequestId, RpcFailure, Voter};
 use quorate_base::{NodeId, ReplicaKey};
 use quorate_protocol::messages::{
@@ -62,7 +63,8 @@ impl AsLeader<'_> {
             voter_key(NodeId(request.voter_id), request.voter_directory_id).map_err(|(e, _)| e)?;
         let range = &request.kraft_version_feature;
         let level = |level: i16| u16::try_from(level).map_err(|_| ErrorCode::InvalidRequest);
-        let listeners = endpoints(request.listeners.iter().map(|l| (&l.name, &l.host, l.port)));
+        let listeners =
+            voter_endpoints(request.listeners.iter().map(|l| (&l.name, &l.host, l.port)));
         let voter = Voter {
             key,
             listeners: listeners.map_err(|(error, _)| error)?,
@@ -80,6 +82,10 @@ impl AsLeader<'_> {
         }
         if !self.voters().contains(key) {
             return Err(ErrorCode::VoterNotFound);
+        }
+        if key.id == self.config.node_id {
+            // A leader writes its own address without a request, and has no pass that the sender would have to show.
+            return Err(ErrorCode::InvalidRequest);
         }
         if !self.may_report(cx, key, Pass::read(&request.unknown_tags))
             || !self.responds_at(cx, key.id, &address)

@@ -214,3 +214,18 @@ fn two_voters_that_have_moved_do_not_keep_the_others_from_leading() {
         assert_eq!(listed(&mut world), ["n01", "n02", "n3", "n4", "n5"], "{seed}");
     }
 }
+
+/// With a proxy's address for one leader after the other, the sender could cut off all voters.
+#[test]
+fn nobody_reports_an_address_for_the_leader() {
+    use crate::replica::{PeerRequest, Setup, answered, update_request};
+    let (mut one, _) = Setup { dynamic: true, ..Setup::default() }.start();
+    one.lead();
+    one.synced();
+    one.fetched(2, one.raft.log_end().offset);
+    let actions = one.ask(0, PeerRequest::UpdateRaftVoter(update_request(1, one.raft.epoch())));
+    assert_eq!(
+        answered(&actions).error_codes(),
+        [quorate_protocol::ErrorCode::InvalidRequest.code()]
+    );
+}

@@ -411,16 +411,19 @@ fn voter_listeners_are_limited() {
         (16, "EXTRA", "h", ErrorCode::InvalidRequest),
         (1, "EXTRA", long.as_str(), ErrorCode::InvalidRequest),
         (1, long.as_str(), "h", ErrorCode::InvalidRequest),
+        (1, "\u{1}", "h", ErrorCode::InvalidRequest),
+        (1, "EXTRA", " ", ErrorCode::InvalidRequest),
+        (1, "controller", "h", ErrorCode::InvalidRequest),
         (15, "EXTRA", &long[1..], ErrorCode::None),
     ] {
         let mut update = update(NodeId(follower), epoch, 9093);
-        let listener = update_raft_voter_request::Listener {
-            name: name.into(),
+        let listener = |number| update_raft_voter_request::Listener {
+            name: format!("{name}{}", "X".repeat(number)).into(),
             host: host.into(),
             port: 1,
             ..Default::default()
         };
-        update.listeners.extend(vec![listener; count]);
+        update.listeners.extend((0..count).map(listener));
         let mut add = add(4, "CONTROLLER");
         add.listeners.extend(update.listeners[1..].iter().map(|it| {
             let (name, host, port) = (it.name.clone(), it.host.clone(), it.port);

@@ -201,7 +201,13 @@ fn last_copy_survives_restart_and_snapshot_of_next_leader() {
             _ => actions = one.timeout(),
         }
     };
-    one.respond(asked, described(2, 6, key(2).directory_id));
+    let mut other = Replica { raft: one.raft.clone(), ..restarted(None) };
+    other.respond(asked, described(2, 6, key(2).directory_id));
+    assert_eq!(
+        other.saved_mark.refused_epoch, None,
+        "that leader is the only voter in an old copy of its log"
+    );
+    one.respond(asked, described_with_known_voters(2, 6));
     assert_eq!(one.saved_mark.refused_epoch, Some(6));
 
     let snapshot_id = SnapshotId { end_offset: 50, epoch: 7, ..Default::default() };
@@ -299,6 +305,13 @@ fn voter_with_old_log_copy_does_not_vote() {
     let (mut one, actions) = setup.start();
     assert!(warnings(&actions).contains("records up to offset 20"), "{actions:?}");
     assert!(!one.vote(vote(2, 6)).0.vote_granted);
+    // The leader has an old copy too. This voter follows it, but must not look like one that votes.
+    let (rpc, _) = one.follow(2, 6);
+    one.respond_to_fetch(rpc, PartitionData { high_watermark: 10, ..from(NodeId(2), 6) });
+    assert_eq!(
+        one.raft.missing_vote(),
+        Some(quorate_raft::MissingVote::LostRecords { committed: 20 })
+    );
 }
 
 #[test]

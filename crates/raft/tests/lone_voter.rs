@@ -149,7 +149,7 @@ fn two_voters(high_watermark: i64) -> PeerResponse {
 /// Node 1 was restored by mistake, and starts while the real voters restart one after the other.
 #[test]
 fn restored_node_waits_for_the_election_of_earlier_voters() {
-    let restored = || {
+    let restored = |leader| {
         let setup = Setup {
             dynamic: true,
             voters: vec![NodeId(1)],
@@ -162,11 +162,21 @@ fn restored_node_waits_for_the_election_of_earlier_voters() {
         let (mut one, actions) = setup.start();
         one.ignores_describe = true;
         let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
-        let actions = one.respond(rpc, leads(-1, 2));
+        let actions = one.respond(rpc, leads(leader, 2));
         assert!(warnings(&actions).contains("still runs in epoch 2"), "{actions:?}");
         one
     };
-    let mut one = restored();
+    // Its lost disk was their leader, and they have not noticed the loss yet.
+    let mut one = restored(1);
+    let AnyResponse::Fetch(told) =
+        answered(&one.ask(18, PeerRequest::Fetch(fetch_by(key(-1), 2, 0, 0))))
+    else {
+        panic!("no response to a fetch")
+    };
+    assert_eq!(
+        told.responses[0].partitions[0].current_leader.leader_epoch, 0,
+        "they learn no epoch"
+    );
     // A leader has no high watermark until its first record is committed.
     for high_watermark in [-1, 5] {
         let (rpc, _) = sent_fetch(&one.timeout()).expect("it asks again");
@@ -175,7 +185,7 @@ fn restored_node_waits_for_the_election_of_earlier_voters() {
         assert_eq!(stops(&actions), high_watermark > 0);
         assert_eq!((one.raft.role(), warnings(&actions).as_str()), (Role::Unattached, ""));
     }
-    let mut one = restored();
+    let mut one = restored(-1);
     one.until(Role::Leader);
     assert!((10_000..12_000).contains(&one.ms), "they elect nobody: {} ms", one.ms);
 }
@@ -199,4 +209,34 @@ fn lone_voter_with_topics_ignores_unrelated_quorum() {
         assert!(warnings(&actions).contains("stop the wrong one"), "{actions:?}");
         one.until(Role::Leader);
     }
+}
+
+/// Node 2 has removed itself from a quorum of two. Node 1 was restarted before it acknowledged that.
+#[test]
+fn last_voter_does_not_yield_to_the_leader_that_removes_itself() {
+    let (mut one, actions) = alone(&[NodeId(2)], true);
+    let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+    let rpc = sent_describe(&one.respond(rpc, leads(2, 4))).expect("it asks the leader itself");
+    let mut quorum = quorum_of(1, 4, 10);
+    if let PeerResponse::DescribeQuorum(response) = &mut quorum {
+        response.topics[0].partitions[0].leader_id = 2;
+    }
+    assert!(!stops(&one.respond(rpc, quorum)));
+    assert_eq!(one.raft.role(), Role::Leader);
+}
+
+/// The quorum has shrunk to one voter. No other controller is left that could contradict the address in the request.
+#[test]
+fn only_voter_follows_no_former_voter() {
+    let (mut one, _) =
+        Setup { dynamic: true, voters: vec![NodeId(1), NodeId(2)], ..Setup::default() }.start();
+    one.lead();
+    one.synced();
+    one.fetched(2, one.raft.log_end().offset);
+    one.ask(0, PeerRequest::RemoveRaftVoter(remove_request(2)));
+    one.synced();
+    assert_eq!(one.raft.voters().ids(), [NodeId(1)]);
+    let epoch = one.raft.epoch();
+    let actions = one.ask(1, begin_at(2, epoch + 1, "evil"));
+    assert_eq!((one.raft.leader(), calls(&actions)), (Some((NodeId(1), epoch)), Vec::new()));
 }

@@ -110,3 +110,22 @@ fn voter_on_other_directory_is_reported() {
         Some(MissingVote::OtherDirectory { voter: directory(9) })
     );
 }
+
+/// Its disk is new, and the leader's snapshot has no list of voters.
+#[test]
+fn static_voter_without_a_list_in_its_log_asks_the_leader() {
+    use crate::replica::{Setup, from, sent_fetch};
+    let setup = Setup {
+        voters: vec![NodeId(2), NodeId(3)],
+        log: LogSummary::default(),
+        ..Setup::default()
+    };
+    let (mut one, _) = setup.start();
+    let (mut rpc, _) = one.follow(2, 5);
+    while one.raft.missing_vote().is_none() {
+        assert!(one.ms < 10_000, "it still looks like an ordinary observer");
+        one.ms += 500;
+        (rpc, _) =
+            sent_fetch(&one.respond_to_fetch(rpc, from(NodeId(2), 5))).expect("the next fetch");
+    }
+}

@@ -240,3 +240,23 @@ fn static_voter_gives_up_no_records_for_leader_of_another_list() {
     assert!(truncated(&actions).is_none(), "{actions:?}");
     assert_eq!((one.raft.leader(), one.raft.log_end()), (None, at(10, 4)));
 }
+
+/// A follower asks between two fetches. With hundreds of brokers, the response would wait behind large ones for clients.
+#[test]
+fn description_for_a_controller_lists_no_observers() {
+    let mut one = replica(epoch(4));
+    one.lead();
+    one.fetched(101, 10);
+    let mut observers = |request| {
+        let AnyResponse::DescribeQuorum(it) =
+            answered(&one.ask(2, PeerRequest::DescribeQuorum(request)))
+        else {
+            panic!("no description")
+        };
+        it.topics[0].partitions[0].observers.len()
+    };
+    let mut request = describe_request();
+    assert_eq!(observers(request.clone()), 1);
+    request.topics[0].partitions[0].unknown_tags.insert(20_480, Bytes::new());
+    assert_eq!(observers(request), 0);
+}

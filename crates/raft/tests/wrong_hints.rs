@@ -279,3 +279,97 @@ fn address_that_works_is_called_again() {
     }
     assert_eq!(called.iter().filter(|host| *host == "hidden").count(), 1, "{called:?}");
 }
+
+/// The follower would log in at the first address, and append what it gets there.
+#[test]
+fn known_address_on_another_listener_does_not_make_an_unknown_one_known() {
+    let mut one = replica(epoch(4));
+    let (rpc, _) = one.follow(2, 5);
+    let PeerRequest::BeginQuorumEpoch(mut request) = begin_at(2, 5, "evil") else { unreachable!() };
+    let known = begin::LeaderEndpoint {
+        name: "X".into(),
+        host: "n2".into(),
+        ..request.leader_endpoints[0].clone()
+    };
+    request.leader_endpoints.push(known);
+    let mut actions = one.ask(1, PeerRequest::BeginQuorumEpoch(request));
+    actions.extend(one.respond_to_fetch(rpc, from(NodeId(2), 5)));
+    let hosts: Vec<String> = calls(&actions).into_iter().map(|(_, host)| host).collect();
+    assert_eq!(hosts, ["n2"]);
+}
+
+/// Followers send brokers to these addresses.
+#[test]
+fn only_the_leader_changes_its_other_listeners() {
+    let mut one = replica(epoch(4));
+    let mut pass = quorate_protocol::UnknownTags::default();
+    pass.insert(20_482, Bytes::from_static(&[7; 16]));
+    let (rpc, _) = one.follow(2, 5);
+    one.respond_to_fetch(rpc, PartitionData { unknown_tags: pass.clone(), ..from(NodeId(2), 5) });
+    for (host, tags) in [("second", pass), ("evil", Default::default())] {
+        let PeerRequest::BeginQuorumEpoch(mut request) = begin_at(2, 5, "n2") else {
+            unreachable!()
+        };
+        let other = begin::LeaderEndpoint {
+            name: "X".into(),
+            host: host.into(),
+            ..request.leader_endpoints[0].clone()
+        };
+        request.leader_endpoints.push(other);
+        request.topics[0].partitions[0].unknown_tags = tags;
+        one.ask(1, PeerRequest::BeginQuorumEpoch(request));
+        assert_eq!(one.raft.leader_endpoint("X"), Some((NodeId(2), "second", 9093)));
+    }
+}
+
+/// Requests can bring a log to the limit. From there, 20,000 more epochs once stopped the quorum for three hours.
+#[test]
+fn log_at_the_limit_opens_no_higher_epochs() {
+    let limit = quorate_base::epoch_limit(1_700_000_001_000);
+    let start = |in_log| {
+        let log = LogSummary { start: 0, end: at(10, in_log), epoch_starts: vec![(in_log, 0)] };
+        Setup { state: Some(epoch(in_log)), log, ..Setup::default() }.start().0
+    };
+    let accepts = |one: &mut Replica, epoch| one.vote(vote(2, epoch)).0.error_code == 0;
+    assert!(!accepts(&mut start(limit), limit + 20_000));
+    // Its clock was set back by an hour.
+    let mut one = start(limit + 7_200);
+    assert!(!accepts(&mut one, limit + 7_202));
+    one.ms += 2_000;
+    assert!(accepts(&mut one, limit + 7_202));
+    // A quorum of Kafka's controllers, which have no limit.
+    assert!(accepts(&mut start(limit + 30_000), limit + 50_000));
+}
+
+#[test]
+fn only_voter_ignores_a_candidate_with_its_own_id() {
+    let (mut one, _) = Setup { voters: vec![NodeId(1)], ..Setup::default() }.start();
+    let epoch = one.raft.epoch();
+    for directory in [Uuid::ZERO, directory(NodeId(1))] {
+        one.vote(Ask { directory, ..vote(1, 100) });
+        assert_eq!(one.raft.leader(), Some((NodeId(1), epoch)));
+    }
+}
+
+/// Another connection to the leader was closed while a fetch waited there. So the follower compares the logs again.
+#[test]
+fn response_to_an_earlier_fetch_is_no_reason_to_leave_the_leader() {
+    let last_batches = vec![id_of(&last_batch())];
+    let (mut one, _) =
+        Setup { dynamic: true, state: Some(epoch(4)), last_batches, ..Setup::default() }.start();
+    let (rpc, _) = one.follow(2, 5);
+    let (rpc, _) =
+        sent_fetch(&one.respond_to_fetch(rpc, showing(2, 5, last_batch()))).expect("a fetch");
+    one.step(Event::PeerDown { node: NodeId(2) });
+    let actions = one.respond_to_fetch(rpc, showing(2, 5, batch(10, 5, 1, b"next")));
+    let (_, fetch) = sent_fetch(&actions).expect("the comparison");
+    assert_eq!((one.raft.role(), fetch.topics[0].partitions[0].fetch_offset), (Role::Follower, 7));
+}
+
+#[test]
+fn leader_has_a_limited_number_of_listeners() {
+    let PeerRequest::BeginQuorumEpoch(mut request) = begin_at(2, 5, "n2") else { unreachable!() };
+    request.leader_endpoints = vec![request.leader_endpoints[0].clone(); 17];
+    let actions = replica(epoch(4)).ask(1, PeerRequest::BeginQuorumEpoch(request));
+    assert!(answered(&actions).error_codes().contains(&ErrorCode::InvalidRequest.code()));
+}

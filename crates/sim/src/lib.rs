@@ -20,9 +20,9 @@ mod seeds;
 mod trace;
 mod world;
 
-pub use mutant::Mutant;
+pub use mutant::{Mutant, Search};
 pub use operator::Mistake;
 pub use options::{Options, Voters};
-pub use run::{Failure, Outcome, run};
+pub use run::{Failure, Outcome, run, run_fast};
 pub use seeds::for_each_seed;
 pub use trace::COLUMNS;

@@ -1,7 +1,7 @@
 //! `quorate-sim`: runs seeds; `cargo xtask sim` is the way to call it.
 #![forbid(unsafe_code)]
 
-use quorate_sim::{Mistake, Mutant, Options, for_each_seed, run};
+use quorate_sim::{Mistake, Mutant, Options, for_each_seed, run, run_fast};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -59,10 +59,11 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--storms" => args.storms = true,
             "--mutant" => {
                 let name = value()?;
-                let found = Mutant::ALL.iter().find(|(known, ..)| *known == name);
-                let names: Vec<&str> = Mutant::ALL.iter().map(|(known, ..)| *known).collect();
+                let all = Mutant::all();
+                let found = all.iter().find(|(known, ..)| known.name() == name);
+                let names: Vec<String> = all.iter().map(|(known, ..)| known.name()).collect();
                 let unknown = || format!("no mutant {name:?}; there are {}", names.join(", "));
-                let (_, mutant, _, mistake) = found.ok_or_else(unknown)?;
+                let (mutant, _, mistake) = found.ok_or_else(unknown)?;
                 args.mutant = Some(*mutant);
                 args.mistakes = args.mistakes.or(mistake.map(Some));
             }
@@ -99,7 +100,7 @@ fn main() -> ExitCode {
         if args.storms {
             options = options.stormy();
         }
-        let outcome = run(&options, args.verbose);
+        let outcome = if args.verbose { run(&options, true) } else { run_fast(&options) };
         let mut totals = totals.lock().expect("no run panics outside of itself");
         totals.0 += 1;
         totals.1 += outcome.events;

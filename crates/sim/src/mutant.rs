@@ -1,8 +1,6 @@
 //! Known bugs, put back in on purpose: a simulator that does not find them proves nothing.
 
 use crate::operator::Mistake;
-#[cfg(feature = "mutants")]
-use quorate_raft::Mutant as Raft;
 use std::ops::Range;
 
 /// A bug.
@@ -16,144 +14,112 @@ pub enum Mutant {
     VoteForgotten,
     /// A snapshot is written from the state of the step before.
     StaleSnapshot,
+    /// A running controller does not check that its files are in place.
+    OverlooksRemovedFiles,
     /// A bug within raft or the node.
     #[cfg(feature = "mutants")]
     Raft(quorate_raft::Mutant),
+    /// A bug within storage.
+    #[cfg(feature = "mutants")]
+    Storage(quorate_storage::Mutant),
 }
 
+/// A bug, the seeds within which it must be found, and the operator's mistake that triggers it, if it needs one. The search for a
+/// rare bug begins near a seed that finds it.
+pub type Search<Bug = Mutant> = (Bug, Range<u64>, Option<Mistake>);
+
+const IN_SIMULATOR: &[Search] = &[
+    (Mutant::VoteNotSynced, 0..100, None),
+    (Mutant::AcknowledgeBeforeSync, 0..100, None),
+    (Mutant::VoteForgotten, 0..100, None),
+    (Mutant::StaleSnapshot, 0..100, None),
+    (Mutant::OverlooksRemovedFiles, 0..100, Some(Mistake::CleansUp)),
+];
+
+#[cfg(feature = "mutants")]
+const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
+    use Mistake::*;
+    use quorate_raft::Mutant::*;
+    &[
+        (LeaderResumesEpoch, 0..100, None),
+        (TruncatesBelowHighWatermark, 0..300, None),
+        (OverlappingVoterChanges, 260..6_000, None),
+        (VotesForStaleLogs, 0..300, None),
+        (MinorityCommits, 0..100, None),
+        (EmptyDiskVotes, 2_320..5_200, None),
+        (StaleImageAfterResigning, 0..100, None),
+        (AnybodyAcknowledges, 0..300, Some(ReusesNodeId)),
+        (IgnoresPasses, 0..300, Some(OpensPort)),
+        (ConfiguredListOnly, 0..300, Some(EditsVoters)),
+        (TrustsAnyLeader, 0..300, Some(FormatsAlone)),
+        (ForgetsCommittedOffset, 0..300, Some(RemovesLog)),
+        (ForgetsLostRecords, 5_000..8_000, Some(PutsOldDiskBack)),
+        (CountsOutdatedVoters, 130..430, Some(PutsOldDiskBack)),
+        (ForgetsVotes, 390..3000, Some(RemovesVotes)),
+        (LearnsFromStrangers, 90..1000, Some(FormatsAlone)),
+        (SimilarListDecidesAlone, 0..100, Some(ListsItself)),
+        (TakesAnySnapshot, 0..300, Some(MeetsOtherQuorum)),
+        (WritesOwnAddressUnchecked, 0..100, Some(AdvertisesWrongly)),
+        (TakesReportedAddress, 0..100, Some(AdvertisesWrongly)),
+        (TrustsOneCall, 0..300, Some(AdvertisesWrongly)),
+        (SharesAddresses, 0..300, Some(AdvertisesWrongly)),
+        (KeepsLeaderAddress, 0..300, Some(MovesTwoVoters)),
+        (OwnEpochRuleDropped, 0..300, None),
+        (ReportsOutliveTerm, 0..300, Some(UpgradesAfterLostDisk)),
+        (ObserversKeepEpochs, 0..300, Some(OpensPort)),
+        (IgnoresOtherQuorum, 0..300, Some(FormatsAlone)),
+        (BelievesAnyEpoch, 0..300, Some(OpensPort)),
+        (ClaimsUnsyncedRecords, 0..300, None),
+        (RepeatsSnapshotAtOnce, 0..300, None),
+        (KeepsUnprovenLeader, 0..300, Some(OpensPort)),
+        (LeadsDuringEarlierElection, 0..300, Some(RestoresAlone)),
+        (TrustsOneKnownDirectory, 0..300, Some(FormatsWithOldId)),
+        (BelievesResignations, 0..300, Some(OpensPort)),
+        (IgnoresSlowDisks, 0..300, Some(UsesSlowDisks)),
+        (ChangesVotersUnconfirmed, 0..300, Some(AddsWrongVoter)),
+        (TakesDeletedLogForNew, 0..300, Some(RemovesAllLogs)),
+        (WaitsForMovedLeader, 0..300, Some(MovesTwoVoters)),
+        (WidensEpochLimit, 0..300, Some(OpensPort)),
+        (TrustsAnyKnownEndpoint, 0..100, Some(OpensPort)),
+        (HurriesOnSlowDisks, 0..300, Some(UsesSlowDisks)),
+        (SpreadsRestoredEpoch, 0..300, Some(RestoresAlone)),
+        (MisreadsEarlierFetch, 70..2_000, None),
+    ]
+};
+
+#[cfg(feature = "mutants")]
+const IN_STORAGE: &[Search<quorate_storage::Mutant>] = {
+    use Mistake::*;
+    use quorate_storage::Mutant::*;
+    &[
+        (ExpectsPagesInOrder, 160..2_000, Some(UsesSlowDisks)),
+        (TrustsCopiedLog, 0..300, Some(CopiesOtherLog)),
+        (OverlooksRemovedMark, 0..300, Some(RemovesAllLogs)),
+    ]
+};
+
 impl Mutant {
-    /// All mutants, with their names on the command line, the seeds within which each must be found, and the operator's
-    /// mistake that triggers it, if it needs one. The search for a rare bug begins near a seed that finds it.
-    pub const ALL: &[(&str, Mutant, Range<u64>, Option<Mistake>)] = &[
-        ("vote-not-synced", Mutant::VoteNotSynced, 0..100, None),
-        ("acknowledge-before-sync", Mutant::AcknowledgeBeforeSync, 0..100, None),
-        ("vote-forgotten", Mutant::VoteForgotten, 0..100, None),
-        ("stale-snapshot", Mutant::StaleSnapshot, 0..100, None),
+    /// All mutants of this build.
+    pub fn all() -> Vec<Search> {
+        let all = IN_SIMULATOR.iter().cloned();
         #[cfg(feature = "mutants")]
-        ("leader-resumes-epoch", Mutant::Raft(Raft::LeaderResumesEpoch), 0..100, None),
-        #[cfg(feature = "mutants")]
-        (
-            "truncates-below-high-watermark",
-            Mutant::Raft(Raft::TruncatesBelowHighWatermark),
-            0..300,
-            None,
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "overlapping-voter-changes",
-            Mutant::Raft(Raft::OverlappingVoterChanges),
-            260..6_000,
-            None,
-        ),
-        #[cfg(feature = "mutants")]
-        ("votes-for-stale-logs", Mutant::Raft(Raft::VotesForStaleLogs), 0..300, None),
-        #[cfg(feature = "mutants")]
-        ("minority-commits", Mutant::Raft(Raft::MinorityCommits), 0..100, None),
-        #[cfg(feature = "mutants")]
-        ("empty-disk-votes", Mutant::Raft(Raft::EmptyDiskVotes), 2_320..5_200, None),
-        #[cfg(feature = "mutants")]
-        ("stale-image-after-resigning", Mutant::Raft(Raft::StaleImageAfterResigning), 0..100, None),
-        #[cfg(feature = "mutants")]
-        (
-            "anybody-acknowledges",
-            Mutant::Raft(Raft::AnybodyAcknowledges),
-            0..300,
-            Some(Mistake::ReusesNodeId),
-        ),
-        #[cfg(feature = "mutants")]
-        ("ignores-passes", Mutant::Raft(Raft::IgnoresPasses), 0..300, Some(Mistake::OpensPort)),
-        #[cfg(feature = "mutants")]
-        (
-            "configured-list-only",
-            Mutant::Raft(Raft::ConfiguredListOnly),
-            0..300,
-            Some(Mistake::EditsVoters),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "trusts-any-leader",
-            Mutant::Raft(Raft::TrustsAnyLeader),
-            0..300,
-            Some(Mistake::FormatsAlone),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "forgets-committed-offset",
-            Mutant::Raft(Raft::ForgetsCommittedOffset),
-            0..300,
-            Some(Mistake::RemovesLog),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "forgets-lost-records",
-            Mutant::Raft(Raft::ForgetsLostRecords),
-            5_000..8_000,
-            Some(Mistake::PutsOldDiskBack),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "counts-outdated-voters",
-            Mutant::Raft(Raft::CountsOutdatedVoters),
-            130..430,
-            Some(Mistake::PutsOldDiskBack),
-        ),
-        #[cfg(feature = "mutants")]
-        ("forgets-votes", Mutant::Raft(Raft::ForgetsVotes), 390..3000, Some(Mistake::RemovesVotes)),
-        #[cfg(feature = "mutants")]
-        (
-            "learns-from-strangers",
-            Mutant::Raft(Raft::LearnsFromStrangers),
-            90..1000,
-            Some(Mistake::FormatsAlone),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "similar-list-decides-alone",
-            Mutant::Raft(Raft::SimilarListDecidesAlone),
-            0..100,
-            Some(Mistake::ListsItself),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "takes-any-snapshot",
-            Mutant::Raft(Raft::TakesAnySnapshot),
-            0..300,
-            Some(Mistake::MeetsOtherQuorum),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "writes-own-address-unchecked",
-            Mutant::Raft(Raft::WritesOwnAddressUnchecked),
-            0..100,
-            Some(Mistake::AdvertisesWrongly),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "takes-reported-address",
-            Mutant::Raft(Raft::TakesReportedAddress),
-            0..100,
-            Some(Mistake::AdvertisesWrongly),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "trusts-one-call",
-            Mutant::Raft(Raft::TrustsOneCall),
-            0..300,
-            Some(Mistake::AdvertisesWrongly),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "shares-addresses",
-            Mutant::Raft(Raft::SharesAddresses),
-            0..300,
-            Some(Mistake::AdvertisesWrongly),
-        ),
-        #[cfg(feature = "mutants")]
-        (
-            "keeps-leader-address",
-            Mutant::Raft(Raft::KeepsLeaderAddress),
-            0..300,
-            Some(Mistake::MovesTwoVoters),
-        ),
-    ];
+        let all = all
+            .chain(IN_RAFT.iter().map(|it| (Mutant::Raft(it.0), it.1.clone(), it.2)))
+            .chain(IN_STORAGE.iter().map(|it| (Mutant::Storage(it.0), it.1.clone(), it.2)));
+        all.collect()
+    }
+
+    /// Its name on the command line, such as `vote-not-synced`.
+    pub fn name(self) -> String {
+        let variant = format!("{self:?}");
+        let variant = variant.trim_end_matches(')').rsplit('(').next().unwrap_or_default();
+        let mut name = String::new();
+        for letter in variant.chars() {
+            if letter.is_ascii_uppercase() && !name.is_empty() {
+                name.push('-');
+            }
+            name.push(letter.to_ascii_lowercase());
+        }
+        name
+    }
 }

@@ -3,7 +3,7 @@
 use crate::options::Voters;
 use crate::trace::who;
 use crate::world::{OPERATOR, PORT, SimEvent, World, cluster_id, host_name};
-use quorate_base::{NodeId, Prng, Time};
+use quorate_base::{NodeId, Prng, Time, Uuid};
 use quorate_node::Event;
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::add_raft_voter_request::Listener;
@@ -289,7 +289,7 @@ impl World {
         disk.set_failing_syncs(false);
     }
 
-    fn step_unless_frozen(&mut self, id: NodeId, event: Event) {
+    pub(crate) fn step_unless_frozen(&mut self, id: NodeId, event: Event) {
         let host = &self.hosts[&id];
         let frozen = host.frozen_until.is_some_and(|until| until > self.now);
         if host.process.is_some() && !frozen {
@@ -316,20 +316,7 @@ impl World {
         let voters = process.node.raft().voters();
         let known = voters.get(subject).and_then(|voter| voter.key.directory_id);
         let request = if fault == Fault::AddVoter {
-            AnyRequest::AddRaftVoter(AddRaftVoterRequest {
-                cluster_id: cluster_id(),
-                timeout_ms: 5000,
-                voter_id: subject.0,
-                voter_directory_id: self.hosts[&subject].directory_id,
-                listeners: vec![Listener {
-                    name: "CONTROLLER".into(),
-                    host: host_name(subject).into(),
-                    port: PORT,
-                    ..Default::default()
-                }],
-                ack_when_committed: true,
-                ..Default::default()
-            })
+            add_voter(subject, self.hosts[&subject].directory_id)
         } else {
             // A voter without pre-vote that does not learn of its removal starts elections indefinitely, among the
             // nodes that it considers voters. The leader never hears of those epochs. Kafka's controllers do the same.
@@ -346,7 +333,7 @@ impl World {
         self.operator_asks(leader, &request, &format!("{fault:?} c{subject}"));
     }
 
-    fn raise_kraft_version(&mut self, to: NodeId) {
+    pub(crate) fn raise_kraft_version(&mut self, to: NodeId) {
         if self.options.voters == Voters::Dynamic && self.nemesis.prng.chance(9, 10) {
             return;
         }
@@ -364,7 +351,7 @@ impl World {
         self.operator_asks(to, &request, "kraft.version 1");
     }
 
-    fn operator_asks(&mut self, to: NodeId, request: &AnyRequest, what: &str) {
+    pub(crate) fn operator_asks(&mut self, to: NodeId, request: &AnyRequest, what: &str) {
         let rpc = self.nemesis.next_rpc;
         self.nemesis.next_rpc += 1;
         self.note("op", &format!("asks c{to}: {what} (#{rpc})"));
@@ -375,7 +362,6 @@ impl World {
     pub fn heal(&mut self) {
         self.note("--", "HEALED: no more faults");
         self.healed = true;
-        self.repair();
         self.mend_network();
         self.network.loss_per_mille = 0;
         self.network.straggler_per_mille = 0;
@@ -399,4 +385,22 @@ impl World {
             }
         }
     }
+}
+
+/// The request that makes this directory of a machine a voter.
+pub(crate) fn add_voter(id: NodeId, directory: Uuid) -> AnyRequest {
+    AnyRequest::AddRaftVoter(AddRaftVoterRequest {
+        cluster_id: cluster_id(),
+        timeout_ms: 5000,
+        voter_id: id.0,
+        voter_directory_id: directory,
+        listeners: vec![Listener {
+            name: "CONTROLLER".into(),
+            host: host_name(id).into(),
+            port: PORT,
+            ..Default::default()
+        }],
+        ack_when_committed: true,
+        ..Default::default()
+    })
 }

@@ -9,10 +9,12 @@ mod clean_up;
 mod disks;
 mod hostile;
 mod names;
+mod unrepaired;
+mod voters;
 
 use crate::options::{Options, Voters, pick};
 use crate::world::{SimEvent, World};
-use quorate_base::{NodeId, Prng};
+use quorate_base::{Epoch, NodeId, Prng, Uuid};
 use quorate_storage::MemDisk;
 use std::time::Duration;
 
@@ -53,6 +55,20 @@ pub enum Mistake {
     AdvertisesWrongly,
     /// Two voters of a dynamic quorum get new addresses at once.
     MovesTwoVoters,
+    /// A lost disk is formatted as a quorum of its own with its former directory id, and runs for a while before the others.
+    FormatsWithOldId,
+    /// The first controller gets a copy of its disk from the time when it was the only voter.
+    PutsFirstDiskBack,
+    /// A lost disk gets a copy of another voter's `__cluster_metadata-0`, and its own `meta.properties` again.
+    CopiesOtherLog,
+    /// The logs of all voters are deleted, and sometimes their committed offsets too.
+    RemovesAllLogs,
+    /// A controller is added as a voter with the directory id of a former disk.
+    AddsWrongVoter,
+    /// kraft.version is raised while the new disk of a voter has not run yet.
+    UpgradesAfterLostDisk,
+    /// Most or all voters get disks that need hundreds of milliseconds for each sync.
+    UsesSlowDisks,
 }
 
 impl Mistake {
@@ -75,6 +91,13 @@ impl Mistake {
         ("cleans-up", Mistake::CleansUp),
         ("advertises-wrongly", Mistake::AdvertisesWrongly),
         ("moves-two-voters", Mistake::MovesTwoVoters),
+        ("formats-with-old-id", Mistake::FormatsWithOldId),
+        ("puts-first-disk-back", Mistake::PutsFirstDiskBack),
+        ("copies-other-log", Mistake::CopiesOtherLog),
+        ("removes-all-logs", Mistake::RemovesAllLogs),
+        ("adds-wrong-voter", Mistake::AddsWrongVoter),
+        ("upgrades-after-lost-disk", Mistake::UpgradesAfterLostDisk),
+        ("uses-slow-disks", Mistake::UsesSlowDisks),
     ];
 
     fn draw(p: &mut Prng) -> Mistake {
@@ -85,19 +108,49 @@ impl Mistake {
     /// The kind of quorum that this mistake needs.
     fn voters(self) -> Option<Voters> {
         match self {
-            Mistake::FormatsAlone | Mistake::MovesTwoVoters => Some(Voters::Dynamic),
-            Mistake::ListsAlone | Mistake::EditsVoters | Mistake::ListsItself => {
-                Some(Voters::Static)
-            }
+            Mistake::FormatsAlone
+            | Mistake::MovesTwoVoters
+            | Mistake::FormatsWithOldId
+            | Mistake::PutsFirstDiskBack
+            | Mistake::AddsWrongVoter => Some(Voters::Dynamic),
+            Mistake::ListsAlone
+            | Mistake::EditsVoters
+            | Mistake::ListsItself
+            | Mistake::UpgradesAfterLostDisk => Some(Voters::Static),
             _ => None,
         }
+    }
+
+    /// Whether this mistake may harm the quorum only until its repair, so that a run must check the time before that.
+    fn needs_late_repair(self) -> bool {
+        matches!(
+            self,
+            Mistake::PutsFirstDiskBack | Mistake::AddsWrongVoter | Mistake::UsesSlowDisks
+        )
+    }
+
+    /// Whether the quorum must work even if nobody repairs this mistake.
+    fn is_tolerated(self) -> bool {
+        self.needs_late_repair()
+            || matches!(
+                self,
+                Mistake::FormatsAlone
+                    | Mistake::ListsAlone
+                    | Mistake::RestoresAlone
+                    | Mistake::RemovesLog
+                    | Mistake::RemovesVotes
+                    | Mistake::CopiesOtherLog
+                    | Mistake::ReusesNodeId
+            )
     }
 
     /// Whether this can be the second mistake of a run. It must harm no disk. And if names lead to other machines, a wrong
     /// advertised address may be right. The other mistakes know only the first name of each machine.
     fn may_follow(self, first: Mistake) -> bool {
         match self {
-            _ if self == first || first == Mistake::MovesTwoVoters => false,
+            _ if self == first || first == Mistake::MovesTwoVoters || first.needs_late_repair() => {
+                false
+            }
             Mistake::SwapsAddresses | Mistake::MeetsOtherQuorum => {
                 first != Mistake::AdvertisesWrongly
             }
@@ -126,6 +179,24 @@ impl Options {
         if first == Mistake::ListsItself {
             self.voter_count = 2;
         }
+        if matches!(first, Mistake::PutsFirstDiskBack | Mistake::UpgradesAfterLostDisk) {
+            // These need several steps in a working quorum.
+            self.trouble = Duration::from_secs(30);
+            self.fault_pause = Duration::from_secs(5);
+            (self.crash_per_action, self.crash_per_disk_op) = (0, 0);
+        }
+        if first == Mistake::FormatsWithOldId {
+            // For an observer, one known directory is enough. It has promised nothing.
+            self.observer_count = 0;
+        }
+        if first == Mistake::AddsWrongVoter {
+            self.voter_count = *pick(p, &[1, 1, 2, 3]);
+        }
+        if first == Mistake::PutsFirstDiskBack {
+            (self.voter_count, self.observer_count) = (1, 2);
+        }
+        self.is_repaired_late = first.needs_late_repair()
+            || self.mistakes.len() == 1 && first.is_tolerated() && p.chance(1, 2);
         if first == Mistake::AdvertisesWrongly {
             // Each voter needs some quiet seconds to report its address.
             self.trouble = Duration::from_secs(45);
@@ -186,6 +257,14 @@ pub struct Operator {
     moved: Vec<NodeId>,
     /// Their former names resolve again.
     keeps_former_names: bool,
+    /// The only controller that the hostile machine calls, if it does not call all.
+    target: Option<NodeId>,
+    /// The directory of the voter whose disk was lost before the upgrade, and the highest epoch at that time.
+    lost_directory: Option<(Uuid, Epoch)>,
+    /// A backup was restored on this machine.
+    restored: Option<NodeId>,
+    /// No voter has a log any more.
+    pub has_removed_all_logs: bool,
 }
 
 impl Operator {
@@ -202,6 +281,10 @@ impl Operator {
             last_list: None,
             moved: Vec::new(),
             keeps_former_names: false,
+            target: None,
+            lost_directory: None,
+            restored: None,
+            has_removed_all_logs: false,
         }
     }
 }
@@ -213,12 +296,20 @@ impl World {
             if mistake == Mistake::MeetsOtherQuorum {
                 self.start_other_quorum();
             }
+            if mistake == Mistake::OpensPort {
+                self.choose_target();
+            }
+            if self.is_made_without_faults(mistake) {
+                continue;
+            }
             let last = self.options.trouble.as_millis() as u64 * 2 / 3;
             let pause = match mistake {
                 // The election after the next fault would hide a voter that stays out.
                 Mistake::MovesTwoVoters => {
                     self.options.trouble - Duration::from_millis(self.operator.prng.below(8000))
                 }
+                // The log of a new quorum grows slowly, and has to become the longer one.
+                Mistake::FormatsWithOldId => Duration::from_millis(self.operator.prng.below(3000)),
                 _ => Duration::from_millis(3000 + self.operator.prng.below(last)),
             };
             self.schedule_in(pause, SimEvent::Mistake(mistake));
@@ -227,10 +318,16 @@ impl World {
 
     /// Makes a mistake, or waits for a moment in which the quorum must survive it.
     pub fn err(&mut self, mistake: Mistake) {
-        if self.healed {
-            return;
+        if !self.healed
+            && let Some(pause) = self.make(mistake)
+        {
+            self.schedule_in(pause, SimEvent::Mistake(mistake));
         }
-        let done = match mistake {
+    }
+
+    /// Does the next step of a mistake. Returns when another one follows.
+    fn make(&mut self, mistake: Mistake) -> Option<Duration> {
+        match mistake {
             _ if !self.all_voters_count() => Some(Duration::from_millis(200)),
             Mistake::SwapsAddresses => self.swap_addresses(),
             Mistake::MeetsOtherQuorum => self.meet_other_quorum(),
@@ -249,9 +346,13 @@ impl World {
             Mistake::CleansUp => self.clean_up(),
             Mistake::AdvertisesWrongly => self.advertise_wrongly(),
             Mistake::MovesTwoVoters => self.move_two_voters(),
-        };
-        if let Some(pause) = done {
-            self.schedule_in(pause, SimEvent::Mistake(mistake));
+            Mistake::FormatsWithOldId => self.format_with_old_id(),
+            Mistake::PutsFirstDiskBack => self.put_first_disk_back(),
+            Mistake::CopiesOtherLog => self.copy_other_log(),
+            Mistake::RemovesAllLogs => self.remove_all_logs(),
+            Mistake::AddsWrongVoter => self.add_wrong_voter(),
+            Mistake::UpgradesAfterLostDisk => self.upgrade_after_lost_disk(),
+            Mistake::UsesSlowDisks => self.use_slow_disks(),
         }
     }
 
@@ -273,11 +374,18 @@ impl World {
         self.note("op", &format!("c{id}: {why}"));
     }
 
+    /// A machine stays off for so long. Its process must have ended.
+    fn keep_off(&mut self, id: NodeId, length: Duration) {
+        self.hosts.get_mut(&id).expect("it exists").off_until = Some(self.now + length);
+        self.schedule_in(length, SimEvent::Boot { node: id });
+    }
+
     /// Repairs everything, as the documentation describes.
     pub fn repair(&mut self) {
         self.network.names.clear();
         self.end_other_quorum();
         self.finish_lists();
+        self.hosts.values_mut().for_each(|host| host.sync_delay = Duration::ZERO);
         for id in self.hosts.keys().copied().collect::<Vec<_>>() {
             let host = &self.hosts[&id];
             if !host.is_mistaken || host.is_gone {

@@ -23,6 +23,8 @@ pub struct Options {
     pub seed: u64,
     /// What an operator does wrong.
     pub mistakes: Vec<Mistake>,
+    /// The quorum has to work before the mistake is repaired.
+    pub is_repaired_late: bool,
     /// A bug put in on purpose.
     pub mutant: Option<Mutant>,
     /// How the quorum knows its voters.
@@ -115,6 +117,7 @@ impl Options {
         Options {
             seed,
             mistakes: Vec::new(),
+            is_repaired_late: false,
             mutant: None,
             voters,
             voter_count,

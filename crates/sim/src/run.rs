@@ -1,8 +1,8 @@
 //! One run: inject faults, end them, then check that every client gets a response.
 
-use crate::Options;
 use crate::trace::{COLUMNS, Trace};
 use crate::world::World;
+use crate::{Mistake, Options};
 use quorate_base::{Epoch, NodeId, Offset, Time};
 use quorate_controller::BacklogSize;
 use quorate_metadata::{Found, Position};
@@ -12,7 +12,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 /// How long the quorum may take to settle once all faults have ended.
-const SETTLE: Duration = Duration::from_secs(60);
+pub(crate) const SETTLE: Duration = Duration::from_secs(60);
 /// How long it must then stay stable.
 const STAY: Duration = Duration::from_secs(5);
 /// How long a message may be in flight. A process that exists because of an operator's mistake may have sent one just
@@ -73,8 +73,22 @@ fn catch_panics_quietly() {
 
 /// Runs a simulation to its end. With `echo` all transitions go to standard error.
 pub fn run(options: &Options, echo: bool) -> Outcome {
+    run_with(options, if echo { Trace::echoing() } else { Trace::default() })
+}
+
+/// Like [`run`], but records the transitions only in a second run, after a failure. So the hash is another one.
+pub fn run_fast(options: &Options) -> Outcome {
+    let outcome = run_with(options, Trace::without_lines());
+    if outcome.failure.is_none() {
+        return outcome;
+    }
+    let again = run(options, false);
+    assert_eq!(again.events, outcome.events, "seed {} has two runs", options.seed);
+    again
+}
+
+fn run_with(options: &Options, trace: Trace) -> Outcome {
     catch_panics_quietly();
-    let trace = if echo { Trace::echoing() } else { Trace::default() };
     RUNNING.set(true);
     let ended = catch_unwind(AssertUnwindSafe(|| live(options.clone(), trace.clone())));
     RUNNING.set(false);
@@ -107,7 +121,16 @@ fn live(options: Options, trace: Trace) -> (u64, Epoch) {
     while world.advance(end) {}
     world.check_clients();
     world.heal();
-    if world.invariants.cluster_mut().last_copy().is_none() {
+    if world.options.is_repaired_late {
+        world.work_without_repair();
+    }
+    world.repair();
+    if world.options.mistakes == [Mistake::OpensPort] && world.options.seed.is_multiple_of(2) {
+        world.name_wrong_leader();
+    }
+    if world.operator.has_removed_all_logs {
+        world.wait_for_advice_to_recover();
+    } else if world.invariants.cluster_mut().last_copy().is_none() {
         settle(&mut world);
     }
     if world.invariants.cluster_mut().last_copy().is_some() {
@@ -144,7 +167,10 @@ fn settle(world: &mut World) {
         match unsettled(world, &before, &mut goal, healed) {
             None if is_early => {}
             None => break,
-            Some(_) if world.now >= deadline && needs_recovery(world) => {
+            Some(_)
+                if world.now >= deadline
+                    && (needs_recovery(world) || world.is_left_behind_by_restore()) =>
+            {
                 return world.note("--", "NEEDS `quorate recover`");
             }
             Some(_) if world.now >= deadline && world.replace_voter_that_never_met_leader() => {
@@ -159,6 +185,9 @@ fn settle(world: &mut World) {
     let (leader, epoch, _) = goal.expect("settled under a leader");
     world.note("--", &format!("SETTLED under c{leader} in epoch {epoch}"));
     let end = world.now + STAY;
+    if world.options.mistakes.contains(&Mistake::OpensPort) {
+        world.speak_for_leader(leader, epoch);
+    }
     while world.advance(end) {}
     if world.invariants.cluster_mut().last_copy().is_some() {
         return;

@@ -19,7 +19,10 @@ what      the event that led here";
 
 /// The trace of a run. Clones share it, so that it outlives a run that panics.
 #[derive(Clone, Debug, Default)]
-pub struct Trace(Arc<Mutex<Inner>>);
+pub struct Trace {
+    inner: Arc<Mutex<Inner>>,
+    is_without_lines: bool,
+}
 
 #[derive(Debug)]
 struct Inner {
@@ -44,6 +47,16 @@ impl Trace {
         trace
     }
 
+    /// A trace that only counts the events and hashes their times.
+    pub fn without_lines() -> Trace {
+        Trace { is_without_lines: true, ..Trace::default() }
+    }
+
+    /// Whether it is worth making a line.
+    pub fn keeps_lines(&self) -> bool {
+        !self.is_without_lines
+    }
+
     /// Adds a number to the hash.
     pub fn mix(&self, number: u64) {
         let mut inner = self.inner();
@@ -57,6 +70,9 @@ impl Trace {
 
     /// Adds a line.
     pub fn line(&self, time: Time, who: &str, what: &str) {
+        if self.is_without_lines {
+            return;
+        }
         let seconds = time.as_nanos() as f64 / 1e9;
         let line = format!("{seconds:>11.6} {who:>4} {what}");
         let mut inner = self.inner();
@@ -94,7 +110,7 @@ impl Trace {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,7 @@
 //! `cargo test --release -p quorate-sim --features mutants`.
 #![cfg(feature = "mutants")]
 
-use quorate_sim::{Mistake, Mutant, Options, for_each_seed, run};
+use quorate_sim::{Mistake, Mutant, Options, for_each_seed, run_fast};
 use std::ops::{ControlFlow, Range};
 use std::sync::Mutex;
 use std::thread::available_parallelism;
@@ -15,9 +15,9 @@ static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
 #[test]
 fn each_is_found() {
     let mut missed = Vec::new();
-    for (name, mutant, seeds, mistake) in Mutant::ALL {
-        let start = Instant::now();
-        match find(*mutant, seeds.clone(), *mistake) {
+    for (mutant, seeds, mistake) in Mutant::all() {
+        let (name, start) = (mutant.name(), Instant::now());
+        match find(mutant, seeds, mistake) {
             Some((seed, message)) => {
                 println!("{name}: seed {seed}, {} s: {message}", start.elapsed().as_secs());
             }
@@ -36,7 +36,7 @@ fn find(mutant: Mutant, seeds: Range<u64>, mistake: Option<Mistake>) -> Option<(
         if mistake.is_some() {
             options = options.mistaken(mistake);
         }
-        let Some(failure) = run(&options, false).failure else { return ControlFlow::Continue(()) };
+        let Some(failure) = run_fast(&options).failure else { return ControlFlow::Continue(()) };
         *found.lock().expect("nobody panics with it") = Some((seed, failure.message));
         ControlFlow::Break(())
     });

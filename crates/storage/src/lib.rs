@@ -23,6 +23,7 @@ mod format;
 mod log;
 mod mem_disk;
 mod meta_properties;
+mod mutant;
 mod node_dir;
 mod recovery;
 mod replaced_log;
@@ -48,6 +49,8 @@ pub use format::{
 pub use log::{Appended, BYTES_PER_SYNC_MAX, LogConfig, LogReader, LogWriter};
 pub use mem_disk::MemDisk;
 pub use meta_properties::{META_PROPERTIES, MetaProperties};
+#[cfg(feature = "mutants")]
+pub use mutant::{MUTANT, Mutant};
 pub use node_dir::{COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, open_node_dir};
 pub use recovery::{LogRecovery, TornTail, open_log, remove_leftovers};
 pub use replaced_log::{REPLACED_DIR, replaced_prefix};

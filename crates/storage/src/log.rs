@@ -5,6 +5,7 @@
 //! for all waiting batches, then `sync` once.
 
 mod damaged_files;
+mod foreign_files;
 mod removed_files;
 
 use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_file};

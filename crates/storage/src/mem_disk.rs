@@ -58,8 +58,8 @@ enum Change {
     Grow(u64),
 }
 
-/// The unit in which an operating system writes back.
-const PAGE_BYTES: usize = 4096;
+/// The unit that reaches the disk as a whole. A disk may write even the sectors of one page in any order.
+const PAGE_BYTES: usize = 512;
 
 impl MemDisk {
     /// An empty disk.

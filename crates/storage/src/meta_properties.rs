@@ -41,7 +41,7 @@ impl MetaProperties {
         replace_file(disk, &dir.join(META_PROPERTIES), self.text(now_ms).as_bytes())
     }
 
-    fn parse(text: &str) -> Result<MetaProperties, Unusable> {
+    pub(crate) fn parse(text: &str) -> Result<MetaProperties, Unusable> {
         if text.trim().is_empty() {
             return Err("it is empty".into());
         }
@@ -87,7 +87,7 @@ impl MetaProperties {
 
 /// Why a file cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Unusable {
+pub(crate) enum Unusable {
     /// Another Kafka or Quorate wrote it.
     OtherVersion(String),
     /// Lines are missing or wrong.

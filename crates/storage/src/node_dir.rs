@@ -7,6 +7,7 @@ use crate::error::{At, StorageError};
 use crate::format::{check_log_has_properties, check_owner};
 use crate::log::{LogConfig, LogReader, LogWriter};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
+use crate::mutant::mutated;
 use crate::recovery::{LogRecovery, ensure_partition_metadata, open_log, remove_leftovers};
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VoteStore};
@@ -109,7 +110,7 @@ pub fn open_node_dir(
     ensure_partition_metadata(disk.as_ref(), &dir)?;
     remove_leftovers(disk.as_ref(), &dir)?;
 
-    let snapshots = Snapshots::new(disk.clone(), &dir);
+    let snapshots = Snapshots::new(disk.clone(), &dir).of_cluster(&meta.cluster_id)?;
     let newest_snapshot = snapshots.newest()?;
     let committed_store = CommittedStore::new(disk.clone(), root);
     let (mut mark, damaged_mark) = match committed_store.load() {
@@ -125,8 +126,11 @@ pub fn open_node_dir(
     if mark.is_none() {
         // From now on, a log that a power cut left broken can be distinguished from a damaged one.
         let mut first = CommittedMark::from(newest_snapshot.unwrap_or_default());
-        if votes.has_run_quorate(&election)? {
-            // Quorate saves a mark before its first vote. Whatever removed the mark may have removed records too.
+        // Quorate saves a mark before its first vote. Whatever removed the mark may have removed records too.
+        let was_removed = votes.has_run_quorate(&election)? && !mutated!(OverlooksRemovedMark);
+        // Without a vote or a mark, nothing shows that this log is the node's own.
+        let may_be_copy = no_votes && log.log_end() > 0 && !mutated!(TrustsCopiedLog);
+        if was_removed || may_be_copy {
             election.recovering = true;
             votes.save_own(&election)?;
             if log.log_end() == 0 {

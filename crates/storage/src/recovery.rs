@@ -27,6 +27,7 @@ use crate::disk::{Disk, remove_if_there, replace_file};
 use crate::epochs::EpochCache;
 use crate::error::{At, StorageError};
 use crate::log::{BYTES_PER_SYNC_MAX, LogConfig, LogWriter, Shared};
+use crate::mutant::mutated;
 use crate::segment::{Segment, Tail, file_name, parse_file_name};
 use quorate_base::{CommittedMark, Offset, OffsetAndEpoch, Uuid};
 use std::ops::Range;
@@ -35,6 +36,8 @@ use std::sync::Arc;
 
 /// Suffixes of temporary files that an interrupted change of Kafka or Quorate leaves behind.
 const LEFTOVER_SUFFIXES: [&str; 4] = [".part", ".deleted", ".tmp", ".cleaned"];
+
+const PARTITION_METADATA: &str = "partition.metadata";
 
 /// What had to be repaired when the log was opened.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -97,8 +100,8 @@ pub fn open_log(
                     let held = mark.held();
                     Some(format!("the records from offset {end_offset} to {held} were committed"))
                 }
-                (Some(_), _) => None,
-                (None, at) => at.map(|at| format!("a whole batch follows at byte {at}")),
+                (Some(_), _) if !mutated!(ExpectsPagesInOrder) => None,
+                (_, at) => at.map(|at| format!("a whole batch follows at byte {at}")),
             };
             if let Some(lost) = lost {
                 let why = format!("{why}; {lost}");
@@ -187,15 +190,23 @@ pub fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError>
 
 /// Writes Kafka's `partition.metadata` if it is missing or empty. Returns an error if it belongs to another topic.
 pub(crate) fn ensure_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
-    let path = dir.join("partition.metadata");
+    if check_partition_metadata(disk, dir)? {
+        return Ok(());
+    }
+    let text = format!("version: 0\ntopic_id: {}", Uuid::METADATA_TOPIC);
+    replace_file(disk, &dir.join(PARTITION_METADATA), text.as_bytes())
+}
+
+/// Whether `partition.metadata` has content. Returns an error if it belongs to another topic.
+pub(crate) fn check_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageError> {
+    let path = dir.join(PARTITION_METADATA);
     let topic_id = Uuid::METADATA_TOPIC;
     let Some(text) = crate::disk::read_text(disk, &path)?.filter(|it| !it.is_empty()) else {
-        let text = format!("version: 0\ntopic_id: {topic_id}");
-        return replace_file(disk, &path, text.as_bytes());
+        return Ok(false);
     };
     let found = text.lines().find_map(|line| line.strip_prefix("topic_id:")).map(str::trim);
     if found == Some(topic_id.to_string().as_str()) {
-        return Ok(());
+        return Ok(true);
     }
     let why = format!(
         "it names topic id {}, not {topic_id} of the metadata log; this is another topic's \

@@ -56,6 +56,7 @@ impl Default for SnapshotLimits {
 pub struct Snapshots {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
+    cluster_id: Option<String>,
 }
 
 /// File name of a snapshot.
@@ -76,7 +77,24 @@ pub fn parse_snapshot_file_name(name: &str) -> Option<OffsetAndEpoch> {
 impl Snapshots {
     /// The snapshots in `dir`, which must exist (a `__cluster_metadata-0`).
     pub fn new(disk: Arc<dyn Disk>, dir: &Path) -> Snapshots {
-        Snapshots { disk, dir: dir.to_owned() }
+        Snapshots { disk, dir: dir.to_owned(), cluster_id: None }
+    }
+
+    /// New snapshots name this cluster. Returns an error if the newest one names another: nothing else in a static quorum's
+    /// log shows that, and the other voters would take that snapshot from this one.
+    pub(crate) fn of_cluster(self, cluster_id: &str) -> Result<Snapshots, StorageError> {
+        // A damaged snapshot is reported when it is loaded.
+        let newest = self.newest()?.and_then(|id| Some((id, self.open(id).ok()?.cluster_id?)));
+        if let Some((id, other)) = newest.filter(|(_, it)| it != cluster_id) {
+            let why = format!(
+                "{} is a snapshot of cluster {other}, but meta.properties says cluster.id={cluster_id}. Nothing was changed. If only that \
+                 file was copied here, move it away. If the whole log was, run `quorate quorum replace-controller`. If cluster.id was \
+                 edited, change it back",
+                snapshot_file_name(id)
+            );
+            return Err(StorageError::Inconsistent { dir: self.dir, why });
+        }
+        Ok(Snapshots { cluster_id: Some(cluster_id.to_owned()), ..self })
     }
 
     /// Ids of all finished snapshots, oldest first; [`BOOTSTRAP_SNAPSHOT_ID`] may be the first.
@@ -121,6 +139,7 @@ impl Snapshots {
             last_contained_log_timestamp_ms,
             now_ms,
             voters,
+            self.cluster_id.clone(),
         )
     }
 

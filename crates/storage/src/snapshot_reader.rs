@@ -16,6 +16,8 @@ pub struct SnapshotReader {
     size: u64,
     position: u64,
     last_contained_log_timestamp_ms: i64,
+    /// The cluster of the controller that wrote it, if that was Quorate.
+    pub(crate) cluster_id: Option<String>,
     kraft_version: Option<i16>,
     voters: Option<Vec<Voter>>,
     footer_seen: bool,
@@ -39,6 +41,7 @@ impl SnapshotReader {
             size,
             position: 0,
             last_contained_log_timestamp_ms: 0,
+            cluster_id: None,
             kraft_version: None,
             voters: None,
             footer_seen: false,
@@ -46,7 +49,11 @@ impl SnapshotReader {
         let first = reader.next_batch()?.filter(Batch::is_control);
         let records = first.map(|batch| reader.control(&batch)).transpose()?.unwrap_or_default();
         match records.split_first() {
-            Some((ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms }, rest)) => {
+            Some((
+                ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, cluster_id },
+                rest,
+            )) => {
+                reader.cluster_id.clone_from(cluster_id);
                 reader.last_contained_log_timestamp_ms = *last_contained_log_timestamp_ms;
                 rest.iter().try_for_each(|record| reader.note(record))?;
                 Ok(reader)

@@ -25,8 +25,10 @@ impl SnapshotWriter {
         last_contained_log_timestamp_ms: i64,
         now_ms: i64,
         voters: &SnapshotVoters,
+        cluster_id: Option<String>,
     ) -> Result<SnapshotWriter, StorageError> {
         let mut batches = SnapshotBatches::new(id, now_ms, SnapshotLimits::default());
+        batches.cluster_id = cluster_id;
         let header = batches.header(last_contained_log_timestamp_ms, voters);
         let mut writer = SnapshotWriter { id, part, batches, position: 0 };
         writer.write(header)?;
@@ -67,6 +69,7 @@ pub struct SnapshotBatches {
     id: OffsetAndEpoch,
     now_ms: i64,
     limits: SnapshotLimits,
+    cluster_id: Option<String>,
     next_offset: Offset,
     pending: Vec<Bytes>,
     pending_bytes: usize,
@@ -76,13 +79,23 @@ impl SnapshotBatches {
     /// `now_ms` is the wall time for the batches.
     pub fn new(id: OffsetAndEpoch, now_ms: i64, limits: SnapshotLimits) -> SnapshotBatches {
         let (pending, pending_bytes) = (Vec::new(), HEADER_LEN);
-        SnapshotBatches { id, now_ms, limits, next_offset: 0, pending, pending_bytes }
+        SnapshotBatches {
+            id,
+            now_ms,
+            limits,
+            cluster_id: None,
+            next_offset: 0,
+            pending,
+            pending_bytes,
+        }
     }
 
     /// The first batch.
     pub fn header(&mut self, last_contained_log_timestamp_ms: i64, v: &SnapshotVoters) -> Bytes {
         assert_eq!(self.next_offset, 0, "the header comes first");
-        let mut records = vec![ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms }];
+        let cluster_id = self.cluster_id.take();
+        let mut records =
+            vec![ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, cluster_id }];
         if let SnapshotVoters::Dynamic { kraft_version, voters } = v {
             records.push(ControlRecord::KRaftVersion(*kraft_version));
             records.push(ControlRecord::Voters(voters.clone()));

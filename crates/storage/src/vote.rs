@@ -7,6 +7,7 @@
 
 use crate::disk::{Disk, read_text, replace_file};
 use crate::error::{At, StorageError};
+use crate::mutant::mutated;
 use quorate_base::{Epoch, NodeId, ReplicaKey, Uuid};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -113,7 +114,8 @@ impl VoteStore {
             (Some(kafka), Some(own)) => Some(later_state(kafka.state, own)),
             // Quorate always writes both. So this log was copied from elsewhere: it may be old, or that of another node.
             (Some(kafka), None) => {
-                Some(ElectionState { recovering: kafka.is_by_quorate, ..kafka.state })
+                let recovering = kafka.is_by_quorate && !mutated!(TrustsCopiedLog);
+                Some(ElectionState { recovering, ..kafka.state })
             }
             (None, own) => own,
         })

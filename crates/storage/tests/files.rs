@@ -96,8 +96,12 @@ fn kafka_snapshots_survive_a_round_trip() {
             let java = content(&disk, &path);
             let now_ms = batches(java.clone()).next().unwrap().unwrap().header.base_timestamp;
             let last_ms = reader.last_contained_log_timestamp_ms();
-            let mut writer =
-                dir.snapshots.create(id, last_ms, now_ms, &voters, &mut Prng::new(4)).unwrap();
+            // These name no cluster, like Kafka's.
+            let plain = quorate_storage::Snapshots::new(
+                Arc::new(disk.clone()),
+                Path::new("/__cluster_metadata-0"),
+            );
+            let mut writer = plain.create(id, last_ms, now_ms, &voters, &mut Prng::new(4)).unwrap();
             values.iter().for_each(|value| writer.append(value.clone()).unwrap());
             let size = writer.finish().unwrap();
             let local = content(&disk, &path);
@@ -424,7 +428,10 @@ fn only_snapshot_file_names_are_parsed() {
 fn empty_snapshot_has_a_header_and_a_footer() {
     let disk = load_fixture("4.3.0/controller-2");
     let dir = open(&disk, 2).unwrap();
-    let header = ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms: 0xdead_beef };
+    let header = ControlRecord::SnapshotHeader {
+        last_contained_log_timestamp_ms: 0xdead_beef,
+        cluster_id: Some(dir.meta.cluster_id.clone()),
+    };
     let set = vec![voter(1, 901), voter(2, 902), voter(3, 903)];
     let cases = [
         (SnapshotVoters::Static, vec![header.clone()]),

@@ -12,6 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 fn open(root: &Path) -> NodeDir {
+    try_open(root).expect("opened")
+}
+
+fn try_open(root: &Path) -> Result<NodeDir, StorageError> {
     let config = NodeDirConfig {
         root: root.to_owned(),
         other_roots: Vec::new(),
@@ -20,7 +24,7 @@ fn open(root: &Path) -> NodeDir {
         // Each batch gets a segment of its own.
         log: LogConfig { segment_bytes: 1, ..LogConfig::default() },
     };
-    open_node_dir(Arc::new(FileDisk), &config, &mut Prng::new(1), 0).expect("opened")
+    open_node_dir(Arc::new(FileDisk), &config, &mut Prng::new(1), 0)
 }
 
 fn with_three_batches(root: &Path) -> NodeDir {
@@ -268,4 +272,56 @@ fn snapshot_replaces_a_log_whose_old_segment_was_deleted() {
     write_snapshot(&node, leaders);
     node.log.reset_to_snapshot(leaders).expect("installed");
     assert_eq!(node.reader.log_start(), 9);
+}
+
+/// After each of these, the controller would not come back as the same voter.
+#[test]
+fn changed_and_stray_files_are_found() {
+    let in_log = |name: &str| format!("{METADATA_DIR}/{name}");
+    for (name, text) in [
+        ("meta.properties".to_owned(), "version=1\ncluster.id=c\nnode.id=1\n"),
+        ("meta.properties".to_owned(), "version=1\ncluster.id=c\n"),
+        (in_log("partition.metadata"), "version: 0\ntopic_id: other"),
+        (in_log("00000000000000000099.log"), "x"),
+        (in_log("00000000000000000099-0000000001.checkpoint"), "x"),
+    ] {
+        let temp = tempfile::tempdir().expect("a directory");
+        let node = with_three_batches(temp.path());
+        node.meta.save(&FileDisk, temp.path(), 1_000_000).expect("only its comment changes");
+        assert_eq!(node.log.find_foreign_file(), None);
+        fs::write(temp.path().join(&name), text).expect("written");
+        let found = node.log.find_foreign_file();
+        assert!(found.as_ref().is_some_and(|it| it.contains(&name)), "{name}: {found:?}");
+    }
+}
+
+/// With the higher offset, this voter would be elected, and the others would take that snapshot.
+#[test]
+fn snapshot_of_another_cluster_is_refused() {
+    let (own, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    drop(with_three_batches(own.path()));
+    let meta =
+        MetaProperties { cluster_id: "other".to_owned(), node_id: NodeId(1), directory_id: None };
+    meta.save(&FileDisk, other.path(), 0).expect("formatted");
+    let (snapshots, id) = (open(other.path()).snapshots, OffsetAndEpoch { offset: 90, epoch: 5 });
+    let snapshot = snapshots.create(id, 1000, 1000, &SnapshotVoters::Static, &mut Prng::new(2));
+    snapshot.expect("created").finish().expect("written");
+    let copy = own.path().join(METADATA_DIR).join(quorate_storage::snapshot_file_name(id));
+    fs::copy(snapshots.path(id), &copy).expect("copied");
+    let error = try_open(own.path()).expect_err("refused").to_string();
+    assert!(error.contains("is a snapshot of cluster other"), "{error}");
+    fs::remove_file(copy).expect("removed");
+    assert_eq!(open(own.path()).log_end.offset, 3);
+}
+
+/// Only the log was copied to a new disk. It may lack records that the lost disk had acknowledged.
+#[test]
+fn log_without_vote_and_mark_has_to_catch_up() {
+    let temp = tempfile::tempdir().expect("a directory");
+    drop(with_three_batches(temp.path()));
+    assert!(!open(temp.path()).election.recovering);
+    fs::remove_file(temp.path().join(quorate_storage::COMMITTED)).expect("removed");
+    for start in ["first", "second"] {
+        assert!(open(temp.path()).election.recovering, "at the {start} start");
+    }
 }

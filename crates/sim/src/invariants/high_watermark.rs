@@ -7,6 +7,7 @@
 use super::shadow::Shadow;
 use crate::world::Host;
 use quorate_base::{Epoch, NodeId, Offset, ReplicaKey};
+use quorate_protocol::AnyRequest;
 use quorate_raft::VoterSet;
 use std::collections::BTreeMap;
 
@@ -80,6 +81,27 @@ pub fn is_synced_by_majority(
         holders >= voters.majority(),
         "HIGH WATERMARK: c{id} commits up to {watermark} with {holders} of {} voters having synced it",
         voters.len()
+    );
+}
+
+/// Checks that a leader commits records of earlier epochs only together with one of its own. Otherwise a later leader may
+/// replace them, although a majority has them.
+pub fn ends_in_own_epoch(id: NodeId, watermark: Offset, epoch: Epoch, shadow: &Shadow) {
+    let last = shadow.epoch_before(watermark);
+    assert!(
+        last == Some(epoch),
+        "HIGH WATERMARK: c{id} leads epoch {epoch}, and commits up to a record of epoch {last:?}"
+    );
+}
+
+/// Checks that a fetch under a node's id begins at most at the end of what is synced. Any receiver may count it.
+pub fn claims_only_synced(host: &Host, request: &AnyRequest) {
+    let (AnyRequest::Fetch(fetch), Some(process)) = (request, &host.process) else { return };
+    let (offset, synced) = (fetch.topics[0].partitions[0].fetch_offset, process.log.synced_end());
+    assert!(
+        fetch.replica_state.replica_id < 0 || offset <= synced,
+        "HIGH WATERMARK: c{} fetches from {offset}, and has synced only up to {synced}",
+        host.id
     );
 }
 

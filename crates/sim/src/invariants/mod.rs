@@ -19,6 +19,7 @@ mod steps;
 mod voter_changes;
 mod votes;
 
+pub use high_watermark::claims_only_synced;
 pub use quorums::Quorums;
 pub use steps::nobody_waits_long;
 
@@ -104,6 +105,14 @@ impl Invariants {
             let news =
                 self.committed.advance(id, &self.shadows[&id], from, watermark, status.epoch);
             if let Some(first_new) = news {
+                if status.role == "leader" {
+                    high_watermark::ends_in_own_epoch(
+                        id,
+                        watermark,
+                        status.epoch,
+                        &self.shadows[&id],
+                    );
+                }
                 high_watermark::is_synced_by_majority(
                     id,
                     watermark,
@@ -383,6 +392,11 @@ impl Invariants {
     /// Whether none of these nodes is in an older epoch than `id`.
     pub fn none_is_behind(&self, others: &[NodeId], id: NodeId) -> bool {
         others.iter().all(|other| self.epochs.of(*other) >= self.epochs.of(id))
+    }
+
+    /// The highest epoch that a node has on its disk.
+    pub fn highest_epoch(&self) -> Epoch {
+        self.shadows.keys().map(|id| self.epochs.of(*id)).max().unwrap_or(0)
     }
 
     /// This quorum begins with a snapshot of that state.

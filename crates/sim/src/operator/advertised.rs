@@ -1,5 +1,6 @@
 //! A wrong or a new address in `advertised.listeners`, and where calls to it end.
 
+use super::hostile::HOSTILE_HOST;
 use crate::options::pick;
 use crate::world::{World, host_id, host_name};
 use quorate_base::NodeId;
@@ -79,6 +80,9 @@ impl World {
     /// The machine that a call to this host reaches.
     pub fn machine_at(&mut self, host: &str) -> Option<NodeId> {
         match host {
+            HOSTILE_HOST => {
+                panic!("ADDRESSES: a controller calls an address from a hostile request")
+            }
             BALANCER => Some(self.any_voter()),
             STICKY_BALANCER => {
                 let started = |id: &NodeId| self.hosts[id].process.as_ref().map(|it| it.started);

@@ -1,5 +1,6 @@
 //! A clean-up job that deletes or empties files under running controllers.
 
+use crate::Mutant;
 use crate::world::{ROOT, World};
 use quorate_base::NodeId;
 use quorate_storage::{Disk, METADATA_DIR, StorageError};
@@ -31,7 +32,7 @@ impl World {
 
     fn clean_up_on(&mut self, id: NodeId, suffix: &str) {
         self.note("op", &format!("c{id}: empties or deletes some of *{suffix}"));
-        let now_ms = self.wall_ms();
+        let (now_ms, overlooks) = (self.wall_ms(), self.has(Mutant::OverlooksRemovedFiles));
         let host = self.hosts.get_mut(&id).expect("it exists");
         let process = host.process.as_mut().expect("it runs");
         process.disk.spare();
@@ -55,6 +56,9 @@ impl World {
             }
         }
         host.disk.sync_dir(&dir).expect("a healthy disk");
+        if overlooks {
+            return self.crash(id, "is restarted without a check of its files");
+        }
         match process.log.check_in_place() {
             Ok(_) | Err(StorageError::FilesRemoved { .. }) => {}
             Err(StorageError::FileDamaged { .. }) => {

@@ -1,18 +1,19 @@
 //! Mistakes with one machine's disk.
 
 use crate::world::{ROOT, Setup, World, voter};
-use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, ReplicaKey, Uuid};
+use quorate_base::{
+    Attempt, CommittedMark, NodeId, OffsetAndEpoch, RESTORE_EPOCH_MARGIN, RESTORE_OFFSET_MARGIN,
+    ReplicaKey, Uuid,
+};
 use quorate_storage::{
-    CommittedStore, Disk, InitialVoters, METADATA_DIR, MemDisk, QUORUM_STATE, VOTE,
+    COMMITTED, CommittedStore, Disk, InitialVoters, METADATA_DIR, MemDisk, QUORUM_STATE, VOTE,
 };
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How far `quorate restore` goes beyond the backup's end.
-const MARGINS: OffsetAndEpoch = OffsetAndEpoch { offset: 1_000_000_000, epoch: 1_000 };
 /// Longer than any request is in flight, so that all requests to a replaced disk have timed out.
-const OFF: Duration = Duration::from_secs(6);
+pub(super) const OFF: Duration = Duration::from_secs(6);
 
 impl World {
     pub(super) fn format_alone(&mut self) -> Option<Duration> {
@@ -32,6 +33,38 @@ impl World {
         None
     }
 
+    /// The other voters are off meanwhile, so the new quorum gets a longer log than theirs. Its voter counts for them, like an old disk.
+    pub(super) fn format_with_old_id(&mut self) -> Option<Duration> {
+        let id = self.any_voter();
+        let pause = self.options.trouble * 3 / 4;
+        for other in self.options.voter_ids().filter(|other| *other != id) {
+            self.take_down(other, "is down for a while");
+            self.keep_off(other, pause);
+        }
+        self.take_down(
+            id,
+            "its disk is lost, and formatted as a quorum of its own with its old id",
+        );
+        self.hosts.get_mut(&id).expect("it exists").setup.servers = Some(vec![id]);
+        self.replace_disk_with(id, InitialVoters::Explicit(vec![voter(id)]));
+        self.invariants.cluster_mut().harmed();
+        self.invariants.found(&[id], None);
+        None
+    }
+
+    /// The node that was restored by mistake has led, because the other voters elected nobody in time. Those that have refused its log
+    /// wait for a recovery of their own, and say so (docs/conformance/faults.md, "Limits"). True if no majority is left without them.
+    pub fn is_left_behind_by_restore(&self) -> bool {
+        let Some(restored) = self.operator.restored else { return false };
+        let can_lead = |id: &NodeId| {
+            *id != restored && self.saved_mark(*id).is_none_or(|it| it.refused_recovery.is_none())
+        };
+        let able = self.options.voter_ids().filter(can_lead).count();
+        !self.options.is_repaired_late
+            && self.told_to_recover
+            && able * 2 <= self.options.voter_ids().count()
+    }
+
     pub(super) fn list_alone(&mut self) -> Option<Duration> {
         let id = self.any_voter();
         self.take_down(id, "its disk is lost, and the new machine's file names no other voter");
@@ -47,10 +80,10 @@ impl World {
         let Some((image, end)) = self.invariants.cluster().backup(share) else {
             return Some(Duration::from_millis(200));
         };
-        let snapshot = OffsetAndEpoch {
-            offset: end.offset + MARGINS.offset,
-            epoch: end.epoch + MARGINS.epoch,
-        };
+        let epoch = Attempt::at(self.wall_ms()).epoch(end.epoch, RESTORE_EPOCH_MARGIN);
+        let epoch = epoch.expect("no simulation gets that far");
+        let snapshot = OffsetAndEpoch { offset: end.offset + RESTORE_OFFSET_MARGIN, epoch };
+        self.operator.restored = Some(id);
         self.take_down(id, "its disk is lost, and a backup restored as a quorum of its own");
         self.replace_disk_with_backup(id, snapshot, &image);
         self.invariants.found(&[id], Some((snapshot, &image)));
@@ -59,6 +92,11 @@ impl World {
 
     pub(super) fn remove_log(&mut self) -> Option<Duration> {
         let id = self.any_voter();
+        self.remove_log_of(id);
+        None
+    }
+
+    fn remove_log_of(&mut self, id: NodeId) {
         self.take_down(id, "rm -r __cluster_metadata-0");
         let disk = &self.hosts[&id].disk;
         let dir = Path::new(ROOT).join(METADATA_DIR);
@@ -67,6 +105,64 @@ impl World {
         }
         disk.sync_dir(&dir).expect("a healthy disk");
         self.invariants.of(id).log_lost(id);
+    }
+
+    /// No voter may lead after this: its log would lack committed records.
+    pub(super) fn remove_all_logs(&mut self) -> Option<Duration> {
+        let has_saved = |id: NodeId| self.saved_mark(id).is_some_and(|it| it.held() > 0);
+        if !self.options.voter_ids().all(has_saved) {
+            return Some(Duration::from_millis(200));
+        }
+        let with_marks = self.operator.prng.chance(1, 2);
+        for id in self.options.voter_ids() {
+            self.remove_log_of(id);
+            if with_marks {
+                self.remove_file(id, &Path::new(ROOT).join(COMMITTED));
+            }
+        }
+        self.operator.has_removed_all_logs = true;
+        None
+    }
+
+    /// The copy may lack records that the lost disk has acknowledged. It has `quorum-state`, but not `quorate.vote`.
+    pub(super) fn copy_other_log(&mut self) -> Option<Duration> {
+        let (id, other) = (self.any_voter(), self.any_voter());
+        if id == other {
+            return Some(Duration::ZERO);
+        }
+        self.remove_log_of(id);
+        self.note("op", &format!("c{id} gets a copy of the log of c{other}"));
+        for name in [VOTE, COMMITTED] {
+            self.remove_file(id, &Path::new(ROOT).join(name));
+        }
+        let from = self.hosts[&other].disk.fork();
+        from.crash(&mut self.operator.prng);
+        let (to, dir) = (&self.hosts[&id].disk, Path::new(ROOT).join(METADATA_DIR));
+        for name in from.list(&dir).expect("it is there") {
+            copy_file(&from, to, &dir.join(name)).expect("healthy disks");
+        }
+        to.sync_dir(&dir).expect("a healthy disk");
+        self.hosts.get_mut(&id).expect("it exists").downloads_from = None;
+        self.invariants.of(id).votes_lost(id);
+        self.keep_off(id, OFF);
+        None
+    }
+
+    /// A start script may have removed the file already.
+    fn remove_file(&self, id: NodeId, file: &Path) {
+        let disk = &self.hosts[&id].disk;
+        let _ = disk.remove(file);
+        disk.sync_dir(file.parent().expect("it has one")).expect("a healthy disk");
+    }
+
+    /// With three voters, at most one disk is fast.
+    pub(super) fn use_slow_disks(&mut self) -> Option<Duration> {
+        let delay = Duration::from_millis(100 + self.operator.prng.below(300));
+        let fast = self.operator.prng.chance(1, 2).then(|| self.any_voter());
+        self.note("op", &format!("each sync takes {delay:?} longer, except on {fast:?}"));
+        for id in self.options.voter_ids().filter(|id| Some(*id) != fast) {
+            self.hosts.get_mut(&id).expect("it exists").sync_delay = delay;
+        }
         None
     }
 
@@ -81,11 +177,8 @@ impl World {
             _ => &files[..],
         };
         self.take_down(id, &format!("rm {files:?}"));
-        let disk = &self.hosts[&id].disk;
         for file in files {
-            // A start script may have removed the file already.
-            let _ = disk.remove(file);
-            disk.sync_dir(file.parent().expect("it has one")).expect("a healthy disk");
+            self.remove_file(id, file);
         }
         if files.len() == 2 || self.options.start_script_per_mille > 0 {
             self.invariants.of(id).votes_lost(id);
@@ -117,25 +210,27 @@ impl World {
             return Some(Duration::from_millis(50));
         }
         self.take_down(id, "an older copy of its disk is put back");
-        let now = self.now;
+        self.mount(id, copy);
+        if let Some(awaited) = awaited {
+            self.take_down(awaited, "is down for a while");
+            self.keep_off(awaited, OFF * 2);
+            self.operator.awaited = Some(awaited);
+        } else if harms {
+            self.invariants.of(id).harmed();
+        }
+        None
+    }
+
+    /// A machine gets an older copy of its disk, and starts after a while.
+    pub(super) fn mount(&mut self, id: NodeId, copy: MemDisk) {
         let host = self.hosts.get_mut(&id).expect("it exists");
         host.disk = copy;
         host.downloads_from = None;
         host.disk_ails = false;
-        host.off_until = Some(now + OFF);
-        self.schedule_in(OFF, crate::world::SimEvent::Boot { node: id });
+        self.keep_off(id, OFF);
         let cluster = self.invariants.of(id);
         cluster.log_lost(id);
         cluster.votes_lost(id);
-        if let Some(awaited) = awaited {
-            self.take_down(awaited, "is down for a while");
-            self.hosts.get_mut(&awaited).expect("it exists").off_until = Some(now + OFF * 2);
-            self.schedule_in(OFF * 2, crate::world::SimEvent::Boot { node: awaited });
-            self.operator.awaited = Some(awaited);
-        } else if harms {
-            cluster.harmed();
-        }
-        None
     }
 
     /// Of the two other voters, the one that has all records of `id`. The second must be down, and have saved that `id` had more than the copy.
@@ -151,7 +246,7 @@ impl World {
         (has_all(ahead) && self.log_end_on(id, copy)? < had).then_some(ahead)
     }
 
-    fn saved_mark(&self, id: NodeId) -> Option<CommittedMark> {
+    pub(super) fn saved_mark(&self, id: NodeId) -> Option<CommittedMark> {
         let disk = Arc::new(self.hosts[&id].disk.fork());
         CommittedStore::new(disk, Path::new(ROOT)).load().ok()?
     }
@@ -237,4 +332,13 @@ impl World {
         self.replace_observer_disk(NodeId(id));
         None
     }
+}
+
+fn copy_file(from: &MemDisk, to: &MemDisk, path: &Path) -> std::io::Result<()> {
+    let original = from.open_read(path)?;
+    let mut bytes = vec![0; original.len()? as usize];
+    original.read_at(&mut bytes, 0)?;
+    let copy = to.create(path)?;
+    copy.write_at(&bytes, 0)?;
+    copy.sync()
 }

@@ -2,8 +2,8 @@
 //! leads or resigns, and fetches in the name of voters, as if they had all records.
 
 use crate::options::pick;
-use crate::world::{OPERATOR, PORT, World, cluster_id, host_name};
-use quorate_base::{Epoch, NodeId, OffsetAndEpoch, Uuid};
+use crate::world::{INTRUDER, OPERATOR, PORT, World, cluster_id, host_name};
+use quorate_base::{Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid, epoch_limit};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::{
     BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, VoteRequest,
@@ -14,19 +14,67 @@ use std::time::Duration;
 
 /// A node that does not exist.
 const NOBODY: NodeId = NodeId(77);
+/// The name of the hostile machine.
+pub(super) const HOSTILE_HOST: &str = "hostile";
 const TOPIC: &str = "__cluster_metadata";
 
 impl World {
+    /// If all controllers get high epochs, the quorum soon passes each of them. That hides a single node that stays out.
+    pub(super) fn choose_target(&mut self) {
+        let controllers: Vec<NodeId> = self.options.node_ids().collect();
+        let prng = &mut self.operator.prng;
+        self.operator.target = prng.chance(1, 2).then(|| *pick(prng, &controllers));
+    }
+
+    /// Tells each follower of a working quorum that the leader has resigned, or has the hostile machine's address. None may believe that.
+    pub fn speak_for_leader(&mut self, leader: NodeId, epoch: Epoch) {
+        self.note("op", &format!("a hostile machine speaks for c{leader}"));
+        for to in self.options.voter_ids().filter(|id| *id != leader) {
+            let request = match self.operator.prng.chance(1, 2) {
+                true => resigns(leader, epoch, to),
+                false => leads(leader, epoch, to, Uuid::ZERO, HOSTILE_HOST.to_owned()),
+            };
+            self.call(INTRUDER, 0, to, &request, Duration::from_secs(1));
+        }
+    }
+
+    /// Raises the epoch, and tells one voter in advance that a wrong node wins the election. No later request hides the result.
+    pub fn name_wrong_leader(&mut self) {
+        self.wait_until("a controller is active", |world| world.active().is_some());
+        let leader = self.active().expect("it was waited for");
+        let epoch = self.process(leader).expect("it is active").node.raft().epoch();
+        let gap = *pick(&mut self.operator.prng, &[1, RECOVERY_EPOCH_GAP]);
+        let (epoch, victim, wrong) = (epoch + gap, self.any_voter(), self.any_voter());
+        self.invariants.hear_strangers();
+        self.note(
+            "op",
+            &format!("a hostile machine tells c{victim} that c{wrong} leads epoch {}", epoch + 1),
+        );
+        for to in self.options.voter_ids() {
+            let request = match to == victim {
+                true => leads(wrong, epoch + 1, to, Uuid::ZERO, host_name(wrong)),
+                false => vote_for(NOBODY, epoch, to, Uuid::ZERO, true),
+            };
+            self.call(INTRUDER, 0, to, &request, Duration::from_secs(1));
+        }
+        // The candidates must not hear of it.
+        self.hosts.get_mut(&victim).expect("it exists").frozen_until =
+            Some(self.now + Duration::from_secs(3));
+    }
+
     /// Sends one request, and returns when the next one follows.
     pub(super) fn attack(&mut self) -> Option<Duration> {
         let controllers: Vec<NodeId> = self.options.node_ids().collect();
+        let (limit, stays_at_limit) = (epoch_limit(self.wall_ms()), self.options.seed % 4 == 3);
         let prng = &mut self.operator.prng;
-        let to = *pick(prng, &controllers);
+        let to = self.operator.target.unwrap_or_else(|| *pick(prng, &controllers));
         let claimed = if prng.chance(1, 4) { NOBODY } else { *pick(prng, &controllers) };
         let host = host_name(*pick(prng, &controllers));
         let epoch = {
             let known = self.hosts[&to].process.as_ref().map_or(0, |it| it.node.raft().epoch());
             match prng.below(10) {
+                _ if stays_at_limit && known < limit => limit - 1,
+                _ if stays_at_limit => known.saturating_add(prng.below(20_000) as Epoch),
                 0 => Epoch::MAX - 1,
                 1 => prng.below(1 << 31) as Epoch,
                 2 => known.saturating_add(prng.below(20_000) as Epoch),
@@ -47,7 +95,11 @@ impl World {
             format!("a hostile machine sends {api} to c{to}: node {claimed} in epoch {epoch}");
         self.note("op", &what);
         self.call(OPERATOR, 0, to, &request, Duration::from_secs(1));
-        Some(Duration::from_millis(self.operator.prng.below(1000)))
+        Some(Duration::from_millis(self.operator.prng.below(if stays_at_limit {
+            400
+        } else {
+            1000
+        })))
     }
 }
 
@@ -119,8 +171,8 @@ fn leads(leader: NodeId, epoch: Epoch, to: NodeId, directory: Uuid, host: String
         partitions: vec![partition],
         ..Default::default()
     };
-    let endpoint = begin::LeaderEndpoint {
-        name: "CONTROLLER".into(),
+    let endpoint = |name: &str, host: String| begin::LeaderEndpoint {
+        name: name.into(),
         host: host.into(),
         port: PORT,
         ..Default::default()
@@ -129,7 +181,7 @@ fn leads(leader: NodeId, epoch: Epoch, to: NodeId, directory: Uuid, host: String
         cluster_id: cluster_id(),
         voter_id: to.0,
         topics: vec![topic],
-        leader_endpoints: vec![endpoint],
+        leader_endpoints: vec![endpoint("CONTROLLER", host), endpoint("OTHER", host_name(leader))],
         ..Default::default()
     })
 }

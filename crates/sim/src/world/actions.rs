@@ -3,6 +3,7 @@
 use super::host::{SnapshotWork, Unfilled};
 use super::{ProcessEvent, SimEvent, World};
 use crate::Mutant;
+use crate::invariants::claims_only_synced;
 use crate::trace::who;
 use quorate_base::{Incident, NodeId, OffsetAndEpoch};
 use quorate_node::{Action, Event, LogLevel, PeerAddress, RequestId, RpcFailure};
@@ -26,7 +27,7 @@ impl World {
             }
         }
         if saves {
-            let took = self.stall(id);
+            let took = self.time_to_save_vote(id);
             self.tell_after(id, took, Event::ElectionStateSaved { took });
         }
     }
@@ -144,7 +145,7 @@ impl World {
             Ok(()) => {
                 self.invariants.of(id).promised(&self.hosts[&id], state);
                 // The core thread waits for this sync.
-                let stall = self.stall(id);
+                let stall = self.time_to_save_vote(id);
                 if !stall.is_zero() {
                     let until = self.now + stall;
                     let host = self.hosts.get_mut(&id).expect("it exists");
@@ -183,6 +184,7 @@ impl World {
         request: &AnyRequest,
         timeout: Duration,
     ) {
+        claims_only_synced(&self.hosts[&id], request);
         let callee = self.machine_at(&to.host);
         match callee.filter(|host| self.hosts.contains_key(host)) {
             Some(callee) => self.call(id, rpc, callee, request, timeout),

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// How long a process that must stop has to transfer its leadership, as in the server.
 const FAREWELL: Duration = Duration::from_secs(1);
+/// The pause after a snapshot that was not stored doubles. No run is long enough for more attempts.
+const REJECTED_SNAPSHOTS_MAX: u32 = 15;
 
 impl World {
     /// Starts the disk thread's next round if there is work and it is idle.
@@ -44,7 +46,7 @@ impl World {
         }
         let slow = self.prng.chance(self.options.slow_sync_per_mille, 1000);
         let most = if slow { Duration::from_secs(1) } else { self.options.sync_max };
-        let pause = self.up_to(most) + self.stall(id);
+        let pause = self.up_to(most) + self.stall(id) + self.hosts[&id].sync_delay;
         self.local_in(id, pause, ProcessEvent::DiskSynced);
     }
 
@@ -161,6 +163,11 @@ impl World {
         until.map_or(Duration::ZERO, |until| until.since(self.now))
     }
 
+    /// How long the core thread waits for a vote to be saved. That takes two syncs for each of two files.
+    pub(super) fn time_to_save_vote(&self, id: NodeId) -> Duration {
+        self.stall(id) + self.hosts[&id].sync_delay * 4
+    }
+
     /// The snapshot thread's next job.
     pub(super) fn snapshot_job(&mut self, id: NodeId) {
         let life = self.hosts[&id].life;
@@ -219,12 +226,22 @@ impl World {
         let loaded = match completed {
             Ok(loaded) => loaded,
             Err(InstallError::Rejected(why)) => {
+                process.rejected_snapshots += 1;
+                assert!(
+                    process.rejected_snapshots <= REJECTED_SNAPSHOTS_MAX,
+                    "LOAD: c{id} fetches snapshots without end, and can store none"
+                );
                 self.assert_disk_ails(id, "while it receives a snapshot", &why);
                 return self.tell(id, Event::SnapshotRejected { id: snapshot, why });
             }
             Err(InstallError::Unreadable(why)) => panic!("c{id}: {why}"),
         };
+        process.rejected_snapshots = 0;
         process.generation += 1;
+        if !self.healed && self.options.crash_per_disk_op > 0 && self.prng.chance(1, 3) {
+            // Otherwise a crash would hardly ever hit this moment.
+            return self.crash(id, "dies between a snapshot and the reset of its log");
+        }
         if !self.disk_flush(id) {
             return;
         }

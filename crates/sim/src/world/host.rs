@@ -44,6 +44,8 @@ pub struct Host {
     pub counts: bool,
     /// Its disk stalls until then, and so do writes and syncs.
     pub stalled_until: Option<Time>,
+    /// Each sync takes this much longer.
+    pub sync_delay: Duration,
     /// The process accepts requests but does not respond until then.
     pub hangs_until: Option<Time>,
     /// The settings in its configuration file that can be wrong.
@@ -121,6 +123,8 @@ pub struct Process {
     pub ending: bool,
     pub snapshot_jobs: VecDeque<SnapshotWork>,
     pub snapshot_busy: bool,
+    /// How many snapshots in a row it has fetched and could not store.
+    pub rejected_snapshots: u32,
     /// Events from the other threads arrive in their order, not before this.
     pub queue_time: Time,
     /// The last two committed images.

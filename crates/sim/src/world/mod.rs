@@ -27,10 +27,12 @@ use std::time::Duration;
 pub const CLUSTER: &str = "Kb3vZ0aYTnWq1g7cQ2m5xA";
 /// The id of the operator in the network.
 pub const OPERATOR: NodeId = NodeId(301);
+/// The id of a hostile machine that goes on after the faults have ended.
+pub const INTRUDER: NodeId = NodeId(302);
 /// Where every controller listens.
 pub const PORT: u16 = 9093;
-/// The wall clock when a run begins.
-const WALL_START_MS: i64 = 1_700_000_000_000;
+/// The wall clock when a run begins. Before 2025, the limit for epochs does not grow, and a recovery does not depend on the time.
+const WALL_START_MS: i64 = 1_800_000_000_000;
 
 /// Something that happens at a point in simulated time.
 #[derive(Debug)]
@@ -117,6 +119,11 @@ pub struct World {
 impl World {
     /// The machines, formatted, and all processes about to start.
     pub fn new(options: Options, trace: Trace) -> World {
+        #[cfg(feature = "mutants")]
+        quorate_storage::MUTANT.set(match options.mutant {
+            Some(Mutant::Storage(mutant)) => Some(mutant),
+            _ => None,
+        });
         let mut prng = Prng::new(options.seed);
         let network = Network::new(&options);
         let mut world = World {
@@ -215,7 +222,9 @@ impl World {
         let node = match happening {
             SimEvent::Arrive { to, .. } | SimEvent::Closed { to, .. } => *to,
             SimEvent::Local { node, .. } => *node,
-            SimEvent::Answered { call, .. } => self.network.calls.get(call)?.caller,
+            SimEvent::Answered { call, .. } | SimEvent::TimedOut { call } => {
+                self.network.calls.get(call)?.caller
+            }
             _ => return None,
         };
         let until = self.hosts.get(&node)?.frozen_until?;
@@ -309,7 +318,7 @@ impl World {
     pub fn step(&mut self, id: NodeId, event: Event) {
         let now = self.now;
         let mut actions = Vec::new();
-        let what = describe(&event);
+        let what = if self.trace.keeps_lines() { describe(&event) } else { String::new() };
         {
             let Some(host) = self.hosts.get_mut(&id) else { return };
             let local = host.local_now(now);
@@ -333,8 +342,10 @@ impl World {
         let (status, doubts) = (node.status(), node.raft().is_recovering());
         self.invariants.stepped(id, &self.hosts, &actions);
         let counts = !doubts && self.invariants.of(id).holds_data(id);
-        let line = host.line(status);
-        if host.last_line.as_deref() != Some(&line) {
+        if self.trace.keeps_lines()
+            && let line = host.line(status)
+            && host.last_line.as_deref() != Some(&line)
+        {
             self.trace.line(self.now, &who(id), &format!("{line} {what}"));
             self.hosts.get_mut(&id).expect("it exists").last_line = Some(line);
         }
@@ -343,6 +354,9 @@ impl World {
         self.invariants.of(id).acted(id, &self.hosts);
         if self.options.mistakes.contains(&Mistake::AdvertisesWrongly) {
             self.check_addresses(id);
+        }
+        if self.options.mistakes.contains(&Mistake::UpgradesAfterLostDisk) {
+            self.check_upgrade(id);
         }
         self.set_timer(id);
     }

@@ -2,7 +2,7 @@
 //! connection of its own, as the server has them, so calls overtake each other and none arrives twice.
 
 use super::host::Reply;
-use super::{CLUSTER, Down, OPERATOR, SimEvent, World};
+use super::{CLUSTER, Down, INTRUDER, OPERATOR, SimEvent, World};
 use crate::Options;
 use crate::trace::who;
 use bytes::Bytes;
@@ -125,7 +125,8 @@ impl World {
             quorum: 0,
         };
         self.network.calls.insert(call, entry);
-        self.schedule_in(timeout, SimEvent::TimedOut { call });
+        let wait = self.time_until_sending(caller);
+        self.schedule_in(wait + timeout, SimEvent::TimedOut { call });
         if old && matches!(request, AnyRequest::Vote(request) if is_pre_vote(request)) {
             // The handshake has shown that the callee does not support this request. A caller without pre-vote would
             // not send it at all, which has the same result for Quorate.
@@ -138,8 +139,14 @@ impl World {
             let life = self.hosts.get(&callee).map_or(0, |host| host.life);
             let (from, to) = (caller, callee);
             let arrival = SimEvent::Arrive { call, from, to, life, api, version, bytes };
-            self.schedule_in(pause, arrival);
+            self.schedule_in(wait + pause, arrival);
         }
+    }
+
+    /// The actions after the save of a vote wait for it.
+    fn time_until_sending(&self, id: NodeId) -> Duration {
+        let until = self.hosts.get(&id).and_then(|host| host.frozen_until);
+        until.map_or(Duration::ZERO, |until| until.since(self.now))
     }
 
     /// A controller without pre-vote.
@@ -238,7 +245,7 @@ impl World {
         if let Some(pause) = self.network.travel(&mut self.prng, from, caller) {
             let call = reply.call;
             self.schedule_in(
-                pause,
+                self.time_until_sending(from) + pause,
                 SimEvent::Answered { call, result: Ok(bytes), peer_down: false },
             );
         }
@@ -288,7 +295,7 @@ impl World {
             let callee = (call.callee, call.callee_life);
             return self.racer_answered(call.caller, call.rpc, callee, result);
         }
-        if call.caller == OPERATOR {
+        if [OPERATOR, INTRUDER].contains(&call.caller) {
             let text = match result {
                 Ok(response) => format!("{:?}", response.error_codes()),
                 Err(failure) => format!("{failure:?}"),

@@ -2,7 +2,7 @@
 //!
 //! A process can continue to use a deleted file. Its content is lost when the process ends.
 
-use super::{LogWriter, last, read_lock, write_lock};
+use super::{LogWriter, Shared, last, read_lock, write_lock};
 use crate::disk::{Disk, DiskFile, read_at, read_text, replace_file, with_suffix};
 use crate::error::{At, StorageError};
 use crate::segment::Segment;
@@ -23,6 +23,15 @@ pub(super) struct OpenSnapshot {
     pub path: PathBuf,
     pub file: Arc<dyn DiskFile>,
     pub size: u64,
+}
+
+impl Shared {
+    /// Whether the log has the last record of this snapshot, or begins right after it.
+    pub(super) fn has_end_of(&self, id: OffsetAndEpoch) -> bool {
+        id.offset == self.log_start
+            || (self.log_start..=self.log_end).contains(&id.offset)
+                && self.epochs.epoch_at(id.offset - 1) == Some(id.epoch)
+    }
 }
 
 impl LogWriter {
@@ -87,11 +96,7 @@ impl LogWriter {
         let ids = self.snapshots().list()?;
         let newest = {
             let shared = read_lock(&self.shared);
-            ids.into_iter().rfind(|id| {
-                id.offset == shared.log_start
-                    || (shared.log_start..=shared.log_end).contains(&id.offset)
-                        && shared.epochs.epoch_at(id.offset - 1) == Some(id.epoch)
-            })
+            ids.into_iter().rfind(|id| shared.has_end_of(*id))
         };
         let open = self.newest_snapshot.as_ref().map(|it| it.id.offset);
         match newest {

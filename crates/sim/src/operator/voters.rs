@@ -1,0 +1,88 @@
+//! Mistakes around changes of the voters.
+
+use super::disks::OFF;
+use crate::nemesis::add_voter;
+use crate::world::World;
+use quorate_base::{NodeId, Uuid};
+use quorate_node::Event;
+use std::time::Duration;
+
+/// The pause between two attempts of an operator.
+const AGAIN: Duration = Duration::from_millis(500);
+
+impl World {
+    /// The controller runs and responds, but with another directory. The operator keeps trying.
+    pub(super) fn add_wrong_voter(&mut self) -> Option<Duration> {
+        let id = NodeId(self.options.voter_count + 1);
+        let request = add_voter(id, Uuid::random(&mut self.operator.prng));
+        if let Some(leader) = self.leader() {
+            self.operator_asks(leader, &request, &format!("adds c{id} with a wrong directory"));
+        }
+        Some(OFF)
+    }
+
+    /// Copies the disk of the only voter, and adds two voters. The copy is put back when they have all its records.
+    pub(super) fn put_first_disk_back(&mut self) -> Option<Duration> {
+        let (first, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
+        if self.operator.copy.is_none() {
+            let copy = self.hosts[&first].disk.fork();
+            copy.crash(&mut self.operator.prng);
+            self.operator.copy = Some((first, copy));
+        }
+        let knows_all = |id: &NodeId| self.saved_mark(*id).is_some_and(|it| it.voters.len() == 3);
+        let Some(leader) = self.leader() else { return Some(AGAIN) };
+        let voters = self.hosts[&leader].process.as_ref()?.node.raft().voters();
+        if let Some(id) = others.into_iter().find(|id| voters.get(*id).is_none()) {
+            let request = add_voter(id, self.hosts[&id].directory_id);
+            self.operator_asks(leader, &request, &format!("adds c{id}"));
+            return Some(AGAIN);
+        }
+        if !others.iter().all(knows_all) || !self.invariants.cluster().all_have(&others, first) {
+            return Some(Duration::from_millis(50));
+        }
+        let (_, copy) = self.operator.copy.take()?;
+        self.take_down(first, "the copy of its disk from the first day is put back");
+        self.mount(first, copy);
+        let servers = self.operator.prng.chance(3, 4).then(|| self.options.node_ids().collect());
+        self.hosts.get_mut(&first).expect("it exists").setup.servers = servers;
+        // It leads until another voter calls it, and writes records of its own.
+        self.operator.recovered = Some(first);
+        self.invariants.cluster_mut().beyond_all_rules();
+        None
+    }
+
+    /// A follower's disk is lost, and its machine stays off. Leadership goes round, and each later leader is asked for the upgrade.
+    pub(super) fn upgrade_after_lost_disk(&mut self) -> Option<Duration> {
+        let Some(leader) = self.leader() else { return Some(AGAIN) };
+        let epoch = self.hosts[&leader].process.as_ref()?.node.raft().epoch();
+        match self.operator.lost_directory {
+            Some((_, lost_in)) if epoch > lost_in && self.operator.prng.chance(1, 2) => {
+                self.raise_kraft_version(leader);
+            }
+            Some(_) => {
+                self.nemesis.last_transfer = self.now;
+                self.step_unless_frozen(leader, Event::TransferLeader { to: None });
+            }
+            None => {
+                let id = NodeId(leader.0 % self.options.voter_count + 1);
+                let lost_in = self.invariants.cluster().highest_epoch();
+                self.operator.lost_directory = Some((self.hosts[&id].directory_id, lost_in));
+                self.take_down(id, "its disk is lost");
+                self.replace_disk(id);
+                self.keep_off(id, OFF * 2);
+            }
+        }
+        Some(AGAIN)
+    }
+
+    /// Checks that the upgrade has not made the lost disk a voter.
+    pub fn check_upgrade(&self, id: NodeId) {
+        let Some((lost, _)) = self.operator.lost_directory else { return };
+        let Some(process) = &self.hosts[&id].process else { return };
+        let mut voters = process.node.raft().voters().iter();
+        assert!(
+            voters.all(|voter| voter.key.directory_id != Some(lost)),
+            "UPGRADE: the voter set of c{id} has the lost directory {lost}"
+        );
+    }
+}

@@ -1,0 +1,53 @@
+//! Notices files that another program has changed or added while a node runs. They do no harm until the next start.
+
+use super::{LogWriter, read_lock};
+use crate::error::StorageError;
+use crate::meta_properties::MetaProperties;
+use crate::recovery::{check_partition_metadata, segments_in};
+use crate::segment::file_name;
+use std::path::Path;
+
+impl LogWriter {
+    /// Why the next start would fail, or would not be that of the same voter, although no file is missing. Changes nothing. A file
+    /// that cannot be read now is no reason.
+    pub fn find_foreign_file(&self) -> Option<String> {
+        let bad_file = |error| {
+            matches!(error, StorageError::BadFile { .. } | StorageError::DamagedProperties { .. })
+                .then(|| error.to_string())
+        };
+        let changed = self.changed_identity().unwrap_or_else(bad_file);
+        let of_other_topic = || check_partition_metadata(self.disk.as_ref(), &self.dir).err();
+        changed.or_else(|| of_other_topic().and_then(bad_file)).or_else(|| self.stray_file())
+    }
+
+    fn changed_identity(&self) -> Result<Option<String>, StorageError> {
+        let Some((path, text)) = &self.meta_properties else { return Ok(None) };
+        let root = path.parent().unwrap_or(Path::new(""));
+        let Some(now) = MetaProperties::load(self.disk.as_ref(), root)? else { return Ok(None) };
+        let ids = text.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join(", ");
+        let is_changed = MetaProperties::parse(text).is_ok_and(|then| then != now);
+        Ok(is_changed.then(|| {
+            format!(
+                "{} was changed after this process started. Write these lines there again: {ids}",
+                path.display()
+            )
+        }))
+    }
+
+    fn stray_file(&self) -> Option<String> {
+        let segments = segments_in(self.disk.as_ref(), &self.dir).ok()?;
+        let snapshots = self.snapshots();
+        let newest = snapshots.newest().ok()?;
+        let shared = read_lock(&self.shared);
+        let is_own = |base: &i64| shared.segments.iter().any(|it| it.base_offset == *base);
+        let segment = segments.into_iter().find(|it| !is_own(it));
+        let snapshot = newest.filter(|it| it.offset > 0 && !shared.has_end_of(*it));
+        let path = segment
+            .map(|it| self.dir.join(file_name(it)))
+            .or(snapshot.map(|it| snapshots.path(it)))?;
+        Some(format!(
+            "{} is not a part of this log. Unless the controller is just installing it as its leader's snapshot, move it to another directory",
+            path.display()
+        ))
+    }
+}
