@@ -69,7 +69,13 @@ impl Access<'_> {
             }));
         }
         let operation = cluster_operation(request)?;
-        let may = |operation| allowed(config, image, context, operation, &Resource::Cluster);
+        let on_disk = config.acls_on_disk.as_ref().filter(|_| {
+            !self.acls_loaded && lockout::is_call_between_controllers(config, context, request)
+        });
+        let may = |operation| {
+            let mut images = std::iter::once(image).chain(on_disk);
+            images.any(|it| allowed(config, it, context, operation, &Resource::Cluster))
+        };
         let may_act =
             may(operation) || lockout::compares_quorums(request) && may(Operation::ClusterAction);
         if may_act && !impostor::acts_as_controller(config, image, context, request, is_voter) {

@@ -1,7 +1,7 @@
 use crate::{AuthorizerConfig, OwnLogin};
 use quorate_base::{NodeId, Uuid};
 use quorate_config::ControllerSettings;
-use quorate_metadata::Str;
+use quorate_metadata::{Image, Str};
 use quorate_protocol::MetadataRecord;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,6 +37,9 @@ pub struct ControllerConfig {
     pub authorizer: Option<AuthorizerConfig>,
     /// How the controllers log in to each other; `None` if the user is not known, as with certificates.
     pub own_login: Option<OwnLogin>,
+    /// Has the ACLs of all records on this node's disk at its start, committed or not. After a power cut, controllers need them
+    /// to elect the leader that tells them what is committed.
+    pub acls_on_disk: Option<Image>,
     /// If a decision panics, only its request fails, not the process. Otherwise clients would repeat the request and
     /// stop one controller after the other. False in tests and simulations, which must find such bugs.
     pub survives_panics: bool,
@@ -70,6 +73,7 @@ impl Default for ControllerConfig {
             bootstrap_source: Str::from("the default bootstrap"),
             authorizer: None,
             own_login: None,
+            acls_on_disk: None,
             survives_panics: false,
         }
     }

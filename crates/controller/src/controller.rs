@@ -42,6 +42,8 @@ use std::sync::Arc;
 pub const UNCOMMITTED_RECORDS_MAX: Offset = 25 * MAX_RECORDS_PER_USER_OP as Offset;
 /// The same limit in bytes, because one record may have 100 KB. The leader needs about twice as much memory for them.
 pub const UNCOMMITTED_BYTES_MAX: usize = 32 << 20;
+/// The same for responses that wait for a commit. A request without records of its own waits too, and is kept meanwhile.
+const WAITING_REPLIES_MAX: usize = 5_000;
 
 /// The controller as a state machine: it takes events and returns actions, without a clock or disk.
 pub struct Controller {
@@ -300,7 +302,8 @@ impl Controller {
 
     fn is_far_ahead(&self, step: &Step<'_>) -> bool {
         let uncommitted = step.next_offset - self.timeline.committed_offset();
-        let is_large = self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX;
+        let is_large = self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
+            || self.timeline.waiting_replies() >= WAITING_REPLIES_MAX;
         self.is_active() && (is_large || uncommitted >= UNCOMMITTED_RECORDS_MAX)
     }
 
@@ -385,7 +388,12 @@ impl Controller {
         if let Some(why) = explain_refusal(&decided.response) {
             step.actions.push(Action::Explain { token, why });
         }
-        let may_need_registration = matches!(request, ControllerRequest::UpdateFeatures(_));
+        let may_need_registration = matches!(
+            request,
+            ControllerRequest::UpdateFeatures(_)
+                | ControllerRequest::UnregisterController(_)
+                | ControllerRequest::ControllerRegistration(_)
+        );
         let reply = Reply { token, api_version: version, request, response: decided.response };
         if let Some((level, validate_only)) = decided.kraft_version {
             self.awaiting_raft.insert(token, reply);

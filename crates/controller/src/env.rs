@@ -79,6 +79,6 @@ pub struct RaftView {
     pub kraft_version: i16,
     /// The voters' ids.
     pub voters: Vec<NodeId>,
-    /// The users as which other voters fetched from this node.
-    pub users: Arc<BTreeMap<NodeId, Principal>>,
+    /// The users as which other voters fetched from this node, and the addresses from which they did.
+    pub users: Arc<BTreeMap<NodeId, (Principal, std::net::IpAddr)>>,
 }

@@ -28,7 +28,12 @@ fn controllers_users<'a>(
     config: &'a ControllerConfig,
     raft: &'a RaftView,
 ) -> BTreeSet<&'a Principal> {
-    config.own_login.iter().map(|it| &it.user).chain(raft.users.values()).collect()
+    config
+        .own_login
+        .iter()
+        .map(|it| &it.user)
+        .chain(raft.users.values().map(|(user, _)| user))
+        .collect()
 }
 
 /// Whether a change of ACLs denies a controller's user what the quorum needs, and did not before. Returns the reason, and what
@@ -41,7 +46,7 @@ pub(crate) fn acls_lock_out(
 ) -> Option<String> {
     let authorizer = config.authorizer.as_ref()?;
     let mut users = controllers_users(config, raft).into_iter();
-    let lost = users.find(|user| is_locked_out(authorizer, user, before, after))?;
+    let lost = users.find(|user| is_locked_out(authorizer, raft, user, before, after))?;
     Some(format!(
         "Controllers call each other as {lost}. This change would deny it, the quorum would stop, and nobody could take the \
          change back. First add {lost} to super.users of all controllers."
@@ -80,6 +85,7 @@ fn first_address(host: &str) -> Option<IpAddr> {
 
 fn is_locked_out(
     authorizer: &AuthorizerConfig,
+    raft: &RaftView,
     login: &Principal,
     before: &Image,
     after: &Image,
@@ -91,19 +97,25 @@ fn is_locked_out(
     // An ACL may be for certain addresses only.
     let listeners = before.cluster.controllers().flat_map(|it| &it.listeners);
     let addresses: Vec<Option<IpAddr>> = listeners.map(|it| it.host.parse().ok()).collect();
-    // The addresses of host names are not known here. Any address that this change denies may be a controller's.
-    let has_names = addresses.contains(&None);
-    let user = login.to_string();
+    let seen = raft.users.values().map(|(_, address)| *address);
+    // A controller has a host name, or calls from another address than it advertises. Then the address of this one's own calls
+    // is not known here, and may be any that an ACL names.
+    let may_be_any =
+        addresses.contains(&None) || seen.clone().any(|it| !addresses.contains(&Some(it)));
+    let (user, no_acls) = (login.to_string(), Image::empty());
     let only_in = |one: &Image, other: &Image, permission: i8| -> Vec<IpAddr> {
         let principals = [WILDCARD_PRINCIPAL, &user];
         let acls = one.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, principals);
-        let acls = acls.filter(|it| has_names && it.permission_type == permission);
+        let acls = acls.filter(|it| may_be_any && it.permission_type == permission);
         let acls = acls.filter(|it| other.acls.get(it.id).is_none());
         acls.filter_map(|it| first_address(&it.host)).take(HOSTS_MAX).collect()
     };
     let denied = only_in(after, before, permission_type::DENY);
     let no_longer_allowed = only_in(before, after, permission_type::ALLOW);
-    let addresses = addresses.into_iter().flatten().chain(denied).chain(no_longer_allowed);
+    // A denied network may contain one of these.
+    let allowed = only_in(before, &no_acls, permission_type::ALLOW);
+    let addresses = addresses.iter().flatten().copied().chain(seen);
+    let addresses = addresses.chain(denied).chain(no_longer_allowed).chain(allowed);
     let mut addresses = addresses.chain([IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);
     addresses.any(|it| may_act(before, it) && !may_act(after, it))
 }
@@ -128,7 +140,7 @@ pub(crate) fn credential_locks_out(
 }
 
 /// Whether this is a call between controllers that they need to elect a leader and to commit. After a power cut all of them
-/// wait for the ACLs that only a leader can confirm, so these calls are checked against the ACLs that are already loaded.
+/// wait for the ACLs that only a leader can confirm, so these calls are checked against the ACLs on the disk.
 pub(crate) fn is_call_between_controllers(
     config: &ControllerConfig,
     context: &RequestContext,

@@ -22,6 +22,8 @@ pub(crate) struct Timeline {
     in_flight: VecDeque<InFlight>,
     /// The sum of their bytes.
     uncommitted_bytes: usize,
+    /// The sum of their replies.
+    waiting_replies: usize,
     latest: Replayer,
 }
 
@@ -54,6 +56,7 @@ impl Timeline {
             stable_offset: 0,
             in_flight: VecDeque::new(),
             uncommitted_bytes: 0,
+            waiting_replies: 0,
             latest: empty,
         }
     }
@@ -122,10 +125,16 @@ impl Timeline {
         match self.in_flight.back_mut() {
             Some(last) => {
                 last.replies.push(reply);
+                self.waiting_replies += 1;
                 None
             }
             None => Some(reply),
         }
+    }
+
+    /// How many responses wait for a commit.
+    pub(crate) fn waiting_replies(&self) -> usize {
+        self.waiting_replies
     }
 
     /// Everything before `end_offset` is committed. Returns the responses that waited for it.
@@ -134,6 +143,7 @@ impl Timeline {
         while let Some(done) = self.in_flight.pop_front_if(|it| it.end_offset <= end_offset) {
             self.committed = done.state;
             self.uncommitted_bytes -= done.bytes;
+            self.waiting_replies -= done.replies.len();
             replies.extend(done.replies);
         }
         if let Some(next) = self.in_flight.front() {
@@ -174,7 +184,7 @@ impl Timeline {
     /// Leadership is lost: drops all uncommitted states, and returns the responses that waited for them.
     pub(crate) fn resign(&mut self) -> Vec<Reply> {
         self.latest = self.committed.clone();
-        self.uncommitted_bytes = 0;
+        (self.uncommitted_bytes, self.waiting_replies) = (0, 0);
         self.in_flight.drain(..).flat_map(|it| it.replies).collect()
     }
 

@@ -400,8 +400,16 @@ fn test_unregister_controller() {
     let mut world = World::active(33);
     let unknown = world.ask(unregister(4)).error_codes();
     assert_eq!(unknown, [ErrorCode::ControllerIdNotRegistered.code()]);
+    let mut other =
+        quorate_controller::ControllerConfig { node_id: NodeId(4), ..Default::default() };
+    other.own_registration.incarnation_id = quorate_base::Uuid::from_u128(4);
+    let registration = quorate_controller::decide::controllers::own_registration(&other);
+    assert_eq!(world.ask(registration.into()).error_codes(), [0]);
+    assert_eq!(world.ask(unregister(4)).error_codes(), [0]);
+    assert!(world.controller.committed().cluster.controller(NodeId(4)).is_none());
+    // Clients find the active controller by its registration, so it registers again.
     assert_eq!(world.ask(unregister(1)).error_codes(), [0]);
-    assert!(world.controller.committed().cluster.controller(NodeId(1)).is_none());
+    assert!(world.controller.committed().cluster.controller(NodeId(1)).is_some());
 }
 
 fn describe(world: &mut World, endpoint_type: i8) -> DescribeClusterResponse {

@@ -16,13 +16,14 @@ use quorate_protocol::records::register_controller_record::ControllerEndpoint;
 
 const CLUSTER: i8 = 4;
 const ANY: i8 = 1;
+const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 const DESCRIBE: i8 = 8;
 const CLUSTER_ACTION: i8 = 9;
 
 /// Everyone may do everything where there is no ACL. The controllers are User:controller, and are not super users.
 fn desk(scram: Option<ScramMechanism>) -> Desk {
-    let mut desk = Desk::guarded(30, true);
+    let mut desk = Desk::guarded(32, true);
     desk.config.own_login = Some(OwnLogin { user: Principal::user("controller"), scram });
     desk
 }
@@ -123,16 +124,12 @@ fn credential_of_controllers_is_neither_removed_nor_changed() {
 /// The address of a controller with a host name is not in the metadata.
 #[test]
 fn address_of_controller_is_not_denied() {
-    const DENY: i8 = 2;
     for (host, denied, expected) in [
         ("10.0.0.2", "10.0.0.2", "POLICY_VIOLATION"),
         ("10.0.0.2", "10.0.0.9", "NONE"),
         ("controller-2", "10.0.0.2", "POLICY_VIOLATION"),
     ] {
-        let mut desk = desk(None);
-        let listener = ControllerEndpoint { host: host.into(), ..Default::default() };
-        let end_points = vec![listener];
-        desk.apply(RegisterControllerRecord { controller_id: 2, end_points, ..Default::default() });
+        let mut desk = with_controller_at(host);
         assert_eq!(allow(&mut desk, "controller", CLUSTER_ACTION).0, "NONE");
         let (code, _) = create(&mut desk, "controller", denied, CLUSTER_ACTION, DENY);
         assert_eq!(code, expected, "{host} {denied}");
@@ -163,4 +160,32 @@ fn thousands_of_cluster_acls_are_checked_at_once() {
     assert!(response.results.iter().all(|it| it.error_code == 0));
     // With one check for each entry, this takes minutes.
     assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
+}
+
+/// Behind NAT, or on a machine with two networks, calls come from another address than the advertised one.
+#[test]
+fn address_from_which_controllers_call_is_not_denied() {
+    let mut desk = with_controller_at("10.0.0.2");
+    let seen = (Principal::user("controller"), [192, 168, 0, 2].into());
+    desk.users.insert(quorate_base::NodeId(2), seen);
+    assert_eq!(allow(&mut desk, "controller", CLUSTER_ACTION).0, "NONE");
+    for denied in ["192.168.0.2", "192.168.0.1"] {
+        assert_eq!(create(&mut desk, "*", denied, CLUSTER_ACTION, DENY).0, "POLICY_VIOLATION");
+    }
+}
+
+#[test]
+fn network_around_an_allowed_address_is_not_denied() {
+    let mut desk = with_controller_at("controller-2");
+    assert_eq!(create(&mut desk, "controller", "0.0.0.0", CLUSTER_ACTION, ALLOW).0, "NONE");
+    assert_eq!(create(&mut desk, "controller", "10.0.0.2", CLUSTER_ACTION, ALLOW).0, "NONE");
+    assert_eq!(create(&mut desk, "*", "10.0.0.0/8", CLUSTER_ACTION, DENY).0, "POLICY_VIOLATION");
+    assert_eq!(create(&mut desk, "*", "11.0.0.0/8", CLUSTER_ACTION, DENY).0, "NONE");
+}
+
+fn with_controller_at(host: &str) -> Desk {
+    let mut desk = desk(None);
+    let end_points = vec![ControllerEndpoint { host: host.into(), ..Default::default() }];
+    desk.apply(RegisterControllerRecord { controller_id: 2, end_points, ..Default::default() });
+    desk
 }

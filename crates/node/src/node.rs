@@ -41,8 +41,8 @@ pub struct Node {
     pub(crate) fatal: Option<String>,
     pub(crate) registration: Registration,
     pub(crate) forwarded: ForwardedChanges,
-    /// The users as which other voters fetched from this node. They may differ from this node's own.
-    pub(crate) voter_users: Arc<BTreeMap<NodeId, Principal>>,
+    /// The users as which other voters fetched from this node, which may differ from this node's own, and their addresses.
+    pub(crate) voter_users: Arc<BTreeMap<NodeId, (Principal, std::net::IpAddr)>>,
     /// When a user of `quorate.controller.principals` last fetched with each id.
     pub(crate) controller_fetches: BTreeMap<NodeId, Time>,
     from_raft: VecDeque<RaftAction>,

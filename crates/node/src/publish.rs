@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    /// Remembers the user of a voter's requests, so that no change locks it out.
+    /// Remembers the user and the address of a voter's requests, so that no change locks it out.
     pub(crate) fn note_voter_user(
         &mut self,
         context: &RequestContext,
@@ -43,9 +43,10 @@ impl Node {
     ) {
         let ControllerRequest::Fetch(fetch) = request else { return };
         let id = fetching_replica(fetch);
-        let is_known = self.voter_users.get(&id) == Some(&context.principal);
+        let seen = (context.principal.clone(), context.client_address);
+        let is_known = self.voter_users.get(&id) == Some(&seen);
         if !is_known && self.raft.voters().get(id).is_some() {
-            Arc::make_mut(&mut self.voter_users).insert(id, context.principal.clone());
+            Arc::make_mut(&mut self.voter_users).insert(id, seen);
         }
     }
 }

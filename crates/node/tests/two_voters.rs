@@ -484,3 +484,18 @@ fn rejected_snapshot_is_logged_once_per_cause() {
     assert_eq!(reject(250, "no space left on device"), 0, "a newer snapshot, the same cause");
     assert_eq!(reject(250, "damaged"), 1);
 }
+
+/// Nothing is committed for a while, and clients give up and ask again.
+#[test]
+fn responses_without_records_do_not_pile_up() {
+    let mut pair = Pair::active(two_voters());
+    pair.ask(1, quotas(&["a"]));
+    let is_refused = |_: &usize| {
+        let token = pair.ask(1, quotas(&[]));
+        pair.response(token).is_some()
+    };
+    assert_eq!((1..10_000).find(is_refused), Some(5_000));
+    pair.commit();
+    pair.ask(1, quotas(&["b"]));
+    assert_eq!(pair.appends(), 1);
+}

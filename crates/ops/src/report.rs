@@ -71,6 +71,10 @@ pub struct AuditLines {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
+    /// Its node id.
+    pub node_id: Option<NodeId>,
+    /// Why it does not vote, although the quorum counts it as a voter.
+    pub no_vote: Option<String>,
     /// Its wall clock, in milliseconds since 1970.
     pub wall_ms: i64,
     /// How long its process has run.

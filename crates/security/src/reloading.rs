@@ -70,9 +70,8 @@ impl<C> ReloadingTlsConfig<C> {
             state.refused = None;
             return;
         }
-        if state.refused.as_ref() == Some(&stamps) {
-            return;
-        }
+        // Files that were refused are read again: their permissions may have been corrected, or the disk may work again.
+        let is_reported = state.refused.as_ref() == Some(&stamps);
         drop(state);
         let read = (self.read)(&self.settings);
         let mut state = self.state();
@@ -81,6 +80,7 @@ impl<C> ReloadingTlsConfig<C> {
                 tracing::info!("reloaded the key and trust stores");
                 (state.loaded, state.stamps, state.refused) = (loaded, stamps, None);
             }
+            Err(_) if is_reported => {}
             Err(error) => {
                 tracing::warn!(
                     %error,

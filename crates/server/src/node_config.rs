@@ -117,6 +117,7 @@ fn controller_config(
         supported_features: supported,
         authorizer: config.authorizer.as_ref().map(authorizer_config),
         own_login: own_login(&config.security.outgoing),
+        acls_on_disk: None,
         bootstrap_records,
         bootstrap_source,
         survives_panics: true,

@@ -19,7 +19,7 @@ use crate::net::ConnectionContext;
 use crate::net::accept::{self, BoundListener};
 use crate::net::connection_quotas::ConnectionQuotas;
 use crate::net::credentials::{ImageCredentials, LocalCredentials};
-use crate::net::members::Members;
+use crate::net::members::{CLIENT_ID_PREFIX, Members};
 use crate::net::peer::Peers;
 use crate::net::questions::Questions;
 use crate::net::security::{Security, SecurityError, SharedCredentials, load_tls};
@@ -325,9 +325,9 @@ impl Server {
         }
         // Ids come from the other seeds, and are visible to all clients.
         let secret_seed = random::seed()?;
-        let node_config = node_config(config, advertised, &dir, prng.next_u64(), secret_seed)
+        let mut node_config = node_config(config, advertised, &dir, prng.next_u64(), secret_seed)
             .map_err(StartError::Bootstrap)?;
-        let on_disk = if config.security.uses_scram() {
+        let on_disk = if config.security.uses_scram() || config.authorizer.is_some() {
             let (image, from) = (&recovered.image, recovered.image_id.offset);
             LocalCredentials::read(
                 image,
@@ -338,6 +338,7 @@ impl Server {
         } else {
             LocalCredentials::nothing()
         };
+        node_config.controller.acls_on_disk = Some(on_disk.image().clone());
         let token_key = config.controller.delegation_tokens.secret_key.clone();
         let (image_seen, image_watched) = (published_seen.clone(), published_seen.clone());
         let credentials: SharedCredentials =
@@ -367,7 +368,7 @@ impl Server {
         let peers = Peers::new(
             runtimes.peers.handle().clone(),
             queue.clone(),
-            format!("quorate-{}", config.node_id),
+            format!("{CLIENT_ID_PREFIX}{}", config.node_id),
             config.network.connect_timeout,
             telemetry.clone(),
             security.outgoing.clone(),

@@ -106,6 +106,21 @@ fn a_renewed_certificate_is_in_use_without_a_restart_and_a_broken_one_is_not() {
     vote(&context, &client).unwrap();
     authority.write("server.pem", 2092);
     await_end(context.security(), 2092);
+
+    // The repair changes neither the time nor the length of the file, like a `chmod`.
+    let path = authority.file("server.pem");
+    authority.write("new.pem", 2093);
+    let text = std::fs::read_to_string(authority.file("new.pem")).unwrap();
+    replace(&path, &text.replace("BEGIN", "BEGUN"));
+    let modified = std::fs::metadata(&path).unwrap().modified().unwrap();
+    context.wait_until("the broken store is seen", || {
+        context.security().reload_stores();
+        context.security().unusable_stores() == 2
+    });
+    let new = std::fs::File::options().write(true).open(authority.file("new.pem")).unwrap();
+    new.set_modified(modified).unwrap();
+    std::fs::rename(authority.file("new.pem"), &path).unwrap();
+    await_end(context.security(), 2093);
     assert_eq!(context.security().unusable_stores(), 0);
     vote(&context, &client).unwrap();
 }

@@ -157,8 +157,8 @@ fn fence(env: &mut Env<'_>, draft: &mut Draft, id: NodeId) -> Result<(), Postpon
 /// Whether Kafka's nodes can read a registration with this endpoint. An unknown security protocol or a missing name would stop them,
 /// and again at every start, because the record is in the log.
 pub(crate) fn is_endpoint(name: &str, host: &str, port: u16, security_protocol: i16) -> bool {
-    !name.trim().is_empty()
-        && !host.trim().is_empty()
+    !quorate_protocol::is_blank(name)
+        && !quorate_protocol::is_blank(host)
         && port != 0
         && SECURITY_PROTOCOLS.contains(&security_protocol)
 }

@@ -14,6 +14,9 @@ use std::time::Duration;
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
 pub struct Desk {
+    /// The users and addresses of the other voters.
+    pub users:
+        std::collections::BTreeMap<NodeId, (quorate_controller::Principal, std::net::IpAddr)>,
     pub image: Image,
     pub config: ControllerConfig,
     pub context: RequestContext,
@@ -27,6 +30,7 @@ impl Desk {
     /// An image at this level of metadata.version, with topic `foo`, broker 7 and controller 1.
     pub fn at(level: i16) -> Desk {
         let mut desk = Desk {
+            users: Default::default(),
             image: Image::empty(),
             config: ControllerConfig { node_id: NodeId(1), ..ControllerConfig::default() },
             context: RequestContext::internal(0),
@@ -86,6 +90,7 @@ impl Desk {
             token_secrets: &mut self.token_secrets,
             permissions: Default::default(),
             raft: RaftView {
+                users: self.users.clone().into(),
                 leader: Some(NodeId(1)),
                 epoch: 1,
                 kraft_version: 1,

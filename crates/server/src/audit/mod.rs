@@ -279,7 +279,7 @@ impl Inner {
             ("outcome", json!(outcome)),
         ]);
         if let Some(asked) = &pending.asked {
-            fields.push(("parameters", asked.what.clone()));
+            fields.push(("parameters", asked.what()));
         }
         fields
     }

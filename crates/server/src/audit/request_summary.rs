@@ -40,12 +40,19 @@ pub fn class(request: &ControllerRequest) -> RequestClass {
 /// What was requested.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RequestSummary {
-    /// Uses Kafka's field names.
-    pub what: Value,
+    /// As JSON text. Thousands of requests may wait with their summaries, and a [`Value`] takes fifty times the memory.
+    what: String,
     /// A secret value was left out. Error messages may repeat it.
     pub has_secret: bool,
     /// Number of elements that were left out because of the limit, without their nested elements.
     pub more: usize,
+}
+
+impl RequestSummary {
+    /// Uses Kafka's field names.
+    pub fn what(&self) -> Value {
+        serde_json::from_str(&self.what).unwrap_or_default()
+    }
 }
 
 /// Walks the lists of a request until the line has enough elements.
@@ -144,7 +151,7 @@ pub fn asked(request: &ControllerRequest) -> RequestSummary {
     };
     let more = few.more.get();
     // Elements that were left out were not checked for secrets.
-    RequestSummary { what, has_secret: has_secret || more > 0, more }
+    RequestSummary { what: what.to_string(), has_secret: has_secret || more > 0, more }
 }
 
 fn text(value: Option<&KStr>) -> Option<&str> {

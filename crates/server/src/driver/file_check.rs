@@ -34,7 +34,7 @@ impl FileCheck<'_> {
         let mut interval = INTERVAL;
         match log.check_in_place() {
             Ok(written) => {
-                self.telemetry.missing_file.send_replace(None);
+                self.telemetry.missing_file.send_replace(log.find_foreign_file());
                 for path in written {
                     tracing::warn!(
                         "{} was deleted, and the next start needs it. This process has written it again. Keep clean-up jobs away \

@@ -104,6 +104,11 @@ pub fn missing_vote(missing: &MissingVote) -> String {
                 voters.join(", ")
             )
         }
+        MissingVote::LostRecords { committed } => format!(
+            "this node does not vote: it knew records up to offset {committed} as committed, and neither its log nor the leader has \
+             them. Old copies of disks may have been put back (docs/guide/recover.md). To accept the loss, run `quorate quorum \
+             replace-controller` for this node. Do not stop any other controller before that"
+        ),
         MissingVote::OtherDirectory { voter } => format!(
             "this node only observes, but the quorum counts it as a voter: the voter of this id has the metadata \
              directory {voter}, which is not the one here. If that disk is lost, run `quorate quorum \

@@ -1,6 +1,6 @@
 //! The node's report, for `quorate status` and the console.
 
-use super::health::hanging_write;
+use super::health::{hanging_write, missing_vote};
 use super::state::HttpState;
 use crate::driver::meter::CoreView;
 use quorate_base::Now;
@@ -13,7 +13,16 @@ impl HttpState {
         let (now, view, image) = (self.now(), self.view(), self.image());
         let (telemetry, problems) = (&self.telemetry, self.partition_problems());
         let risks = self.risks.get();
+        // A borrow in the literal below would last until its end. A second one would then wait behind a writer that waits for it.
+        let files = self.files.borrow().clone();
+        let last_counted_change = telemetry.audit.last_counted_change.borrow().clone();
         NodeReport {
+            node_id: Some(self.identity.node_id),
+            no_vote: view
+                .iter()
+                .flat_map(|it| &it.node.quorum.missing_vote)
+                .map(missing_vote)
+                .next(),
             wall_ms: now.wall_ms,
             uptime_ms: u64::try_from(telemetry.uptime().as_millis()).ok(),
             not_ready: self.readiness(view.as_deref(), now).err(),
@@ -22,9 +31,9 @@ impl HttpState {
                 .certificates
                 .first_ends_seconds()
                 .map(|it| it.saturating_mul(1000)),
-            disk_free_bytes: self.files.borrow().disk_free_bytes,
+            disk_free_bytes: files.disk_free_bytes,
             is_audit_failing: telemetry.audit.is_failing.load(Relaxed),
-            last_counted_change: telemetry.audit.last_counted_change.borrow().clone(),
+            last_counted_change,
             brokers: image.cluster.broker_count(),
             fenced_brokers: image
                 .cluster
@@ -42,7 +51,7 @@ impl HttpState {
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
                 .iter()
                 .find_map(|it| it.borrow().clone())
-                .or_else(|| self.files.borrow().damaged_vote.clone()),
+                .or(files.damaged_vote),
             unwritable: self.unwritable(view.as_deref(), now),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
@@ -73,4 +82,40 @@ impl HttpState {
         }
         all
     }
+}
+
+/// The report once borrowed the result of the disk's check twice. A new result in between stopped both threads for good.
+#[cfg(test)]
+#[test]
+fn report_and_check_of_the_disk_do_not_block_each_other() {
+    use super::state::{Identity, StateSources};
+    use crate::driver::{clock::Clock, core::PublishedImage, queue::core_queue};
+    use std::sync::{Arc, mpsc};
+    use tokio::sync::watch;
+    let identity = Identity {
+        node_id: quorate_base::NodeId(1),
+        cluster_id: "c".to_owned(),
+        directory_id: quorate_base::Uuid::ZERO,
+        listeners: Vec::new(),
+        has_static_voters: false,
+    };
+    let published =
+        watch::channel(PublishedImage { image: quorate_metadata::Image::empty(), offset: 0 }).1;
+    let sources = StateSources {
+        views: watch::channel(None).1,
+        published,
+        waiting: core_queue().0.waiting(),
+    };
+    let telemetry = crate::telemetry::Telemetry::new(Clock::start());
+    let state = Arc::new(HttpState::new(identity, telemetry, Vec::new(), sources));
+    let (checked, (done, ended)) = (Arc::downgrade(&state), mpsc::channel());
+    std::thread::spawn(move || {
+        while let Some(state) = checked.upgrade() {
+            state.files.send_replace(Default::default());
+        }
+    });
+    std::thread::spawn(move || {
+        done.send((0..50_000).filter(|_| state.report().unusable_file.is_none()).count())
+    });
+    assert_eq!(ended.recv_timeout(std::time::Duration::from_secs(120)), Ok(50_000));
 }

@@ -129,6 +129,8 @@ async fn converse(
     let service = service_fn(move |request: hyper::Request<Incoming>| async move {
         set_due(None);
         place.is_served(true);
+        // A client may send many requests at once. Other connections get their turn between them.
+        tokio::task::yield_now().await;
         let response = respond(state, &request).await;
         place.is_served(false);
         set_due(Some(Instant::now() + limits.next_request));

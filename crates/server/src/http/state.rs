@@ -250,7 +250,7 @@ impl HttpState {
         let not_ready = self.readiness(last_view.as_deref(), now).err();
         let view = last_view.clone().filter(|_| health::is_current(&signs));
         let PublishedImage { image, offset: applied } = self.published.borrow().clone();
-        let hash_offset = self.metric_hash.0.load(Relaxed);
+        let (hash_offset, files) = (self.metric_hash.0.load(Relaxed), self.files.borrow().clone());
         Sample {
             node_id: self.identity.node_id,
             now,
@@ -262,7 +262,7 @@ impl HttpState {
             waiting_requests: self.waiting.count(),
             process: ProcessStats::read(),
             started_ms: self.started_ms,
-            files: self.files.borrow().clone(),
+            files,
             hash: (hash_offset >= 0).then(|| (hash_offset, self.metric_hash.1.load(Relaxed))),
             snapshot: view.as_deref().and_then(|view| self.snapshot(view, now)),
             standbys: view
@@ -320,7 +320,8 @@ impl HttpState {
     pub async fn watch_files(self: Arc<HttpState>, root: PathBuf, metadata_dir: PathBuf) {
         loop {
             let (root, metadata_dir) = (root.clone(), metadata_dir.clone());
-            let look = move || DiskStatus::look(&root, &metadata_dir);
+            let node = self.identity.node_id;
+            let look = move || DiskStatus::look(node, &root, &metadata_dir);
             let Ok(facts) = tokio::task::spawn_blocking(look).await else { return };
             self.files.send_replace(facts);
             tokio::time::sleep(FILES_PAUSE).await;

@@ -1,6 +1,7 @@
 //! The state of the log directory's files and file system. It is checked at intervals, on another thread than the
 //! sockets, because a disk may be slow.
 
+use quorate_base::NodeId;
 use quorate_storage::{
     DiskSpace, FileDisk, QUORUM_STATE, StorageError, VOTE, VoteStore, parse_quorum_state,
     parse_vote,
@@ -24,11 +25,13 @@ pub struct DiskStatus {
 }
 
 impl DiskStatus {
-    /// Checks the log directory `root`. The metadata log is in `metadata_dir`.
-    pub fn look(root: &Path, metadata_dir: &Path) -> DiskStatus {
+    /// Checks the log directory `root` of this node. The metadata log is in `metadata_dir`.
+    pub fn look(node: NodeId, root: &Path, metadata_dir: &Path) -> DiskStatus {
         let space = DiskSpace::of(root).ok();
-        let vote = VoteStore::new(Arc::new(FileDisk), root, metadata_dir).load();
-        let damage = vote.err().filter(|it| matches!(it, StorageError::BadFile { .. }));
+        let vote = VoteStore::new(Arc::new(FileDisk), root, metadata_dir).of_node(node).load();
+        let damage = vote.err().filter(|it| {
+            matches!(it, StorageError::BadFile { .. } | StorageError::CopyOfNode { .. })
+        });
         DiskStatus {
             disk_free_bytes: space.map(|it| it.free_bytes),
             disk_size_bytes: space.map(|it| it.size_bytes),
@@ -67,12 +70,15 @@ mod tests {
         let root = std::env::temp_dir().join(format!("quorate-files-{}", std::process::id()));
         let metadata_dir = root.join("__cluster_metadata-0");
         fs::create_dir_all(&metadata_dir).unwrap();
-        let homes = || DiskStatus::look(&root, &metadata_dir).valid_vote_files;
+        let homes = || DiskStatus::look(NodeId(1), &root, &metadata_dir).valid_vote_files;
         assert_eq!(homes(), None);
         let store = VoteStore::new(Arc::new(FileDisk), &root, &metadata_dir);
         let state = |epoch| ElectionState { epoch, ..ElectionState::default() };
         store.save(&state(7), QuorumStateVersion::V1).unwrap();
         assert_eq!(homes(), Some(2));
+        let of_other = VoteStore::new(Arc::new(FileDisk), &root, &metadata_dir).of_node(NodeId(2));
+        of_other.save(&state(7), QuorumStateVersion::V1).unwrap();
+        assert!(DiskStatus::look(NodeId(1), &root, &metadata_dir).damaged_vote.is_some());
         let stale = fs::read(root.join(VOTE)).unwrap();
         store.save(&state(8), QuorumStateVersion::V1).unwrap();
         fs::write(root.join(VOTE), stale).unwrap();
@@ -81,7 +87,7 @@ mod tests {
         assert_eq!(homes(), Some(1));
         fs::remove_file(metadata_dir.join(QUORUM_STATE)).unwrap();
         assert_eq!(homes(), Some(0));
-        let facts = DiskStatus::look(&root, &metadata_dir);
+        let facts = DiskStatus::look(NodeId(1), &root, &metadata_dir);
         assert!(facts.disk_free_bytes.unwrap() <= facts.disk_size_bytes.unwrap());
         fs::remove_dir_all(&root).unwrap();
     }

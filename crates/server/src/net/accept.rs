@@ -13,6 +13,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 /// `socket.send.buffer.bytes`. Without a limit the system buffers several megabytes per connection, which count
 /// towards a container's memory limit.
 const SEND_BUFFER_BYTES: u32 = 102_400;
+/// Kafka's default too. Without a limit, the system grows the buffer to many megabytes for a client that keeps sending.
+const RECEIVE_BUFFER_BYTES: u32 = 102_400;
 
 /// The minimum length of the system's accept queue, even if `socket.listen.backlog.size` is lower (Kafka's default is
 /// 50). If the queue is full, new clients retry after a second, and one of them may be another controller.
@@ -63,7 +65,8 @@ async fn addresses(listener: &Listener) -> io::Result<Vec<SocketAddr>> {
 fn open(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
-    // Accepted sockets inherit this.
+    // Accepted sockets inherit these.
+    socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
     socket.set_send_buffer_size(SEND_BUFFER_BYTES)?;
     socket.bind(address)?;
     socket.listen(backlog)
@@ -116,4 +119,15 @@ fn admit(context: &Arc<ConnectionContext>, stream: TcpStream, from: SocketAddr, 
         });
         task.abort_handle()
     });
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn accepted_sockets_have_limited_buffers() {
+    let listener = open(SocketAddr::from(([127, 0, 0, 1], 0)), 1).unwrap();
+    let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let accepted =
+        TcpSocket::from_std_stream(listener.accept().await.unwrap().0.into_std().unwrap());
+    // Linux doubles a size that was set, and does not change it afterwards.
+    assert_eq!(accepted.recv_buffer_size().unwrap(), 2 * RECEIVE_BUFFER_BYTES);
 }

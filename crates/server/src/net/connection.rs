@@ -200,7 +200,7 @@ struct Connection {
     authentication: Authentication,
     /// The broker that uses this connection, if brokers are watched.
     watched_broker: Option<WatchedBroker>,
-    /// The memory of the parsed request, in addition to its frame, until it has its response.
+    /// The memory of the parsed request, in addition to its frame, until its response is encoded.
     parsed: Vec<FrameMemory>,
     /// The memory of the current response.
     share: Option<Share>,
@@ -278,7 +278,6 @@ impl Connection {
                         response
                     }
                 };
-                self.parsed.clear();
                 let requests = &self.context.telemetry.requests;
                 let (api, version, id) = (frame.api, frame.version, frame.correlation_id);
                 let bytes = body_bytes.max(listed_bytes(&response));
@@ -286,7 +285,9 @@ impl Connection {
                     requests.answered(&response);
                     encode_response_chunks(&response, version, id)
                 };
-                let encoded = large.run(&client, bytes, encode).await;
+                let encoded = large.encode(&client, bytes, encode).await;
+                // Until now, because a response may have an element for each one in the request.
+                self.parsed.clear();
                 encoded.map_err(|error| CloseReason::Answer { api, version, error })?
             }
         };
@@ -473,7 +474,7 @@ impl Connection {
                 self.count_parsed(inner.memory)?;
                 let response = self.ask(&inner.frame, inner.context, inner.request).await?;
                 let bytes = bytes.max(listed_bytes(&response));
-                large.run(&client, bytes, || envelope::wrap(&inner.frame, &response)).await
+                large.encode(&client, bytes, || envelope::wrap(&inner.frame, &response)).await
             }
             Err((error, why)) => {
                 let from = self.from;
@@ -503,8 +504,7 @@ impl Connection {
             let unknown = host_names::unknown(&self.context.names, names, &rehearsed.response);
             context.unknown_hosts = Box::pin(unknown).await;
         }
-        let reader =
-            self.context.members.reader(&request, context.client_address, &context.principal);
+        let reader = self.context.members.reader(&request, &context);
         let reply = match self.context.audit.begin(frame, &context, &request) {
             Some(noted) if noted.is_change() => {
                 Box::pin(self.request_with_audit(noted, context, request, bytes)).await?

@@ -24,7 +24,7 @@ pub struct ImageCredentials {
     token_secrets: TokenSecretCache,
 }
 
-/// The credentials in all records on disk, committed or not, and the end offset of those records.
+/// The credentials and ACLs in all records on disk, committed or not, and the end offset of those records.
 pub struct LocalCredentials {
     image: Image,
     end: Offset,
@@ -34,6 +34,11 @@ impl LocalCredentials {
     /// No credentials.
     pub fn nothing() -> LocalCredentials {
         LocalCredentials { image: Image::empty(), end: 0 }
+    }
+
+    /// An image with nothing but these.
+    pub fn image(&self) -> &Image {
+        &self.image
     }
 
     /// Reads the records after an image that ends at `from`. They are in the log, or, if there is no log yet, in the
@@ -46,6 +51,7 @@ impl LocalCredentials {
     ) -> Result<LocalCredentials, StorageError> {
         // Keeps only the credentials, not the rest of a large image.
         let mut kept = Image::empty();
+        kept.acls = image.acls.clone();
         kept.scram = image.scram.clone();
         kept.delegation_tokens = image.delegation_tokens.clone();
         let mut end = from;
@@ -81,7 +87,8 @@ impl LocalCredentials {
 
 fn keep(image: &mut Image, record: &MetadataRecord) {
     use MetadataRecord::{
-        DelegationToken, RemoveDelegationToken, RemoveUserScramCredential, UserScramCredential,
+        AccessControlEntry, DelegationToken, RemoveAccessControlEntry, RemoveDelegationToken,
+        RemoveUserScramCredential, UserScramCredential,
     };
     if matches!(
         record,
@@ -89,6 +96,8 @@ fn keep(image: &mut Image, record: &MetadataRecord) {
             | RemoveUserScramCredential(_)
             | DelegationToken(_)
             | RemoveDelegationToken(_)
+            | AccessControlEntry(_)
+            | RemoveAccessControlEntry(_)
     ) {
         // The node reports invalid records. They do not change any credential.
         let _ = image.apply(record);

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 /// grows.
 const READ_AHEAD: usize = 16 * 1024;
 /// A parsed request counts if it uses more memory than this. Smaller ones are served when the budget is used up.
-const PARSED_UNCOUNTED: usize = 4 * READ_AHEAD;
+const PARSED_UNCOUNTED: usize = READ_AHEAD;
 /// No valid request takes more than this many times its size in memory.
 const EXPANSION: usize = 100;
 /// The buffer that a connection keeps while it waits for a request. Most requests fit into it.

@@ -18,11 +18,17 @@ const OF_ONE_CLIENT: usize = 1;
 pub struct LargeWork {
     places: Semaphore,
     shares: Shares,
+    /// A response frees memory, so it does not wait behind its client's next requests.
+    shares_for_responses: Shares,
 }
 
 impl Default for LargeWork {
     fn default() -> LargeWork {
-        LargeWork { places: Semaphore::new(AT_A_TIME), shares: Shares::new(OF_ONE_CLIENT) }
+        LargeWork {
+            places: Semaphore::new(AT_A_TIME),
+            shares: Shares::new(OF_ONE_CLIENT),
+            shares_for_responses: Shares::new(OF_ONE_CLIENT),
+        }
     }
 }
 
@@ -47,7 +53,24 @@ impl LargeWork {
         client: impl FnOnce() -> Client,
         work: impl FnOnce() -> T,
     ) -> T {
-        let _own = self.shares.take(client()).await;
+        self.run_in_turn(&self.shares, client(), work).await
+    }
+
+    /// Like [`LargeWork::run`], for the encoding of a response.
+    pub async fn encode<T>(
+        &self,
+        client: impl FnOnce() -> Client,
+        bytes: usize,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        if bytes <= SMALL_BYTES {
+            return work();
+        }
+        self.run_in_turn(&self.shares_for_responses, client(), work).await
+    }
+
+    async fn run_in_turn<T>(&self, shares: &Shares, client: Client, work: impl FnOnce() -> T) -> T {
+        let _own = shares.take(client).await;
         let _place = self.places.acquire().await;
         tokio::task::block_in_place(work)
     }

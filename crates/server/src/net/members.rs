@@ -11,7 +11,7 @@ use crate::driver::meter::CoreView;
 use quorate_base::NodeId;
 use quorate_config::address::network;
 use quorate_controller::{
-    AuthorizerConfig, Operation, Principal, Resource, authorize, fetching_replica,
+    AuthorizerConfig, Operation, Principal, RequestContext, Resource, authorize, fetching_replica,
 };
 use quorate_metadata::Broker;
 use quorate_protocol::ControllerRequest;
@@ -29,6 +29,9 @@ const LOOK_UP_INTERVAL: Duration = Duration::from_secs(10);
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent DNS lookups.
 const LOOK_UPS_MAX: usize = 16;
+
+/// A controller calls the others with this and its node id as its client id.
+pub const CLIENT_ID_PREFIX: &str = "quorate-";
 
 /// The addresses of each node.
 pub type Addresses = BTreeMap<NodeId, BTreeSet<IpAddr>>;
@@ -103,20 +106,22 @@ impl Members {
     }
 
     /// Who the memory of a response is counted for. Only fetches of voters use the memory reserved for the quorum.
-    pub fn reader(
-        &self,
-        request: &ControllerRequest,
-        address: IpAddr,
-        principal: &Principal,
-    ) -> Holder {
-        let replica = match request {
-            ControllerRequest::Fetch(it) => fetching_replica(it),
-            ControllerRequest::FetchSnapshot(it) => NodeId(it.replica_id),
-            _ => NodeId(-1),
+    pub fn reader(&self, request: &ControllerRequest, context: &RequestContext) -> Holder {
+        let (address, principal) = (context.client_address, &context.principal);
+        let named = match request {
+            ControllerRequest::Fetch(it) => Some(fetching_replica(it)),
+            ControllerRequest::FetchSnapshot(it) => Some(NodeId(it.replica_id)),
+            _ => None,
         };
+        // A voter fetches without its id while it compares logs, after each start and each election.
+        let by_client_id =
+            || context.client_id.as_ref()?.strip_prefix(CLIENT_ID_PREFIX)?.parse().ok();
+        let replica = named.and_then(|id| NodeId::known(id.0).or_else(by_client_id));
         let holder = self.holder(address, Some(principal));
-        let is_voter = self.voters.borrow().get(&replica).is_some_and(|addresses| {
-            addresses.contains(&address) || self.acts_for_cluster(principal, address)
+        let is_voter = replica.is_some_and(|id| {
+            self.voters.borrow().get(&id).is_some_and(|addresses| {
+                addresses.contains(&address) || self.acts_for_cluster(principal, address)
+            })
         });
         match is_voter {
             true => holder,
@@ -235,6 +240,14 @@ mod tests {
     const VOTER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
     const ELSEWHERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 9));
 
+    fn from(client_address: IpAddr, user: &str) -> RequestContext {
+        RequestContext {
+            client_address,
+            principal: Principal::user(user),
+            ..RequestContext::internal(0)
+        }
+    }
+
     fn fetch(replica_id: NodeId) -> ControllerRequest {
         FetchSnapshotRequest { replica_id: replica_id.0, ..Default::default() }.into()
     }
@@ -242,12 +255,19 @@ mod tests {
     #[test]
     fn only_the_address_shows_who_is_a_voter_where_nobody_authenticates() {
         let members = Members::fixed([(NodeId(2), [VOTER].into()), (NodeId(3), [].into())].into());
-        let anonymous = Principal::anonymous();
-        let trust = |id, address| members.reader(&fetch(id), address, &anonymous).trust;
+        let trust = |id, address| members.reader(&fetch(id), &from(address, "ANONYMOUS")).trust;
         assert_eq!(trust(NodeId(2), VOTER), Trust::Quorum);
         assert_eq!(trust(NodeId(2), ELSEWHERE), Trust::Stranger);
         assert_eq!(trust(NodeId(3), VOTER), Trust::Known, "the address of another voter");
         assert_eq!(trust(NodeId(-1), VOTER), Trust::Known, "a client on a voter's machine");
+        let while_comparing = |address| {
+            let context = RequestContext {
+                client_id: Some("quorate-2".into()),
+                ..from(address, "ANONYMOUS")
+            };
+            members.reader(&fetch(NodeId(-1)), &context).trust
+        };
+        assert_eq!([VOTER, ELSEWHERE].map(while_comparing), [Trust::Quorum, Trust::Stranger]);
     }
 
     #[tokio::test]
@@ -309,8 +329,7 @@ mod tests {
         };
         let user = |name| members.holder(ELSEWHERE, Some(&Principal::user(name))).trust;
         assert_eq!([user("controller"), user("alice")], [Trust::Quorum, Trust::Known]);
-        let fetches =
-            |name| members.reader(&fetch(NodeId(2)), ELSEWHERE, &Principal::user(name)).trust;
+        let fetches = |name| members.reader(&fetch(NodeId(2)), &from(ELSEWHERE, name)).trust;
         assert_eq!([fetches("controller"), fetches("alice")], [Trust::Quorum, Trust::Known]);
         assert_eq!(members.holder(ELSEWHERE, None).trust, Trust::Stranger);
     }

@@ -3,6 +3,7 @@
 pub mod accept;
 mod authentication;
 mod broker_watch;
+mod calls;
 pub mod connection;
 pub mod connection_quotas;
 pub mod credentials;

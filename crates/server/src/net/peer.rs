@@ -4,6 +4,7 @@
 //! wait behind a parked fetch. Idle connections are reused. Each new connection resolves the name again, on separate
 //! threads.
 
+use super::calls::{Calls, Group};
 use super::dial::{AddressOrder, dial};
 use super::resolver::Resolver;
 use super::voter_calls::empty_vote;
@@ -18,7 +19,7 @@ use quorate_node::{Event, PeerAddress, RpcFailure, RpcId};
 use quorate_protocol::batch::MAX_BATCH_BYTES;
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 use quorate_security::outgoing::ClientSecurity;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -29,6 +30,8 @@ use tokio::sync::{Notify, oneshot};
 
 /// Maximum number of idle connections kept per address.
 const IDLE_PER_PEER_MAX: usize = 3;
+/// Maximum number of idle connections. Requests can name any number of addresses.
+const IDLE_MAX: usize = 32;
 /// Maximum size of a response from another controller. A fetch response has up to 8 MiB, and at least one whole
 /// batch. `socket.request.max.bytes` limits only incoming requests: with a low limit, a follower could otherwise not
 /// follow any leader.
@@ -54,7 +57,9 @@ struct Shared {
     runtime: Handle,
     core: CoreQueue,
     options: Options,
-    free: Mutex<BTreeMap<(String, u16), Vec<Peer>>>,
+    /// The idle connections with their addresses, the one that has been idle longest first.
+    free: Mutex<VecDeque<((String, u16), Peer)>>,
+    calls: Calls,
     telemetry: Arc<Telemetry>,
     names: Resolver,
     order: AddressOrder,
@@ -213,6 +218,7 @@ impl Peers {
                 ..Options::default()
             },
             free: Mutex::default(),
+            calls: Calls::default(),
             telemetry,
             names: Resolver::new(LOOK_UPS_MAX),
             order: AddressOrder::default(),
@@ -242,7 +248,8 @@ impl Peers {
         self.shared.runtime.spawn(async move {
             let clock = shared.telemetry.clock;
             let sent = clock.time();
-            let outcome = shared.exchange_until_silent(rpc, &to, &request, timeout).await;
+            let exchange = shared.exchange_until_silent(rpc, &to, &request, timeout);
+            let outcome = shared.with_room(group(&to, &request), exchange).await;
             let counts = &shared.telemetry.peers;
             match &outcome {
                 Ok(_) => {
@@ -346,7 +353,7 @@ impl Shared {
     ) -> Result<AnyResponse, Failed> {
         let mut peer = match self.take_free(to) {
             Some(peer) => peer,
-            None => self.connect_beyond_request(to).await?,
+            None => self.connect_beyond_request(to, group(to, request)).await?,
         };
         if matches!(request, AnyRequest::ControllerRegistration(_)) {
             self.check_identity(&mut peer, to, timeout).await?;
@@ -401,41 +408,56 @@ impl Shared {
     fn take_free(&self, to: &PeerAddress) -> Option<Peer> {
         let key = (to.host.clone(), to.port);
         let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
-        let peers = free.get_mut(&key)?;
-        while let Some(mut peer) = peers.pop() {
+        loop {
+            let newest = free.iter().rposition(|(at, _)| *at == key)?;
+            let (_, mut peer) = free.remove(newest)?;
             if peer.connection.is_idle() {
                 return Some(peer);
             }
         }
-        None
     }
 
     fn give_back(&self, to: &PeerAddress, peer: Peer) {
         let key = (to.host.clone(), to.port);
         let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
-        let peers = free.entry(key).or_default();
-        if peers.len() < IDLE_PER_PEER_MAX {
-            peers.push(peer);
+        if free.iter().filter(|(at, _)| *at == key).count() < IDLE_PER_PEER_MAX {
+            free.push_back((key, peer));
         }
+        if free.len() > IDLE_MAX {
+            free.pop_front();
+        }
+    }
+
+    async fn with_room<T>(
+        &self,
+        group: Group,
+        call: impl Future<Output = Result<T, Failed>>,
+    ) -> Result<T, Failed> {
+        let outcome = self.calls.run(group, call).await;
+        outcome.unwrap_or_else(|| {
+            Err(Failed::new(RpcFailure::Timeout, "too many calls are under way"))
+        })
     }
 
     /// Drops idle connections that the peer has closed. So a controller that moved to another address gets no more
     /// requests at the old one.
     fn drop_closed(&self) {
         let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
-        free.retain(|_, peers| {
-            peers.retain_mut(|it| it.connection.is_idle());
-            !peers.is_empty()
-        });
+        free.retain_mut(|(_, it)| it.connection.is_idle());
     }
 
     /// A login over a long distance may take longer than the request that needs it. Then the next request gets the connection.
-    async fn connect_beyond_request(self: &Arc<Self>, to: &PeerAddress) -> Result<Peer, Failed> {
+    async fn connect_beyond_request(
+        self: &Arc<Self>,
+        to: &PeerAddress,
+        group: Group,
+    ) -> Result<Peer, Failed> {
         let (shared, to) = (self.clone(), to.clone());
         let (made, wait) = oneshot::channel();
         self.runtime.spawn(async move {
             let limit = shared.options.connect_timeout + LOGIN_TIME_MAX;
-            let peer = tokio::time::timeout(limit, shared.connect(&to)).await;
+            let peer =
+                tokio::time::timeout(limit, shared.with_room(group, shared.connect(&to))).await;
             let peer = peer.unwrap_or_else(|late| Err(Failed::new(RpcFailure::Timeout, late)));
             if let Err(Ok(peer)) = made.send(peer) {
                 shared.give_back(&to, peer);
@@ -475,6 +497,13 @@ impl Shared {
         self.order.note(name, reached, false);
         stream.set_nodelay(true)?;
         Ok((stream, reached))
+    }
+}
+
+fn group(to: &PeerAddress, request: &AnyRequest) -> Group {
+    match request {
+        AnyRequest::ApiVersions(_) => Group::Probes,
+        _ => Group::To(to.host.clone(), to.port),
     }
 }
 
