@@ -119,6 +119,11 @@ fn request(parsed: &Parsed) -> Result<Request, Failure> {
     });
     let endpoints = parsed.values("set-endpoint").map(endpoint).collect::<Result<Vec<_>, _>>()?;
     for (index, it) in endpoints.iter().enumerate() {
+        if it.host.parse::<std::net::IpAddr>().is_ok_and(|it| it.is_unspecified()) {
+            let why =
+                format!("--set-endpoint: no other node can reach voter {} at {}", it.id, it.host);
+            return Err(Failure::usage(why));
+        }
         let clashes = |other: &&EndpointChange| {
             other.id == it.id || (&other.host, other.port) == (&it.host, it.port)
         };
@@ -273,6 +278,13 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                  only that directory and its copies",
                 one = one.display(),
                 other = other.display()
+            )),
+            Refusal::NotRelated { one, other } => out.push(format!(
+                "- {} and {} are not copies of one log: the first one does not continue the second. One of them may be a disk that \
+                 was formatted with --standalone. Look at both with `quorate fsck`, find the one that has the cluster's brokers and \
+                 topics, and give only that directory and its copies",
+                one.display(),
+                other.display()
             )),
             Refusal::BothSides { recovered, left_behind } => out.push(format!(
                 "- the log in {recovered} was recovered or restored without {left_behind}, and may lack changes that are committed \

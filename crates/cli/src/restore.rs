@@ -158,6 +158,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         )));
     }
     let is_alone = ids.len() == 1;
+    if !is_alone && !parsed.has("attempt") {
+        return Err(Failure::usage(format!(
+            "the new quorum has several voters, and they follow each other only if they are restored with the same --attempt. On the \
+             first one, add --attempt {}; on the others, use the number of the first one. Nothing was written",
+            attempt.number()
+        )));
+    }
     if let Some(why) = locked_out(file, &restored) {
         if !is_alone {
             let message = format!("refused, nothing was written: {why}");
@@ -172,7 +179,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             .to_owned(),
         false => format!(
             "Restore every controller from the same backup (it ends at offset {}), with --offset {} --attempt {} and otherwise \
-             the same arguments. If they differ, any of their states may be elected",
+             the same arguments. If they differ, any of their states may be elected, and the others refuse it",
             restored.backup_end.offset,
             restored.target.offset,
             attempt.number()

@@ -11,6 +11,7 @@ use quorate_base::NodeId;
 use quorate_client::{DescribedQuorum, Quorum};
 use quorate_ops::health::{Health, health, is_stuck, without_leader};
 use quorate_ops::names::printable;
+use quorate_ops::report::NodeReport;
 use quorate_ops::{ObservedQuorum, Program};
 use quorate_protocol::features::MetadataVersion;
 use serde_json::{Value, json as object};
@@ -98,11 +99,34 @@ fn await_leader(quorum: &Quorum, json: bool) -> Result<DescribedQuorum, Failure>
     }
 }
 
+/// The leader does not know the controllers that refuse it, and they may have the last copy of a change. Only the given addresses are
+/// asked, because the command logs in there anyway.
+pub fn outside_of_quorum(quorum: &Quorum, observed: &ObservedQuorum) -> Vec<String> {
+    let is_member = |address: &&String| {
+        observed
+            .controllers
+            .iter()
+            .any(|(id, it)| it.address == **address && observed.replica(*id).is_some())
+    };
+    let others: Vec<String> =
+        quorum.addresses().iter().filter(|it| !is_member(it)).cloned().collect();
+    let problem = |(address, report): (String, Result<NodeReport, String>)| {
+        let report = report.ok()?;
+        let id = report.node_id.filter(|id| observed.replica(*id).is_none())?;
+        let why = report.not_ready?;
+        Some(format!(
+            "Controller {id} runs at {address}, but does not follow this leader: {why}. Its log says more"
+        ))
+    };
+    questions::reports_at(&others, quorum.options()).into_iter().filter_map(problem).collect()
+}
+
 fn examine(quorum: &Quorum, observed: &ObservedQuorum, described: &mut DescribedQuorum) -> Health {
     let mut health = health(observed, &observed.reports);
     let failed = questions::failed_calls(observed, quorum.options());
     health.problems.splice(..0, quorate_ops::calls::problems(&failed));
     health.problems.splice(..0, several::warning_for(quorum, observed));
+    health.problems.splice(..0, outside_of_quorum(quorum, observed));
     let hint = raise::hint(described, &quorum.addresses().join(","));
     health.facts.extend(hint.map(|it| ("upgrade", it)));
     health

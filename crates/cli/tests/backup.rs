@@ -168,6 +168,8 @@ fn restore_refuses_a_quorum_without_this_node_or_a_cluster_id() {
     let restore = |more: &[&str]| {
         quorate(&[&["restore", "--from", &from, "-c", &new.file(), "--no-probe"], more].concat())
     };
+    let two = "1@127.0.0.1:1:MvDxzVmcRsaTz33bUuRU6A,2@127.0.0.1:2:JEXY6aqzQY-32P5TStzaFg";
+    restore(&["--initial-controllers", two]).assert_err(2, "the same --attempt");
     restore(&["--initial-controllers", "2@127.0.0.1:1:JEXY6aqzQY-32P5TStzaFg"])
         .assert_err(2, "Restore only voters");
     restore(&["--standalone", "--cluster-id", ""]).assert_err(2, "--cluster-id is empty");

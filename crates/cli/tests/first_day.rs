@@ -259,3 +259,15 @@ fn denied_controller_names_who_denies_it() {
     let message = leader.observer(2).incident("login_refused");
     assert!(message.contains(&format!("the authorizer at {} denies", leader.address)), "{message}");
 }
+
+/// The leader knows nothing of a controller that does not fetch from it.
+#[test]
+fn status_asks_each_given_controller() {
+    let leader = alone(&[]);
+    let port = crate::support::free_ports(1)[0];
+    let nobody = "controller.quorum.bootstrap.servers=127.0.0.1:1";
+    let outside = leader.observer_with(2, port, &[nobody]);
+    let both = format!("{},{}", leader.address, outside.address);
+    let is_named = || quorate(&["status", "-b", &both]).out.contains("Controller 2 runs at");
+    crate::support::wait_for("status names it", || is_named().then_some(()));
+}

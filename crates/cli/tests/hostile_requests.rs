@@ -5,10 +5,12 @@ use crate::support::{Node, Server};
 use quorate_base::Prng;
 use quorate_client::{Admin, Connection, Options};
 use quorate_protocol::header::encode_request;
+use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use quorate_protocol::messages::fetch_snapshot_request::{PartitionSnapshot, TopicSnapshot};
 use quorate_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, FetchRequest, FetchSnapshotRequest,
+    AddRaftVoterRequest, ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    FetchRequest, FetchSnapshotRequest,
 };
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ErrorCode};
 use quorate_testkit::vectors::vectors;
@@ -253,4 +255,66 @@ fn every_request_in_every_version_with_bytes_changed_harms_nobody() {
     let (exit_code, log) = server.end();
     assert_eq!(exit_code, Some(0), "{log}");
     assert!(!log.contains("panicked"), "{log}");
+}
+
+/// The leader calls each address. It once kept a connection to each, until it could not save its vote.
+#[test]
+fn addresses_in_requests_do_not_use_up_open_files() {
+    let (_node, mut server) = start(&[]);
+    let address = server.await_active();
+    let open_files =
+        |server: &Server| std::fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap().count();
+    let mut connection = Connection::connect(&address, Options::default()).unwrap();
+    let before = open_files(&server);
+    // It accepts no connection, so each call waits.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    for (port, timeout_ms) in [(server.port(), 10_000), (silent.local_addr().unwrap().port(), 0)] {
+        for turn in 0..200 {
+            let host = format!("127.{}.{}.1", "0".repeat(1 + turn % 15), "0".repeat(1 + turn / 15));
+            let listener = Listener {
+                name: "CONTROLLER".into(),
+                host: host.into(),
+                port,
+                ..Default::default()
+            };
+            let request = AddRaftVoterRequest {
+                timeout_ms,
+                cluster_id: None,
+                voter_id: 2,
+                voter_directory_id: quorate_base::Uuid::from_u128(1 << 100),
+                listeners: vec![listener],
+                ..Default::default()
+            };
+            assert_ne!(connection.send(&request.into()).unwrap().error_codes(), [0]);
+        }
+        // Each idle connection to itself counts twice.
+        let more = open_files(&server) - before;
+        assert!((10..150).contains(&more), "{more} more open files");
+    }
+    assert_well(&mut server, "400 addresses");
+}
+
+/// Each of these small requests once took 220 KB until its turn came, and its response as much again. None of that was counted.
+#[test]
+fn waiting_requests_with_many_names_take_limited_memory() {
+    let (_node, mut server) = start(&["queued.max.request.bytes=8388608"]);
+    let address = server.await_active();
+    let before = resident_bytes(&server);
+    let names = vec![quorate_protocol::KStr::default(); 1_900];
+    let request =
+        DeleteTopicsRequest { topic_names: names, timeout_ms: 60_000, ..Default::default() };
+    let frame = encode_request(&request.into(), 5, 1, None).unwrap();
+    let frame = [&i32::try_from(frame.len()).unwrap().to_be_bytes(), &frame[..]].concat();
+    let mut clients: Vec<TcpStream> =
+        (0..800).map(|_| TcpStream::connect(&address).unwrap()).collect();
+    clients.iter_mut().for_each(|it| it.write_all(&frame).unwrap());
+    let mut most = 0;
+    for mut client in clients {
+        client.set_read_timeout(Some(DEADLINE)).unwrap();
+        // It gets a response, or is disconnected.
+        let _ = client.read(&mut [0]);
+        most = most.max(resident_bytes(&server));
+    }
+    assert!(most < before + GROWTH_BYTES_MAX, "{before} bytes grew to {most}");
+    assert_well(&mut server, "800 requests");
 }

@@ -312,3 +312,39 @@ fn controller_that_has_just_stopped_is_started_for_its_replacement() {
     let answer = quorate(&[&line[..], &["-c", &node.file(), "--start", "false"]].concat());
     answer.assert_err(1, "the command that was to start the controller failed");
 }
+
+/// The old voter would be gone, and the new one could not be added.
+#[test]
+fn replacement_checks_the_new_address_before_it_changes_anything() {
+    let leader = support::running::alone(&[]);
+    let (_second, third) = (added(&leader, 2), added(&leader, 3));
+    let address = third.address.clone();
+    let (node, _) = third.stop();
+    std::fs::remove_dir_all(node.dir()).unwrap();
+    let (file, text) = (node.file(), std::fs::read_to_string(node.file()).unwrap());
+    let replace = |more: &[&str]| {
+        let line = ["quorum", "replace-controller", "-b", &leader.address, "-c", &file];
+        quorate(&[&line[..], more].concat())
+    };
+    std::fs::write(&file, text.replace("CONTROLLER://127.0.0.1", "CONTROLLER://")).unwrap();
+    replace(&["--dry-run"]).assert_err(2, "has no host that others can dial");
+
+    let nobody = support::free_ports(1)[0];
+    std::fs::write(&file, format!("{text}\nadvertised.listeners=CONTROLLER://127.0.0.1:{nobody}"))
+        .unwrap();
+    replace(&["--start", "false"]).assert_err(1, "was to start the controller failed");
+    let _new = support::running::spawn(node, address);
+    support::wait_for("it has caught up", || {
+        replace(&[]).err.contains("The old voter stays").then_some(())
+    });
+    let quorum =
+        quorate_client::Admin::connect(&leader.address).unwrap().describe_quorum().unwrap();
+    assert_eq!(quorum.current_voters.len(), 3);
+}
+
+fn added(leader: &support::running::Running, id: i32) -> support::running::Running {
+    let new = leader.observer(id);
+    let line = ["quorum", "-b", &leader.address, "add-controller", "-c", &new.node.file()];
+    support::wait_for("it is added", || (quorate(&line).exit_code == 0).then_some(()));
+    new
+}

@@ -198,16 +198,24 @@ fn directories_with_one_name_get_separate_copies_and_no_endpoint_is_ignored() {
 /// Its epoch would be one that controllers with a right clock ignore.
 #[test]
 fn recovery_is_refused_if_the_clock_is_years_ahead_of_the_log() {
-    const IN_2020: i64 = 1_600_000_000_000;
+    recovery_needs_trust_in_the_clock(1_600_000_000_000, "2020-09-13");
+}
+
+#[test]
+fn recovery_is_refused_if_the_clock_is_behind_the_log() {
+    recovery_needs_trust_in_the_clock(4_000_000_000_000, "2096-10-02");
+}
+
+fn recovery_needs_trust_in_the_clock(written_ms: i64, day: &str) {
     let temp = TempDir::new().expect("a temporary folder");
     let root = voter(&temp, "node", (1, 'Q'));
     let records = [ControlRecord::KRaftVersion(1)];
     let mut log = fs::read(root.join(LOG)).expect("readable");
-    log.extend(encode_control_batch(42, 1, IN_2020, &records));
+    log.extend(encode_control_batch(42, 1, written_ms, &records));
     fs::write(root.join(LOG), &log).expect("written");
     let path = root.to_str().expect("text");
     let line = ["recover", path, "--no-probe", "--execute", "--accept-loss"];
-    quorate(&line).assert_err(3, "but the last record is of 2020-09-13");
+    quorate(&line).assert_err(3, &format!("but the last record is of {day}"));
     assert!(!root.join("quorate.vote").exists());
     let done = quorate(&[&line[..], &["--trust-clock"]].concat());
     assert!(done.exit_code == 0 && root.join("quorate.vote").exists(), "{}", text(&done));

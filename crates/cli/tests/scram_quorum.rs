@@ -4,6 +4,9 @@
 use crate::support::running::AUTHORIZER;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Server, quorate, wait_for};
+use quorate_client::{Connection, Options};
+use quorate_protocol::messages::CreateAclsRequest;
+use quorate_protocol::messages::create_acls_request::AclCreation;
 
 fn format_three() -> Vec<Controller> {
     let settings = [
@@ -80,4 +83,35 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
     let (exit_code, log) = server.end();
     assert_eq!(exit_code, Some(0), "{log}");
     assert!(!log.contains("the-secret"), "the log shows a password: {log}");
+}
+
+/// The same holds for their permission: no snapshot has the ACL yet.
+#[test]
+fn controllers_that_an_acl_allows_elect_after_a_power_cut() {
+    let controllers = three_with(&[], &[AUTHORIZER]);
+    let as_super_user = ["super.users=User:ANONYMOUS".to_owned()];
+    let servers: Vec<Server> = controllers.iter().map(|it| it.start_with(&as_super_user)).collect();
+    controllers.iter().for_each(Controller::await_ready);
+    let creation = AclCreation {
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        resource_pattern_type: 3,
+        principal: "User:ANONYMOUS".into(),
+        host: "*".into(),
+        operation: 2,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let request = CreateAclsRequest { creations: vec![creation], ..Default::default() }.into();
+    let creates = |it: &&Controller| {
+        let response = Connection::connect(&it.address, Options::default())
+            .and_then(|mut it| it.send(&request));
+        response.is_ok_and(|it| it.error_codes().iter().all(|code| *code == 0))
+    };
+    wait_for("the leader creates the ACL", || controllers.iter().find(creates));
+    let has_acl = |it: &Controller| metric(it, "quorate_image_acls") == Some(1.0);
+    wait_for("all have the ACL", || controllers.iter().all(has_acl).then_some(()));
+    drop(servers);
+    let _servers: Vec<Server> = controllers.iter().map(Controller::start).collect();
+    controllers.iter().for_each(Controller::await_ready);
 }

@@ -115,6 +115,20 @@ fn static_voter_restarted_without_its_setting_stops_the_roll() {
     // With the file of its next start, the question has an answer before the first restart.
     let file = others[0].node.file();
     let text = std::fs::read_to_string(&file).expect("a file");
+    let other_cluster = crate::support::Node::fixed(others[0].id);
+    quorate(&["storage", "format", "-t", "cluster-B", "-c", &other_cluster.file()])
+        .assert_out(0, "");
+    for (line, why) in [
+        ("authorizer.class.name=com.example.Own".to_owned(), "Quorate would not start"),
+        (
+            format!("controller.quorum.voters={}@{}", others[0].id, others[0].address),
+            "could never be elected",
+        ),
+        (format!("metadata.log.dir={}", other_cluster.dir().display()), "for cluster cluster-B"),
+    ] {
+        std::fs::write(&file, format!("{text}{line}")).expect("written");
+        safe_to_stop(others[0].id, &["-c", &file]).assert_out(3, why);
+    }
     let text = text.replace("controller.quorum.voters=", "controller.quorum.bootstrap.servers=");
     std::fs::write(&file, text.replace(&voters.join(","), &bootstrap)).expect("written");
     let no = safe_to_stop(others[0].id, &["-c", &file]);
@@ -327,4 +341,27 @@ fn transfer_to_a_voter_that_cannot_win_is_given_up() {
     let id = all[first].id.to_string();
     let transfer = || quorate(&["quorum", "transfer-leader", &id, "-b", &leader.address]);
     wait_until("it gives up", transfer, |it| it.err.contains("has won none of 3 elections"));
+}
+
+/// A template has written only the node itself into the list of each follower. They follow, but cannot be elected.
+#[test]
+fn leader_is_not_stopped_while_followers_list_only_themselves() {
+    let all = three_with(&[], &[]);
+    let mut servers: Vec<Option<Server>> = all.iter().map(|it| Some(it.start())).collect();
+    all.iter().for_each(Controller::await_ready);
+    let leader = all[0].leader();
+    for (at, it) in all.iter().enumerate().filter(|(_, it)| it.id != leader) {
+        restart(
+            it,
+            &mut servers[at],
+            &[format!("controller.quorum.voters={}@{}", it.id, it.address)],
+        );
+        it.await_ready();
+    }
+    let address = &all[leader as usize - 1].address;
+    wait_until(
+        "it says why nobody could be elected",
+        || quorate(&["quorum", "-b", address, "safe-to-stop", &leader.to_string()]),
+        |it| it.exit_code == 3 && it.out.contains("also needs 2 of the leader's voters"),
+    );
 }

@@ -68,6 +68,10 @@ pub struct Inspection {
     /// The epoch of a recovered quorum whose log this node refused to follow. The node has not taken part in elections
     /// since then.
     pub refused_recovery: Option<Epoch>,
+    /// The epoch of a leader of its own quorum that lacked records which are committed here.
+    pub refused_epoch: Option<Epoch>,
+    /// The present and former voters in `quorate.committed`, with their directories.
+    pub known_voters: Vec<quorate_base::ReplicaKey>,
     /// For each voter, the offset below which this node knows that it has acknowledged committed records.
     pub acknowledged: BTreeMap<NodeId, Offset>,
     /// The segments, the snapshots and the image.
@@ -166,6 +170,8 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
     match committed.load() {
         Ok(mark) => {
             inspection.refused_recovery = mark.as_ref().and_then(|mark| mark.refused_recovery);
+            inspection.refused_epoch = mark.as_ref().and_then(|mark| mark.refused_epoch);
+            inspection.known_voters = mark.iter().flat_map(|mark| mark.voters.clone()).collect();
             inspection.committed = mark.as_ref().map(|mark| mark.end);
             inspection.acknowledged = mark.map(|mark| mark.acknowledged).unwrap_or_default();
         }

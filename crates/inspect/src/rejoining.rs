@@ -54,6 +54,9 @@ impl Rejoining {
                 "holds committed changes that the quorum has not, up to offset {committed}: it was recovered or restored \
                  without them"
             )),
+            Relation::Incomparable if found.refused_epoch.or(found.refused_recovery).is_some() => Some(
+                "holds a log that its controller has refused to give up: it may be the last copy of committed changes".into(),
+            ),
             // A new quorum may list the directories of the old one.
             Relation::Incomparable if self.is_known => {
                 self.before_recovery(found).map(str::to_owned)
@@ -66,7 +69,7 @@ impl Rejoining {
         })
     }
 
-    /// Why a node with this log would never follow the leader, if the leader has only a snapshot of the part to compare
+    /// Why a node with this log may never follow the leader, if the leader has only a snapshot of the part to compare
     /// (docs/decisions/0007-logs-are-compared.md). `None`: it follows.
     fn why_never_follows(&self, found: &Inspection) -> Option<&'static str> {
         if found.committed_end() == 0 {
@@ -75,9 +78,12 @@ impl Rejoining {
         if let Some(why) = self.before_recovery(found) {
             return Some(why);
         }
-        // Static voters are known by their ids.
-        let (known, leader) = (&found.log.voters.as_ref()?.voters, self.leader?);
-        let is_known = known.iter().any(|it| it.key == leader);
+        let Some(known) = &found.log.voters else {
+            // The logs of two static quorums look the same. If this one is right, the leader's snapshot would replace it anyway.
+            return Some("holds a log that cannot be compared with the leader's");
+        };
+        let leader = self.leader?;
+        let is_known = known.voters.iter().any(|it| it.key == leader);
         (!is_known)
             .then_some("holds a log from before the leader was a voter, which cannot be compared")
     }
@@ -95,4 +101,22 @@ fn votes_alone(found: &Inspection, id: NodeId) -> bool {
     let dynamic = found.log.voters.as_ref().map(|it| voter_ids(&it.voters));
     let ids = dynamic.or_else(|| found.log.leader.as_ref().map(|it| it.voters.clone()));
     ids.is_some_and(|ids| ids == [id])
+}
+
+/// The controller's log advises `replace-controller` in each of these cases. With the log kept, it would refuse the leader again.
+#[cfg(test)]
+#[test]
+fn log_that_its_controller_keeps_is_set_aside() {
+    let is_set_aside = |is_known, change: &dyn Fn(&mut Inspection)| {
+        let end = quorate_base::OffsetAndEpoch { offset: 9, epoch: 2 };
+        let mut found = Inspection { committed: Some(end), ..Inspection::default() };
+        found.log.end = end;
+        change(&mut found);
+        let node = Rejoining { id: NodeId(1), is_known, leader: None, leader_epoch: 3 };
+        node.why_set_aside(&found, || Ok::<_, ()>(Relation::Incomparable)).unwrap().is_some()
+    };
+    assert!(!is_set_aside(true, &|_| {}), "a voter that is only behind");
+    assert!(is_set_aside(true, &|it| it.refused_epoch = Some(3)));
+    assert!(is_set_aside(true, &|it| it.refused_recovery = Some(3)));
+    assert!(is_set_aside(false, &|_| {}), "a static voter");
 }

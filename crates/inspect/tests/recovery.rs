@@ -448,6 +448,21 @@ fn a_directory_that_changes_meanwhile_is_left_alone() {
     assert_eq!(look(&golden).vote.epoch(), 1);
 }
 
+/// With the former mark, the node would deny that it was recovered. Voters that were left behind would take its snapshot.
+#[test]
+fn new_log_is_never_next_to_the_former_mark() {
+    let golden = Golden::new(KILLED[0]);
+    let store = quorate_storage::CommittedStore::new(std::sync::Arc::new(FileDisk), &golden.root);
+    let former = quorate_base::CommittedMark { last_recovery: Some(0), ..Default::default() };
+    store.save(former).expect("can be written");
+    let (found, end) = (plan(&request(&[&golden])).expect("a plan"), look(&golden).log_end());
+    // The command is interrupted when it writes a mark.
+    fs::create_dir(golden.root.join("quorate.committed.tmp")).expect("can be made");
+    let error = execute(&found, None, "T", 1).expect_err("interrupted");
+    assert!(error.to_string().contains("quorate.committed"), "{error}");
+    assert_eq!(look(&golden).log_end(), end);
+}
+
 fn sibling(root: &Path, stamp: &str) -> PathBuf {
     root.with_file_name(format!("node.before-recover-{stamp}"))
 }

@@ -154,3 +154,43 @@ fn two_recoveries_of_one_quorum_get_different_epochs() {
     assert!(epochs.iter().all(|it| *it >= raised + RECOVERY_EPOCH_MARGIN), "{epochs:?}");
     assert_ne!(epochs[0], epochs[1]);
 }
+
+/// A disk that was formatted as a quorum of its own has the higher epoch after a few restarts. Retention has left nothing to compare.
+#[test]
+fn log_of_another_quorum_is_recognized_after_retention() {
+    for is_formatted_again in [false, true] {
+        let golden = three();
+        let mut voters = look(&golden[0]).log.voters.expect("dynamic").voters;
+        if is_formatted_again {
+            voters.truncate(1);
+            voters[0].key.directory_id = Some(quorate_base::Uuid::from_u128(1 << 100));
+        }
+        fs::remove_file(golden[0].dir.join(LOG)).expect("can be removed");
+        let id = OffsetAndEpoch { offset: 100, epoch: 9 };
+        let voters = SnapshotVoters::Dynamic { kraft_version: 1, voters };
+        let snapshots = Snapshots::new(Arc::new(FileDisk), &golden[0].dir);
+        let writer = snapshots.create(id, 1000, 1000, &voters, &mut Prng::new(1));
+        writer.and_then(|it| it.finish()).expect("can be written");
+        let endpoints =
+            vec![EndpointChange { id: NodeId(1), name: None, host: "h".to_owned(), port: 1 }];
+        let target = Some(golden[0].root.clone());
+        let found = plan(&Request { target, endpoints, ..request(&golden[..2]) }).expect("a plan");
+        let refused = found.refusals.iter().any(|it| matches!(it, Refusal::NotRelated { .. }));
+        assert_eq!(refused, is_formatted_again, "{:?}", found.refusals);
+    }
+}
+
+#[test]
+fn voter_does_not_get_the_address_that_another_one_keeps() {
+    let golden = three();
+    let second = &look(&golden[0]).log.voters.expect("dynamic").voters[1].endpoints[0];
+    let change = EndpointChange {
+        id: NodeId(1),
+        name: None,
+        host: second.host.to_string(),
+        port: second.port,
+    };
+    let error =
+        plan(&Request { endpoints: vec![change], ..request(&golden) }).expect_err("refused");
+    assert!(error.to_string().contains("the address that voter 2 keeps"), "{error}");
+}

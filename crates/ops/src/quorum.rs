@@ -235,12 +235,14 @@ impl ObservedQuorum {
     /// Why a controller that the leader counts as a voter does not vote. In a static quorum each node needs
     /// `controller.quorum.voters`. Without it the node only observes, but the leader sees a voter that has caught up.
     pub fn missing_vote(&self, id: NodeId) -> Option<String> {
-        (!self.configured_voters(id)?.contains(&id)).then(|| {
-            format!(
+        if self.configured_voters(id).is_some_and(|it| !it.contains(&id)) {
+            return Some(format!(
                 "node {id} does not vote: kraft.version is 0, and its controller.quorum.voters does not name it. Put \
                  the setting back and restart node {id} first"
-            )
-        })
+            ));
+        }
+        let why = self.reports.get(&id)?.as_ref().ok()?.report.no_vote.as_ref()?;
+        Some(format!("node {id} says: {why}"))
     }
 }
 

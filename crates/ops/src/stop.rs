@@ -80,7 +80,7 @@ pub fn stop_controller(observed: &ObservedQuorum, id: NodeId) -> StopController 
     }
 }
 
-/// Why none of these voters can win an election. In a static quorum a candidate also needs a majority of its own list. The leader
+/// Why none of these voters can win an election. In a static quorum a candidate needs a majority of its own list, and asks only those. The leader
 /// may know the new voters in that list as observers.
 fn no_successor(observed: &ObservedQuorum, caught_up: &[NodeId]) -> Option<String> {
     let is_there = |id: NodeId| {
@@ -93,6 +93,17 @@ fn no_successor(observed: &ObservedQuorum, caught_up: &[NodeId]) -> Option<Strin
         let voters = observed.configured_voters(*candidate)?;
         let (count, needed) =
             (voters.iter().filter(|it| is_there(**it)).count(), majority(voters.len()));
+        let of_leader = |id: &&NodeId| observed.voters.contains_key(id);
+        let (shared, of_old) = (
+            voters.iter().filter(of_leader).filter(|it| is_there(**it)).count(),
+            majority(observed.voters.len()),
+        );
+        if count >= needed && shared < of_old {
+            return Some(format!(
+                "node {candidate} has the voters {}, but also needs {of_old} of the leader's voters in that list",
+                list(&voters)
+            ));
+        }
         (count < needed).then(|| {
             format!("node {candidate} has the voters {}, of which {count} would be there, and needs {needed}", list(&voters))
         })
@@ -187,12 +198,19 @@ pub fn keeps_vote(
         ));
     }
     let is_listed = config.static_voters.iter().any(|voter| voter.id == id);
-    if config.node_id != id
-        || !observed.is_static()
-        || !observed.voters.contains_key(&id)
-        || is_listed
-    {
+    if config.node_id != id || !observed.is_static() || !observed.voters.contains_key(&id) {
         return Ok(());
+    }
+    if is_listed {
+        let shared = config.static_voters.iter().filter(|it| observed.voters.contains_key(&it.id));
+        return match shared.count() >= majority(observed.voters.len()) {
+            true => Ok(()),
+            false => Err(format!(
+                "with {file}, node {id} could never be elected: controller.quorum.voters names no majority of the voters {}. \
+                 Change that list by one voter at a time",
+                list(observed.voters.keys())
+            )),
+        };
     }
     Err(format!(
         "with {file}, node {id} would come back without a vote: kraft.version is 0, and controller.quorum.voters does \

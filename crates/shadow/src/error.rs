@@ -70,7 +70,7 @@ pub enum ShadowError {
     /// The leader's log starts after the end of the copy.
     #[error(
         "records are missing: this copy ends at {ours}, and the log of {leader} now starts at {theirs}. The copy was not \
-         renewed for too long, or the quorum was restored. Keep this copy: it may be the only one with its records. To \
+         renewed for too long, or the quorum was recovered or restored. Keep this copy: it may be the only one with its records. To \
          follow the quorum as it is now, start a new copy in an empty directory"
     )]
     Gap {

@@ -182,10 +182,15 @@ fn check_as_leader(
     check_cluster(described, voter)?;
     let (id, observed) = (voter.id, observe_from(quorum, described, questions::TIMEOUT));
     may_add(&observed, ReplicaKey { id, directory_id: Some(voter.directory_id) })?;
-    let Some(first) = voter.listeners.first() else { return Ok(()) };
+    check_address(quorum, &observed.cluster_id, voter)
+}
+
+/// Checks that the new voter itself responds at its address.
+pub fn check_address(quorum: &Quorum, cluster_id: &str, voter: &NewVoter) -> Result<(), String> {
+    let (id, Some(first)) = (voter.id, voter.listeners.first()) else { return Ok(()) };
     let address = host_port(&first.host, first.port);
     let is_other = questions::connect(&address, quorum.options())
-        .and_then(|mut it| it.is_other_node(&observed.cluster_id, id).map_err(|it| it.to_string()))
+        .and_then(|mut it| it.is_other_node(cluster_id, id).map_err(|it| it.to_string()))
         .map_err(|why| format!("node {id} cannot be reached at {address} ({why})"))?;
     if is_other {
         return Err(format!("a broker or another controller than {id} responds at {address}"));
@@ -243,15 +248,7 @@ pub fn from_file(file: &Path) -> Result<NewVoter, Failure> {
     if !config.is_controller {
         return Err(Failure::usage(format!("{shown}: process.roles has no controller")));
     }
-    let listener = config.controller_listener.ok_or_else(|| {
-        Failure::usage(format!("{shown}: listeners has none of controller.listener.names"))
-    })?;
-    if listener.host.is_empty() || listener.host == "0.0.0.0" || listener.host == "::" {
-        return Err(Failure::usage(format!(
-            "{shown}: {} has no host that others can dial; set advertised.listeners",
-            listener.name
-        )));
-    }
+    let listener = advertised_listener(file, &config)?;
     let dir = &config.metadata_dir;
     let meta = MetaProperties::load(&FileDisk, dir)?.ok_or_else(|| {
         Failure::failed(format!(
@@ -271,8 +268,23 @@ pub fn from_file(file: &Path) -> Result<NewVoter, Failure> {
     let directory_id = meta.directory_id.ok_or_else(|| {
         Failure::failed(format!("{} has no directory.id: start the node once", dir.display()))
     })?;
-    let listeners = vec![wire(listener)];
+    let listeners = vec![listener];
     Ok(NewVoter { id: config.node_id, directory_id, listeners, cluster_id: Some(meta.cluster_id) })
+}
+
+/// The address that the controller of this file would have as a voter.
+pub fn advertised_listener(file: &Path, config: &StorageConfig) -> Result<Listener, Failure> {
+    let shown = file.display();
+    let listener = config.controller_listener.clone().ok_or_else(|| {
+        Failure::usage(format!("{shown}: listeners has none of controller.listener.names"))
+    })?;
+    if listener.host.is_empty() || listener.host == "0.0.0.0" || listener.host == "::" {
+        return Err(Failure::usage(format!(
+            "{shown}: {} has no host that others can dial; set advertised.listeners",
+            listener.name
+        )));
+    }
+    Ok(wire(listener))
 }
 
 fn from_options(args: &Parsed) -> Result<NewVoter, Failure> {

@@ -11,7 +11,7 @@ use quorate_config::StorageConfig;
 use quorate_controller::ControllerConfig;
 use quorate_ops::stop_node::{may_stop_broker, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
-use quorate_storage::{META_PROPERTIES, read_properties};
+use quorate_storage::{FileDisk, MetaProperties, read_properties};
 use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
@@ -19,13 +19,8 @@ use std::time::Duration;
 /// Prints the answer, and ends with 3 if it is no.
 pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     let id = word_id(args)?;
-    let read = |file: &str| {
-        let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
-        Ok::<_, Failure>((file.to_owned(), config))
-    };
-    let next_configs = args.values("config").map(read).collect::<Result<Vec<_>, _>>()?;
-    let doubts =
-        String::from_iter(next_configs.iter().filter_map(|(file, it)| doubt(id, file, it)));
+    let next_configs = args.values("config").map(NextStart::read).collect::<Result<Vec<_>, _>>()?;
+    let doubts = String::from_iter(next_configs.iter().filter_map(|it| it.doubt(id)));
     let quorum = quorum_of(args)?;
     let mut live = LiveImage::new(quorum.observer());
     loop {
@@ -33,7 +28,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
         several::check_one_cluster(&quorum, &observed.cluster_id)?;
         let verdict = next_configs
             .iter()
-            .try_for_each(|(file, config)| keeps_vote(&observed, id, file, config))
+            .try_for_each(|it| it.check(&observed, id))
             .and_then(|()| may_stop(&observed, id, args.has("accept-outage")))
             .and_then(|text| {
                 Ok(text
@@ -58,20 +53,69 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     }
 }
 
-/// A sentence to append if a file may not be the one for the node's next start. It may only say how to connect, or come from
-/// another machine.
-fn doubt(id: NodeId, file: &str, config: &StorageConfig) -> Option<String> {
-    if config.node_id != id {
-        return Some(format!(
-            ". {file} was not checked, because it is the file of node {}",
-            config.node_id
-        ));
+/// A configuration file for a node's next start.
+struct NextStart {
+    file: String,
+    config: StorageConfig,
+    /// Why a server would refuse it.
+    refusal: Option<String>,
+    /// What its metadata directory is on this machine. `None` if that cannot be read, and `Some(None)` if it is not formatted.
+    meta: Option<Option<MetaProperties>>,
+}
+
+impl NextStart {
+    fn read(file: &str) -> Result<NextStart, Failure> {
+        let properties = read_properties(Path::new(file))?;
+        let config = StorageConfig::from_properties(&properties)?;
+        let refusal = crate::server::check_settings(&properties).err().map(|it| it.to_string());
+        let meta = MetaProperties::load(&FileDisk, &config.metadata_dir).ok();
+        Ok(NextStart { file: file.to_owned(), config, refusal, meta })
     }
-    let dir = &config.metadata_dir;
-    let is_missing = dir.join(META_PROPERTIES).try_exists().is_ok_and(|it| !it);
-    is_missing.then(|| {
-        format!(". But {file} names {}, which is not formatted on this machine", dir.display())
-    })
+
+    /// Why the node would not come back as the voter that it is.
+    fn check(&self, observed: &ObservedQuorum, id: NodeId) -> Result<(), String> {
+        let (file, dir) = (&self.file, self.config.metadata_dir.display());
+        keeps_vote(observed, id, file, &self.config)?;
+        let Some(voter) = observed.voters.get(&id).filter(|_| self.config.node_id == id) else {
+            return Ok(());
+        };
+        if let Some(why) = &self.refusal {
+            return Err(format!("with {file}, Quorate would not start: {why}"));
+        }
+        let is_other = |it: &&MetaProperties| {
+            let is_other_disk =
+                voter.key.directory_id.is_some_and(|known| Some(known) != it.directory_id);
+            it.node_id == id && (it.cluster_id != observed.cluster_id || is_other_disk)
+        };
+        match self.meta.iter().flatten().find(is_other) {
+            None => Ok(()),
+            Some(meta) => Err(format!(
+                "with {file}, node {id} would come back without a vote: {dir} is not the directory of this voter. It was formatted for \
+                 cluster {}. Check log.dirs and metadata.log.dir",
+                meta.cluster_id
+            )),
+        }
+    }
+
+    /// A sentence to append if the file may not be the one for the node's next start. It may only say how to connect, or come from
+    /// another machine.
+    fn doubt(&self, id: NodeId) -> Option<String> {
+        let (file, dir, owner) =
+            (&self.file, self.config.metadata_dir.display(), self.config.node_id);
+        match &self.meta {
+            _ if owner != id => {
+                Some(format!(". {file} was not checked, because it is the file of node {owner}"))
+            }
+            Some(None) => {
+                Some(format!(". But {file} names {dir}, which is not formatted on this machine"))
+            }
+            Some(Some(meta)) if meta.node_id != id => Some(format!(
+                ". But {file} names {dir}, which belongs to node {} on this machine",
+                meta.node_id
+            )),
+            _ => None,
+        }
+    }
 }
 
 /// Judges what the controllers report. Returns a sentence to append, or why the answer is no. Only a combined node needs the metadata.

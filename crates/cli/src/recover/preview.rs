@@ -203,6 +203,14 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
             plan.target().directory.display()
         )?;
     }
+    for it in plan.others() {
+        writeln!(
+            out,
+            "  If {} is a copy, put its written files on the disk of node {} before you start it. Without them, it may refuse the leader.",
+            it.directory.display(),
+            it.key.id
+        )?;
+    }
     let ids = plan.new_voters.ids();
     let old = |is_asked: &dyn Fn(&NodeId) -> bool| {
         let found = plan.old_voters.iter().map(|it| it.id).filter(is_asked);

@@ -52,6 +52,15 @@ pub fn check(
     });
     for answer in answers {
         let (address, epoch) = match answer {
+            Answer::NotThisQuorum(why) if begins_alone => {
+                eprintln!(
+                    "WARNING: {} names a node that is not a controller of cluster {cluster_id}: {why}. If node {} has lost its disk, do \
+                     not start it, but run quorate quorum replace-controller",
+                    file.display(),
+                    config.node_id
+                );
+                continue;
+            }
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
             _ if is_static => return Ok(true),
             Answer::Leader { address, epoch } => (address, epoch),

@@ -116,18 +116,13 @@ pub fn execute(
         // The marks that show a voter's lost records are replaced below. It still must not vote before it has caught up.
         save_vote(&disk, &it.directory, &it.directory.join(METADATA_DIR), plan, !is_whole(it))?;
     }
-    let nothing = OffsetAndEpoch { offset: 0, epoch: 0 };
-    if plan.target().inspection.committed_end() > plan.end.offset {
-        // Reset the committed offset before the new log is in place. Otherwise the new log would look as if its end
-        // were lost.
-        mark_committed(&disk, target, nothing, plan.epoch)?;
-    }
+    prepare_mark(&disk, plan)?;
     new.put_in_place().map_err(|error| error.with_backup(&done.backups[0]))?;
     // The kept log counts as committed from now on, and nothing after it. The other voters need no such offset: their
     // logs were compared in the plan, and the leader sends a snapshot to every node from before the recovery.
     mark_committed(&disk, target, plan.end, plan.epoch)?;
     for it in &others {
-        mark_committed(&disk, &it.directory, nothing, plan.epoch)?;
+        mark_committed(&disk, &it.directory, OffsetAndEpoch::default(), plan.epoch)?;
     }
     for it in std::iter::once(plan.target()).chain(others) {
         done.written.extend([METADATA_DIR, VOTE, COMMITTED].map(|name| it.directory.join(name)));
@@ -151,6 +146,15 @@ fn save_vote(
     fs::create_dir_all(dir).map_err(|error| ExecuteError::io("create", dir, error))?;
     VoteStore::new(disk.clone(), root, dir).save(&state, version)?;
     Ok(())
+}
+
+/// Saves a mark that is right for the old log and for the new one, because the command may be interrupted on either side of their exchange.
+fn prepare_mark(disk: &Arc<dyn Disk>, plan: &Plan) -> Result<(), ExecuteError> {
+    let store = CommittedStore::new(disk.clone(), &plan.target().directory);
+    // With a higher offset, the new log would look as if its end were lost. A damaged mark is replaced.
+    let old = store.load().ok().flatten().filter(|it| it.end.offset <= plan.end.offset);
+    // Without this field, the next start takes the last epoch of the log that it finds.
+    Ok(store.save(CommittedMark { last_recovery: None, ..old.unwrap_or_default() })?)
 }
 
 fn mark_committed(

@@ -1,9 +1,11 @@
 //! Compares the logs that a recovery discards with the log that it keeps.
 
 use super::plan::{Candidate, Plan, Refusal};
+use crate::Inspection;
 use crate::copies::{Relation, compare_logs};
 use crate::log::LogState;
-use quorate_base::{OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN};
+use quorate_base::{OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Uuid};
+use std::collections::BTreeSet;
 
 /// Adds the losses and refusals that the other logs show.
 pub(super) fn compare(plan: &mut Plan) {
@@ -23,6 +25,11 @@ pub(super) fn compare(plan: &mut Plan) {
             Relation::Diverged(at) => Some(at),
             // A recovered log has higher offsets, but may still lack the earlier records.
             Relation::Incomparable if was_recovered => None,
+            Relation::Incomparable if !may_continue(&source.inspection, &it.inspection) => {
+                let (one, other) = (kept_directory.clone(), it.directory.clone());
+                refusals.push(Refusal::NotRelated { one, other });
+                continue;
+            }
             Relation::Copies | Relation::Incomparable => Some(plan.end.offset),
         };
         // Nothing shows which records of a Kafka directory are committed, and a recovered quorum was elected without them.
@@ -59,11 +66,27 @@ pub(super) fn compare(plan: &mut Plan) {
             ));
         }
     }
-    if refusals.iter().any(|it| matches!(it, Refusal::BothSides { .. })) {
+    if refusals
+        .iter()
+        .any(|it| matches!(it, Refusal::BothSides { .. } | Refusal::NotRelated { .. }))
+    {
         plan.refusals.retain(|it| !matches!(it, Refusal::MajorityAvailable { .. }));
     }
     plan.refusals.extend(refusals);
     plan.may_lose.extend(losses);
+}
+
+/// Whether the kept log can be a later state of the other one, although retention has left no batch to compare. Directory ids are
+/// random, so only logs of one quorum know the same one.
+fn may_continue(kept: &Inspection, other: &Inspection) -> bool {
+    let directories = |it: &Inspection| -> BTreeSet<Uuid> {
+        let in_log = it.log.voters.iter().flat_map(|set| &set.voters).map(|voter| voter.key);
+        in_log.chain(it.known_voters.iter().copied()).filter_map(|key| key.directory_id).collect()
+    };
+    let (one, two) = (directories(kept), directories(other));
+    let are_strangers = !one.is_empty() && !two.is_empty() && one.is_disjoint(&two);
+    // An empty log has nothing to compare either, and nothing to lose.
+    other.log_end().offset == 0 || !are_strangers && kept.log_end().offset >= other.log.start
 }
 
 /// Whether a recovery or a restore lies between the end of the other log and that of the kept one.

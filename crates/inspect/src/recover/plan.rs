@@ -123,6 +123,8 @@ pub enum Refusal {
     /// Two logs have different records at the same offset and epoch, so they belong to two quorums. Offsets and epochs
     /// do not show which of them is the right one.
     NotCopies { one: PathBuf, other: PathBuf, at: OffsetAndEpoch },
+    /// Two logs have no offset in common, and their voters or their lengths show that neither continues the other.
+    NotRelated { one: PathBuf, other: PathBuf },
     /// The best log was recovered or restored without this voter, and may lack its committed records. Only the operator
     /// knows which side is right.
     BothSides { recovered: PathBuf, left_behind: PathBuf },
@@ -239,6 +241,22 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
         _ => vec![candidates[target].key.id],
     };
     let new_voters = pick_voters(request, &candidates[target], kept, stay)?;
+    if let NewVoters::Dynamic { voters, .. } = &new_voters {
+        for change in &request.endpoints {
+            let has_address = |it: &&Voter| {
+                it.endpoints
+                    .iter()
+                    .any(|it| it.host == change.host.as_str() && it.port == change.port)
+            };
+            if let Some(other) = voters.iter().filter(has_address).find(|it| it.key.id != change.id)
+            {
+                return Err(PlanError::Wrong(format!(
+                    "--set-endpoint gives voter {} the address that voter {} keeps: {}:{}",
+                    change.id, other.key.id, change.host, change.port
+                )));
+            }
+        }
+    }
     let has_directory = |id: &&NodeId| here.contains(id) || **id == candidates[target].key.id;
     if !has_majority
         && let Some(absent) = request.voters.iter().flatten().find(|id| !has_directory(id))

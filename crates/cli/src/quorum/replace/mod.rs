@@ -7,7 +7,9 @@
 
 mod directory;
 
-use super::change::{ChangeError, NewVoter, add_voter, from_file, remove_voter};
+use super::change::{
+    ChangeError, NewVoter, add_voter, advertised_listener, check_address, from_file, remove_voter,
+};
 use super::leader::{ANSWER_MS, WAIT_MS, quorum_at};
 use super::observe::of_leader;
 use crate::args::Parsed;
@@ -61,6 +63,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
     check_configuration(file, &config, &view)?;
     let preparation = prepare(args, &config, &local, &view, &quorum)?;
     let Some(preparation) = preparation else { return finished(&config, &local, &view) };
+    advertised_listener(file, &config)?;
     check_voter(&config, &local, &mut described, &view, &quorum)?;
     let id = config.node_id;
     match &preparation {
@@ -82,6 +85,13 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
         return Ok(());
     }
     if let Preparation::Format { .. } = preparation {
+        // The checks above may have taken seconds.
+        if Directories::read(&config)?.meta != local.meta {
+            let dir = local.metadata.display();
+            return Err(refused(format!(
+                "{dir} was formatted meanwhile: this command may be running twice. Nothing was changed"
+            )));
+        }
         let owners = Owners::of(&config);
         for folder in set_aside(&config, &view.cluster_id)? {
             outln!("Moved what was there to {}; delete it when all is well.", folder.display());
@@ -207,7 +217,8 @@ fn check_configuration(
     }
     if view.is_static() && !ids.contains(&id) {
         return Err(refused(format!(
-            "node {id} is not one of the voters {ids:?} of this static quorum; check node.id in {shown}"
+            "node {id} is not one of the voters {ids:?} of this static quorum; check node.id in {shown}. If a recovery has \
+             removed this node, do not change its id: see \"If the quorum is static\" in docs/guide/recover.md"
         )));
     }
     Ok(())
@@ -270,7 +281,7 @@ fn finished(
         return Ok(());
     }
     Err(refused(format!(
-        "{dir} is the directory that the quorum knows as voter {id}, and its log is a copy of the quorum's: \
+        "{dir} is the directory that the quorum knows as voter {id}, and its log does not contradict the quorum's: \
          start the controller. If its disk is damaged, stop the controller, move {dir} away, and run \
          this again"
     )))
@@ -492,6 +503,12 @@ fn complete(
                         ),
                         exit_code: 3,
                     });
+                }
+                if let Err(why) = check_address(quorum, &view.cluster_id, new) {
+                    return Err(refused(format!(
+                        "{why}. The old voter stays. Correct advertised.listeners, restart the controller, and run this again. If only \
+                         this machine cannot reach that address, use remove-controller and add-controller"
+                    )));
                 }
                 outln!("Controller {id} has caught up. Removing the old voter {}.", old.key);
                 remove_voter(&mut described, id, old.key.directory_id.unwrap_or(Uuid::ZERO))
