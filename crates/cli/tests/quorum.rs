@@ -243,6 +243,10 @@ fn directory_with_a_damaged_snapshot_is_replaced() {
     let snapshot = newest().unwrap();
     std::fs::remove_file(&snapshot).unwrap();
     std::fs::write(&snapshot, "damage").unwrap();
+    // Kafka's usual listener. A static quorum needs no other address than that in controller.quorum.voters.
+    let text = std::fs::read_to_string(all[2].node.file()).unwrap();
+    std::fs::write(all[2].node.file(), text.replace("CONTROLLER://127.0.0.1", "CONTROLLER://"))
+        .unwrap();
     let answer = quorate(&["quorum", "replace-controller", "-c", &all[2].node.file(), "--dry-run"]);
     answer.assert_out(0, "is damaged: no controller starts on its snapshot");
 }

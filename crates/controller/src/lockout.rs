@@ -148,7 +148,21 @@ pub(crate) fn is_call_between_controllers(
 ) -> bool {
     let listed = config.authorizer.iter().flat_map(|it| &it.controllers);
     let known = config.own_login.iter().map(|it| &it.user).chain(listed);
-    let is_controller = context.principal.is_among(known);
+    // Each controller may have its own user. Only an ACL for it counts here, not `allow.everyone.if.no.acl.found`.
+    let has_acl = |on_disk: &Image| {
+        let (user, from, nothing_else) =
+            (&context.principal, context.client_address, AuthorizerConfig::default());
+        authorize(
+            &nothing_else,
+            &on_disk.acls,
+            user,
+            from,
+            Operation::ClusterAction,
+            &Resource::Cluster,
+        )
+    };
+    let is_controller =
+        || context.principal.is_among(known) || config.acls_on_disk.as_ref().is_some_and(has_acl);
     let is_quorums = matches!(
         request,
         ControllerRequest::Vote(_)
@@ -157,7 +171,9 @@ pub(crate) fn is_call_between_controllers(
             | ControllerRequest::Fetch(_)
             | ControllerRequest::FetchSnapshot(_)
     );
-    is_controller && (is_quorums || compares_quorums(request)) && context.envelope_sender.is_none()
+    (is_quorums || compares_quorums(request))
+        && context.envelope_sender.is_none()
+        && is_controller()
 }
 
 /// Whether this is the request with which a controller checks its leader, before it fetches a snapshot or drops records. Only

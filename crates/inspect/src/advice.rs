@@ -102,6 +102,10 @@ impl Kind {
                 format!("it names node {named}, but this is the directory of node {owner}"),
                 "node.id was edited. The votes and records here are those of the other node, so no controller starts on it",
                 "write the former node.id again, and give the directory back to that node. If it is only a copy, run `quorate quorum replace-controller` here"),
+            Kind::ForeignSnapshot { cluster } => (Problem, "foreign-snapshot",
+                format!("this is a snapshot of cluster {}, which is not the one in meta.properties", cluster.escape_debug()),
+                "it was copied from another cluster, or cluster.id was edited. No controller starts on it",
+                "move the file away, or change cluster.id back. If the whole log was copied, run `quorate quorum replace-controller` here"),
             Kind::NotTheVotersDirectory { found, voter } => (Problem, "not-the-voters-directory",
                 format!("directory.id is {found}, but the voter is {voter}"),
                 "the node would not vote: to the quorum it is another replica of the same id. The file was \

@@ -133,6 +133,8 @@ pub enum Kind {
     SharedDirectoryId { id: String, other: PathBuf },
     /// `node.id` in `meta.properties` was changed: the directory belongs to `owner`.
     OtherNodesDirectory { named: NodeId, owner: NodeId },
+    /// A controller of another cluster has written the newest snapshot.
+    ForeignSnapshot { cluster: String },
     /// The node is a voter, but with another directory id.
     NotTheVotersDirectory { found: String, voter: ReplicaKey },
     /// None of the directories contains the metadata log.

@@ -96,6 +96,13 @@ impl Inspection {
         self.vote.owner.filter(|it| *it != meta.node_id).or(listed)
     }
 
+    /// The newest snapshot and its cluster, if that is not the one in `meta.properties`. No controller starts on it.
+    pub fn foreign_snapshot(&self) -> Option<(&Path, &str)> {
+        let newest = self.log.snapshots.last()?;
+        let cluster = newest.cluster_id.as_deref()?;
+        (cluster != self.meta()?.cluster_id).then_some((&newest.path, cluster))
+    }
+
     /// The level of the most serious finding.
     pub fn worst(&self) -> Option<Severity> {
         self.findings.iter().map(Finding::severity).max()
@@ -400,6 +407,10 @@ fn read_log(
     auxiliary_files::check_epochs(dir, &inspection.log, findings);
     auxiliary_files::check_indexes(&sorted, &inspection.log, findings);
     vote::check(root, dir, &inspection.vote, &inspection.log, findings);
+    if let Some((path, cluster)) = inspection.foreign_snapshot() {
+        let kind = Kind::ForeignSnapshot { cluster: cluster.to_owned() };
+        findings.push(Finding { place: Location::of(path), kind });
+    }
     if let (Some(meta), Some(owner)) = (inspection.meta(), inspection.other_owner()) {
         let kind = Kind::OtherNodesDirectory { named: meta.node_id, owner };
         findings.push(Finding { place: Location::of(root.join(META_PROPERTIES)), kind });

@@ -26,6 +26,9 @@ impl Rejoining {
         if let Some(owner) = found.other_owner() {
             return Ok(Some(format!("is the directory of node {owner}, or a copy of it")));
         }
+        if let Some((_, cluster)) = found.foreign_snapshot() {
+            return Ok(Some(format!("holds a snapshot of cluster {cluster:?}")));
+        }
         let (end, committed) = (found.log_end().offset, found.committed_end());
         if end < committed {
             return Ok(Some(format!(

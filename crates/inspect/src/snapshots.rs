@@ -24,6 +24,8 @@ pub struct SnapshotState {
     pub records: u64,
     /// The timestamp of the last record that the snapshot includes, in milliseconds since the Unix epoch.
     pub last_contained_log_timestamp_ms: Option<i64>,
+    /// The cluster of the controller that wrote it, if that was Quorate.
+    pub cluster_id: Option<String>,
     /// The `kraft.version`, if the snapshot contains it.
     pub kraft_version: Option<i16>,
     /// The voters, if the snapshot contains them.
@@ -46,6 +48,7 @@ pub(crate) fn scan(
             batches: 0,
             records: 0,
             last_contained_log_timestamp_ms: None,
+            cluster_id: None,
             kraft_version: None,
             voters: None,
             is_whole: false,
@@ -166,7 +169,8 @@ impl Scan<'_> {
 
     fn control(&mut self, record: ControlRecord, place: &Location) {
         match record {
-            ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, .. } => {
+            ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms, cluster_id } => {
+                self.state.cluster_id = cluster_id;
                 self.state.last_contained_log_timestamp_ms = Some(last_contained_log_timestamp_ms);
             }
             ControlRecord::SnapshotFooter => self.footer_seen = true,

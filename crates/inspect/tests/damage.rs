@@ -522,3 +522,30 @@ fn deleted_log_is_not_called_new() {
     let codes: Vec<_> = found.findings.iter().map(|it| it.kind.text().code).collect();
     assert!(codes.contains(&"log-deleted") && !codes.contains(&"no-segments"), "{codes:?}");
 }
+
+/// No controller starts on it. So no tool may keep it, or build on it.
+#[test]
+fn snapshot_of_another_cluster_is_a_problem_for_all_tools() {
+    let case = Case { golden: Golden::new("4.3.0/controller-1") };
+    let mut all = case.batches(NEWEST);
+    let records = quorate_protocol::control::control_records(&all[0]).expect("a header");
+    let mut records: Vec<ControlRecord> = records.into_iter().map(|(_, it)| it).collect();
+    let cluster_id = Some("other".to_owned());
+    records[0] = ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms: 1, cluster_id };
+    all[0] = Batch::parse(&encode_control_batch(0, EPOCH, 1, &records), 0).expect("whole");
+    case.replace_batches(NEWEST, &all);
+    let found = inspect(&InspectOptions::of(&case.golden.root));
+    assert!(found.findings.iter().any(|it| it.kind.text().code == "foreign-snapshot"));
+    let node = quorate_inspect::Rejoining {
+        id: NodeId(1),
+        is_known: true,
+        leader: None,
+        leader_epoch: EPOCH,
+    };
+    let why = node.why_set_aside(&found, || Ok::<_, ()>(quorate_inspect::Relation::Copies));
+    assert_eq!(why, Ok(Some("holds a snapshot of cluster \"other\"".to_owned())));
+    let directories = vec![case.golden.root.clone()];
+    let request = quorate_inspect::recover::Request { directories, ..Default::default() };
+    let error = quorate_inspect::recover::plan(&request).expect_err("refused");
+    assert!(error.to_string().contains("is a snapshot of cluster"), "{error}");
+}

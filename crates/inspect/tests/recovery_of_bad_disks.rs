@@ -194,3 +194,20 @@ fn voter_does_not_get_the_address_that_another_one_keeps() {
         plan(&Request { endpoints: vec![change], ..request(&golden) }).expect_err("refused");
     assert!(error.to_string().contains("the address that voter 2 keeps"), "{error}");
 }
+
+/// The same before retention, if the two logs begin in different epochs.
+#[test]
+fn log_of_another_quorum_is_no_diverged_copy() {
+    let golden = three();
+    let mut voters = look(&golden[0]).log.voters.expect("dynamic").voters;
+    voters.truncate(1);
+    voters[0].key.directory_id = Some(quorate_base::Uuid::from_u128(1 << 100));
+    let records = [ControlRecord::KRaftVersion(1), ControlRecord::Voters(voters)];
+    fs::write(golden[0].dir.join(LOG), encode_control_batch(0, 9, 1000, &records))
+        .expect("can be written");
+    let endpoints =
+        vec![EndpointChange { id: NodeId(1), name: None, host: "h".to_owned(), port: 1 }];
+    let target = Some(golden[0].root.clone());
+    let found = plan(&Request { target, endpoints, ..request(&golden[..2]) }).expect("a plan");
+    assert!(matches!(found.refusals[..], [.., Refusal::NotRelated { .. }]), "{:?}", found.refusals);
+}

@@ -304,6 +304,20 @@ fn controllers_elect_a_leader_before_acls_are_read() {
         ..Default::default()
     });
     config.controller.own_login = Some(OwnLogin { user: user.clone(), scram: None });
+    let acl = quorate_protocol::records::AccessControlEntryRecord {
+        id: Uuid::from_u128(7),
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        pattern_type: 3,
+        principal: "User:controller-3".into(),
+        host: "*".into(),
+        operation: 7,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let mut on_disk = quorate_metadata::Image::empty();
+    on_disk.apply(&acl.into()).expect("a valid ACL");
+    config.controller.acls_on_disk = Some(on_disk);
     let mut pair = Pair::start(config);
     let mut refusal = |principal: Principal| {
         let context = RequestContext { principal, ..RequestContext::internal(1) };
@@ -314,6 +328,7 @@ fn controllers_elect_a_leader_before_acls_are_read() {
     assert!(refusal(Principal::user("alice")));
     assert!(!refusal(user));
     assert!(!refusal(Principal::user("controller-2")));
+    assert!(!refusal(Principal::user("controller-3")), "an ACL on the disk allows it");
 }
 
 /// A voter sends this request before it fetches a snapshot. Without a response it could never rejoin.

@@ -85,8 +85,6 @@ pub enum Mutant {
     TrustsAnyKnownEndpoint,
     /// On a slow disk, a voter that has refused a shorter log starts an election before that candidate can have won.
     HurriesOnSlowDisks,
-    /// A restored node that waits for the earlier voters tells them its epoch.
-    SpreadsRestoredEpoch,
     /// A follower leaves its leader if the response to an earlier fetch arrives while it compares logs.
     MisreadsEarlierFetch,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.

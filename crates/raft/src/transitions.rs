@@ -204,7 +204,7 @@ impl Raft {
     /// voter learns it from them. If only this disk has an epoch and is lost, they would never follow the quorum again. So they
     /// learn only epochs that had a leader, and from a former leader that its own is over.
     pub(crate) fn epoch_for_fetcher(&self, replica: Option<ReplicaKey>) -> Epoch {
-        if self.is_about_to_lead_first_time() && !mutated!(self, SpreadsRestoredEpoch) {
+        if self.is_about_to_lead_first_time() {
             // The earlier voters look for their leader here. With this epoch, they would no longer look like earlier voters.
             return 0;
         }

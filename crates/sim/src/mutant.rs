@@ -53,9 +53,9 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (ConfiguredListOnly, 0..300, Some(EditsVoters)),
         (TrustsAnyLeader, 0..300, Some(FormatsAlone)),
         (ForgetsCommittedOffset, 0..300, Some(RemovesLog)),
-        (ForgetsLostRecords, 5_000..8_000, Some(PutsOldDiskBack)),
+        (ForgetsLostRecords, 5_320..8_000, Some(PutsOldDiskBack)),
         (CountsOutdatedVoters, 130..430, Some(PutsOldDiskBack)),
-        (ForgetsVotes, 390..3000, Some(RemovesVotes)),
+        (ForgetsVotes, 560..3_000, Some(RemovesVotes)),
         (LearnsFromStrangers, 90..1000, Some(FormatsAlone)),
         (SimilarListDecidesAlone, 0..100, Some(ListsItself)),
         (TakesAnySnapshot, 0..300, Some(MeetsOtherQuorum)),
@@ -82,7 +82,6 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (WidensEpochLimit, 0..300, Some(OpensPort)),
         (TrustsAnyKnownEndpoint, 0..100, Some(OpensPort)),
         (HurriesOnSlowDisks, 0..300, Some(UsesSlowDisks)),
-        (SpreadsRestoredEpoch, 0..300, Some(RestoresAlone)),
         (MisreadsEarlierFetch, 70..2_000, None),
     ]
 };

@@ -8,9 +8,9 @@ use quorate_protocol::control::{ControlRecord, Voter, VoterEndpoint, control_rec
 use quorate_storage::{
     BOOTSTRAP_SNAPSHOT_ID, COMMITTED, DirRole, Disk, ElectionState, FileDisk, FormatSpec,
     InitialVoters, MemDisk, MetaProperties, NodeDirConfig, QUORUM_STATE, QuorumStateVersion,
-    SnapshotVoters, StorageError, VOTE, VoteStore, format, load_bootstrap, open_node_dir,
-    parse_quorum_state, parse_snapshot_file_name, quorum_state_text, replaced_prefix,
-    snapshot_file_name,
+    SnapshotVoters, Snapshots, StorageError, VOTE, VoteStore, format, load_bootstrap,
+    open_node_dir, parse_quorum_state, parse_snapshot_file_name, quorum_state_text,
+    replaced_prefix, snapshot_file_name,
 };
 use std::fs;
 use std::path::Path;
@@ -97,10 +97,7 @@ fn kafka_snapshots_survive_a_round_trip() {
             let now_ms = batches(java.clone()).next().unwrap().unwrap().header.base_timestamp;
             let last_ms = reader.last_contained_log_timestamp_ms();
             // These name no cluster, like Kafka's.
-            let plain = quorate_storage::Snapshots::new(
-                Arc::new(disk.clone()),
-                Path::new("/__cluster_metadata-0"),
-            );
+            let plain = Snapshots::new(Arc::new(disk.clone()), Path::new("/__cluster_metadata-0"));
             let mut writer = plain.create(id, last_ms, now_ms, &voters, &mut Prng::new(4)).unwrap();
             values.iter().for_each(|value| writer.append(value.clone()).unwrap());
             let size = writer.finish().unwrap();
@@ -428,10 +425,8 @@ fn only_snapshot_file_names_are_parsed() {
 fn empty_snapshot_has_a_header_and_a_footer() {
     let disk = load_fixture("4.3.0/controller-2");
     let dir = open(&disk, 2).unwrap();
-    let header = ControlRecord::SnapshotHeader {
-        last_contained_log_timestamp_ms: 0xdead_beef,
-        cluster_id: Some(dir.meta.cluster_id.clone()),
-    };
+    let cluster_id = Some(dir.meta.cluster_id.clone());
+    let header = ControlRecord::SnapshotHeader { last_contained_log_timestamp_ms: 57, cluster_id };
     let set = vec![voter(1, 901), voter(2, 902), voter(3, 903)];
     let cases = [
         (SnapshotVoters::Static, vec![header.clone()]),
@@ -442,7 +437,7 @@ fn empty_snapshot_has_a_header_and_a_footer() {
     ];
     for (offset, (voters, first)) in (380..).zip(cases) {
         let id = OffsetAndEpoch { offset, epoch: 1 };
-        let writer = dir.snapshots.create(id, 0xdead_beef, 2, &voters, &mut Prng::new(1)).unwrap();
+        let writer = dir.snapshots.create(id, 57, 2, &voters, &mut Prng::new(1)).unwrap();
         let size = writer.finish().unwrap();
         let (bytes, total) = dir.snapshots.read_slice(id, 0, usize::MAX).unwrap();
         assert_eq!((size, total), (bytes.len() as u64, bytes.len() as u64));
@@ -455,7 +450,7 @@ fn empty_snapshot_has_a_header_and_a_footer() {
             .collect();
         assert_eq!(read, [first, vec![ControlRecord::SnapshotFooter]]);
         let mut reader = dir.snapshots.open(id).unwrap();
-        assert_eq!(reader.last_contained_log_timestamp_ms(), 0xdead_beef);
+        assert_eq!(reader.last_contained_log_timestamp_ms(), 57);
         assert_eq!(reader.next_values().unwrap(), None);
     }
 }

@@ -311,7 +311,12 @@ fn snapshot_of_another_cluster_is_refused() {
     let error = try_open(own.path()).expect_err("refused").to_string();
     assert!(error.contains("is a snapshot of cluster other"), "{error}");
     fs::remove_file(copy).expect("removed");
-    assert_eq!(open(own.path()).log_end.offset, 3);
+    let node = open(own.path());
+    assert_eq!(node.log_end.offset, 3);
+    // With this name it looks like a part of the log.
+    let fitting = node.snapshots.path(OffsetAndEpoch { offset: 2, epoch: 1 });
+    fs::copy(snapshots.path(id), fitting).expect("copied");
+    assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("of cluster other")));
 }
 
 /// Only the log was copied to a new disk. It may lack records that the lost disk had acknowledged.

@@ -134,7 +134,7 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
     // Kafka's tool takes the node's file by --command-config.
     let file = args.value("config").or_else(|| args.value("command-config").filter(|_| !named));
     let voter = match file {
-        Some(file) => from_file(Path::new(file))?,
+        Some(file) => from_file(Path::new(file), false)?,
         None => from_options(args)?,
     };
     let (id, directory) = (voter.id, voter.directory_id);
@@ -242,13 +242,13 @@ fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Resu
 }
 
 /// The controller of a properties file, with the directory id that its format gave it.
-pub fn from_file(file: &Path) -> Result<NewVoter, Failure> {
+pub fn from_file(file: &Path, is_static: bool) -> Result<NewVoter, Failure> {
     let config = StorageConfig::from_properties(&read_properties(file)?)?;
     let shown = file.display();
     if !config.is_controller {
         return Err(Failure::usage(format!("{shown}: process.roles has no controller")));
     }
-    let listener = advertised_listener(file, &config)?;
+    let listeners = advertised_listeners(file, &config, is_static)?;
     let dir = &config.metadata_dir;
     let meta = MetaProperties::load(&FileDisk, dir)?.ok_or_else(|| {
         Failure::failed(format!(
@@ -268,12 +268,18 @@ pub fn from_file(file: &Path) -> Result<NewVoter, Failure> {
     let directory_id = meta.directory_id.ok_or_else(|| {
         Failure::failed(format!("{} has no directory.id: start the node once", dir.display()))
     })?;
-    let listeners = vec![listener];
     Ok(NewVoter { id: config.node_id, directory_id, listeners, cluster_id: Some(meta.cluster_id) })
 }
 
-/// The address that the controller of this file would have as a voter.
-pub fn advertised_listener(file: &Path, config: &StorageConfig) -> Result<Listener, Failure> {
+/// The addresses that the controller of this file would have in the voter set. A static quorum has them in its configuration.
+pub fn advertised_listeners(
+    file: &Path,
+    config: &StorageConfig,
+    is_static: bool,
+) -> Result<Vec<Listener>, Failure> {
+    if is_static {
+        return Ok(Vec::new());
+    }
     let shown = file.display();
     let listener = config.controller_listener.clone().ok_or_else(|| {
         Failure::usage(format!("{shown}: listeners has none of controller.listener.names"))
@@ -284,7 +290,7 @@ pub fn advertised_listener(file: &Path, config: &StorageConfig) -> Result<Listen
             listener.name
         )));
     }
-    Ok(wire(listener))
+    Ok(vec![wire(listener)])
 }
 
 fn from_options(args: &Parsed) -> Result<NewVoter, Failure> {

@@ -80,7 +80,9 @@ impl NextStart {
             return Ok(());
         };
         if let Some(why) = &self.refusal {
-            return Err(format!("with {file}, Quorate would not start: {why}"));
+            return Err(format!(
+                "with {file}, Quorate would not start (if Kafka will run that file, leave out --config): {why}"
+            ));
         }
         let is_other = |it: &&MetaProperties| {
             let is_other_disk =

@@ -95,7 +95,6 @@ impl Desk {
                 epoch: 1,
                 kraft_version: 1,
                 voters: vec![NodeId(1)],
-                ..RaftView::default()
             },
         };
         let mut draft = Draft::new(self.image.clone(), 100);

@@ -39,6 +39,13 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
                 meta.node_id
             )));
         }
+        if let Some((path, cluster)) = found.foreign_snapshot() {
+            return Err(PlanError::Wrong(format!(
+                "{} is a snapshot of cluster {cluster:?}, not of {}. Move it away, or leave out this directory",
+                path.display(),
+                meta.cluster_id
+            )));
+        }
         let key = ReplicaKey { id: meta.node_id, directory_id: meta.directory_id };
         let directory = found.root().map_or_else(|| directory.clone(), |root| root.path.clone());
         candidates.push(Candidate {

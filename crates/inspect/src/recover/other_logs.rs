@@ -1,6 +1,6 @@
 //! Compares the logs that a recovery discards with the log that it keeps.
 
-use super::plan::{Candidate, Plan, Refusal};
+use super::plan::{Candidate, Plan, Refusal, old_voters};
 use crate::Inspection;
 use crate::copies::{Relation, compare_logs};
 use crate::log::LogState;
@@ -22,14 +22,16 @@ pub(super) fn compare(plan: &mut Plan) {
                 refusals.push(Refusal::NotCopies { one, other, at });
                 continue;
             }
-            Relation::Diverged(at) => Some(at),
-            // A recovered log has higher offsets, but may still lack the earlier records.
-            Relation::Incomparable if was_recovered => None,
-            Relation::Incomparable if !may_continue(&source.inspection, &it.inspection) => {
+            Relation::Diverged(_) | Relation::Incomparable
+                if !was_recovered && !may_continue(&source.inspection, &it.inspection) =>
+            {
                 let (one, other) = (kept_directory.clone(), it.directory.clone());
                 refusals.push(Refusal::NotRelated { one, other });
                 continue;
             }
+            Relation::Diverged(at) => Some(at),
+            // A recovered log has higher offsets, but may still lack the earlier records.
+            Relation::Incomparable if was_recovered => None,
             Relation::Copies | Relation::Incomparable => Some(plan.end.offset),
         };
         // Nothing shows which records of a Kafka directory are committed, and a recovered quorum was elected without them.
@@ -76,17 +78,28 @@ pub(super) fn compare(plan: &mut Plan) {
     plan.may_lose.extend(losses);
 }
 
-/// Whether the kept log can be a later state of the other one, although retention has left no batch to compare. Directory ids are
-/// random, so only logs of one quorum know the same one.
+/// Whether the kept log can be a later state of the other one, although no batch shows that.
 fn may_continue(kept: &Inspection, other: &Inspection) -> bool {
-    let directories = |it: &Inspection| -> BTreeSet<Uuid> {
-        let in_log = it.log.voters.iter().flat_map(|set| &set.voters).map(|voter| voter.key);
-        in_log.chain(it.known_voters.iter().copied()).filter_map(|key| key.directory_id).collect()
-    };
-    let (one, two) = (directories(kept), directories(other));
-    let are_strangers = !one.is_empty() && !two.is_empty() && one.is_disjoint(&two);
     // An empty log has nothing to compare either, and nothing to lose.
-    other.log_end().offset == 0 || !are_strangers && kept.log_end().offset >= other.log.start
+    other.log_end().offset == 0
+        || !are_strangers(kept, other) && kept.log_end().offset >= other.log.start
+}
+
+/// Whether the voters of two logs show that they belong to two quorums. Directory ids are random, so only logs of one quorum know
+/// the same one.
+fn are_strangers(kept: &Inspection, other: &Inspection) -> bool {
+    let is_alone = |it: &Inspection| old_voters(it).len() == 1;
+    let directories = |it: &Inspection| -> Option<BTreeSet<Uuid>> {
+        let keys = old_voters(it).into_iter().chain(it.known_voters.iter().copied());
+        let all: BTreeSet<Uuid> = keys.filter_map(|key| key.directory_id).collect();
+        // Under a leader of Kafka's, a static voter knows only its own directory.
+        (all.len() > 1 || all.len() == 1 && is_alone(it)).then_some(all)
+    };
+    match (directories(kept), directories(other)) {
+        (Some(one), Some(two)) => one.is_disjoint(&two),
+        // Only a recovery makes a static quorum of one out of a larger one.
+        _ => kept.log.voters.is_none() && is_alone(kept) && old_voters(other).len() > 1,
+    }
 }
 
 /// Whether a recovery or a restore lies between the end of the other log and that of the kept one.
@@ -101,4 +114,20 @@ fn has_refused(it: &Candidate, kept: &LogState) -> bool {
     let first = it.inspection.log_end().epoch.saturating_add(RECOVERY_EPOCH_GAP);
     let epochs = kept.epochs.iter().map(|it| it.epoch);
     epochs.chain([kept.end.epoch]).any(|epoch| (first..=refused).contains(&epoch))
+}
+
+#[cfg(test)]
+#[test]
+fn static_voter_that_knows_only_its_own_directory_is_no_stranger() {
+    use quorate_base::{NodeId, ReplicaKey};
+    let voter = |own: i32, voters: &[i32]| Inspection {
+        known_voters: vec![ReplicaKey {
+            id: NodeId(own),
+            directory_id: Some(Uuid::from_u128(own as u128)),
+        }],
+        acknowledged: voters.iter().map(|id| (NodeId(*id), 1)).collect(),
+        ..Inspection::default()
+    };
+    assert!(!are_strangers(&voter(2, &[1, 2, 3]), &voter(3, &[1, 2, 3])));
+    assert!(are_strangers(&voter(1, &[1]), &voter(3, &[1, 2, 3])));
 }

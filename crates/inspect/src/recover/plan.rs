@@ -123,7 +123,7 @@ pub enum Refusal {
     /// Two logs have different records at the same offset and epoch, so they belong to two quorums. Offsets and epochs
     /// do not show which of them is the right one.
     NotCopies { one: PathBuf, other: PathBuf, at: OffsetAndEpoch },
-    /// Two logs have no offset in common, and their voters or their lengths show that neither continues the other.
+    /// No batch of two logs can be compared, but their voters or their lengths show that neither continues the other.
     NotRelated { one: PathBuf, other: PathBuf },
     /// The best log was recovered or restored without this voter, and may lack its committed records. Only the operator
     /// knows which side is right.
@@ -288,7 +288,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
 }
 
 /// The voters according to the log. In a static quorum they have no directory ids.
-fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
+pub(super) fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     if let Some(dynamic) = &best.log.voters {
         return dynamic.voters.iter().map(|voter| voter.key).collect();
     }

@@ -26,12 +26,16 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
 /// Maximum number of idle connections kept per address.
 const IDLE_PER_PEER_MAX: usize = 3;
 /// Maximum number of idle connections. Requests can name any number of addresses.
 const IDLE_MAX: usize = 32;
+/// Maximum number of threads that look for the reason of closed connections.
+const DIAGNOSES_MAX: usize = 4;
+/// Maximum number of addresses whose failures are remembered.
+const FAILING_MAX: usize = 256;
 /// Maximum size of a response from another controller. A fetch response has up to 8 MiB, and at least one whole
 /// batch. `socket.request.max.bytes` limits only incoming requests: with a low limit, a follower could otherwise not
 /// follow any leader.
@@ -67,6 +71,8 @@ struct Shared {
     failed_logins: Failing,
     /// The addresses that close connections without a response, and when to look for the reason next.
     closing: Failing,
+    /// Limits the threads that look for that reason.
+    diagnoses: Arc<Semaphore>,
     cluster_id: OnceLock<String>,
     /// The advertised addresses of leaders at which another node responds, and when to report that next.
     wrong_leaders: Failing,
@@ -81,6 +87,9 @@ impl Failing {
     fn is_due(&self, address: String, now: Time) -> bool {
         let mut failing = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         failing.retain(|_, due| now < *due + REPORT_AGAIN);
+        if failing.len() >= FAILING_MAX && !failing.contains_key(&address) {
+            return false;
+        }
         let due = failing.entry(address).or_insert(now + LOGIN_GRACE);
         let is_due = *due <= now;
         if is_due {
@@ -224,6 +233,7 @@ impl Peers {
             order: AddressOrder::default(),
             failed_logins: Failing::default(),
             closing: Failing::default(),
+            diagnoses: Arc::new(Semaphore::new(DIAGNOSES_MAX)),
             cluster_id: OnceLock::new(),
             wrong_leaders: Failing::default(),
         };
@@ -270,7 +280,10 @@ impl Peers {
                     RpcFailure::Authentication => {
                         shared.report_failed_login(where_to.to_string(), &why)
                     }
-                    RpcFailure::Disconnected | RpcFailure::Malformed => {
+                    // Whoever has asked for a probe learns its result.
+                    RpcFailure::Disconnected | RpcFailure::Malformed
+                        if group(&to, &request) != Group::Probes =>
+                    {
                         shared.explain_closing(where_to.to_string())
                     }
                     _ => {}
@@ -300,8 +313,10 @@ impl Shared {
         if !self.closing.is_due(address.clone(), self.telemetry.clock.time()) {
             return;
         }
+        let Ok(place) = self.diagnoses.clone().try_acquire_owned() else { return };
         let (options, telemetry) = (self.options.clone(), self.telemetry.clone());
         let explain = move || {
+            let _place = place;
             let connected = Connection::connect(&address, options);
             if let Err(why) = connected.and_then(|it| Admin::over(it).describe_quorum())
                 && why.is_configuration_error()
@@ -542,4 +557,13 @@ fn is_denied(response: &AnyResponse) -> bool {
         _ => return false,
     };
     code == ErrorCode::ClusterAuthorizationFailed.code()
+}
+
+/// Each address that is due gets a thread and a connection, and requests can name any number of addresses.
+#[cfg(test)]
+#[test]
+fn failures_of_few_addresses_are_remembered() {
+    let failing = Failing::default();
+    let due_at = |now| (0..1_000).filter(|it| failing.is_due(it.to_string(), now)).count();
+    assert_eq!([Time::ZERO, Time::ZERO + LOGIN_GRACE].map(due_at), [0, FAILING_MAX]);
 }

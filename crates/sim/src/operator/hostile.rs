@@ -31,6 +31,8 @@ impl World {
         self.note("op", &format!("a hostile machine speaks for c{leader}"));
         for to in self.options.voter_ids().filter(|id| *id != leader) {
             let request = match self.operator.prng.chance(1, 2) {
+                // A fetch that times out confirms a resignation. With short timeouts, that happens to parked ones (seed 3983).
+                true if self.options.timeout_percent < 100 => continue,
                 true => resigns(leader, epoch, to),
                 false => leads(leader, epoch, to, Uuid::ZERO, HOSTILE_HOST.to_owned()),
             };

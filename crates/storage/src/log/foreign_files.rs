@@ -17,7 +17,10 @@ impl LogWriter {
         };
         let changed = self.changed_identity().unwrap_or_else(bad_file);
         let of_other_topic = || check_partition_metadata(self.disk.as_ref(), &self.dir).err();
-        changed.or_else(|| of_other_topic().and_then(bad_file)).or_else(|| self.stray_file())
+        changed
+            .or_else(|| of_other_topic().and_then(bad_file))
+            .or_else(|| self.stray_file())
+            .or_else(|| self.foreign_snapshot())
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {
@@ -32,6 +35,12 @@ impl LogWriter {
                 path.display()
             )
         }))
+    }
+
+    fn foreign_snapshot(&self) -> Option<String> {
+        let meta = MetaProperties::parse(&self.meta_properties.as_ref()?.1).ok()?;
+        let error = self.snapshots().of_cluster(&meta.cluster_id).err()?;
+        matches!(error, StorageError::Inconsistent { .. }).then(|| error.to_string())
     }
 
     fn stray_file(&self) -> Option<String> {

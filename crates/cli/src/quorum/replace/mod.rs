@@ -8,7 +8,7 @@
 mod directory;
 
 use super::change::{
-    ChangeError, NewVoter, add_voter, advertised_listener, check_address, from_file, remove_voter,
+    ChangeError, NewVoter, add_voter, advertised_listeners, check_address, from_file, remove_voter,
 };
 use super::leader::{ANSWER_MS, WAIT_MS, quorum_at};
 use super::observe::of_leader;
@@ -63,7 +63,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
     check_configuration(file, &config, &view)?;
     let preparation = prepare(args, &config, &local, &view, &quorum)?;
     let Some(preparation) = preparation else { return finished(&config, &local, &view) };
-    advertised_listener(file, &config)?;
+    advertised_listeners(file, &config, view.is_static())?;
     check_voter(&config, &local, &mut described, &view, &quorum)?;
     let id = config.node_id;
     match &preparation {
@@ -101,7 +101,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
         owners.give_back()?;
         outln!("Formatted {} for cluster {}.", local.metadata.display(), view.cluster_id);
     }
-    let new = from_file(file)?;
+    let new = from_file(file, view.is_static())?;
     // The leader may still remember a fetch of the process that has just stopped.
     let is_stopped = local.holder.is_none();
     if is_stopped {
