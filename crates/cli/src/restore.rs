@@ -179,7 +179,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             .to_owned(),
         false => format!(
             "Restore every controller from the same backup (it ends at offset {}), with --offset {} --attempt {} and otherwise \
-             the same arguments. If they differ, any of their states may be elected, and the others refuse it",
+             the same arguments. If they differ, any of their states may be elected, and may replace the others",
             restored.backup_end.offset,
             restored.target.offset,
             attempt.number()

@@ -210,6 +210,10 @@ impl Peers {
         let jitter = self.prng.below((pause.as_nanos() as u64 / 4).max(1));
         peer.backoff_until = Some(now + pause + Duration::from_nanos(jitter));
         if let Some(node) = to.node {
+            // A request can name any node id. Without its count, the next call to a node goes to its first address again.
+            if self.failures_by_node.len() >= MAX_COMPLAINTS && self.failures_of(node) == 0 {
+                self.failures_by_node.pop_last();
+            }
             let failures = self.failures_by_node.entry(node).or_default();
             *failures = failures.wrapping_add(1);
         }

@@ -9,14 +9,15 @@
 //! wide gap counts as a recovery.
 //!
 //! Two recoveries of one cluster may be only seconds apart, and so are their epochs. So a replica whose own log may have been
-//! recovered heeds the leader's value without a gap too, if it cannot compare the logs.
+//! recovered heeds the leader's value without a gap too, if it cannot compare the logs. So does a replica whose epoch a hostile
+//! process has raised: the limit on epochs leaves a recovery no room for a gap then.
 
 use crate::Action;
 use crate::handler::AsFollower;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_base::{Epoch, RECOVERY_EPOCH_GAP};
+use quorate_base::{Epoch, RECOVERY_EPOCH_GAP, epoch_limit};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 
@@ -66,9 +67,11 @@ impl AsFollower<'_> {
     /// Handles the leader's description, or a response without one.
     pub(crate) fn note_leaders_recovery(&mut self, described: Option<&PartitionData>) {
         let told = described.and_then(told_recovery);
+        let may_have_no_gap =
+            self.last_recovery() >= RECOVERY_EPOCH_GAP || self.log.last_epoch() >= epoch_limit(0);
         let told = match self.has_to_ask_for_recovery() {
             true => Some(told.unwrap_or(self.epoch)),
-            false => told.filter(|_| self.last_recovery() >= RECOVERY_EPOCH_GAP),
+            false => told.filter(|_| may_have_no_gap),
         };
         if let Some(state) = self.state_mut() {
             state.last_recovery = state.last_recovery.or(told);

@@ -100,8 +100,19 @@ fn voter_follows_only_the_recovery_that_it_took_part_in() {
 /// Another directory was recovered a minute after this quorum, so no wide gap lies between their epochs.
 #[test]
 fn recovered_voter_does_not_follow_a_second_recovery() {
-    let (first, second) = (LATER - 60, LATER - 1);
-    for (told, follows) in [(first, true), (second, false)] {
+    follows_only_its_own_recovery(LATER, LATER - 60);
+}
+
+/// A hostile request has raised the epoch to its limit, which leaves the recovery no room for a gap.
+#[test]
+fn voter_with_raised_epoch_does_not_follow_a_recovery() {
+    follows_only_its_own_recovery(quorate_base::epoch_limit(0) * 2, 0);
+}
+
+/// Node 1 has a log that ends shortly before the epoch `later`, and was last recovered in the epoch `own`.
+fn follows_only_its_own_recovery(later: i32, own: i32) {
+    let (first, second) = (later - 60, later - 1);
+    for (told, follows) in [(own, true), (second, false)] {
         let log = LogSummary { start: 0, end: at(10, first), epoch_starts: vec![(first, 0)] };
         let setup = Setup {
             dynamic: true,
@@ -109,14 +120,14 @@ fn recovered_voter_does_not_follow_a_second_recovery() {
             state: Some(epoch(first)),
             committed: Some(at(10, first)),
             last_batches: vec![BatchId { epoch: first, ..id_of(&last_batch()) }],
-            last_recovery: Some(first),
+            last_recovery: Some(own),
             ..Setup::default()
         };
         let mut one = setup.start().0;
         one.ignores_describe = true;
-        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, LATER)));
-        let snapshot_id = SnapshotId { end_offset: 50, epoch: LATER, ..Default::default() };
-        let offered = PartitionData { snapshot_id, ..from(NodeId(2), LATER) };
+        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, later)));
+        let snapshot_id = SnapshotId { end_offset: 50, epoch: later, ..Default::default() };
+        let offered = PartitionData { snapshot_id, ..from(NodeId(2), later) };
         let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
         let actions = one.respond_to_fetch(rpc, offered.clone());
         let mut actions = describe_by_leader(&mut one, &actions, Some(told));

@@ -39,6 +39,15 @@ impl Backup {
         let mark = mark.map_err(|error| damaged(dir, error))?;
         let snapshots = Snapshots::new(disk.clone(), &metadata);
         let newest = snapshots.newest().map_err(|error| damaged(dir, error))?;
+        for id in snapshots.list().map_err(|error| damaged(dir, error))? {
+            if let Some(other) = snapshots.cluster_of(id).filter(|it| *it != cluster_id) {
+                let path = snapshots.path(id);
+                return Err(not_a_mirror(&format!(
+                    "{} is a snapshot of cluster {other}, but the backup is of cluster {cluster_id}. Move that file away",
+                    path.display()
+                )));
+            }
+        }
         let (log, _) =
             open_log(&disk, &metadata, LOG, newest, None).map_err(|error| damaged(dir, error))?;
         let (reader, expected_end) = (log.reader(), mark.map(|mark| mark.end.offset));
@@ -86,4 +95,31 @@ fn damaged(dir: &Path, error: StorageError) -> ShadowError {
         other => return other.into(),
     };
     ShadowError::DamagedBackup { dir: dir.to_owned(), why }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::{NodeId, OffsetAndEpoch, Prng};
+    use quorate_storage::{FileDisk, MetaProperties, NodeDirConfig, SnapshotVoters, open_node_dir};
+
+    #[test]
+    fn snapshot_of_another_cluster_is_not_restored() {
+        let temp = tempfile::tempdir().expect("a directory");
+        let (root, node_id) = (temp.path().to_owned(), NodeId(1));
+        let meta = MetaProperties { cluster_id: "other".to_owned(), node_id, directory_id: None };
+        meta.save(&FileDisk, &root, 0).expect("formatted");
+        let config =
+            NodeDirConfig { root, other_roots: Vec::new(), node_id, cluster_id: None, log: LOG };
+        let prng = &mut Prng::new(1);
+        let node = open_node_dir(Arc::new(FileDisk), &config, prng, 0).expect("opened");
+        let id = OffsetAndEpoch { offset: 9, epoch: 1 };
+        let snapshot = node.snapshots.create(id, 1, 1, &SnapshotVoters::Static, prng);
+        snapshot.expect("created").finish().expect("written");
+        drop(node);
+        let manifest = temp.path().join(quorate_storage::COPY_MANIFEST);
+        std::fs::write(manifest, r#"{"cluster_id":"own"}"#).expect("written");
+        let error = Backup::open(temp.path()).err().expect("refused").to_string();
+        assert!(error.contains("is a snapshot of cluster other"), "{error}");
+    }
 }

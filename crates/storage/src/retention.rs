@@ -82,7 +82,8 @@ pub fn clean_unless_read(
     now_ms: i64,
     in_use: &[OffsetAndEpoch],
 ) -> Result<CleanupResult, StorageError> {
-    let ids = snapshots.list()?;
+    let mut ids = snapshots.list()?;
+    ids.retain(|id| !log.is_stray(*id));
     let mut bytes = log.reader().size_bytes();
     for id in &ids {
         bytes += snapshots.size_bytes(*id)?;

@@ -83,8 +83,7 @@ impl Snapshots {
     /// New snapshots name this cluster. Returns an error if the newest one names another: nothing else in a static quorum's
     /// log shows that, and the other voters would take that snapshot from this one.
     pub(crate) fn of_cluster(self, cluster_id: &str) -> Result<Snapshots, StorageError> {
-        // A damaged snapshot is reported when it is loaded.
-        let newest = self.newest()?.and_then(|id| Some((id, self.open(id).ok()?.cluster_id?)));
+        let newest = self.newest()?.and_then(|id| Some((id, self.cluster_of(id)?)));
         if let Some((id, other)) = newest.filter(|(_, it)| it != cluster_id) {
             let why = format!(
                 "{} is a snapshot of cluster {other}, but meta.properties says cluster.id={cluster_id}. Nothing was changed. If only that \
@@ -95,6 +94,11 @@ impl Snapshots {
             return Err(StorageError::Inconsistent { dir: self.dir, why });
         }
         Ok(Snapshots { cluster_id: Some(cluster_id.to_owned()), ..self })
+    }
+
+    /// The cluster that a snapshot names. Kafka's snapshots name none. A damaged snapshot is reported when it is loaded.
+    pub fn cluster_of(&self, id: OffsetAndEpoch) -> Option<String> {
+        self.open(id).ok()?.cluster_id
     }
 
     /// Ids of all finished snapshots, oldest first; [`BOOTSTRAP_SNAPSHOT_ID`] may be the first.
@@ -177,7 +181,8 @@ impl Snapshots {
         id: OffsetAndEpoch,
         prng: &mut Prng,
     ) -> Result<SnapshotReceiver, StorageError> {
-        Ok(SnapshotReceiver { id, part: self.begin(id, prng)?, position: 0 })
+        let cluster_id = self.cluster_id.clone();
+        Ok(SnapshotReceiver { id, part: self.begin(id, prng)?, position: 0, cluster_id })
     }
 
     /// Removes the snapshots that end below `offset`, oldest first, and returns their ids.
@@ -262,6 +267,7 @@ pub struct SnapshotReceiver {
     id: OffsetAndEpoch,
     part: PartFile,
     position: u64,
+    cluster_id: Option<String>,
 }
 
 impl SnapshotReceiver {
@@ -283,9 +289,19 @@ impl SnapshotReceiver {
     }
 
     /// Checks the whole file, from header to footer, and renames it, durably. Call
-    /// [`crate::LogWriter::reset_to_snapshot`] next to complete the installation.
+    /// [`crate::LogWriter::reset_to_snapshot`] next to complete the installation. A snapshot that names another cluster is an error.
     pub fn finish(self) -> Result<OffsetAndEpoch, StorageError> {
         self.part.verify()?;
+        let named = SnapshotReader::open(self.part.disk.as_ref(), &self.part.path)?.cluster_id;
+        if let Some((named, own)) = named.zip(self.cluster_id).filter(|(named, own)| named != own) {
+            let why = format!(
+                "the leader's {} is a snapshot of cluster {named}, not of {own}. This node keeps its log. Stop the leader, and move that \
+                 file out of its directory",
+                snapshot_file_name(self.id)
+            );
+            let dir = self.part.path.parent().unwrap_or(Path::new("")).to_owned();
+            return Err(StorageError::Inconsistent { dir, why });
+        }
         self.part.finish()?;
         Ok(self.id)
     }

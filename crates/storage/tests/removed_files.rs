@@ -317,6 +317,38 @@ fn snapshot_of_another_cluster_is_refused() {
     let fitting = node.snapshots.path(OffsetAndEpoch { offset: 2, epoch: 1 });
     fs::copy(snapshots.path(id), fitting).expect("copied");
     assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("of cluster other")));
+
+    let mut download = node.snapshots.receive(id, &mut Prng::new(3)).expect("begun");
+    download.append(&fs::read(snapshots.path(id)).expect("read")).expect("written");
+    let error = download.finish().expect_err("refused").to_string();
+    assert!(error.contains("is a snapshot of cluster other"), "{error}");
+    assert!(!node.snapshots.path(id).exists());
+}
+
+#[test]
+fn retention_deletes_nothing_for_a_stray_snapshot() {
+    let write = |snapshots: &Snapshots, id| {
+        let snapshot = snapshots.create(id, 1000, 1000, &SnapshotVoters::Static, &mut Prng::new(2));
+        snapshot.expect("created").finish().expect("written");
+    };
+    for (cluster, offset, epoch) in [("other", 3, 1), ("c", 3, 2), ("c", 90, 1)] {
+        let (own, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let mut node = with_three_batches(own.path());
+        let last = OffsetAndEpoch { offset: 1, epoch: 1 };
+        write(&node.snapshots, last);
+        let meta =
+            MetaProperties { cluster_id: cluster.into(), node_id: NodeId(1), directory_id: None };
+        meta.save(&FileDisk, other.path(), 0).expect("formatted");
+        let (source, stray) = (open(other.path()).snapshots, OffsetAndEpoch { offset, epoch });
+        write(&source, stray);
+        fs::copy(source.path(stray), node.snapshots.path(stray)).expect("copied");
+        let retention = Retention { max_bytes: Some(1), max_ms: None };
+        clean(&mut node.log, &node.snapshots, retention, i64::MAX, 0).expect("cleaned");
+        assert_eq!((node.reader.log_start(), node.snapshots.path(last).exists()), (0, true));
+        node.log.check_in_place().expect("in place");
+        fs::remove_file(node.snapshots.path(stray)).expect("moved away");
+        assert_eq!(node.log.check_in_place().expect("in place"), Vec::<PathBuf>::new());
+    }
 }
 
 /// Only the log was copied to a new disk. It may lack records that the lost disk had acknowledged.

@@ -455,9 +455,17 @@ pub struct PeerStats {
 }
 
 impl PeerStats {
-    /// A peer responded. Peers are the voters, and nodes that they name as the leader.
+    /// The number of histograms. A refused AddRaftVoter can name any node id, and each new one would add some.
+    const MAX_ROUND_TRIPS: usize = 128;
+
+    /// A peer responded. Peers are the voters, nodes that they name as the leader, and nodes that somebody wants to add.
     pub fn answered(&self, uptime: Duration, node: NodeId, api: ApiKey, took: Duration) {
         let mut all = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= PeerStats::MAX_ROUND_TRIPS && !all.contains_key(&(node, api)) {
+            let least_used =
+                all.iter().min_by_key(|(_, it)| it.read(uptime, &[]).count).map(|(key, _)| *key);
+            all.retain(|key, _| Some(*key) != least_used);
+        }
         let histogram = all.entry((node, api)).or_default().clone();
         drop(all);
         histogram.record(uptime, took);
@@ -466,5 +474,21 @@ impl PeerStats {
     /// Response times, by peer and API.
     pub fn round_trips(&self) -> BTreeMap<(NodeId, ApiKey), Arc<Histogram>> {
         self.round_trips.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_node_ids_do_not_displace_the_round_trips_of_a_voter() {
+        let (stats, took) = (PeerStats::default(), Duration::from_millis(1));
+        for node in [1, 1].into_iter().chain(2..1000) {
+            stats.answered(Duration::ZERO, NodeId(node), ApiKey::ApiVersions, took);
+        }
+        let kept = stats.round_trips();
+        assert_eq!(kept.len(), PeerStats::MAX_ROUND_TRIPS);
+        assert!(kept.contains_key(&(NodeId(1), ApiKey::ApiVersions)));
     }
 }

@@ -410,6 +410,12 @@ impl Invariants {
         self.shadows.get(&id).is_none_or(|shadow| shadow.end().offset == 0)
     }
 
+    /// Whether the log of a node ends before this snapshot, in offset or in epoch.
+    pub fn ends_before(&self, id: NodeId, snapshot: OffsetAndEpoch) -> bool {
+        let end = self.shadows.get(&id).map(Shadow::end).unwrap_or_default();
+        end.offset < snapshot.offset || end.epoch < snapshot.epoch
+    }
+
     /// Whether a node has anything on its disk.
     pub fn holds_data(&self, id: NodeId) -> bool {
         self.shadows.get(&id).is_some_and(|shadow| shadow.synced_end() > 0)

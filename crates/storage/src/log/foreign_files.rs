@@ -1,10 +1,11 @@
-//! Notices files that another program has changed or added while a node runs. They do no harm until the next start.
+//! Notices files that another program has changed or added while a node runs. The running node does not use them.
 
 use super::{LogWriter, read_lock};
 use crate::error::StorageError;
 use crate::meta_properties::MetaProperties;
 use crate::recovery::{check_partition_metadata, segments_in};
 use crate::segment::file_name;
+use quorate_base::OffsetAndEpoch;
 use std::path::Path;
 
 impl LogWriter {
@@ -37,9 +38,22 @@ impl LogWriter {
         }))
     }
 
+    /// Whether a snapshot belongs to another log or another cluster. It must not take the place of this log's records or snapshots.
+    pub(crate) fn is_stray(&self, id: OffsetAndEpoch) -> bool {
+        let fits = {
+            let shared = read_lock(&self.shared);
+            id.offset < shared.log_start || shared.has_end_of(id)
+        };
+        let clusters = || self.cluster_id().zip(self.snapshots().cluster_of(id));
+        !fits || clusters().is_some_and(|(own, named)| own != named)
+    }
+
+    fn cluster_id(&self) -> Option<String> {
+        Some(MetaProperties::parse(&self.meta_properties.as_ref()?.1).ok()?.cluster_id)
+    }
+
     fn foreign_snapshot(&self) -> Option<String> {
-        let meta = MetaProperties::parse(&self.meta_properties.as_ref()?.1).ok()?;
-        let error = self.snapshots().of_cluster(&meta.cluster_id).err()?;
+        let error = self.snapshots().of_cluster(&self.cluster_id()?).err()?;
         matches!(error, StorageError::Inconsistent { .. }).then(|| error.to_string())
     }
 

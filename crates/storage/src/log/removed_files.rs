@@ -93,15 +93,12 @@ impl LogWriter {
 
     /// A log that starts after offset 0 is useless without a snapshot. So the open snapshot is closed only when the same log has a newer one.
     pub(crate) fn keep_newest_snapshot_open(&mut self) -> Result<(), StorageError> {
-        let ids = self.snapshots().list()?;
-        let newest = {
-            let shared = read_lock(&self.shared);
-            ids.into_iter().rfind(|id| shared.has_end_of(*id))
-        };
+        let mut ids = self.snapshots().list()?;
         let open = self.newest_snapshot.as_ref().map(|it| it.id.offset);
-        match newest {
-            Some(id) if Some(id.offset) > open => self.open_snapshot(id),
-            _ => Ok(()),
+        ids.retain(|id| Some(id.offset) > open && read_lock(&self.shared).has_end_of(*id));
+        match ids.into_iter().rfind(|id| !self.is_stray(*id)) {
+            Some(id) => self.open_snapshot(id),
+            None => Ok(()),
         }
     }
 
