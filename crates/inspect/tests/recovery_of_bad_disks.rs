@@ -180,6 +180,28 @@ fn log_of_another_quorum_is_recognized_after_retention() {
     }
 }
 
+/// The other voters run on old disks, and retention has left nothing to compare.
+#[test]
+fn records_that_a_voter_has_kept_from_its_leader_could_be_lost() {
+    for refused_epoch in [None, Some(9)] {
+        let golden = three();
+        let voters = look(&golden[0]).log.voters.expect("dynamic").voters;
+        fs::remove_file(golden[0].dir.join(LOG)).expect("can be removed");
+        let id = OffsetAndEpoch { offset: 100, epoch: 9 };
+        let voters = SnapshotVoters::Dynamic { kraft_version: 1, voters };
+        let snapshots = Snapshots::new(Arc::new(FileDisk), &golden[0].dir);
+        let writer = snapshots.create(id, 1000, 1000, &voters, &mut Prng::new(1));
+        writer.and_then(|it| it.finish()).expect("can be written");
+        let mark =
+            quorate_base::CommittedMark { refused_epoch, ..look(&golden[1]).log_end().into() };
+        let store = quorate_storage::CommittedStore::new(Arc::new(FileDisk), &golden[1].root);
+        store.save(mark).expect("saved");
+        let found = plan(&request(&golden[..2])).expect("a plan");
+        let is_named = found.may_lose.iter().any(|it| it.starts_with("committed changes"));
+        assert_eq!(is_named, refused_epoch.is_some(), "{:?}", found.may_lose);
+    }
+}
+
 #[test]
 fn voter_does_not_get_the_address_that_another_one_keeps() {
     let golden = three();

@@ -81,8 +81,11 @@ fn mistaken_recovery_is_undone_by_the_other_voters() -> TestResult<()> {
     let directories = all.map(|id| directory(&mut quorum, id));
     let options = ["--execute", "--accept-loss"];
     succeeds(quorum.quorate(&[&["recover", &directories[0]], &options[..]].concat())?)?;
-    for id in all {
-        quorum.controller(id).start()?;
+    // If the others ran already, they would elect a leader, and the recovered node would stop by itself.
+    quorum.controller(FIRST).start()?;
+    quorum.await_leader_where("it leads alone", |_, seen| seen.current_voters.len() == 1)?;
+    for id in &all[1..] {
+        quorum.controller(*id).start()?;
     }
     for id in &all[1..] {
         let log = quorum.controller(*id).log().to_owned();

@@ -311,7 +311,7 @@ fn controllers_elect_a_leader_before_acls_are_read() {
         pattern_type: 3,
         principal: "User:controller-3".into(),
         host: "*".into(),
-        operation: 7,
+        operation: 9,
         permission_type: 3,
         ..Default::default()
     };

@@ -222,12 +222,10 @@ impl Raft {
             Err((error, _)) => return Some(error),
         };
         self.note_later_member(cx, leader, epoch, partition.voter_directory_id);
-        // Nobody can be elected without the only voter, not even a former voter.
-        let is_impossible = self.is_leader() && self.is_only_voter() && epoch >= self.epoch;
         let is_me = !self.is_about_to_lead_alone()
             && self.is_me(NodeId::known(request.voter_id), partition.voter_directory_id)
             && !self.is_of_stranger(leader, epoch, partition.voter_directory_id)
-            && !is_impossible;
+            && !self.rules_out_a_leader_in(epoch);
         // A voter ignores the epoch in a request that was meant for another directory. An observer uses it to find its
         // leader.
         if !is_me && self.is_voter() && !mutated!(self, LearnsFromStrangers) {

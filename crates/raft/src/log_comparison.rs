@@ -246,14 +246,19 @@ impl AsFollower<'_> {
     }
 
     /// A snapshot that ends in a later epoch than this log, but not after its committed records, holds other records. The leader's
-    /// next snapshot would hide that.
+    /// next snapshot would hide that. So does one that ends after them, but in an earlier epoch.
     pub(crate) fn check_offered_snapshot(
         &mut self,
         cx: &mut Cx,
         partition: &fetch_response::PartitionData,
     ) -> Result<(), String> {
         let (end, epoch) = (partition.snapshot_id.end_offset, partition.snapshot_id.epoch);
-        if end <= 0 || end > self.committed_floor() || epoch <= self.log.last_epoch() {
+        let is_too_short = end <= self.committed_floor() && epoch > self.log.last_epoch();
+        let committed = self.mark.end;
+        let holds_them = self.is_voter() && self.mark.held.is_none();
+        let is_too_old =
+            holds_them && end >= committed.offset && (0..committed.epoch).contains(&epoch);
+        if end <= 0 || !(is_too_short || is_too_old) {
             return Ok(());
         }
         self.refuse_log(cx);
@@ -261,7 +266,7 @@ impl AsFollower<'_> {
         if let Some(state) = self.state_mut() {
             state.leader_log = LeaderLog::AgreesUntil(until);
         }
-        Err(self.leader_lacks_committed(end - 1))
+        Err(self.leader_lacks_committed(end.min(self.committed_floor()) - 1))
     }
 
     /// Handles the response to a fetch of the batch to compare. True if the logs are the same, so that the response can

@@ -149,6 +149,11 @@ impl Raft {
             && !mutated!(self, LearnsFromStrangers)
     }
 
+    /// Nobody can be elected without the only voter, not even a former voter.
+    pub(crate) fn rules_out_a_leader_in(&self, epoch: Epoch) -> bool {
+        self.is_leader() && self.is_only_voter() && epoch >= self.epoch
+    }
+
     /// A node of this cluster that is not a voter here leads or is a candidate. That triggers a search for another
     /// quorum, nothing more.
     pub(crate) fn note_other_leader(
@@ -158,7 +163,7 @@ impl Raft {
         epoch: Epoch,
         endpoints: &[Endpoint],
     ) {
-        if !self.is_of_other_quorum(id, epoch) {
+        if !self.is_of_other_quorum(id, epoch) && !self.rules_out_a_leader_in(epoch) {
             return;
         }
         let now = cx.now.time;

@@ -239,4 +239,6 @@ fn only_voter_follows_no_former_voter() {
     let epoch = one.raft.epoch();
     let actions = one.ask(1, begin_at(2, epoch + 1, "evil"));
     assert_eq!((one.raft.leader(), calls(&actions)), (Some((NodeId(1), epoch)), Vec::new()));
+    // This disk may be an old copy, and node 2 the real leader.
+    assert!(warnings(&actions).contains("claims to lead"), "{actions:?}");
 }

@@ -88,6 +88,21 @@ fn recovered_quorum_does_not_replace_committed_records() {
     }
 }
 
+/// The other voters have old disks. They have elected each other, and have written more than this node has.
+#[test]
+fn snapshot_of_an_earlier_epoch_does_not_replace_committed_records() {
+    for (epoch, is_refused) in [(3, true), (4, false)] {
+        let mut one = restarted(Some(0));
+        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, 5)));
+        let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
+        let snapshot_id = SnapshotId { end_offset: 50, epoch, ..Default::default() };
+        let actions =
+            one.respond_to_fetch(rpc, PartitionData { snapshot_id, ..from(NodeId(2), 5) });
+        assert_eq!(warnings(&actions).contains("committed"), is_refused, "{actions:?}");
+        assert_eq!(one.raft.log_end(), at(10, 4));
+    }
+}
+
 /// `quorate recover` had its directory too. It starts late, and the leader has deleted the records to compare.
 #[test]
 fn voter_follows_only_the_recovery_that_it_took_part_in() {

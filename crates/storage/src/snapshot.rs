@@ -93,7 +93,12 @@ impl Snapshots {
             );
             return Err(StorageError::Inconsistent { dir: self.dir, why });
         }
-        Ok(Snapshots { cluster_id: Some(cluster_id.to_owned()), ..self })
+        Ok(self.naming(Some(cluster_id.to_owned())))
+    }
+
+    /// New snapshots name this cluster.
+    pub(crate) fn naming(self, cluster_id: Option<String>) -> Snapshots {
+        Snapshots { cluster_id, ..self }
     }
 
     /// The cluster that a snapshot names. Kafka's snapshots name none. A damaged snapshot is reported when it is loaded.

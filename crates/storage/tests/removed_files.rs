@@ -335,7 +335,8 @@ fn retention_deletes_nothing_for_a_stray_snapshot() {
         let (own, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mut node = with_three_batches(own.path());
         let last = OffsetAndEpoch { offset: 1, epoch: 1 };
-        write(&node.snapshots, last);
+        write(&node.log.snapshots(), last);
+        assert_eq!(node.snapshots.cluster_of(last).as_deref(), Some("c"));
         let meta =
             MetaProperties { cluster_id: cluster.into(), node_id: NodeId(1), directory_id: None };
         meta.save(&FileDisk, other.path(), 0).expect("formatted");

@@ -101,8 +101,15 @@ pub fn warning(quorum: &Quorum, more: impl Iterator<Item = String>) -> Option<St
 /// The same at all addresses that the controllers know. It does not wait again for those that were silent.
 pub fn warning_for(quorum: &Quorum, observed: &ObservedQuorum) -> Option<String> {
     let silent = silent_addresses(observed);
-    let all = quorum.addresses().iter().cloned().chain(observed.known_addresses());
-    warning_at(all.filter(|it| !silent.contains(&it.as_str())).collect(), quorum.options())
+    let known = observed.known_addresses().filter(|it| !silent.contains(&it.as_str()));
+    // A controller that does not fetch was not asked. It may lead another quorum.
+    let was_asked = |address: &str| {
+        let mut all = observed.controllers.iter();
+        all.any(|(id, it)| it.address == address && observed.replica(*id).is_some())
+    };
+    let given = quorum.addresses().iter();
+    let given = given.filter(|it| !(silent.contains(&it.as_str()) && was_asked(it))).cloned();
+    warning_at(given.chain(known).collect(), quorum.options())
 }
 
 fn warning_at(addresses: BTreeSet<String>, client: &Options) -> Option<String> {

@@ -32,6 +32,8 @@ pub(super) fn compare(plan: &mut Plan) {
             Relation::Diverged(at) => Some(at),
             // A recovered log has higher offsets, but may still lack the earlier records.
             Relation::Incomparable if was_recovered => None,
+            // Its controller has found that a leader of this quorum lacks them.
+            Relation::Incomparable if it.inspection.refused_epoch.is_some() => Some(0),
             Relation::Copies | Relation::Incomparable => Some(plan.end.offset),
         };
         // Nothing shows which records of a Kafka directory are committed, and a recovered quorum was elected without them.
@@ -48,6 +50,10 @@ pub(super) fn compare(plan: &mut Plan) {
         }
         if may_lack {
             let has = match common {
+                Some(0) if it.inspection.refused_epoch.is_some() => {
+                    "may lack any of it, because that node has refused a leader for this reason"
+                        .to_owned()
+                }
                 Some(common) => format!("has only what is before offset {common} of it"),
                 None => "was restored or recovered since, and may lack any of it".to_owned(),
             };

@@ -48,7 +48,7 @@ impl LogWriter {
         !fits || clusters().is_some_and(|(own, named)| own != named)
     }
 
-    fn cluster_id(&self) -> Option<String> {
+    pub(super) fn cluster_id(&self) -> Option<String> {
         Some(MetaProperties::parse(&self.meta_properties.as_ref()?.1).ok()?.cluster_id)
     }
 

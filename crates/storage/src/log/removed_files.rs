@@ -112,7 +112,7 @@ impl LogWriter {
 
     /// The snapshots in the log's directory.
     pub fn snapshots(&self) -> Snapshots {
-        Snapshots::new(self.disk.clone(), &self.dir)
+        Snapshots::new(self.disk.clone(), &self.dir).naming(self.cluster_id())
     }
 
     /// The segments that the next start would read. The oldest ones may be gone if the snapshot has all their records.
