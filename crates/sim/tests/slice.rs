@@ -33,8 +33,9 @@ fn seeds_that_once_failed_are_clean() {
 #[test]
 fn mistakes_of_an_operator_lose_nothing() {
     for (name, mistake) in Mistake::ALL {
-        // The step `sim` runs twenty seeds of each, in a release build.
-        let outcome = run(&Options::draw(0).mistaken(Some(*mistake)), false);
-        assert!(outcome.failure.is_none(), "{name}: {}", outcome.failure.expect("some").report);
+        for seed in 0..2 {
+            let outcome = run(&Options::draw(seed).mistaken(Some(*mistake)), false);
+            assert!(outcome.failure.is_none(), "{name}: {}", outcome.failure.expect("some").report);
+        }
     }
 }
