@@ -102,14 +102,12 @@ fn await_leader(quorum: &Quorum, json: bool) -> Result<DescribedQuorum, Failure>
 /// The leader does not know the controllers that refuse it, and they may have the last copy of a change. Only the given addresses are
 /// asked, because the command logs in there anyway.
 pub fn outside_of_quorum(quorum: &Quorum, observed: &ObservedQuorum) -> Vec<String> {
-    let is_member = |address: &&String| {
-        observed
-            .controllers
-            .iter()
-            .any(|(id, it)| it.address == **address && observed.replica(*id).is_some())
-    };
-    let others: Vec<String> =
-        quorum.addresses().iter().filter(|it| !is_member(it)).cloned().collect();
+    let others: Vec<String> = quorum
+        .addresses()
+        .iter()
+        .filter(|it| !several::is_replica_at(observed, it))
+        .cloned()
+        .collect();
     let problem = |(address, report): (String, Result<NodeReport, String>)| {
         let report = report.ok()?;
         let id = report.node_id.filter(|id| observed.replica(*id).is_none())?;

@@ -155,6 +155,19 @@ fn two_recoveries_of_one_quorum_get_different_epochs() {
     assert_ne!(epochs[0], epochs[1]);
 }
 
+/// What retention leaves of a log that has gone on until offset 100 in epoch 9.
+fn replace_log_with_later_snapshot(
+    dir: &std::path::Path,
+    voters: Vec<quorate_protocol::control::Voter>,
+) {
+    fs::remove_file(dir.join(LOG)).expect("can be removed");
+    let id = OffsetAndEpoch { offset: 100, epoch: 9 };
+    let voters = SnapshotVoters::Dynamic { kraft_version: 1, voters };
+    let snapshots = Snapshots::new(Arc::new(FileDisk), dir);
+    let writer = snapshots.create(id, 1000, 1000, &voters, &mut Prng::new(1));
+    writer.and_then(|it| it.finish()).expect("can be written");
+}
+
 /// A disk that was formatted as a quorum of its own has the higher epoch after a few restarts. Retention has left nothing to compare.
 #[test]
 fn log_of_another_quorum_is_recognized_after_retention() {
@@ -165,12 +178,7 @@ fn log_of_another_quorum_is_recognized_after_retention() {
             voters.truncate(1);
             voters[0].key.directory_id = Some(quorate_base::Uuid::from_u128(1 << 100));
         }
-        fs::remove_file(golden[0].dir.join(LOG)).expect("can be removed");
-        let id = OffsetAndEpoch { offset: 100, epoch: 9 };
-        let voters = SnapshotVoters::Dynamic { kraft_version: 1, voters };
-        let snapshots = Snapshots::new(Arc::new(FileDisk), &golden[0].dir);
-        let writer = snapshots.create(id, 1000, 1000, &voters, &mut Prng::new(1));
-        writer.and_then(|it| it.finish()).expect("can be written");
+        replace_log_with_later_snapshot(&golden[0].dir, voters);
         let endpoints =
             vec![EndpointChange { id: NodeId(1), name: None, host: "h".to_owned(), port: 1 }];
         let target = Some(golden[0].root.clone());
@@ -186,12 +194,7 @@ fn records_that_a_voter_has_kept_from_its_leader_could_be_lost() {
     for refused_epoch in [None, Some(9)] {
         let golden = three();
         let voters = look(&golden[0]).log.voters.expect("dynamic").voters;
-        fs::remove_file(golden[0].dir.join(LOG)).expect("can be removed");
-        let id = OffsetAndEpoch { offset: 100, epoch: 9 };
-        let voters = SnapshotVoters::Dynamic { kraft_version: 1, voters };
-        let snapshots = Snapshots::new(Arc::new(FileDisk), &golden[0].dir);
-        let writer = snapshots.create(id, 1000, 1000, &voters, &mut Prng::new(1));
-        writer.and_then(|it| it.finish()).expect("can be written");
+        replace_log_with_later_snapshot(&golden[0].dir, voters);
         let mark =
             quorate_base::CommittedMark { refused_epoch, ..look(&golden[1]).log_end().into() };
         let store = quorate_storage::CommittedStore::new(Arc::new(FileDisk), &golden[1].root);

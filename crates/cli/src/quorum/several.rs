@@ -103,13 +103,16 @@ pub fn warning_for(quorum: &Quorum, observed: &ObservedQuorum) -> Option<String>
     let silent = silent_addresses(observed);
     let known = observed.known_addresses().filter(|it| !silent.contains(&it.as_str()));
     // A controller that does not fetch was not asked. It may lead another quorum.
-    let was_asked = |address: &str| {
-        let mut all = observed.controllers.iter();
-        all.any(|(id, it)| it.address == address && observed.replica(*id).is_some())
-    };
     let given = quorum.addresses().iter();
-    let given = given.filter(|it| !(silent.contains(&it.as_str()) && was_asked(it))).cloned();
+    let given =
+        given.filter(|it| !(silent.contains(&it.as_str()) && is_replica_at(observed, it))).cloned();
     warning_at(given.chain(known).collect(), quorum.options())
+}
+
+/// Whether the controller at this address is a voter or an observer of the observed leader.
+pub fn is_replica_at(observed: &ObservedQuorum, address: &str) -> bool {
+    let mut all = observed.controllers.iter();
+    all.any(|(id, it)| it.address == address && observed.replica(*id).is_some())
 }
 
 fn warning_at(addresses: BTreeSet<String>, client: &Options) -> Option<String> {
