@@ -152,6 +152,8 @@ pub struct CommittedMark {
     pub last_recovery: Option<Epoch>,
     /// Each of these voters has acknowledged the committed records below this offset, and may have acknowledged more.
     pub acknowledged: BTreeMap<NodeId, Offset>,
+    /// This node is the only voter of a dynamic quorum, and the voters have not changed after this point of its log.
+    pub alone_since: Option<OffsetAndEpoch>,
 }
 
 impl CommittedMark {

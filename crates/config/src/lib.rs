@@ -29,7 +29,8 @@ pub use properties::{Properties, PropertiesError};
 pub use secret::Secret;
 pub use server::{
     BALANCER_PARENT, BalancerConfig, ConfigError, ControllerSettings, DelegationTokenSettings,
-    HTTPS, LogConfig, NetworkConfig, QuorumConfig, ServerConfig, StorageConfig, installed_program,
+    HTTPS, LogConfig, NetworkConfig, QuorumConfig, ServerConfig, SocketSizes, StorageConfig,
+    installed_program,
 };
 pub use setting::{ConfigType, Limit, Listing, Setting, parts, trimmed};
 pub use topic_policy::{Rule, TopicPolicy};

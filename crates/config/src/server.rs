@@ -209,6 +209,17 @@ pub struct DelegationTokenSettings {
     pub expiry_check_interval: Duration,
 }
 
+/// What the system keeps for a listening socket and its connections.
+#[derive(Clone, Copy, Debug)]
+pub struct SocketSizes {
+    /// `socket.listen.backlog.size`.
+    pub backlog: i32,
+    /// `socket.receive.buffer.bytes`; `None` if the system chooses.
+    pub receive_buffer: Option<u32>,
+    /// `socket.send.buffer.bytes`; `None` if the system chooses.
+    pub send_buffer: Option<u32>,
+}
+
 /// Sockets and their limits.
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
@@ -221,8 +232,8 @@ pub struct NetworkConfig {
     pub request_arrival_max: Duration,
     /// How long a client may take to read a response, in addition to the time for its size.
     pub response_reading_max: Duration,
-    /// `socket.listen.backlog.size`.
-    pub listen_backlog: i32,
+    /// The sizes for listening sockets.
+    pub socket: SocketSizes,
     /// `connections.max.idle.ms`; `None` if negative.
     pub max_idle: Option<Duration>,
     /// `max.connections`.
@@ -483,6 +494,7 @@ fn read_election_timeout(v: &mut Values<'_>) -> Duration {
 }
 
 fn read_network(v: &mut Values<'_>) -> NetworkConfig {
+    let buffer_size = |bytes: i32| u32::try_from(bytes).ok().filter(|it| *it > 0);
     let idle: i64 = v.number("connections.max.idle.ms");
     let queued: i64 = v.number("queued.max.request.bytes");
     let name = "socket.request.max.bytes";
@@ -501,7 +513,11 @@ fn read_network(v: &mut Values<'_>) -> NetworkConfig {
             .unwrap_or(QUEUED_BYTES_MIN.max(request_max_bytes)),
         request_arrival_max: REQUEST_ARRIVAL_MAX,
         response_reading_max: REQUEST_ARRIVAL_MAX,
-        listen_backlog: v.number("socket.listen.backlog.size"),
+        socket: SocketSizes {
+            backlog: v.number("socket.listen.backlog.size"),
+            receive_buffer: buffer_size(v.number("socket.receive.buffer.bytes")),
+            send_buffer: buffer_size(v.number("socket.send.buffer.bytes")),
+        },
         max_idle: u64::try_from(idle).ok().map(Duration::from_millis),
         max_connections: v.number("max.connections"),
         max_connections_per_ip: v.number("max.connections.per.ip"),

@@ -220,6 +220,24 @@ fn voter_does_not_get_the_address_that_another_one_keeps() {
     assert!(error.to_string().contains("the address that voter 2 keeps"), "{error}");
 }
 
+#[test]
+fn new_listener_name_is_for_all_voters_or_none() {
+    let golden = three();
+    let with = |name: &str, ids: &[i32]| {
+        let change = |id: &i32| EndpointChange {
+            id: NodeId(*id),
+            name: Some(name.to_owned()),
+            host: format!("new{id}"),
+            port: 9093,
+        };
+        plan(&Request { endpoints: ids.iter().map(change).collect(), ..request(&golden) })
+    };
+    let error = with("CONTROLER", &[1, 2]).expect_err("refused");
+    assert!(error.to_string().contains("voter 3 does not get it"), "{error}");
+    with("SECURE", &[1, 2, 3]).expect("all get it");
+    with("CONTROLLER", &[1]).expect("all have it");
+}
+
 /// The same before retention, if the two logs begin in different epochs.
 #[test]
 fn log_of_another_quorum_is_no_diverged_copy() {

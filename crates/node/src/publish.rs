@@ -2,7 +2,7 @@
 
 use crate::action::Action;
 use crate::node::Node;
-use quorate_base::Offset;
+use quorate_base::{NodeId, Offset};
 use quorate_controller::{RaftView, ReadView, RequestContext, fetching_replica};
 use quorate_protocol::ControllerRequest;
 use std::sync::Arc;
@@ -35,17 +35,21 @@ impl Node {
         }
     }
 
-    /// Remembers the user and the address of a voter's requests, so that no change locks it out.
+    /// Remembers the user and the address of a voter's requests, so that no change locks it out. Forgets those of removed voters.
     pub(crate) fn note_voter_user(
         &mut self,
         context: &RequestContext,
         request: &ControllerRequest,
     ) {
+        let is_voter = |id: &NodeId| self.raft.voters().get(*id).is_some();
+        if !self.voter_users.keys().all(is_voter) {
+            Arc::make_mut(&mut self.voter_users).retain(|id, _| is_voter(id));
+        }
         let ControllerRequest::Fetch(fetch) = request else { return };
         let id = fetching_replica(fetch);
         let seen = (context.principal.clone(), context.client_address);
         let is_known = self.voter_users.get(&id) == Some(&seen);
-        if !is_known && self.raft.voters().get(id).is_some() {
+        if !is_known && is_voter(&id) {
             Arc::make_mut(&mut self.voter_users).insert(id, seen);
         }
     }

@@ -1,6 +1,6 @@
 //! One of two voters; the test plays the other one.
 
-use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch, Time, Uuid};
+use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
 use quorate_controller::{AuthorizerConfig, OwnLogin, Principal, RequestContext};
 use quorate_node::{Action, Event, Node, NodeConfig, Recovered, RequestId};
 use quorate_protocol::batch::encode_data_batch;
@@ -9,13 +9,13 @@ use quorate_protocol::messages::create_acls_request::AclCreation;
 use quorate_protocol::messages::describe_quorum_request as ask;
 use quorate_protocol::messages::{
     AlterClientQuotasRequest, BeginQuorumEpochRequest, BeginQuorumEpochResponse, CreateAclsRequest,
-    DescribeAclsRequest, DescribeQuorumRequest, FetchRequest, FetchResponse, VoteRequest,
-    VoteResponse, begin_quorum_epoch_request as begin,
+    DescribeAclsRequest, DescribeQuorumRequest, FetchRequest, FetchResponse,
+    RemoveRaftVoterRequest, VoteRequest, VoteResponse, begin_quorum_epoch_request as begin,
     begin_quorum_epoch_response as begin_response, fetch_response, vote_response,
 };
 use quorate_protocol::records::FeatureLevelRecord;
 use quorate_protocol::{AnyRequest, AnyResponse, ControllerRequest, ErrorCode, MetadataRecord};
-use quorate_raft::ElectionState;
+use quorate_raft::{ElectionState, Endpoint, Voter, VoterSet};
 use quorate_testkit::driver::{CLUSTER, config, fetch};
 use std::time::Duration;
 
@@ -31,8 +31,11 @@ struct Pair {
 impl Pair {
     /// Voter 1 has just started.
     fn start(config: NodeConfig) -> Pair {
+        Pair::start_on(Recovered::nothing(), config)
+    }
+
+    fn start_on(mut recovered: Recovered, config: NodeConfig) -> Pair {
         let now = Now { time: Time::ZERO, wall_ms: 1_800_000_000_000 };
-        let mut recovered = Recovered::nothing();
         recovered.raft.quorum_state = Some(ElectionState::default());
         let mut actions = Vec::new();
         let node = Node::new(config, recovered, now, &mut actions);
@@ -369,20 +372,32 @@ fn cluster_action_is_enough_to_compare_quorums() {
     assert!(is_denied("alice", true));
 }
 
-/// Each controller may have its own user. The leader learns them from the fetches.
+/// Each controller may have its own user. The leader learns them from the fetches, and forgets that of a removed voter.
 #[test]
 fn acl_that_denies_another_controllers_user_is_refused() {
     let mut config = two_voters();
-    let [own, other] = ["controller-1", "controller-2"].map(Principal::user);
+    let [own, other] = ["controller-1", "controller-3"].map(Principal::user);
     config.controller.authorizer = Some(AuthorizerConfig {
         super_users: vec![RequestContext::internal(0).principal],
         allow_everyone_if_no_acl_found: true,
         ..Default::default()
     });
     config.controller.own_login = Some(OwnLogin { user: own, scram: None });
-    let mut pair = Pair::active(config);
+    let third = Uuid::from_u128(333);
+    let voter = |(id, directory_id): (i32, _)| Voter {
+        key: ReplicaKey { id: NodeId(id), directory_id },
+        listeners: vec![Endpoint { name: "CONTROLLER".into(), host: format!("c{id}"), port: 1 }],
+        kraft_version_range: (0, 1),
+    };
+    let voters = [(1, Some(config.raft.directory_id)), (2, None), (3, Some(third))].map(voter);
+    let mut recovered = Recovered::nothing();
+    recovered.raft.voters = vec![(None, VoterSet::new(voters))];
+    recovered.raft.kraft_versions = vec![(None, 1)];
+    let mut pair = Pair::start_on(recovered, config);
+    pair.win();
+    pair.commit();
     let context = |principal| RequestContext { principal, ..RequestContext::internal(3) };
-    let fetch = FetchRequest { replica_id: 2, ..Default::default() };
+    let fetch = FetchRequest { replica_id: 3, ..Default::default() };
     pair.ask_as(context(other), ControllerRequest::Fetch(fetch));
     // The first ACL on the cluster denies it to everybody else.
     let creation = AclCreation {
@@ -396,12 +411,24 @@ fn acl_that_denies_another_controllers_user_is_refused() {
         ..Default::default()
     };
     let request = CreateAclsRequest { creations: vec![creation], ..Default::default() };
-    let token = pair.ask_as(context(Principal::user("admin")), request.into());
+    let token = pair.ask_as(context(Principal::user("admin")), request.clone().into());
     let Some(AnyResponse::CreateAcls(response)) = pair.response(token) else {
         panic!("it is refused at once")
     };
     let text = response.results[0].error_message.as_ref().expect("a reason").to_string();
-    assert!(text.contains("First add User:controller-2 to super.users"), "{text}");
+    assert!(text.contains("First add User:controller-3 to super.users"), "{text}");
+
+    let removal =
+        RemoveRaftVoterRequest { voter_id: 3, voter_directory_id: third, ..Default::default() };
+    pair.ask(0, removal.into());
+    // The leader waits until voter 2 has shown that it works.
+    for _ in 0..3 {
+        pair.fetch_all();
+    }
+    pair.commit();
+    assert_eq!(pair.node.raft().voters().len(), 2);
+    pair.ask_as(context(Principal::user("admin")), request.into());
+    assert_eq!(pair.appends(), 1, "{:?}", pair.actions);
 }
 
 /// Voter 1 was offline for a long time. The leader has a thousand committed records, and its first response contains

@@ -43,6 +43,8 @@ pub struct Config {
     pub is_controller: bool,
     /// The kraft.version range this node supports: (0, 1).
     pub kraft_version_range: (u16, u16),
+    /// How many epochs requests may add to a voter's epoch right after its start (`epoch_limit.rs`).
+    pub epoch_credit: u32,
     /// Seeds jitter and election timeouts.
     pub seed: u64,
     /// Seeds the passes that a leader gives its voters. No value that other nodes can see may be derived from it.
@@ -74,6 +76,7 @@ impl Config {
             auto_join: false,
             is_controller: true,
             kraft_version_range: (0, 1),
+            epoch_credit: 500,
             seed: 0,
             secret_seed: 0,
             #[cfg(feature = "mutants")]

@@ -48,6 +48,7 @@ macro_rules! epoch_request_handler {
                 _ => return respond(cx, token, refuse(ErrorCode::InvalidRequest)),
             };
             let error = self.$judge(cx, request, partition);
+            self.charge_request();
             let leader = match error {
                 Some(ErrorCode::InvalidVoterKey) => NamedLeader::unrelated(partition.leader_epoch),
                 _ => self.leader_for(listener),
@@ -205,7 +206,7 @@ impl Raft {
             other = None;
         }
         let impossible =
-            leader.0 < 0 || leader == self.config.node_id || !self.is_plausible_epoch(cx, epoch);
+            leader.0 < 0 || leader == self.config.node_id || !self.is_plausible_request(cx, epoch);
         (impossible || other.is_some()).then_some(ErrorCode::InvalidRequest)
     }
 

@@ -5,16 +5,26 @@
 //! Those voters call this replica by the id of its directory. But any client can read that id in a DescribeQuorum response, so
 //! such a call is only a reason to ask the configured controllers. This replica gives up leadership once one of them counts it
 //! as a voter, together with voters that its log does not know.
+//!
+//! The later voters may also be former ones that were added again. Their vote requests then show logs that go beyond the record
+//! that left this replica alone.
 
+use crate::mutant::mutated;
 use crate::peers::Outstanding;
 use crate::raft::{Cx, Raft};
 use crate::same_quorum::names_as_voter;
-use quorate_base::{Epoch, NodeId, Time, Uuid};
+use bytes::Bytes;
+use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
+use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use std::time::Duration;
 
+/// In a DescribeQuorum response of an only voter: the offset after the last change of the voters, as an i64.
+const ALONE_SINCE: u32 = 20_486;
 /// The minimum time between two queries, however often this replica is called.
 const ASK_AT_MOST: Duration = Duration::from_secs(1);
+/// How long a candidate with a longer log is remembered.
+const CANDIDATE_MEMORY: Duration = Duration::from_secs(60);
 
 /// What the only voter knows about voters that its log lacks.
 #[derive(Clone, Copy, Default, Debug)]
@@ -25,6 +35,8 @@ pub(crate) struct LaterMembers {
     ask_at: Time,
     /// A controller has confirmed that there are other voters. Until then this replica does not lead.
     pub outdated_until: Time,
+    /// The last two candidates that have seen this replica alone and still count as voters, the later one first.
+    candidates: [Option<(NodeId, Time)>; 2],
 }
 
 impl Raft {
@@ -34,6 +46,59 @@ impl Raft {
             && self.has_known_directory(sender)
             && sender != self.config.node_id;
         self.is_of_other_quorum(sender, epoch) && !is_member
+    }
+
+    /// Notes a candidate whose log ends at `end`. True if it belongs to a quorum that has grown from this log, and that can elect a
+    /// leader without this replica.
+    ///
+    /// One such candidate shows nothing: this replica may have added it, and crashed before that record was synced. Then the candidate
+    /// has to learn this replica's epoch. But a second voter is added only after that sync.
+    pub(crate) fn note_grown_quorum(
+        &mut self,
+        now: Time,
+        (candidate, epoch): (NodeId, Epoch),
+        end: OffsetAndEpoch,
+    ) -> bool {
+        if self.was_recovered_since(epoch)
+            || self.mark.alone_since.is_none_or(|since| end < since)
+            || mutated!(self, OutbidsFormerVoters)
+        {
+            return false;
+        }
+        let [last, other] = &mut self.lone_voter.later_members.candidates;
+        if last.is_some_and(|(id, _)| id != candidate) {
+            *other = *last;
+        }
+        *last = Some((candidate, now));
+        other.is_some_and(|(_, at)| now < at + CANDIDATE_MEMORY)
+    }
+
+    /// Remembers since when this replica is the only voter. That is saved with the committed offset, because a snapshot does not
+    /// show it.
+    pub(crate) fn note_alone_since(&mut self) {
+        let end = self.history.last_change().filter(|_| self.is_only_voter()).map(|it| it + 1);
+        self.mark.alone_since = end.and_then(|offset| {
+            let epoch = || Some(OffsetAndEpoch { offset, epoch: self.log.epoch_before(offset)? });
+            self.mark.alone_since.or_else(epoch)
+        });
+    }
+
+    /// Adds the tagged field to the response of an only voter.
+    pub(crate) fn add_alone_since(&self, tags: &mut UnknownTags) {
+        if let Some(since) = self.mark.alone_since {
+            tags.insert(ALONE_SINCE, Bytes::copy_from_slice(&since.offset.to_be_bytes()));
+        }
+    }
+
+    /// Whether a leader has been the only voter since an offset after which this replica has committed other voters. Then that
+    /// leader runs on an old copy, however long its log has become since.
+    pub(crate) fn has_outgrown(&self, described: &PartitionData) -> bool {
+        let told = described.unknown_tags.iter().find(|(tag, _)| *tag == ALONE_SINCE);
+        let since = told.and_then(|(_, it)| Some(Offset::from_be_bytes(it[..].try_into().ok()?)));
+        let floor = self.committed_floor();
+        since.is_some_and(|it| it <= floor)
+            && self.history.at(floor).len() > 1
+            && !mutated!(self, TrustsOldLoneVoter)
     }
 
     /// A node calls this replica by the id of its directory. If this log does not know the node, the configured controllers are

@@ -478,7 +478,7 @@ impl AsFollower<'_> {
         {
             let why = format!(
                 "node {leader} seems to lead another quorum: its voters are {voters:?}, and most of the voters that this node knows are \
-                 not among them. Their directories may have been formatted again. The logs cannot be compared, because the records were \
+                 not among them. Their directories may have been formatted again, or its disk is an old copy. The logs cannot be compared, because the records were \
                  replaced by a snapshot. This node keeps its log and does not follow. {AFTER_RECOVERY}"
             );
             self.refuse_leader(cx);

@@ -81,6 +81,12 @@ pub enum Mutant {
     WaitsForMovedLeader,
     /// Once the log has reached the limit for epochs, a voter accepts epochs far above it.
     WidensEpochLimit,
+    /// One request can raise a voter's epoch to the limit.
+    TakesAnyStepFromRequests,
+    /// An old copy of the only voter's disk takes the epochs of former voters that were added again since.
+    OutbidsFormerVoters,
+    /// A voter takes an old copy of the only voter's disk for its own quorum, because that copy knows it as a former voter.
+    TrustsOldLoneVoter,
     /// A voter calls any address in a request that also names a known one.
     TrustsAnyKnownEndpoint,
     /// On a slow disk, a voter that has refused a shorter log starts an election before that candidate can have won.

@@ -152,6 +152,8 @@ impl Raft {
             config.election_backoff_max,
             Prng::new(prng.next_u64()),
         );
+        let epoch_check =
+            crate::epoch_limit::EpochCheck::new(config.epoch_credit, state.epoch, now.time);
         let mut raft = Raft {
             prng,
             history,
@@ -169,7 +171,7 @@ impl Raft {
             no_pre_vote: BTreeSet::new(),
             failed_elections: 0,
             suspected_leader: None,
-            epoch_check: Default::default(),
+            epoch_check,
             no_suspicion_until: now.time,
             discovery_turn: 0,
             installing: None,
@@ -359,6 +361,7 @@ impl Raft {
         }
         let committed = self.high_watermark.map(|hw| self.history.at(hw));
         self.was_voter |= committed.is_some_and(|set| set.contains(self.config.local_key()));
+        self.note_alone_since();
         self.poll_static_lists(cx);
         self.as_leader().respond_to_overdue_fetches(cx);
         self.poll_recovery(cx);

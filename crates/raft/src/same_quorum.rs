@@ -113,7 +113,8 @@ impl Raft {
             .collect();
         // `quorate recover` gives up most voters on purpose.
         let was_recovered = told_recovery(described).is_some_and(|it| it > self.log.last_epoch());
-        was_recovered || named.contains(&me.id) || named.len() * 2 >= known.len()
+        let knows_enough = named.contains(&me.id) || named.len() * 2 >= known.len();
+        was_recovered || knows_enough && !self.has_outgrown(described)
     }
 
     /// The known voters as a list, for the file. Voters that are removed later stay in it: they may not have heard of their
@@ -190,6 +191,7 @@ impl Raft {
             bytes.put_u128(key.directory_id.unwrap_or_default().as_u128());
         }
         tags.insert(VOTER_DIRECTORIES, bytes.freeze());
+        self.add_alone_since(&mut tags);
         tags
     }
 }

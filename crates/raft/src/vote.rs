@@ -35,6 +35,7 @@ impl Raft {
             return respond(cx, token, whole(ErrorCode::InvalidRequest));
         };
         let result = self.decide_vote(cx, NodeId::known(request.voter_id), ask);
+        self.charge_request();
         let leader = match result {
             Err(ErrorCode::InvalidVoterKey) => NamedLeader::unrelated(ask.replica_epoch),
             // An observer names the epoch of its log. But a candidate only counts a vote with its own epoch.
@@ -90,7 +91,7 @@ impl Raft {
             || request.replica_id < 0
             || request.last_offset_epoch > request.replica_epoch
             || (!request.pre_vote && request.last_offset_epoch == request.replica_epoch)
-            || !self.is_plausible_epoch(cx, request.replica_epoch);
+            || !self.is_plausible_request(cx, request.replica_epoch);
         if malformed {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -100,7 +101,10 @@ impl Raft {
         };
         let (sender, epoch) = (candidate.id, request.replica_epoch);
         self.note_later_member(cx, sender, epoch, request.voter_directory_id);
-        let is_me = !self.is_about_to_lead_alone()
+        let remote =
+            OffsetAndEpoch { offset: request.last_offset, epoch: request.last_offset_epoch };
+        let is_me = !self.note_grown_quorum(cx.now.time, (sender, epoch), remote)
+            && !self.is_about_to_lead_alone()
             && self.is_me(voter, request.voter_directory_id)
             && !self.is_of_stranger(sender, epoch, request.voter_directory_id);
         if !is_me && !mutated!(self, LearnsFromStrangers) {
@@ -125,8 +129,6 @@ impl Raft {
         if !is_me {
             return Err(ErrorCode::InvalidVoterKey);
         }
-        let remote =
-            OffsetAndEpoch { offset: request.last_offset, epoch: request.last_offset_epoch };
         self.note_candidate(cx, candidate, remote);
         let granted = self.can_grant_vote(cx.now.time, candidate, remote, request.pre_vote);
         // The leader's own vote request may arrive again, late. That must not end the follower's fetches.

@@ -8,6 +8,7 @@ use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
 
 /// The tagged field in which Quorate's leaders name the voters that they have known.
 const VOTER_DIRECTORIES: u32 = 20_480;
+const ALONE_SINCE: u32 = 20_486;
 
 #[test]
 fn new_quorum_with_a_known_directory_id_replaces_nothing() {
@@ -20,8 +21,20 @@ fn removed_voter_recognises_its_quorum_by_former_voters() {
     assert!(takes_snapshot_of_three(&[key(2), key(3)]), "half of those that it knows are enough");
 }
 
-/// Voter 1 of 1, 2 and 3 follows node 3, which is the only voter now and has known these voters.
+/// Voters 1 and 2 were removed and added again. Node 3 runs on a copy from the time in between, and its log has become the longer one.
+#[test]
+fn old_copy_of_the_only_voter_replaces_nothing() {
+    let known = [key(1), key(2), key(3)];
+    assert!(!takes_snapshot(&known, Some(10)));
+    assert!(takes_snapshot(&known, Some(11)), "the others were removed after this log ended");
+}
+
 fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {
+    takes_snapshot(known, None)
+}
+
+/// Voter 1 of 1, 2 and 3 follows node 3, which is the only voter now and has known these voters.
+fn takes_snapshot(known: &[ReplicaKey], alone_since: Option<i64>) -> bool {
     let setup = Setup {
         dynamic: true,
         committed: Some(at(10, 4)),
@@ -44,7 +57,7 @@ fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {
                 PeerRequest::FetchSnapshot(_) => return true,
                 PeerRequest::Fetch(_) => next.extend(one.respond_to_fetch(rpc, offer.clone())),
                 PeerRequest::DescribeQuorum(_) => {
-                    next.extend(one.respond(rpc, describes_three(known)));
+                    next.extend(one.respond(rpc, describes_three(known, alone_since)));
                 }
                 _ => {}
             }
@@ -54,7 +67,7 @@ fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {
     false
 }
 
-fn describes_three(known: &[ReplicaKey]) -> PeerResponse {
+fn describes_three(known: &[ReplicaKey], alone_since: Option<i64>) -> PeerResponse {
     let PeerResponse::DescribeQuorum(mut response) = described(3, 6, key(3).directory_id) else {
         unreachable!()
     };
@@ -65,6 +78,9 @@ fn describes_three(known: &[ReplicaKey]) -> PeerResponse {
         known.iter().flat_map(|key| [&key.id.0.to_be_bytes()[..], &directory(key)].concat());
     let mut tags = UnknownTags::default();
     tags.insert(VOTER_DIRECTORIES, named.collect::<Vec<u8>>().into());
+    if let Some(offset) = alone_since {
+        tags.insert(ALONE_SINCE, offset.to_be_bytes().to_vec().into());
+    }
     partition.unknown_tags = tags;
     PeerResponse::DescribeQuorum(response)
 }

@@ -117,3 +117,31 @@ fn voter_without_leader_names_its_voters_to_controllers() {
         assert_eq!(voters, if names_voters { vec![1, 2, 3] } else { Vec::new() });
     }
 }
+
+/// The quorum had shrunk to this voter when the disk was copied. Voters 2 and 3 were added again afterwards.
+#[test]
+fn old_copy_does_not_outbid_former_voters_that_were_added_again() {
+    let (mut one, _) = Setup {
+        dynamic: true,
+        voters: vec![NodeId(1)],
+        state: Some(epoch(4)),
+        committed: Some(at(10, 4)),
+        known_voters: [1, 2, 3].map(key).to_vec(),
+        ..Setup::default()
+    }
+    .start();
+    let mut is_outbid = |candidate: i32, log| {
+        let next = one.raft.epoch() + 1;
+        let directory = directory(NodeId(1));
+        one.vote(Ask { log, directory, ..vote(candidate, next) });
+        if !one.raft.is_leader() {
+            one.until(Role::Leader);
+        }
+        one.raft.epoch() > next
+    };
+    // It may have been added just before a crash.
+    assert!(is_outbid(2, at(500, 4)) && is_outbid(2, at(500, 4)));
+    assert!(!is_outbid(3, at(500, 4)) && !is_outbid(2, at(500, 4)));
+    // This one has never learned of its removal.
+    assert!(is_outbid(3, at(1, 2)));
+}

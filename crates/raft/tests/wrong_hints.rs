@@ -373,3 +373,34 @@ fn leader_has_a_limited_number_of_listeners() {
     let actions = replica(epoch(4)).ask(1, PeerRequest::BeginQuorumEpoch(request));
     assert!(answered(&actions).error_codes().contains(&ErrorCode::InvalidRequest.code()));
 }
+
+fn just_started() -> Replica {
+    Setup { state: Some(epoch(4)), has_just_started: true, ..Setup::default() }.start().0
+}
+
+/// One request once raised the epoch above that of any restore. Brokers then could not join a restored quorum.
+#[test]
+fn requests_raise_the_epoch_more_slowly_than_restores_do() {
+    let mut one = just_started();
+    let accepts = |one: &mut Replica, step| {
+        let epoch = one.raft.epoch() + step;
+        one.vote(vote(2, epoch)).0.error_code == 0 && one.raft.epoch() == epoch
+    };
+    assert!(!accepts(&mut one, 501));
+    one.ask(1, begin_at(2, 1_000_000, "n2"));
+    assert_eq!(one.raft.epoch(), 4);
+    assert!(accepts(&mut one, 499) && accepts(&mut one, 1) && !accepts(&mut one, 1));
+    one.ms += 20_000;
+    assert!(!accepts(&mut one, 11) && accepts(&mut one, 10));
+}
+
+/// The quorum was restored, or this voter was down for very long.
+#[test]
+fn epoch_from_a_response_needs_no_credit_and_leaves_some() {
+    let mut one = just_started();
+    let requested = one.until(Role::Prospective);
+    one.respond(sent_votes(&requested)[0].0, granted(60_000_000));
+    assert_eq!(one.raft.epoch(), 60_000_000);
+    assert_ne!(one.vote(vote(2, 60_000_400)).0.error_code, 0);
+    assert_eq!(one.vote(vote(2, 60_000_001)).0.error_code, 0);
+}

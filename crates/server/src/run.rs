@@ -209,7 +209,7 @@ fn log_recovery(dir: &NodeDir) {
 async fn bind_all(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
     let mut all = Vec::new();
     for listener in &config.listeners {
-        let bound = accept::bind(listener, config.network.listen_backlog).await;
+        let bound = accept::bind(listener, config.network.socket).await;
         all.push(bound.map_err(|why| StartError::Listen { listener: listener.clone(), why })?);
     }
     Ok(all)

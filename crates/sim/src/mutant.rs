@@ -80,6 +80,9 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (TakesDeletedLogForNew, 0..300, Some(RemovesAllLogs)),
         (WaitsForMovedLeader, 0..300, Some(MovesTwoVoters)),
         (WidensEpochLimit, 0..300, Some(OpensPort)),
+        (TakesAnyStepFromRequests, 0..100, Some(OpensPort)),
+        (OutbidsFormerVoters, 0..300, Some(PutsFirstDiskBack)),
+        (TrustsOldLoneVoter, 0..300, Some(PutsFirstDiskBack)),
         (TrustsAnyKnownEndpoint, 0..100, Some(OpensPort)),
         (HurriesOnSlowDisks, 0..300, Some(UsesSlowDisks)),
         (MisreadsEarlierFetch, 70..2_000, None),
@@ -93,6 +96,7 @@ const IN_STORAGE: &[Search<quorate_storage::Mutant>] = {
     &[
         (ExpectsPagesInOrder, 160..2_000, Some(UsesSlowDisks)),
         (TrustsCopiedLog, 0..300, Some(CopiesOtherLog)),
+        (TrustsCopiedMark, 0..300, Some(CopiesOtherLog)),
         (OverlooksRemovedMark, 0..300, Some(RemovesAllLogs)),
     ]
 };

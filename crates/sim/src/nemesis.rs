@@ -323,12 +323,7 @@ impl World {
             if voters.len() < 2 || self.options.without_pre_vote.contains(&subject) {
                 return;
             }
-            AnyRequest::RemoveRaftVoter(RemoveRaftVoterRequest {
-                cluster_id: cluster_id(),
-                voter_id: subject.0,
-                voter_directory_id: known.unwrap_or(self.hosts[&subject].directory_id),
-                ..Default::default()
-            })
+            remove_voter(subject, known.unwrap_or(self.hosts[&subject].directory_id))
         };
         self.operator_asks(leader, &request, &format!("{fault:?} c{subject}"));
     }
@@ -401,6 +396,15 @@ pub(crate) fn add_voter(id: NodeId, directory: Uuid) -> AnyRequest {
             ..Default::default()
         }],
         ack_when_committed: true,
+        ..Default::default()
+    })
+}
+
+pub(crate) fn remove_voter(id: NodeId, directory: Uuid) -> AnyRequest {
+    AnyRequest::RemoveRaftVoter(RemoveRaftVoterRequest {
+        cluster_id: cluster_id(),
+        voter_id: id.0,
+        voter_directory_id: directory,
         ..Default::default()
     })
 }

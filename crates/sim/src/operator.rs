@@ -193,7 +193,7 @@ impl Options {
             self.voter_count = *pick(p, &[1, 1, 2, 3]);
         }
         if first == Mistake::PutsFirstDiskBack {
-            (self.voter_count, self.observer_count) = (1, 2);
+            (self.voter_count, self.observer_count) = *pick(p, &[(1, 2), (3, 0)]);
         }
         self.is_repaired_late = first.needs_late_repair()
             || self.mistakes.len() == 1 && first.is_tolerated() && p.chance(1, 2);

@@ -186,6 +186,7 @@ fn settle(world: &mut World) {
     world.note("--", &format!("SETTLED under c{leader} in epoch {epoch}"));
     let end = world.now + STAY;
     if world.options.mistakes.contains(&Mistake::OpensPort) {
+        world.check_epoch_for_restore(epoch);
         world.speak_for_leader(leader, epoch);
     }
     while world.advance(end) {}

@@ -25,12 +25,26 @@ const PROBE: &str = "quorate.probe.tmp";
 pub struct CommittedStore {
     disk: Arc<dyn Disk>,
     path: PathBuf,
+    owner: Option<ReplicaKey>,
 }
 
 impl CommittedStore {
     /// The mark of the log directory `root`.
     pub fn new(disk: Arc<dyn Disk>, root: &Path) -> CommittedStore {
-        CommittedStore { disk, path: root.join(COMMITTED) }
+        CommittedStore { disk, path: root.join(COMMITTED), owner: None }
+    }
+
+    /// The same file, as that of this node and directory. Each saved mark names them.
+    pub(crate) fn of_replica(self, owner: ReplicaKey) -> CommittedStore {
+        CommittedStore { owner: Some(owner), ..self }
+    }
+
+    /// Whether the file names another owner: then somebody has copied it here. Tools and earlier releases name none.
+    pub(crate) fn is_copy(&self) -> Result<bool, StorageError> {
+        let text = read_text(self.disk.as_ref(), &self.path)?;
+        let json = text.and_then(|text| serde_json::from_str::<Value>(&text).ok());
+        let named = json.and_then(|json| parse_voter(json.get("owner")?));
+        Ok(named.is_some() && named != self.owner)
     }
 
     /// Path of the file.
@@ -52,7 +66,7 @@ impl CommittedStore {
     /// disk has not synced yet, so save the lower of the high watermark and [`crate::LogWriter::synced_end`].
     /// Otherwise, after a power cut the node would refuse to start, because committed records are missing.
     pub fn save(&self, mark: impl Into<CommittedMark>) -> Result<(), StorageError> {
-        let text = committed_text(&mark.into());
+        let text = committed_text(&mark.into(), self.owner);
         replace_file(self.disk.as_ref(), &self.path, text.as_bytes())
     }
 
@@ -69,26 +83,31 @@ impl CommittedStore {
     }
 }
 
-fn committed_text(mark: &CommittedMark) -> String {
+fn committed_text(mark: &CommittedMark, owner: Option<ReplicaKey>) -> String {
     let fields = committed_fields(mark);
     let crc = crc32c::crc32c(fields.as_bytes());
-    if mark.acknowledged.is_empty() {
-        return format!("{{{fields},\"crc\":{crc}}}\n");
-    }
-    // Earlier releases would reject a checksum that covers this field. A wrong number in it can only delay an election.
+    // Earlier releases would reject a checksum that covers the next fields. A wrong value in them loses no record.
+    let owner = owner.map_or(String::new(), |it| format!(",\"owner\":{}", voter_text(&it)));
     let offsets = mark.acknowledged.iter().map(|(id, offset)| format!("\"{id}\":{offset}"));
-    let offsets = offsets.collect::<Vec<_>>().join(",");
-    format!("{{{fields},\"crc\":{crc},\"acknowledged\":{{{offsets}}}}}\n")
+    let acknowledged = match offsets.collect::<Vec<_>>().as_slice() {
+        [] => String::new(),
+        offsets => format!(",\"acknowledged\":{{{}}}", offsets.join(",")),
+    };
+    let alone = mark.alone_since.map_or(String::new(), |it| {
+        format!(",\"aloneSinceOffset\":{},\"aloneSinceEpoch\":{}", it.offset, it.epoch)
+    });
+    format!("{{{fields},\"crc\":{crc}{owner}{acknowledged}{alone}}}\n")
+}
+
+fn voter_text(voter: &ReplicaKey) -> String {
+    let directory = voter.directory_id.unwrap_or(Uuid::ZERO);
+    format!("{{\"voterId\":{},\"directoryId\":\"{directory}\"}}", voter.id)
 }
 
 fn committed_fields(mark: &CommittedMark) -> String {
     let OffsetAndEpoch { offset, epoch } = mark.end;
     let held = mark.held.map_or(String::new(), |held| format!(",\"heldOffset\":{held}"));
-    let voter = |voter: &ReplicaKey| {
-        let directory = voter.directory_id.unwrap_or(Uuid::ZERO);
-        format!("{{\"voterId\":{},\"directoryId\":\"{directory}\"}}", voter.id)
-    };
-    let voters: Vec<String> = mark.voters.iter().map(voter).collect();
+    let voters: Vec<String> = mark.voters.iter().map(voter_text).collect();
     let voters = match voters.as_slice() {
         [] => String::new(),
         voters => format!(",\"voters\":[{}]", voters.join(",")),
@@ -137,6 +156,9 @@ pub fn parse_committed(text: &str) -> Result<CommittedMark, String> {
         acknowledged: acknowledged
             .filter_map(|(id, offset)| Some((NodeId(id.parse().ok()?), offset.as_i64()?)))
             .collect(),
+        alone_since: number("aloneSinceOffset")
+            .zip(epoch_of("aloneSinceEpoch"))
+            .map(|(offset, epoch)| OffsetAndEpoch { offset, epoch }),
     };
     let crc = crc32c::crc32c(committed_fields(&mark).as_bytes());
     if json.get("crc").and_then(Value::as_u64) != Some(u64::from(crc)) {
@@ -191,6 +213,7 @@ mod tests {
                 refused_recovery,
                 refused_epoch: held.map(|_| 43),
                 last_recovery: held.map(|_| 20_042),
+                alone_since: held.map(|offset| OffsetAndEpoch { offset, epoch: 3 }),
                 acknowledged: held
                     .iter()
                     .flat_map(|it| [(NodeId(1), *it), (NodeId(20), 7)])
@@ -205,7 +228,7 @@ mod tests {
     fn damaged_mark_is_a_bad_file() {
         let disk = MemDisk::new();
         let store = store(&disk);
-        let whole = committed_text(&MARK.into());
+        let whole = committed_text(&MARK.into(), None);
         let damaged = [
             String::new(),
             "\0".repeat(whole.len()),

@@ -9,6 +9,8 @@ pub enum Mutant {
     ExpectsPagesInOrder,
     /// A log that was copied without `quorate.vote` counts as the voter's own.
     TrustsCopiedLog,
+    /// A log that was copied with another voter's `quorate.committed` counts as the voter's own.
+    TrustsCopiedMark,
     /// A log without a committed mark counts as complete, although Quorate has voted in this directory.
     OverlooksRemovedMark,
 }

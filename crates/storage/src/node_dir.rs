@@ -112,7 +112,8 @@ pub fn open_node_dir(
 
     let snapshots = Snapshots::new(disk.clone(), &dir).of_cluster(&meta.cluster_id)?;
     let newest_snapshot = snapshots.newest()?;
-    let committed_store = CommittedStore::new(disk.clone(), root);
+    let local = ReplicaKey { id: meta.node_id, directory_id: Some(directory_id) };
+    let committed_store = CommittedStore::new(disk.clone(), root).of_replica(local);
     let (mut mark, damaged_mark) = match committed_store.load() {
         Ok(mark) => (mark, None),
         Err(error @ StorageError::BadFile { .. }) => (None, Some(error.to_string())),
@@ -123,7 +124,14 @@ pub fn open_node_dir(
     log.remember_identity(root.join(META_PROPERTIES))?;
     log.keep_newest_snapshot_open()?;
     recovery.damaged_mark = damaged_mark;
-    if mark.is_none() {
+    if let Some(copied) = &mark {
+        if committed_store.is_copy()? && !mutated!(TrustsCopiedMark) {
+            // The copy is right about what is committed. But this node's former disk may have acknowledged more.
+            election.recovering = true;
+            votes.save_own(&election)?;
+            committed_store.save(copied.clone())?;
+        }
+    } else {
         // From now on, a log that a power cut left broken can be distinguished from a damaged one.
         let mut first = CommittedMark::from(newest_snapshot.unwrap_or_default());
         // Quorate saves a mark before its first vote. Whatever removed the mark may have removed records too.
@@ -135,8 +143,7 @@ pub fn open_node_dir(
             votes.save_own(&election)?;
             if log.log_end() == 0 {
                 // A mark with voters says that this log was deleted, and is not new.
-                first.voters =
-                    vec![ReplicaKey { id: meta.node_id, directory_id: Some(directory_id) }];
+                first.voters = vec![local];
                 mark = Some(first.clone());
             }
         }

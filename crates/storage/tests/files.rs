@@ -205,6 +205,30 @@ fn copy_of_another_nodes_directory_is_rejected() {
     assert_eq!(error.exit_code(), 3);
 }
 
+/// The same, and the vote files are deleted. The copy may lack records that the lost disk has acknowledged.
+#[test]
+fn copy_with_another_nodes_committed_mark_has_to_catch_up() {
+    let disk = load_fixture("4.3.0/controller-1");
+    let dir = open(&disk, 1).unwrap();
+    dir.committed_store.save(dir.log_end).unwrap();
+    let mark = Some(dir.log_end.into());
+    drop(dir);
+    disk.remove(Path::new("/__cluster_metadata-0/quorum-state")).unwrap();
+    assert!(!open(&disk, 1).unwrap().election.recovering);
+    let meta = text(&disk, "/meta.properties");
+    write(&disk, "/meta.properties", &meta.replace("node.id=1", "node.id=3"));
+    // A restart changes nothing.
+    for _ in 0..2 {
+        let dir = open(&disk, 3).unwrap();
+        assert_eq!((dir.election.recovering, &dir.committed), (true, &mark));
+    }
+    let dir = open(&disk, 3).unwrap();
+    let caught_up = ElectionState { recovering: false, ..dir.election.clone() };
+    dir.votes.save(&caught_up, QuorumStateVersion::V1).unwrap();
+    drop(dir);
+    assert!(!open(&disk, 3).unwrap().election.recovering);
+}
+
 #[test]
 fn vote_survives_loss_of_either_file() {
     let disk = MemDisk::new();

@@ -236,8 +236,6 @@ pub(super) static BROKERS: &[Setting] = &[
     int("share.coordinator.write.timeout.ms").default("5000"),
     int("share.fetch.purgatory.purge.interval.requests").default("1000"),
     long("socket.connection.setup.timeout.max.ms").default("30000"),
-    int("socket.receive.buffer.bytes").default("102400"),
-    int("socket.send.buffer.bytes").default("102400"),
     boolean("ssl.allow.dn.changes").default("false"),
     boolean("ssl.allow.san.changes").default("false"),
     class("ssl.engine.factory.class").dynamic(),

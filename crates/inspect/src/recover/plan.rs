@@ -338,7 +338,7 @@ fn pick_voters(
     }
     let known = kept.log.voters.as_ref().map(|it| it.voters.as_slice()).unwrap_or_default();
     let mut voters = Vec::new();
-    for id in ids {
+    for id in ids.iter().copied() {
         let mut voter = match known.iter().find(|voter| voter.key.id == id) {
             Some(voter) => voter.clone(),
             None if id == target.key.id => Voter {
@@ -360,6 +360,20 @@ fn pick_voters(
         }
         if let Some(change) = request.endpoints.iter().find(|it| it.id == id) {
             let name = change.name.clone().or_else(|| listener_name(known, id));
+            let used: BTreeSet<&str> =
+                known.iter().flat_map(|it| &it.endpoints).map(|it| it.name.as_str()).collect();
+            let is_used = |name: &String| used.iter().any(|it| it.eq_ignore_ascii_case(name));
+            let keeps_name = |it: &NodeId| {
+                !request.endpoints.iter().any(|other| other.id == *it && other.name == name)
+            };
+            if let Some(name) = name.as_ref().filter(|it| !used.is_empty() && !is_used(it))
+                && let Some(other) = ids.iter().find(|it| keeps_name(it))
+            {
+                return wrong(format!(
+                    "--set-endpoint gives voter {id} the listener {name}, but voter {other} does not get it, so they cannot call \
+                     each other. The voters have used {used:?}. Leave the name out, or give the new one to all voters"
+                ));
+            }
             let (host, port) = (change.host.clone(), change.port);
             let name = name.unwrap_or_else(|| "CONTROLLER".to_owned());
             voter.endpoints = vec![VoterEndpoint { name, host, port }];

@@ -87,6 +87,8 @@ pub struct Setup {
     pub refused_epoch: Option<i32>,
     /// `None`: there is no committed mark, or it is older than this field.
     pub last_recovery: Option<i32>,
+    /// Without this, the replica has credit for any epoch, like one that has been running for years.
+    pub has_just_started: bool,
 }
 
 impl Default for Setup {
@@ -110,6 +112,7 @@ impl Default for Setup {
             refused_recovery: None,
             refused_epoch: None,
             last_recovery: None,
+            has_just_started: false,
         }
     }
 }
@@ -136,6 +139,9 @@ impl Setup {
         config.listeners.extend(self.more_listeners);
         config.bootstrap_servers = self.bootstrap_servers;
         config.auto_join = self.auto_join;
+        if !self.has_just_started {
+            config.epoch_credit = u32::MAX;
+        }
         config.is_controller = self.is_controller;
         config.fetch_max_bytes = self.fetch_max_bytes;
         let recovered = RecoveredState {

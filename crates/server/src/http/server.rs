@@ -12,6 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use quorate_config::SocketSizes;
 use quorate_config::address::{Listener, network};
 use quorate_security::ReloadingTlsConfig;
 use std::convert::Infallible;
@@ -61,7 +62,9 @@ pub type HttpTls = Option<Arc<ReloadingTlsConfig<ServerConfig>>>;
 
 /// Opens the socket.
 pub async fn bind(listener: &Listener) -> io::Result<BoundListener> {
-    accept::bind(listener, 64).await
+    let buffer = Some(102_400);
+    let sizes = SocketSizes { backlog: 64, receive_buffer: buffer, send_buffer: buffer };
+    accept::bind(listener, sizes).await
 }
 
 /// Serves until its task is dropped. The caller reloads `tls`.

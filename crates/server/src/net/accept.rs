@@ -1,6 +1,7 @@
 //! Listening sockets.
 
 use super::{ConnectionContext, connection};
+use quorate_config::SocketSizes;
 use quorate_config::address::Listener;
 use quorate_metadata::Str;
 use std::io;
@@ -8,13 +9,6 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
-
-/// Limits how much of an unread response the operating system buffers. This is the default of Kafka's
-/// `socket.send.buffer.bytes`. Without a limit the system buffers several megabytes per connection, which count
-/// towards a container's memory limit.
-const SEND_BUFFER_BYTES: u32 = 102_400;
-/// Kafka's default too. Without a limit, the system grows the buffer to many megabytes for a client that keeps sending.
-const RECEIVE_BUFFER_BYTES: u32 = 102_400;
 
 /// The minimum length of the system's accept queue, even if `socket.listen.backlog.size` is lower (Kafka's default is
 /// 50). If the queue is full, new clients retry after a second, and one of them may be another controller.
@@ -37,11 +31,10 @@ impl BoundListener {
 }
 
 /// Opens the socket of a listener.
-pub async fn bind(listener: &Listener, backlog: i32) -> io::Result<BoundListener> {
-    let backlog = u32::try_from(backlog).unwrap_or(0).max(BACKLOG_MIN);
+pub async fn bind(listener: &Listener, sizes: SocketSizes) -> io::Result<BoundListener> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     for address in addresses(listener).await? {
-        match open(address, backlog) {
+        match open(address, sizes) {
             Ok(socket) => {
                 let address = socket.local_addr()?;
                 return Ok(BoundListener { listener: listener.clone(), address, socket });
@@ -62,14 +55,14 @@ async fn addresses(listener: &Listener) -> io::Result<Vec<SocketAddr>> {
     Ok(lookup_host((listener.host.as_str(), listener.port)).await?.collect())
 }
 
-fn open(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
+fn open(address: SocketAddr, sizes: SocketSizes) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
-    // Accepted sockets inherit these.
-    socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
-    socket.set_send_buffer_size(SEND_BUFFER_BYTES)?;
+    // Accepted sockets inherit these. Without them, the system buffers megabytes for each, which count towards a container's limit.
+    sizes.receive_buffer.map(|bytes| socket.set_recv_buffer_size(bytes)).transpose()?;
+    sizes.send_buffer.map(|bytes| socket.set_send_buffer_size(bytes)).transpose()?;
     socket.bind(address)?;
-    socket.listen(backlog)
+    socket.listen(u32::try_from(sizes.backlog).unwrap_or(0).max(BACKLOG_MIN))
 }
 
 /// Accepts connections until its task is dropped. After a temporary error, such as too many open files, it waits and
@@ -124,10 +117,12 @@ fn admit(context: &Arc<ConnectionContext>, stream: TcpStream, from: SocketAddr, 
 #[cfg(test)]
 #[tokio::test]
 async fn accepted_sockets_have_limited_buffers() {
-    let listener = open(SocketAddr::from(([127, 0, 0, 1], 0)), 1).unwrap();
+    let sizes = SocketSizes { backlog: 1, receive_buffer: Some(50_000), send_buffer: Some(60_000) };
+    let listener = open(SocketAddr::from(([127, 0, 0, 1], 0)), sizes).unwrap();
     let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let accepted =
         TcpSocket::from_std_stream(listener.accept().await.unwrap().0.into_std().unwrap());
     // Linux doubles a size that was set, and does not change it afterwards.
-    assert_eq!(accepted.recv_buffer_size().unwrap(), 2 * RECEIVE_BUFFER_BYTES);
+    assert_eq!(accepted.recv_buffer_size().unwrap(), 100_000);
+    assert_eq!(accepted.send_buffer_size().unwrap(), 120_000);
 }

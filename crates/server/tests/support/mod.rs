@@ -43,7 +43,11 @@ pub fn limits() -> NetworkConfig {
         queued_max_bytes: 100 << 20,
         request_arrival_max: Duration::from_secs(30),
         response_reading_max: Duration::from_secs(30),
-        listen_backlog: 50,
+        socket: quorate_config::SocketSizes {
+            backlog: 50,
+            receive_buffer: Some(102_400),
+            send_buffer: Some(102_400),
+        },
         max_idle: None,
         max_connections: usize::MAX,
         max_connections_per_ip: usize::MAX,
@@ -140,7 +144,8 @@ impl TestEdge {
     /// Opens another listener, and returns its address.
     pub fn listen(&self, name: &str) -> SocketAddr {
         let listener = Listener { name: name.into(), host: "127.0.0.1".into(), port: 0 };
-        let bound = self._runtime.block_on(accept::bind(&listener, 50)).expect("a port");
+        let bound =
+            self._runtime.block_on(accept::bind(&listener, limits().socket)).expect("a port");
         let address = bound.address;
         self._runtime.spawn(accept::accept(self.context.clone(), bound));
         address

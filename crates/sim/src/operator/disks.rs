@@ -35,6 +35,10 @@ impl World {
 
     /// The other voters are off meanwhile, so the new quorum gets a longer log than theirs. Its voter counts for them, like an old disk.
     pub(super) fn format_with_old_id(&mut self) -> Option<Duration> {
+        if !self.have_all_saved_a_commit() {
+            // Until then, the others cannot tell which of the two quorums is the first.
+            return Some(Duration::from_millis(200));
+        }
         let id = self.any_voter();
         let pause = self.options.trouble * 3 / 4;
         for other in self.options.voter_ids().filter(|other| *other != id) {
@@ -109,8 +113,7 @@ impl World {
 
     /// No voter may lead after this: its log would lack committed records.
     pub(super) fn remove_all_logs(&mut self) -> Option<Duration> {
-        let has_saved = |id: NodeId| self.saved_mark(id).is_some_and(|it| it.held() > 0);
-        if !self.options.voter_ids().all(has_saved) {
+        if !self.have_all_saved_a_commit() {
             return Some(Duration::from_millis(200));
         }
         let with_marks = self.operator.prng.chance(1, 2);
@@ -124,7 +127,7 @@ impl World {
         None
     }
 
-    /// The copy may lack records that the lost disk has acknowledged. It has `quorum-state`, but not `quorate.vote`.
+    /// The copy may lack records that the lost disk has acknowledged. It has either `quorum-state` or `quorate.committed`.
     pub(super) fn copy_other_log(&mut self) -> Option<Duration> {
         let (id, other) = (self.any_voter(), self.any_voter());
         if id == other {
@@ -142,6 +145,11 @@ impl World {
             copy_file(&from, to, &dir.join(name)).expect("healthy disks");
         }
         to.sync_dir(&dir).expect("a healthy disk");
+        if self.operator.prng.chance(1, 2) {
+            copy_file(&from, to, &Path::new(ROOT).join(COMMITTED)).expect("healthy disks");
+            to.sync_dir(Path::new(ROOT)).expect("a healthy disk");
+            self.remove_file(id, &dir.join(QUORUM_STATE));
+        }
         self.hosts.get_mut(&id).expect("it exists").downloads_from = None;
         self.invariants.of(id).votes_lost(id);
         self.keep_off(id, OFF);
@@ -244,6 +252,10 @@ impl World {
         let mark = self.saved_mark(behind)?;
         let had = mark.held().min(*mark.acknowledged.get(&id)?);
         (has_all(ahead) && self.log_end_on(id, copy)? < had).then_some(ahead)
+    }
+
+    fn have_all_saved_a_commit(&self) -> bool {
+        self.options.voter_ids().all(|id| self.saved_mark(id).is_some_and(|it| it.held() > 0))
     }
 
     pub(super) fn saved_mark(&self, id: NodeId) -> Option<CommittedMark> {

@@ -3,7 +3,7 @@
 
 use crate::options::pick;
 use crate::world::{INTRUDER, OPERATOR, PORT, World, cluster_id, host_name};
-use quorate_base::{Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid, epoch_limit};
+use quorate_base::{Attempt, Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid, epoch_limit};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::{
     BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, VoteRequest,
@@ -24,6 +24,15 @@ impl World {
         let controllers: Vec<NodeId> = self.options.node_ids().collect();
         let prng = &mut self.operator.prng;
         self.operator.target = prng.chance(1, 2).then(|| *pick(prng, &controllers));
+    }
+
+    /// Brokers that have seen the leader's epoch must be able to join a quorum that is restored from an earlier backup.
+    pub fn check_epoch_for_restore(&self, epoch: Epoch) {
+        let restored = Attempt::at(self.wall_ms()).epoch(0, 0);
+        assert!(
+            self.options.mistakes.len() > 1 || restored > Some(epoch),
+            "EPOCHS: requests have raised the epoch to {epoch}, and a restore would begin at {restored:?}"
+        );
     }
 
     /// Tells each follower of a working quorum that the leader has resigned, or has the hostile machine's address. None may believe that.

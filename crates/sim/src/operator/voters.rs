@@ -1,7 +1,7 @@
 //! Mistakes around changes of the voters.
 
 use super::disks::OFF;
-use crate::nemesis::add_voter;
+use crate::nemesis::{add_voter, remove_voter};
 use crate::world::World;
 use quorate_base::{NodeId, Uuid};
 use quorate_node::Event;
@@ -21,10 +21,14 @@ impl World {
         Some(OFF)
     }
 
-    /// Copies the disk of the only voter, and adds two voters. The copy is put back when they have all its records.
+    /// Copies the disk of the only voter, and adds two voters. The copy is put back when they have all its records. If these two are
+    /// voters from the start, they are removed first.
     pub(super) fn put_first_disk_back(&mut self) -> Option<Duration> {
         let (first, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
         if self.operator.copy.is_none() {
+            if self.options.voter_count > 1 && !self.shrink_to(first) {
+                return Some(AGAIN);
+            }
             let copy = self.hosts[&first].disk.fork();
             copy.crash(&mut self.operator.prng);
             self.operator.copy = Some((first, copy));
@@ -49,6 +53,20 @@ impl World {
         self.operator.recovered = Some(first);
         self.invariants.cluster_mut().beyond_all_rules();
         None
+    }
+
+    /// Removes the next other voter. True once `last` leads alone, and has committed that.
+    fn shrink_to(&mut self, last: NodeId) -> bool {
+        let Some(leader) = self.leader() else { return false };
+        let Some(raft) = self.hosts[&leader].process.as_ref().map(|it| it.node.raft()) else {
+            return false;
+        };
+        let Some(id) = raft.voters().ids().into_iter().find(|id| *id != last) else {
+            return leader == last && raft.view().voter_change == Some(false);
+        };
+        let request = remove_voter(id, self.hosts[&id].directory_id);
+        self.operator_asks(leader, &request, &format!("removes c{id}"));
+        false
     }
 
     /// A follower's disk is lost, and its machine stays off. Leadership goes round, and each later leader is asked for the upgrade.

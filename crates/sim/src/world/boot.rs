@@ -451,6 +451,10 @@ impl World {
         config.fetch_snapshot_max_bytes = options.snapshot_chunk_bytes;
         config.fast_failover = options.fast_failover;
         config.auto_join = options.auto_join && options.voters == Voters::Dynamic;
+        if options.seed % 8 < 4 {
+            // As if it had been running for two days.
+            config.epoch_credit = 100_000;
+        }
         config.seed = seed;
         config.secret_seed = !seed;
         #[cfg(feature = "mutants")]
