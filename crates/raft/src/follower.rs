@@ -229,6 +229,11 @@ impl AsFollower<'_> {
         let (leader, resigned) = (state.leader, state.leader_resigned);
         let fetch_deadline = state.fetch_deadline;
         let silent = state.last_fetch.map_or(self.config.fetch_timeout, |at| now.since(at));
+        if lost && (may_stand || !is_voter) && self.installing.is_none() {
+            // This replica leaves its leader below. It may have been too slow itself to notice a failure.
+            self.was_out_of_reach(Some(leader));
+        }
+        let RoleState::Follower(state) = &self.role else { return };
         if may_stand && suspected && resigned && state.start_election_at_once {
             self.report_election(cx, ElectionReason::LeaderResigned(leader));
             self.become_candidate(cx);

@@ -148,7 +148,8 @@ impl Raft {
             .filter(|id| !self.has_known_directory(*id))
             .filter(|id| self.is_of_other_quorum(*id, other.leader_epoch))
             .collect();
-        let Some(first) = unknown.first().copied() else { return false };
+        let first = unknown.first().copied().filter(|_| !mutated!(self, IgnoresLaterMembers));
+        let Some(first) = first else { return false };
         if !self.may_have_later_members(now) || !names_as_voter(other, self.config.local_key()) {
             return false;
         }

@@ -74,7 +74,7 @@ impl Raft {
         let refused = self.refused_logs.get(&id).is_some_and(|until| now < *until);
         let recovered = log.epoch.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP;
         !refused
-            && !self.refuses_as_backup(log)
+            && (!self.refuses_as_backup(log) || mutated!(self, ElectsRestoredLog))
             && (recovered || !self.is_left_behind_by_recovery())
     }
 
@@ -171,7 +171,9 @@ impl AsFollower<'_> {
     /// A node was unreachable. If it is the leader, its disk may be replaced before it returns, and it may then lead
     /// another quorum in the same epoch.
     pub(crate) fn was_out_of_reach(&mut self, node: Option<NodeId>) {
-        if self.compared.is_none_or(|(leader, _)| Some(leader) != node) {
+        if self.compared.is_none_or(|(leader, _)| Some(leader) != node)
+            || mutated!(self, TrustsReturnedLeader)
+        {
             return;
         }
         *self.compared_mut() = None;
@@ -535,7 +537,9 @@ impl AsFollower<'_> {
         self.history_mut().truncate(to);
         self.static_lists_mut().truncate(to);
         // First, so that a power cut in between does not leave an empty log that seems to have been deleted.
-        self.note_emptied_log(cx);
+        if !mutated!(self, TruncatesBeforeSaving) {
+            self.note_emptied_log(cx);
+        }
         cx.push(Action::TruncateLog { to: self.log.end() });
     }
 }

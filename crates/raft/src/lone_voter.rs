@@ -276,8 +276,9 @@ impl Raft {
         // Before it leads, this node also yields to voters that a recovery removed, but that are still working.
         let works = other.high_watermark > 0 && other.current_voters.len() > 1;
         // Nobody is elected without the only voter. So if they count it as one of theirs, its log is an old copy.
-        let has_grown =
-            other.leader_epoch >= self.epoch && names_as_voter(other, self.config.local_key());
+        let has_grown = other.leader_epoch >= self.epoch
+            && names_as_voter(other, self.config.local_key())
+            && !mutated!(self, IgnoresLaterMembers);
         let not_needed = works && (self.is_about_to_lead_alone() || has_grown);
         // This node gives up a log with topics only for the quorum that the log came from. The other quorum may be the
         // mistake: new voters were formatted with this cluster id, or a backup was restored while this node was down.

@@ -87,6 +87,16 @@ pub enum Mutant {
     OutbidsFormerVoters,
     /// A voter takes an old copy of the only voter's disk for its own quorum, because that copy knows it as a former voter.
     TrustsOldLoneVoter,
+    /// The only voter keeps leading, although a controller counts it as one of several voters.
+    IgnoresLaterMembers,
+    /// A voter with records votes for a candidate whose log was restored from a backup since.
+    ElectsRestoredLog,
+    /// A follower does not compare logs again with a leader that was out of reach.
+    TrustsReturnedLeader,
+    /// A broker learns an epoch that only one voter has.
+    TellsBrokersAnyEpoch,
+    /// A replica empties its log, and has not saved that this is no loss.
+    TruncatesBeforeSaving,
     /// A voter calls any address in a request that also names a known one.
     TrustsAnyKnownEndpoint,
     /// On a slow disk, a voter that has refused a shorter log starts an election before that candidate can have won.

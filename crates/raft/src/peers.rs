@@ -268,8 +268,9 @@ impl Peers {
         self.outstanding.values().any(|call| call.to.node == Some(node))
     }
 
-    /// Drops requests whose outcome the driver never reported, and pauses that are over.
-    pub fn expire(&mut self, now: Time) {
+    /// Drops requests whose outcome the driver never reported, and pauses that are over. Returns the nodes that have not responded.
+    pub fn expire(&mut self, now: Time) -> Vec<NodeId> {
+        let mut silent = Vec::new();
         let late: Vec<RpcId> = self
             .outstanding
             .iter()
@@ -279,6 +280,7 @@ impl Peers {
         for rpc in late {
             if let Some(done) = self.finish(rpc) {
                 self.failed(&done.to, now);
+                silent.extend(done.to.node);
             }
         }
         for peer in self.peers.values_mut() {
@@ -290,6 +292,7 @@ impl Peers {
             // Requests can name any number of addresses.
             self.peers.retain(|_, peer| peer.in_flight.is_some() || peer.backoff_until.is_some());
         }
+        silent
     }
 
     pub fn next_timeout(&self) -> Option<Time> {

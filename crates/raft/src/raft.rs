@@ -226,7 +226,9 @@ impl Raft {
     pub fn step(&mut self, now: Now, event: Event, actions: &mut Vec<Action>) {
         let before = self.high_watermark;
         let mut cx = Cx { now, actions };
-        self.peers.expire(now.time);
+        for node in self.peers.expire(now.time) {
+            self.as_follower().was_out_of_reach(Some(node));
+        }
         match event {
             Event::Request { token, listener, api_version, client_host: _, request } => {
                 self.handle_request(&mut cx, token, listener, api_version, request);

@@ -210,7 +210,10 @@ impl Raft {
         }
         let epoch = self.epoch_for_responses();
         let leader_responds = matches!(&self.role, RoleState::Follower(it) if it.has_fetched);
-        if leader_responds || replica.is_none_or(|key| self.voters().contains(key)) {
+        if leader_responds
+            || replica.is_none_or(|key| self.voters().contains(key))
+            || mutated!(self, TellsBrokersAnyEpoch)
+        {
             return epoch;
         }
         let after_own = self.led_epoch.map_or(0, |led| led.saturating_add(1));

@@ -566,6 +566,28 @@ fn silent_leader_shows_its_log_again() {
     assert_eq!(request.topics[0].partitions[0].fetch_offset, 7);
 }
 
+/// This process was suspended, with or without a fetch in flight. Meanwhile the leader's disk may have been formatted again.
+#[test]
+fn leader_shows_its_log_again_to_a_follower_that_was_suspended() {
+    for waits_for_disk in [false, true] {
+        let mut one = restarted(Some(at(10, 4)));
+        let (rpc, _) = one.follow(2, 6);
+        let actions = one.respond_to_fetch(rpc, showing(2, 6, last_batch()));
+        let mut last = 7;
+        if waits_for_disk {
+            let (rpc, _) = sent_fetch(&actions).expect("the next fetch");
+            one.respond_to_fetch(rpc, showing(2, 6, batch(10, 6, 1, b"next")));
+            last = 10;
+        }
+        one.ms += 60_000;
+        one.step(Event::Timeout);
+        assert_eq!(one.raft.role(), Role::Prospective);
+        one.synced();
+        let (_, request) = one.follow(2, 6);
+        assert_eq!(request.topics[0].partitions[0].fetch_offset, last, "{waits_for_disk}");
+    }
+}
+
 /// The files name node 2 as the owner of this directory.
 #[test]
 fn copied_directory_with_other_node_id_is_rejected() {

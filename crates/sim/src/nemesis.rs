@@ -185,14 +185,7 @@ impl World {
             Fault::Freeze | Fault::FreezeLeader => {
                 let most = if self.nemesis.prng.chance(1, 3) { 10_000 } else { 3_000 };
                 let pause = Duration::from_millis(self.nemesis.prng.below(most));
-                let until = self.now + pause;
-                let host = self.hosts.get_mut(&victim).expect("it exists");
-                if host.process.is_some() {
-                    host.frozen_until = Some(until);
-                    self.tell_after(victim, pause, Event::WasPaused { length: pause });
-                    let what = format!("is stopped for {} ms", pause.as_millis());
-                    self.note(&who(victim), &what);
-                }
+                self.freeze(victim, pause);
             }
             Fault::ClockJump => {
                 let jump = self.nemesis.prng.below(7_200_000).cast_signed() - 3_600_000;
@@ -287,6 +280,16 @@ impl World {
         let disk = &self.hosts[&id].disk;
         disk.set_full(false);
         disk.set_failing_syncs(false);
+    }
+
+    /// Suspends a process, if it runs.
+    pub(crate) fn freeze(&mut self, id: NodeId, pause: Duration) {
+        let host = self.hosts.get_mut(&id).expect("it exists");
+        if host.process.is_some() {
+            host.frozen_until = Some(self.now + pause);
+            self.tell_after(id, pause, Event::WasPaused { length: pause });
+            self.note(&who(id), &format!("is stopped for {} ms", pause.as_millis()));
+        }
     }
 
     pub(crate) fn step_unless_frozen(&mut self, id: NodeId, event: Event) {

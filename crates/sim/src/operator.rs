@@ -27,6 +27,8 @@ pub enum Mistake {
     ListsAlone,
     /// `quorate restore --standalone` for one lost disk, next to the voters that work.
     RestoresAlone,
+    /// `quorate restore` with the former list of voters for one lost disk, next to the voters that work.
+    RestoresOneVoter,
     /// `rm -r __cluster_metadata-0`: "it will fetch it again".
     RemovesLog,
     /// One or both files that hold a vote are deleted.
@@ -98,6 +100,7 @@ impl Mistake {
         ("adds-wrong-voter", Mistake::AddsWrongVoter),
         ("upgrades-after-lost-disk", Mistake::UpgradesAfterLostDisk),
         ("uses-slow-disks", Mistake::UsesSlowDisks),
+        ("restores-one-voter", Mistake::RestoresOneVoter),
     ];
 
     fn draw(p: &mut Prng) -> Mistake {
@@ -137,6 +140,7 @@ impl Mistake {
                 Mistake::FormatsAlone
                     | Mistake::ListsAlone
                     | Mistake::RestoresAlone
+                    | Mistake::RestoresOneVoter
                     | Mistake::RemovesLog
                     | Mistake::RemovesVotes
                     | Mistake::CopiesOtherLog
@@ -335,7 +339,8 @@ impl World {
             Mistake::ReusesNodeId => self.reuse_node_id(),
             Mistake::FormatsAlone => self.format_alone(),
             Mistake::ListsAlone => self.list_alone(),
-            Mistake::RestoresAlone => self.restore_alone(),
+            Mistake::RestoresAlone => self.restore(true),
+            Mistake::RestoresOneVoter => self.restore(false),
             Mistake::RemovesLog => self.remove_log(),
             Mistake::RemovesVotes => self.remove_votes(),
             Mistake::PutsOldDiskBack => self.put_old_disk_back(),

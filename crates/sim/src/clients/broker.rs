@@ -299,6 +299,14 @@ impl World {
         if epoch < broker.replica.epoch {
             return;
         }
+        // `restore` and `recover` write epochs that had no leader.
+        let has_real_epochs =
+            self.options.mistakes.iter().all(|it| *it == crate::Mistake::OpensPort);
+        assert!(
+            !has_real_epochs || epoch <= self.last_led_epoch + 1,
+            "EPOCHS: b{id} learns epoch {epoch}, which may be lost with one disk; the last leader had epoch {}",
+            self.last_led_epoch
+        );
         if epoch > broker.replica.epoch {
             broker.replica.drop_download();
         }

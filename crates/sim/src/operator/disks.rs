@@ -1,10 +1,12 @@
 //! Mistakes with one machine's disk.
 
+use super::Mistake;
 use crate::world::{ROOT, Setup, World, voter};
 use quorate_base::{
     Attempt, CommittedMark, NodeId, OffsetAndEpoch, RESTORE_EPOCH_MARGIN, RESTORE_OFFSET_MARGIN,
     ReplicaKey, Uuid,
 };
+use quorate_protocol::control::Voter;
 use quorate_storage::{
     COMMITTED, CommittedStore, Disk, InitialVoters, METADATA_DIR, MemDisk, QUORUM_STATE, VOTE,
 };
@@ -23,7 +25,7 @@ impl World {
             InitialVoters::Standalone { endpoints: voter(id).endpoints }
         } else {
             let key = ReplicaKey { id, directory_id: Some(Uuid::random(&mut self.operator.prng)) };
-            InitialVoters::Explicit(vec![quorate_protocol::control::Voter { key, ..voter(id) }])
+            InitialVoters::Explicit(vec![Voter { key, ..voter(id) }])
         };
         if self.operator.prng.chance(1, 4) {
             self.hosts.get_mut(&id).expect("it exists").setup.servers = Some(vec![id]);
@@ -41,7 +43,14 @@ impl World {
         }
         let id = self.any_voter();
         let pause = self.options.trouble * 3 / 4;
+        // A suspended follower wakes up first. Its leader may then lead another quorum in the same epoch.
+        let frozen = NodeId(id.0 % self.options.voter_count + 1);
         for other in self.options.voter_ids().filter(|other| *other != id) {
+            if other == frozen && self.leader() == Some(id) && self.hosts[&other].process.is_some()
+            {
+                self.freeze(other, pause * 2 / 3);
+                continue;
+            }
             self.take_down(other, "is down for a while");
             self.keep_off(other, pause);
         }
@@ -64,7 +73,8 @@ impl World {
             *id != restored && self.saved_mark(*id).is_none_or(|it| it.refused_recovery.is_none())
         };
         let able = self.options.voter_ids().filter(can_lead).count();
-        !self.options.is_repaired_late
+        self.options.mistakes.contains(&Mistake::RestoresAlone)
+            && !self.options.is_repaired_late
             && self.told_to_recover
             && able * 2 <= self.options.voter_ids().count()
     }
@@ -78,7 +88,8 @@ impl World {
         None
     }
 
-    pub(super) fn restore_alone(&mut self) -> Option<Duration> {
+    /// The restored voter is the only one, or has the former list of voters.
+    pub(super) fn restore(&mut self, is_alone: bool) -> Option<Duration> {
         let id = self.any_voter();
         let share = self.operator.prng.below(1000);
         let Some((image, end)) = self.invariants.cluster().backup(share) else {
@@ -88,10 +99,27 @@ impl World {
         let epoch = epoch.expect("no simulation gets that far");
         let snapshot = OffsetAndEpoch { offset: end.offset + RESTORE_OFFSET_MARGIN, epoch };
         self.operator.restored = Some(id);
-        self.take_down(id, "its disk is lost, and a backup restored as a quorum of its own");
-        self.replace_disk_with_backup(id, snapshot, &image);
+        let voters = match is_alone {
+            true => {
+                let directory_id = Some(Uuid::random(&mut self.prng));
+                vec![Voter { key: ReplicaKey { id, directory_id }, ..voter(id) }]
+            }
+            false => self.options.voter_ids().map(voter).collect(),
+        };
+        let why = format!("its disk is lost, and a backup restored for {} voters", voters.len());
+        self.take_down(id, &why);
+        self.replace_disk_with_backup(id, voters, snapshot, &image);
         self.invariants.found(&[id], Some((snapshot, &image)));
         None
+    }
+
+    /// A backup lacks acknowledged records, so the intact voters must not elect the voter that was restored.
+    pub fn check_may_lead(&self, id: NodeId) {
+        let is_backup = self.operator.restored == Some(id) && !self.invariants.is_in_cluster(id);
+        assert!(
+            !is_backup || !self.options.mistakes.contains(&Mistake::RestoresOneVoter),
+            "LEADER COMPLETENESS: c{id} leads with a restored backup"
+        );
     }
 
     pub(super) fn remove_log(&mut self) -> Option<Duration> {
@@ -258,7 +286,8 @@ impl World {
         self.options.voter_ids().all(|id| self.saved_mark(id).is_some_and(|it| it.held() > 0))
     }
 
-    pub(super) fn saved_mark(&self, id: NodeId) -> Option<CommittedMark> {
+    /// The committed mark on the disk of a machine.
+    pub fn saved_mark(&self, id: NodeId) -> Option<CommittedMark> {
         let disk = Arc::new(self.hosts[&id].disk.fork());
         CommittedStore::new(disk, Path::new(ROOT)).load().ok()?
     }

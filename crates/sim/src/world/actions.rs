@@ -167,6 +167,14 @@ impl World {
             return self.stop(id, "stops, as its log cannot be truncated");
         }
         let disk = process.disk.clone();
+        if to.offset == 0 && !self.hosts[&id].disk_ails {
+            let mark = self.saved_mark(id).unwrap_or_default();
+            assert!(
+                mark.end.offset > 0 || mark.voters.is_empty(),
+                "POWER CUT: c{id} empties its log, and would take it for deleted at its next start"
+            );
+        }
+        let process = self.process(id).expect("it acts");
         match quorate_node_io::truncate(&mut process.log, to) {
             Ok(()) => {
                 process.written = None;

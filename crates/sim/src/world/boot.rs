@@ -21,9 +21,9 @@ use quorate_protocol::records::FeatureLevelRecord;
 use quorate_protocol::{KStr, MetadataRecord};
 use quorate_raft::Endpoint;
 use quorate_storage::{
-    Disk, ElectionState, FormatSpec, InitialVoters, LogConfig, METADATA_DIR, MemDisk, NodeDir,
-    NodeDirConfig, QUORUM_STATE, QuorumStateVersion, SnapshotVoters, Snapshots, StorageError, VOTE,
-    VoteStore, format, open_node_dir,
+    CommittedStore, Disk, ElectionState, FormatSpec, InitialVoters, LogConfig, METADATA_DIR,
+    MemDisk, NodeDir, NodeDirConfig, QUORUM_STATE, QuorumStateVersion, SnapshotVoters, Snapshots,
+    StorageError, VOTE, VoteStore, format, open_node_dir,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -120,10 +120,14 @@ impl World {
         self.invariants.of(id).set_lost(lost);
     }
 
-    /// The disk is lost, and a backup restored to a new one, as `quorate restore --standalone` does.
-    pub fn replace_disk_with_backup(&mut self, id: NodeId, at: OffsetAndEpoch, image: &Image) {
-        let directory_id = Some(Uuid::random(&mut self.prng));
-        let voters = vec![Voter { key: ReplicaKey { id, directory_id }, ..voter(id) }];
+    /// The disk is lost, and a backup restored to a new one, as `quorate restore` does. A static quorum ignores `voters`.
+    pub fn replace_disk_with_backup(
+        &mut self,
+        id: NodeId,
+        voters: Vec<Voter>,
+        at: OffsetAndEpoch,
+        image: &Image,
+    ) {
         let initial_voters = match self.options.voters {
             Voters::Dynamic => InitialVoters::Explicit(voters.clone()),
             Voters::Static => InitialVoters::None,
@@ -148,6 +152,7 @@ impl World {
         let state = ElectionState { epoch: at.epoch, ..ElectionState::default() };
         let votes = VoteStore::new(disk.clone(), root, &dir);
         votes.save(&state, QuorumStateVersion::V1).expect("a healthy disk");
+        CommittedStore::new(disk.clone(), root).save(at).expect("a healthy disk");
         disk.sync_dir(Path::new("/")).expect("a healthy disk");
     }
 

@@ -17,7 +17,7 @@ use crate::operator::{Mistake, Operator};
 use crate::trace::{Trace, who};
 use crate::{Mutant, Options};
 use bytes::Bytes;
-use quorate_base::{NodeId, Now, Prng, Time};
+use quorate_base::{Epoch, NodeId, Now, Prng, Time};
 use quorate_node::{Event, RequestId, RpcFailure};
 use quorate_protocol::{AnyResponse, ApiKey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,6 +112,8 @@ pub struct World {
     pub healed: bool,
     /// Since then, a controller has named `quorate recover`.
     pub told_to_recover: bool,
+    /// The highest epoch that had a leader, in any quorum.
+    pub last_led_epoch: Epoch,
     /// Since then, these controllers have not recognized a leader's quorum.
     pub told_to_replace: BTreeSet<NodeId>,
 }
@@ -142,6 +144,7 @@ impl World {
             trace,
             healed: false,
             told_to_recover: false,
+            last_led_epoch: 0,
             told_to_replace: BTreeSet::new(),
             options,
         };
@@ -340,6 +343,10 @@ impl World {
         let host = &self.hosts[&id];
         let node = &host.process.as_ref().expect("it has just moved").node;
         let (status, doubts) = (node.status(), node.raft().is_recovering());
+        if node.raft().is_leader() {
+            self.last_led_epoch = self.last_led_epoch.max(status.epoch);
+            self.check_may_lead(id);
+        }
         self.invariants.stepped(id, &self.hosts, &actions);
         let counts = !doubts && self.invariants.of(id).holds_data(id);
         if self.trace.keeps_lines()
