@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod dn;
+mod files;
 mod jks;
 mod jwks;
 mod jwt;

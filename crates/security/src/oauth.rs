@@ -5,6 +5,7 @@ use crate::jwt;
 use crate::refreshed::{Fetched, Refreshed};
 use crate::settings::OauthSettings;
 use crate::{KeySet, Secret};
+use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -17,11 +18,14 @@ const ANSWER_MAX_BYTES: u64 = 1 << 20;
 /// both.
 const START_PATIENCE: Duration = Duration::from_secs(1);
 /// Tokens with unknown key ids cause at most one fetch of the keys in this time.
-const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(60);
+/// Anybody can send one, and the other controllers' new tokens are refused meanwhile.
+const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(5);
+/// The keys are fetched at least this often from an endpoint. So a node knows whether it could get them after a restart.
+const KEYS_REFRESH_MAX: Duration = Duration::from_secs(60);
 /// A token that another node rejected is replaced after this time at the earliest.
 const REJECTED_TOKEN_PAUSE: Duration = Duration::from_secs(5);
-/// A token without a known expiry is fetched again after this time. So is a token from a file, because the file may
-/// be replaced.
+/// A token without a known expiry is fetched again after this time. So are a token and keys from a file, because the file
+/// may be replaced.
 const TOKEN_REFRESH: Duration = Duration::from_secs(10);
 
 /// `file:` or `http(s):`.
@@ -47,7 +51,7 @@ impl TokenUrl {
     fn read(&self) -> Result<Vec<u8>, String> {
         match self {
             TokenUrl::File(path) => {
-                std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+                crate::files::read(path).map_err(|error| format!("{}: {error}", path.display()))
             }
             TokenUrl::Http(url) => {
                 let response =
@@ -82,9 +86,10 @@ impl KeySource {
     /// responds, no token is accepted.
     pub fn open(url: &str, refresh: Duration) -> Result<KeySource, String> {
         let place = TokenUrl::parse(url)?;
-        if let TokenUrl::File(_) = place {
-            fetch_keys(&place)?;
-        }
+        let refresh = refresh.min(match place {
+            TokenUrl::File(_) => fetch_keys(&place).map(|_| TOKEN_REFRESH)?,
+            TokenUrl::Http(_) => KEYS_REFRESH_MAX,
+        });
         let fetch = move || Ok((fetch_keys(&place)?, refresh));
         let keys = Refreshed::start("the keys of OAUTHBEARER", UNKNOWN_KEY_PAUSE, fetch)?;
         // A failure is logged, and the next fetch follows soon.
@@ -99,7 +104,15 @@ impl KeySource {
         self.keys.current().map_err(|why| format!("there are no keys from {url} yet: {why}"))
     }
 
-    /// A token has an unknown key id, so the issuer may have new keys. They are fetched at most once a minute, however
+    /// Why the last attempt to get the keys failed, if it did. The previous ones are still used.
+    pub fn failure(&self) -> Option<String> {
+        let url = &self.url;
+        self.keys
+            .failure()
+            .map(|why| format!("it cannot get the keys of OAUTHBEARER from {url}: {why}"))
+    }
+
+    /// A token has an unknown key id, so the issuer may have new keys. They are fetched at most once in five seconds, however
     /// often this is called.
     pub fn key_is_unknown(&self) {
         self.keys.refresh_soon();
@@ -129,7 +142,13 @@ impl TokenSource {
         let Some(url) = settings.token_url.clone() else { return Ok(None) };
         let place = TokenUrl::parse(&url)?;
         let settings = settings.clone();
-        let fetch = move || fetch_token(&place, &settings);
+        let previous = RefCell::new(Secret::new(""));
+        let fetch = move || {
+            let (token, refresh) = fetch_token(&place, &settings)?;
+            check_successor(previous.borrow().reveal(), token.text.reveal(), since_epoch())?;
+            previous.replace(token.text.clone());
+            Ok((token, refresh))
+        };
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
         Ok(Some(TokenSource { url: shown(&url), token }))
@@ -196,8 +215,7 @@ fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
     if text.is_empty() {
         return Err("the token is empty".to_owned());
     }
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let lifetime = lifetime.or_else(|| jwt::expires(&text)?.checked_sub(since_epoch));
+    let lifetime = lifetime.or_else(|| jwt::expires(&text)?.checked_sub(since_epoch()));
     let refresh = match place {
         TokenUrl::File(_) => TOKEN_REFRESH,
         // Kafka's clients refresh at the same point (sasl.login.refresh.window.factor).
@@ -205,6 +223,25 @@ fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
     };
     let ends = lifetime.and_then(|it| Instant::now().checked_add(it));
     Ok((Token { text: Secret::new(text), ends }, refresh))
+}
+
+fn since_epoch() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// A JWT that is still valid is replaced only by another one. A file may be half-written, or an old copy.
+fn check_successor(previous: &str, new: &str, now: Duration) -> Result<(), String> {
+    if jwt::expires(previous).is_none_or(|ends| ends <= now) {
+        return Ok(());
+    }
+    let part = |token: &str, at| token.split('.').nth(at).unwrap_or_default().to_owned();
+    // The header names the key, and all signatures of one key have the same length.
+    let is_cut = part(previous, 0) == part(new, 0) && part(new, 2).len() < part(previous, 2).len();
+    match jwt::expires(new) {
+        Some(ends) if ends <= now => Err("the new token has expired".to_owned()),
+        Some(_) if !is_cut => Ok(()),
+        _ => Err("the new token is not complete".to_owned()),
+    }
 }
 
 /// The client-credentials grant of RFC 6749, section 4.4. Returns the token and its lifetime.
@@ -233,9 +270,29 @@ fn request_token(
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+
+    #[test]
+    fn valid_token_is_not_replaced_by_a_cut_or_expired_one() {
+        let token = |ends: u64| {
+            format!(
+                "header.{}.signature",
+                BASE64_URL_SAFE_NO_PAD.encode(format!("{{\"exp\":{ends}}}"))
+            )
+        };
+        let (now, valid, next) = (Duration::from_secs(100), token(200), token(300));
+        assert_eq!(check_successor(&valid, &next, now), Ok(()));
+        assert!(check_successor(&valid, &token(99), now).is_err());
+        for length in 0..next.len() {
+            assert!(check_successor(&valid, &next[..length], now).is_err(), "{length}");
+        }
+        assert_eq!(check_successor(&token(99), "opaque", now), Ok(()));
+    }
+
     #[test]
     fn messages_have_no_secrets_of_a_url() {
-        assert_eq!(super::shown("https://me:pw@idp/a@b?key=secret"), "https://idp/a@b");
-        assert_eq!(super::shown("file:/token"), "file:/token");
+        assert_eq!(shown("https://me:pw@idp/a@b?key=secret"), "https://idp/a@b");
+        assert_eq!(shown("file:/token"), "file:/token");
     }
 }

@@ -93,7 +93,7 @@ fn read_keys(
             pem_keys(certificates, key.reveal(), key_password).map_err(fail)
         }
         StoreSource::File { path, kind, password } => {
-            let bytes = std::fs::read(path).map_err(|error| fail(error.to_string()))?;
+            let bytes = crate::files::read(path).map_err(|error| fail(error.to_string()))?;
             let store_password = password.as_ref();
             match kind {
                 StoreKind::Pem => {
@@ -118,7 +118,7 @@ pub fn load_trust(source: &StoreSource) -> Result<Vec<CertificateDer<'static>>, 
     let found = match source {
         StoreSource::Inline { certificates, .. } => pem_certificates(certificates),
         StoreSource::File { path, kind, password } => {
-            let bytes = std::fs::read(path).map_err(|error| fail(error.to_string()))?;
+            let bytes = crate::files::read(path).map_err(|error| fail(error.to_string()))?;
             let password = password.as_ref();
             match kind {
                 StoreKind::Pem => match std::str::from_utf8(&bytes) {

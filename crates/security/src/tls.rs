@@ -11,8 +11,9 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    ServerConfig, SignatureScheme, SupportedProtocolVersion,
+    CertificateError, ClientConfig, ClientConnection, Connection, DigitallySignedStruct,
+    DistinguishedName, Error, RootCertStore, ServerConfig, ServerConnection, SignatureScheme,
+    SupportedProtocolVersion,
 };
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -35,6 +36,20 @@ pub enum TlsError {
         "ssl.truststore.location (or ssl.truststore.certificates) is missing: certificates of others cannot be checked"
     )]
     NoTrust,
+    /// The certificate in a changed store has expired.
+    #[error("the certificate or its authority has expired")]
+    Expired,
+    /// Two nodes with these stores cannot connect.
+    #[error(
+        "another controller with these stores could not connect to this one at {host}: {why}. Check the certificate's names, its \
+         authority, and that it allows serverAuth and clientAuth. To use the stores anyway, restart this node"
+    )]
+    RefusedByPeers {
+        /// This node's host.
+        host: String,
+        /// Why the handshake has failed.
+        why: String,
+    },
     /// None of the names is supported.
     #[error("none of ssl.cipher.suites is supported here; supported are {0}")]
     NoCipherSuite(String),
@@ -93,7 +108,7 @@ pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> 
         .with_protocol_versions(&versions(settings))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let (config, not_after_seconds) = match &settings.keys {
+    let (mut config, not_after_seconds) = match &settings.keys {
         None => (builder.with_no_client_auth(), None),
         Some(source) => {
             let keys = load_keys(source, settings.key_password.as_ref())?;
@@ -101,7 +116,30 @@ pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> 
             (builder.with_client_auth_cert(keys.chain, keys.key)?, ends)
         }
     };
+    // A resumed session checks no certificate. It would hide an expired one until the next restart.
+    config.resumption = rustls::client::Resumption::disabled();
     Ok(Loaded { config: Arc::new(config), not_after_seconds })
+}
+
+/// Runs a handshake in memory between a client and a listener at `host` that both have these settings. Reads the stores.
+pub(crate) fn check_for_peers(settings: &TlsSettings, host: &str) -> Result<(), TlsError> {
+    let (client, server) = (client(settings)?.config, server(settings)?.config);
+    let handshake = || -> Result<(), Box<dyn std::error::Error>> {
+        let name = ServerName::try_from(host.to_owned())?;
+        let mut sender = Connection::from(ClientConnection::new(client, name)?);
+        let mut receiver = Connection::from(ServerConnection::new(server)?);
+        while sender.wants_write() {
+            let mut bytes = Vec::new();
+            while sender.write_tls(&mut bytes)? > 0 {}
+            let mut unread = bytes.as_slice();
+            while !unread.is_empty() && receiver.read_tls(&mut unread)? > 0 {
+                receiver.process_new_packets()?;
+            }
+            (sender, receiver) = (receiver, sender);
+        }
+        Ok(())
+    };
+    handshake().map_err(|why| TlsError::RefusedByPeers { host: host.into(), why: why.to_string() })
 }
 
 /// When this chain of a key store expires, in seconds since the Unix epoch. Reads the trust store, if there is a usable one.

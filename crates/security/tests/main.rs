@@ -2,4 +2,5 @@
 
 mod kerberos_rules;
 mod oauth;
+mod reloading;
 mod stores;

@@ -108,6 +108,8 @@ fn keys_are_required_and_outlive_their_issuer() {
     let before = issuer.count();
     wait_until("the keys are fetched again", || issuer.count() > before + 1);
     assert!(lets_in(&keys));
+    // After a restart, this node would accept no login.
+    assert!(keys.failure().is_some_and(|why| why.contains(&at)));
 }
 
 #[test]
@@ -134,6 +136,7 @@ fn replaced_keys_accept_no_tokens() {
 fn many_tokens_with_unknown_keys_cause_one_fetch() {
     let issuer = Issuer::default();
     issuer.answers(200, KEYS);
+    let began = Instant::now();
     let keys = KeySource::open(&issuer.start(), Duration::from_secs(3600)).expect("it is there");
     wait_until("the keys are there", || lets_in(&keys));
     for _ in 0..10_000 {
@@ -143,7 +146,11 @@ fn many_tokens_with_unknown_keys_cause_one_fetch() {
     // have arrived before that one.
     let second = KeySource::open(&issuer.at(), Duration::from_secs(3600)).expect("it is there");
     wait_until("the second source has keys", || lets_in(&second));
-    assert_eq!(issuer.count(), 2, "one request per source");
+    let early = issuer.count() - 2;
+    assert!(early == 0 || early == 1 && began.elapsed().as_secs() >= 5, "one request per source");
+    // The issuer may have new keys, and the other controllers' tokens may need them.
+    wait_until("the keys are fetched again", || issuer.count() == 3);
+    assert!(began.elapsed() < Duration::from_secs(50), "took {:?}", began.elapsed());
 }
 
 /// An endpoint that accepts connections and never responds.

@@ -4,9 +4,10 @@
 use quorate_security::settings::PrincipalMapping;
 use quorate_security::settings::{ClientAuth, TlsSettings};
 use quorate_security::stores::{StoreKind, StoreSource, load_keys, load_trust};
+use quorate_security::tls::Loaded;
 use quorate_security::{Secret, dn, tls};
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, HandshakeKind, ServerConfig, ServerConnection};
 use std::io::{Read, Write};
 use std::path::PathBuf;
 
@@ -113,11 +114,20 @@ fn damaged_store_never_panics() {
 
 /// The client's name from its certificate, as the server sees it.
 fn handshake(server: &TlsSettings, client: &TlsSettings, host: &str) -> Result<String, String> {
-    let name = ServerName::try_from(host.to_owned()).unwrap();
     let server = tls::server(server).map_err(|e| e.to_string())?;
     let client = tls::client(client).map_err(|e| e.to_string())?;
-    let mut server = ServerConnection::new(server.config).unwrap();
-    let mut client = ClientConnection::new(client.config, name).unwrap();
+    connect(&server, &client, host)?;
+    connect(&server, &client, host)
+}
+
+fn connect(
+    server: &Loaded<ServerConfig>,
+    client: &Loaded<ClientConfig>,
+    host: &str,
+) -> Result<String, String> {
+    let name = ServerName::try_from(host.to_owned()).unwrap();
+    let mut server = ServerConnection::new(server.config.clone()).unwrap();
+    let mut client = ClientConnection::new(client.config.clone(), name).unwrap();
     let mut wire = Vec::new();
     client.writer().write_all(b"hello").unwrap();
     for _ in 0..10 {
@@ -133,6 +143,7 @@ fn handshake(server: &TlsSettings, client: &TlsSettings, host: &str) -> Result<S
     let mut heard = [0; 5];
     server.reader().read_exact(&mut heard).map_err(|e| e.to_string())?;
     assert_eq!(&heard, b"hello");
+    assert_ne!(client.handshake_kind(), Some(HandshakeKind::Resumed), "it checks no certificate");
     let subject = server.peer_certificates().and_then(|all| dn::subject_of(&all[0]));
     Ok(subject.unwrap_or_default())
 }

@@ -344,6 +344,10 @@ impl Server {
         let credentials: SharedCredentials =
             Arc::new(ImageCredentials::new(published_seen, on_disk, token_key));
         let security = Arc::new(Security::load(&config.security, &credentials)?);
+        let called = &node_config.raft.default_listener;
+        if let Some(own) = advertised.iter().find(|it| it.name.eq_ignore_ascii_case(called)) {
+            security.expect_peers_at(&own.name, &own.host);
+        }
         let risks = Arc::new(Risks::of(config, security.outgoing.clone()));
         state.knows_risks(risks.clone());
         watch_certificates(security.clone(), telemetry.clone())?;

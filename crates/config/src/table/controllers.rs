@@ -165,7 +165,7 @@ const SECURITY: &[Setting] = &[
     list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").dynamic().doc("Converts a Kerberos principal to the name of a user: `RULE:[n:format](filter)s/pattern/replacement/` with an optional `g` and `/L` or `/U`, or `DEFAULT` (the first component, for the default realm). If no rule matches, authentication fails. Patterns support neither look-around nor back-references."),
     double("sasl.kerberos.ticket.renew.window.factor").default("0.8").dynamic().doc("This node gets a new Kerberos ticket after this part of the old one's lifetime."),
     text("sasl.oauthbearer.jwks.endpoint.url").doc("Source of the keys that verify tokens: `file:` or `http(s):`. Required for OAUTHBEARER: unverified tokens are never accepted."),
-    long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000").at_least(0).doc("How often the keys are fetched again."),
+    long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000").at_least(0).doc("How often the keys are fetched again: at least once a minute, and from a file every ten seconds. So `safe-to-stop` knows whether a restart would find them."),
     list("sasl.oauthbearer.expected.audience").default("").doc("A token must be for one of these audiences."),
     text("sasl.oauthbearer.expected.issuer").doc("A token must be from this issuer."),
     int("sasl.oauthbearer.clock.skew.seconds").default("30").at_least(0).doc("How far clocks may differ when a token's times are checked."),

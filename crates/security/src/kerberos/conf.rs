@@ -44,7 +44,8 @@ impl Krb5Conf {
         if depth > INCLUDE_DEPTH_MAX {
             return Err(format!("{file} includes itself"));
         }
-        let bytes = std::fs::read(path).map_err(|error| format!("cannot read {file}: {error}"))?;
+        let bytes =
+            crate::files::read(path).map_err(|error| format!("cannot read {file}: {error}"))?;
         self.add(&String::from_utf8_lossy(&bytes), depth)
     }
 

@@ -18,7 +18,7 @@ impl Keytab {
     pub fn read(path: &Path, principal: &Name) -> Result<Keytab, String> {
         let file = path.display();
         let bytes =
-            std::fs::read(path).map_err(|e| format!("cannot read the keytab {file}: {e}"))?;
+            crate::files::read(path).map_err(|e| format!("cannot read the keytab {file}: {e}"))?;
         let entries = keytab_entries(&Zeroizing::new(bytes))
             .ok_or_else(|| format!("{file} is not a keytab, or it is damaged; export it again"))?;
         if entries.iter().all(|(name, ..)| name != principal) {
@@ -86,7 +86,7 @@ fn keytab_entries(bytes: &[u8]) -> Option<Vec<(Name, u32, Option<Key>)>> {
 pub(super) fn read_ticket_cache(path: &Path) -> Result<Credential, String> {
     let file = path.display();
     let remedy = format!("run kinit -c FILE:{file}");
-    let bytes = std::fs::read(path)
+    let bytes = crate::files::read(path)
         .map_err(|error| format!("cannot read the ticket cache {file}: {error}; {remedy}"))?;
     let all = cached_tickets(&Zeroizing::new(bytes))
         .ok_or_else(|| format!("{file} is not a ticket cache, or it is damaged; {remedy}"))?;

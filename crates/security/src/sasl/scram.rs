@@ -18,6 +18,8 @@ const MIN_ITERATIONS: u32 = 4096;
 const MAX_ITERATIONS: u32 = 1 << 22;
 /// The channel-binding header for "neither supported nor used".
 const GS2: &str = "n,";
+/// The room for the nonce and the extensions in a client's first message.
+const FIRST_EXTRA_BYTES_MAX: usize = 2048;
 
 /// The hash of a mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -163,6 +165,10 @@ impl ScramServer {
         let nonce = fields.next().and_then(|f| f.strip_prefix("r="));
         let printable = |n: &&str| !n.is_empty() && n.bytes().all(|b| b.is_ascii_graphic());
         let nonce = nonce.filter(printable).ok_or_else(|| self.malformed("no nonce"))?;
+        // The message is kept until the client sends its next one. A name has up to three bytes per character in it.
+        if text.len() > FIRST_EXTRA_BYTES_MAX + 6 * user.len() {
+            return Err(self.malformed("it is too long"));
+        }
         let mut by_token = false;
         for extension in fields {
             let (name, value) =
@@ -350,6 +356,16 @@ mod tests {
         client.verify(&last)?;
         assert!(client.verify(b"v=AAAA").is_err());
         Ok(identity)
+    }
+
+    /// The server kept a nonce of half a megabyte twice for each connection, outside all limits on memory.
+    #[test]
+    fn first_message_is_limited() {
+        for (bytes, is_accepted) in [(1000, true), (3000, false)] {
+            let first = format!("n,,n=a=2Cl=3Di,r={}", "x".repeat(bytes));
+            let step = ScramServer::new(Hash::Sha256, &[2; 16]).step(first.as_bytes(), &Known);
+            assert_eq!(step.is_ok(), is_accepted);
+        }
     }
 
     #[test]

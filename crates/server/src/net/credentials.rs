@@ -41,8 +41,8 @@ impl LocalCredentials {
         &self.image
     }
 
-    /// Reads the records after an image that ends at `from`. They are in the log, or, if there is no log yet, in the
-    /// file that `storage format` wrote for the first leader.
+    /// Reads the records after an image that ends at `from`. They are in the log, or, if no leader has written them
+    /// there yet, in the file that `storage format` wrote for the first one.
     pub fn read(
         image: &Image,
         from: Offset,
@@ -55,6 +55,8 @@ impl LocalCredentials {
         kept.scram = image.scram.clone();
         kept.delegation_tokens = image.delegation_tokens.clone();
         let mut end = from;
+        let (mut is_bootstrapped, mut in_transaction) =
+            (from > 0 && image.features.has_metadata_version(), false);
         loop {
             let bytes = log.read(end.max(log.log_start()), READ_BYTES)?;
             if bytes.is_empty() {
@@ -73,12 +75,18 @@ impl LocalCredentials {
                         && let Ok((record, _)) = MetadataRecord::decode_framed(value)
                     {
                         keep(&mut kept, &record);
+                        match record {
+                            MetadataRecord::BeginTransaction(_) => in_transaction = true,
+                            MetadataRecord::AbortTransaction(_) => in_transaction = false,
+                            MetadataRecord::EndTransaction(_) => is_bootstrapped = true,
+                            _ => is_bootstrapped |= !in_transaction,
+                        }
                     }
                 }
                 end = batch.last_offset() + 1;
             }
         }
-        if end == 0 {
+        if !is_bootstrapped {
             bootstrap.iter().for_each(|record| keep(&mut kept, record));
         }
         Ok(LocalCredentials { image: kept, end: end.max(1) })
@@ -118,7 +126,7 @@ impl ImageCredentials {
 
     fn image(&self) -> Image {
         let published = self.published.borrow();
-        if published.offset < self.on_disk.end {
+        if published.offset < self.on_disk.end || !published.image.features.has_metadata_version() {
             self.on_disk.image.clone()
         } else {
             published.image.clone()
@@ -156,5 +164,51 @@ impl Credentials for ImageCredentials {
 
     fn token_secrets(&self) -> Option<&TokenSecretCache> {
         Some(&self.token_secrets)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::{NodeId, Prng};
+    use quorate_protocol::batch::{encode_control_batch, encode_data_batch};
+    use quorate_protocol::control::ControlRecord;
+    use quorate_protocol::records::UserScramCredentialRecord;
+    use quorate_storage::{Disk, FormatSpec, MemDisk, NodeDirConfig, format, open_node_dir};
+    use std::sync::Arc;
+
+    /// The first leader has crashed after its first batch, or within the transaction of the bootstrap records.
+    #[test]
+    fn formatted_users_count_until_the_log_has_the_bootstrap_records() {
+        let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+        format(&disk, &FormatSpec::new("c", NodeId(1), "/a"), 0, &mut Prng::new(1)).unwrap();
+        let config = NodeDirConfig {
+            root: "/a".into(),
+            other_roots: Vec::new(),
+            node_id: NodeId(1),
+            cluster_id: None,
+            log: Default::default(),
+        };
+        let mut dir = open_node_dir(disk, &config, &mut Prng::new(1), 0).unwrap();
+        let user =
+            UserScramCredentialRecord { name: "c".into(), mechanism: 1, ..Default::default() };
+        let bootstrap = [MetadataRecord::UserScramCredential(user)];
+        let knows_user = || {
+            let read = LocalCredentials::read(&Image::empty(), 0, &dir.reader, &bootstrap).unwrap();
+            read.image.scram.get(ScramMechanism::Sha256, "c").is_some()
+        };
+        let (voters, granting_voters) = (vec![NodeId(1)], vec![NodeId(1)]);
+        let first = ControlRecord::LeaderChange { leader_id: NodeId(1), voters, granting_voters };
+        dir.log.append(&encode_control_batch(0, 1, 0, &[first]), 0).unwrap();
+        assert!(knows_user());
+        for (offset, record, is_known) in [
+            (1, MetadataRecord::BeginTransaction(Default::default()), true),
+            (2, MetadataRecord::FeatureLevel(Default::default()), true),
+            (3, MetadataRecord::EndTransaction(Default::default()), false),
+        ] {
+            let batch = encode_data_batch(offset, 1, 0, &[record.encode_framed(0).unwrap()]);
+            dir.log.append(&batch, 0).unwrap();
+            assert_eq!(knows_user(), is_known, "{offset}");
+        }
     }
 }

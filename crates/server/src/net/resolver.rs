@@ -53,12 +53,12 @@ impl Resolver {
         Resolver { shared: Arc::new(Shared { look_up, running_max, state }) }
     }
 
-    /// The addresses of a host, to connect to it. If DNS does not respond, returns those of the last successful
+    /// The addresses of a host, to connect to it. If the lookup hangs or fails, returns those of the last successful
     /// lookup. So controllers that have been connected before need no DNS to elect a leader.
     pub async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let found = match tokio::time::timeout(PATIENCE, self.fresh(host)).await {
             Ok(Ok(found)) => found,
-            Ok(Err(error)) if !is_temporary(&error) => return Err(error),
+            // With `myhostname` after `dns` in nsswitch.conf, a name server that is down looks like an unknown name.
             Ok(Err(error)) => self.known(host).ok_or(error)?,
             Err(_) => match self.known(host) {
                 Some(known) => known,
@@ -124,15 +124,6 @@ impl Shared {
     }
 }
 
-/// Whether DNS was unreachable, in contrast to "no such name". The operating system reports this only as text. These
-/// are the texts of glibc and musl.
-fn is_temporary(error: &io::Error) -> bool {
-    let text = error.to_string();
-    error.kind() == io::ErrorKind::ResourceBusy
-        || text.contains("Temporary failure")
-        || text.contains("Try again")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -185,6 +176,18 @@ mod tests {
         assert_eq!(count.load(SeqCst), 3);
         let home = [SocketAddr::new(HOME, 1)];
         assert_eq!(resolver.addresses("127.0.0.1", 1).await.unwrap(), home);
+    }
+
+    #[tokio::test]
+    async fn known_peers_are_reached_whatever_the_error_is() {
+        let has_responded = AtomicBool::new(false);
+        let resolver = Resolver::with(3, move |_| match has_responded.swap(true, SeqCst) {
+            false => Ok(vec![HOME]),
+            true => Err(io::Error::other("Name or service not known")),
+        });
+        for _ in 0..2 {
+            assert_eq!(resolver.addresses("two", 1).await.unwrap(), [SocketAddr::new(HOME, 1)]);
+        }
     }
 
     #[tokio::test]

@@ -106,6 +106,12 @@ impl Security {
         self.gates.get(listener).unwrap_or(&self.open).clone()
     }
 
+    /// The other controllers call this listener at `host`. Changed stores are used only if they could still do that.
+    pub fn expect_peers_at(&self, listener: &str, host: &str) {
+        self.gate(listener).tls.iter().for_each(|tls| tls.expect_peers_at(host));
+        self.outgoing.tls.iter().for_each(|tls| tls.expect_peers_at(host));
+    }
+
     /// Reloads changed key and trust stores, so that the next connection uses them. Does nothing if this was done a
     /// moment ago.
     pub fn reload_stores(&self) {
@@ -127,10 +133,15 @@ impl Security {
 
     /// Why this process could not start with its files as they are now. It still uses what it has read before.
     pub fn unusable_file(&self) -> Option<String> {
-        let mut acceptors =
-            self.gates.values().filter_map(|it| it.sasl.as_ref()?.acceptor.as_ref());
-        let store = || "a key or trust store cannot be loaded; its log names the file".to_owned();
-        acceptors.find_map(Acceptor::failure).or_else(|| (self.unusable_stores() > 0).then(store))
+        let of_login = |sasl: &SaslAuth| {
+            let of_keytab = sasl.acceptor.as_ref().and_then(Acceptor::failure);
+            of_keytab.or_else(|| sasl.keys.as_ref()?.failure())
+        };
+        let store = || "a key or trust store cannot be used; its log says why".to_owned();
+        self.gates
+            .values()
+            .find_map(|it| of_login(it.sasl.as_ref()?))
+            .or_else(|| (self.unusable_stores() > 0).then(store))
     }
 
     /// When the first certificate in use expires, in seconds since 1970; `None` without TLS.
