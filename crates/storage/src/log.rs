@@ -7,6 +7,7 @@
 mod damaged_files;
 mod foreign_files;
 mod removed_files;
+mod truncated;
 
 use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_file};
 use crate::epochs::EpochCache;

@@ -30,11 +30,11 @@ fn content(disk: &dyn Disk, path: &str) -> Bytes {
     bytes.into()
 }
 
-fn text(disk: &dyn Disk, path: &str) -> String {
+pub fn text(disk: &dyn Disk, path: &str) -> String {
     String::from_utf8(content(disk, path).to_vec()).unwrap()
 }
 
-fn write(disk: &MemDisk, path: &str, text: &str) {
+pub fn write(disk: &MemDisk, path: &str, text: &str) {
     disk.create(Path::new(path)).unwrap().write_at(text.as_bytes(), 0).unwrap();
 }
 
@@ -182,51 +182,6 @@ fn static_voters_are_known_without_quorum_state() {
     // Some start scripts do this.
     disk.remove(Path::new("/__cluster_metadata-0/quorum-state")).unwrap();
     assert_eq!(votes.load().unwrap(), Some(state));
-}
-
-/// Somebody replaces a lost disk by a copy of another controller's, and gives it the lost one's ids.
-#[test]
-fn copy_of_another_nodes_directory_is_rejected() {
-    let disk = load_fixture("4.3.0/controller-1");
-    let dir = open(&disk, 1).unwrap();
-    dir.votes.save(&dir.election, QuorumStateVersion::V1).unwrap();
-    drop(dir);
-    open(&disk, 1).unwrap();
-    let meta = text(&disk, "/meta.properties");
-    disk.remove(Path::new("/meta.properties")).unwrap();
-    write(&disk, "/meta.properties", &meta.replace("node.id=1", "node.id=3"));
-    let error = open(&disk, 3).unwrap_err();
-    assert!(
-        matches!(error, StorageError::CopyOfNode { node_id: NodeId(3), voter: NodeId(1), .. }),
-        "{error}"
-    );
-    // It may be the original, and moving two swapped disks away would cost the majority.
-    assert!(error.to_string().contains("write node.id=1 into that file again"), "{error}");
-    assert_eq!(error.exit_code(), 3);
-}
-
-/// The same, and the vote files are deleted. The copy may lack records that the lost disk has acknowledged.
-#[test]
-fn copy_with_another_nodes_committed_mark_has_to_catch_up() {
-    let disk = load_fixture("4.3.0/controller-1");
-    let dir = open(&disk, 1).unwrap();
-    dir.committed_store.save(dir.log_end).unwrap();
-    let mark = Some(dir.log_end.into());
-    drop(dir);
-    disk.remove(Path::new("/__cluster_metadata-0/quorum-state")).unwrap();
-    assert!(!open(&disk, 1).unwrap().election.recovering);
-    let meta = text(&disk, "/meta.properties");
-    write(&disk, "/meta.properties", &meta.replace("node.id=1", "node.id=3"));
-    // A restart changes nothing.
-    for _ in 0..2 {
-        let dir = open(&disk, 3).unwrap();
-        assert_eq!((dir.election.recovering, &dir.committed), (true, &mark));
-    }
-    let dir = open(&disk, 3).unwrap();
-    let caught_up = ElectionState { recovering: false, ..dir.election.clone() };
-    dir.votes.save(&caught_up, QuorumStateVersion::V1).unwrap();
-    drop(dir);
-    assert!(!open(&disk, 3).unwrap().election.recovering);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 // Shared code.
 mod support;
 
+mod copies;
 mod files;
 mod log;
 mod log_race;

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use quorate_base::{OffsetAndEpoch, Prng};
+use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::encode_data_batch;
-use quorate_storage::{Disk, FormatSpec, LogConfig, MemDisk, NodeDirConfig, format, open_node_dir};
+use quorate_storage::{
+    Disk, FormatSpec, LogConfig, MemDisk, NodeDir, NodeDirConfig, format, open_node_dir,
+};
 use std::path::Path;
 use std::sync::Arc;
 
-#[test]
-fn three_replaced_logs_are_kept() {
-    let disk = MemDisk::new();
+fn open(disk: &MemDisk, root: &Path) -> NodeDir {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let root = Path::new("/a");
     let spec = FormatSpec::new("Kb3vZ0aYTnWq1g7cQ2m5xA", 1.into(), root);
     format(&shared, &spec, 0, &mut Prng::new(5)).unwrap();
     let config = NodeDirConfig {
@@ -21,7 +21,39 @@ fn three_replaced_logs_are_kept() {
         cluster_id: None,
         log: LogConfig { segment_bytes: 1 << 20, segment_ms: i64::MAX },
     };
-    let mut dir = open_node_dir(shared, &config, &mut Prng::new(1), 0).unwrap();
+    open_node_dir(shared, &config, &mut Prng::new(1), 0).unwrap()
+}
+
+/// The node may have crashed before it saved that these changes were committed.
+#[test]
+fn truncated_changes_are_kept() {
+    let (disk, root) = (MemDisk::new(), Path::new("/a"));
+    let mut dir = open(&disk, root);
+    let idle = [MetadataRecord::NoOp(Default::default()).encode_framed(0).unwrap()];
+    dir.log.append(&encode_data_batch(0, 1, 1, &idle), 0).unwrap();
+    assert_eq!(dir.log.copy_before_truncation(0).unwrap(), None);
+    for epoch in 1..=15 {
+        let change = encode_data_batch(1, epoch, 1, &[Bytes::from_static(b"x")]);
+        let tail = [change, encode_data_batch(2, epoch, 1, &idle)].concat();
+        dir.log.append(&tail.clone().into(), 0).unwrap();
+        let path = dir.log.copy_before_truncation(1).unwrap().unwrap();
+        dir.log.truncate_to(1).unwrap();
+        let after_power_cut = disk.fork();
+        after_power_cut.crash(&mut Prng::new(1));
+        let file = after_power_cut.open_read(&path).unwrap();
+        let mut kept = vec![0; file.len().unwrap() as usize];
+        file.read_at(&mut kept, 0).unwrap();
+        assert_eq!(kept, tail);
+    }
+    let names = disk.list(root).unwrap();
+    let has = |epoch| names.contains(&format!("quorate.truncated.1-{epoch}.log"));
+    assert_eq!((1..=15).filter(|it| has(*it)).collect::<Vec<_>>(), Vec::from_iter(5..=15));
+}
+
+#[test]
+fn three_replaced_logs_are_kept() {
+    let (disk, root) = (MemDisk::new(), Path::new("/a"));
+    let mut dir = open(&disk, root);
     for epoch in 1..=5 {
         let end = dir.log.log_end();
         dir.log.append(&encode_data_batch(end, epoch, 1, &[Bytes::from_static(b"x")]), 0).unwrap();

@@ -242,6 +242,7 @@ fn work(
                 // A truncation would give a damaged segment the right length again.
                 files.now(log)?;
                 marks.flush();
+                keep_truncated(log, to);
                 quorate_node_io::truncate(log, to)?;
                 let _ = done.send(());
             }
@@ -269,6 +270,23 @@ fn work(
             Job::Damaged(damage) => return Err(damage),
             Job::Close(copy) => return Ok(copy),
         }
+    }
+}
+
+/// A failure does not stop the truncation: the quorum may need this voter.
+fn keep_truncated(log: &LogWriter, to: OffsetAndEpoch) {
+    let (from, end) = (to.offset, log.log_end());
+    match log.copy_before_truncation(from) {
+        Ok(None) => {}
+        Ok(Some(file)) => tracing::info!(
+            "truncating the changes from offset {from} to {end}, which the leader does not have. They were never committed, unless other \
+             controllers have lost data. {} has a copy: see \"Changes were truncated\" in docs/guide/recover.md",
+            file.display()
+        ),
+        Err(error) => tracing::warn!(
+            %error,
+            "truncating the records from offset {from} to {end}, which the leader does not have. No copy of them could be kept"
+        ),
     }
 }
 
