@@ -261,6 +261,8 @@ pub struct Operator {
     moved: Vec<NodeId>,
     /// Their former names resolve again.
     keeps_former_names: bool,
+    /// A leader with a wrong address was told to transfer its leadership.
+    has_transferred: bool,
     /// The only controller that the hostile machine calls, if it does not call all.
     target: Option<NodeId>,
     /// The directory of the voter whose disk was lost before the upgrade, and the highest epoch at that time.
@@ -285,6 +287,7 @@ impl Operator {
             last_list: None,
             moved: Vec::new(),
             keeps_former_names: false,
+            has_transferred: false,
             target: None,
             lost_directory: None,
             restored: None,

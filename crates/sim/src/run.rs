@@ -173,12 +173,7 @@ fn settle(world: &mut World) {
             {
                 return world.note("--", "NEEDS `quorate recover`");
             }
-            Some(_) if world.now >= deadline && world.replace_voter_that_never_met_leader() => {
-                return settle(world);
-            }
-            Some(_) if world.now >= deadline && world.restore_former_names() => {
-                return settle(world);
-            }
+            Some(_) if world.now >= deadline && follows_advice(world) => return settle(world),
             Some(why) => assert!(world.now < deadline, "LIVENESS: after {SETTLE:?}: {why}"),
         }
     }
@@ -196,6 +191,13 @@ fn settle(world: &mut World) {
     let mut now = Some((leader, epoch, 0));
     let why = unsettled(world, &[], &mut now, healed);
     assert!(now.is_some_and(|now| (now.0, now.1) == (leader, epoch)), "LIVENESS: flaps: {why:?}");
+}
+
+/// The operator repairs one of the known limits (docs/conformance/faults.md), if the quorum has run into one.
+fn follows_advice(world: &mut World) -> bool {
+    world.replace_voter_that_never_met_leader()
+        || world.restore_former_names()
+        || world.transfer_from_wrong_address()
 }
 
 /// Whether most voters have new disks, or lack records that they had. No leader can be elected then, and a controller has to name

@@ -4,6 +4,7 @@ use super::hostile::HOSTILE_HOST;
 use crate::options::pick;
 use crate::world::{World, host_id, host_name};
 use quorate_base::NodeId;
+use quorate_node::Event;
 use quorate_raft::Voter;
 use std::time::Duration;
 
@@ -65,6 +66,24 @@ impl World {
             self.note("op", "the former names resolve again");
         }
         is_needed
+    }
+
+    /// A leader keeps the address of the sticky load balancer while its own call reaches it there, and advises `transfer-leader`. The
+    /// operator follows that advice once. True if that was needed.
+    pub fn transfer_from_wrong_address(&mut self) -> bool {
+        let is_wrong = |id: &NodeId| {
+            let voter =
+                self.hosts[id].process.as_ref().and_then(|it| it.node.raft().voters().get(*id));
+            voter.is_some_and(|it| it.listeners[0].host == STICKY_BALANCER)
+        };
+        let Some(leader) = self.active().filter(is_wrong) else { return false };
+        if std::mem::replace(&mut self.operator.has_transferred, true) {
+            return false;
+        }
+        self.note("op", &format!("transfers the leadership away from c{leader}"));
+        self.nemesis.last_transfer = self.now;
+        self.step(leader, Event::TransferLeader { to: None });
+        true
     }
 
     /// The name that a machine has now.
