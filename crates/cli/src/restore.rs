@@ -91,6 +91,18 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let target = target(parsed)?;
     let backup = Backup::open(Path::new(from))?;
     let attempt = attempt(parsed)?;
+    let config = parsed.value("config").map(|file| {
+        Ok::<_, Failure>((
+            file,
+            StorageConfig::from_properties(&read_properties(Path::new(file))?)?,
+        ))
+    });
+    let config = config.transpose()?;
+    let cluster_id = match parsed.value("cluster-id").filter(|id| *id != "keep") {
+        Some("") => return Err(Failure::usage("--cluster-id is empty")),
+        Some(other) => other.to_owned(),
+        None => backup.cluster_id().to_owned(),
+    };
     let point = find(&backup, target)?;
     let corrections = corrections(parsed, attempt, point.newest())?;
     let restored = point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
@@ -115,10 +127,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         if let Some(why) = parsed.value("config").and_then(|it| locked_out(it, &restored)) {
             outln!("\nWARNING: {why}");
         }
-        // These options are needed only for writing.
-        for option in ["cluster-id", "command-config", "no-probe"] {
-            parsed.has(option);
-        }
+        // A dry run contacts nobody. It only checks that the real run could read this file.
+        parsed.has("no-probe");
+        parsed.value("command-config").map(|file| read_properties(Path::new(file))).transpose()?;
         outln!("\nnothing was written");
         return Ok(());
     }
@@ -128,14 +139,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             exit_code: 3,
         });
     }
-    let file = parsed.value("config");
-    let file = file.ok_or_else(|| Failure::usage("argument --config/-c is required"))?;
-    let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
-    let cluster_id = match parsed.value("cluster-id").filter(|id| *id != "keep") {
-        Some("") => return Err(Failure::usage("--cluster-id is empty")),
-        Some(other) => other.to_owned(),
-        None => backup.cluster_id().to_owned(),
-    };
+    let (file, config) =
+        config.ok_or_else(|| Failure::usage("argument --config/-c is required"))?;
     check_nobody_is_alive(parsed, Path::new(from), Path::new(file), &cluster_id)?;
     let voters = match initial_voters(parsed, &config)? {
         // Its directory's id must be known before the snapshot is written.

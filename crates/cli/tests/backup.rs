@@ -174,6 +174,12 @@ fn restore_refuses_a_quorum_without_this_node_or_a_cluster_id() {
         .assert_err(2, "Restore only voters");
     restore(&["--standalone", "--cluster-id", ""]).assert_err(2, "--cluster-id is empty");
     assert!(!new.dir().exists());
+    // A dry run checks its options too.
+    restore(&["--dry-run", "--cluster-id", ""]).assert_err(2, "--cluster-id is empty");
+    for option in ["--config", "--command-config"] {
+        let answer = quorate(&["restore", "--from", &from, "--dry-run", option, "/missing"]);
+        assert!(answer.exit_code != 0 && answer.err.contains("/missing"), "{answer:?}");
+    }
 }
 
 #[test]

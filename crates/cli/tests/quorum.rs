@@ -332,6 +332,7 @@ fn replacement_checks_the_new_address_before_it_changes_anything() {
     };
     std::fs::write(&file, text.replace("CONTROLLER://127.0.0.1", "CONTROLLER://")).unwrap();
     replace(&["--dry-run"]).assert_err(2, "has no host that others can dial");
+    replace(&["--cluster-id", "other"]).assert_err(3, "belongs to cluster cluster-A");
 
     let nobody = support::free_ports(1)[0];
     std::fs::write(&file, format!("{text}\nadvertised.listeners=CONTROLLER://127.0.0.1:{nobody}"))

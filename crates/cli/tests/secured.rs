@@ -161,6 +161,27 @@ fn a_quorum_that_does_not_let_recover_in_is_not_taken_for_a_lost_one() {
     answer.assert_err(3, "a leader exists");
 }
 
+/// The file of the lost node has an outdated password, or `-t` has a typo.
+#[test]
+fn format_does_not_overlook_a_quorum_that_rejects_it() {
+    let files = Files::new();
+    let (_node, server) = start(&files);
+    let format = |listener: &str, cluster: &str, more: &str| {
+        let lost = Node::dynamic(2);
+        let (file, address) = (lost.file(), Ports(&server).of(listener));
+        let text = std::fs::read_to_string(&file).expect("a file");
+        let text = format!("{text}controller.quorum.bootstrap.servers={address}\n{more}");
+        std::fs::write(&file, text).expect("a file");
+        quorate(&["storage", "format", "--standalone", "-t", cluster, "-c", &file])
+    };
+    let outdated = "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n\
+                    sasl.mechanism.controller.protocol=PLAIN\n\
+                    sasl.jaas.config=M required username=\"admin\" password=\"old\" user_admin=\"old\";";
+    format("LOGIN", "cluster-A", outdated).assert_err(3, "has rejected this command");
+    let answer = format("CONTROLLER", "cluster-B", "");
+    assert!(answer.err.contains("not a controller of cluster cluster-B"), "{answer:?}");
+}
+
 #[test]
 fn a_node_s_own_file_says_how_it_reaches_controllers() {
     let files = Files::new();

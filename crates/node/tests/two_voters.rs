@@ -418,8 +418,12 @@ fn acl_that_denies_another_controllers_user_is_refused() {
     let text = response.results[0].error_message.as_ref().expect("a reason").to_string();
     assert!(text.contains("First add User:controller-3 to super.users"), "{text}");
 
-    let removal =
-        RemoveRaftVoterRequest { voter_id: 3, voter_directory_id: third, ..Default::default() };
+    let removal = RemoveRaftVoterRequest {
+        cluster_id: None,
+        voter_id: 3,
+        voter_directory_id: third,
+        ..Default::default()
+    };
     pair.ask(0, removal.into());
     // The leader waits until voter 2 has shown that it works.
     for _ in 0..3 {

@@ -172,7 +172,7 @@ impl Health {
                 why.map(|why| format!("Controller {id} runs, but could not start again: {why}")),
             );
             if it.report.is_audit_failing {
-                self.problems.push(format!("Controller {id} cannot write its audit log, so changes have no user. Its log says why"));
+                self.problems.push(format!("Controller {id} cannot write its audit log, so changes have no user. Its log says why, unless the disk hangs"));
             }
         }
     }

@@ -64,6 +64,16 @@ pub fn check(
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
             _ if is_static => return Ok(true),
             Answer::Leader { address, epoch } => (address, epoch),
+            Answer::AccessDenied(why) if begins_alone => {
+                let message = format!(
+                    "refused, nothing was written: a controller that {} names is running, and has rejected this command ({why}). Node {} \
+                     may begin a second quorum. Correct the login in that file. If that controller belongs to no quorum of \
+                     this cluster, add --no-probe",
+                    file.display(),
+                    config.node_id
+                );
+                return Err(Failure { message, exit_code: 3 });
+            }
             Answer::KnowsNoLeader(_) | Answer::Silent(_) if begins_alone => {
                 return Err(Failure {
                     message: format!(

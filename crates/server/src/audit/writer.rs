@@ -26,6 +26,17 @@ const TICK: Duration = Duration::from_secs(1);
 /// How long the process waits for the last lines when it exits.
 const FAREWELL: Duration = Duration::from_secs(1);
 
+/// A disk that has not responded for this long hangs.
+const HANGS_AFTER: Duration = Duration::from_secs(10);
+
+impl AuditStats {
+    /// Whether the last write has failed, or the running one hangs.
+    pub(crate) fn cannot_write(&self, now: Instant) -> bool {
+        let hangs = |since: Instant| now.saturating_duration_since(since) > HANGS_AFTER;
+        self.is_failing.load(Relaxed) || self.last_round.borrow().is_some_and(hangs)
+    }
+}
+
 enum Message {
     Line { bytes: Vec<u8>, written: oneshot::Sender<()> },
     Close(SyncSender<()>),
@@ -135,8 +146,10 @@ struct Writer {
 
 impl Writer {
     fn run(mut self) {
+        self.shared.stats.last_round.send_replace(Some(Instant::now()));
         self.note("started", Vec::new());
         loop {
+            self.shared.stats.last_round.send_replace(Some(Instant::now()));
             let mut first = match self.receiver.recv_timeout(TICK) {
                 Ok(message) => Some(message),
                 Err(RecvTimeoutError::Timeout) => None,
@@ -302,6 +315,17 @@ mod tests {
         let lines = lines(&dir);
         assert_eq!((&lines[0]["event"], &lines[0]["count"]), (&json!("linesLost"), &json!(4)));
         assert_eq!((&lines[1]["n"], &lines[2]["event"]), (&json!(2), &json!("ended")));
+    }
+
+    #[test]
+    fn write_that_does_not_end_is_a_failure() {
+        let (home, stats) = (tempfile::tempdir().unwrap(), Arc::new(AuditStats::default()));
+        let files = AuditFiles::new(limits(home.path()));
+        let queue = Queue::start(files, NodeId(7), stats.clone()).unwrap();
+        let began = Instant::now();
+        let _ = queue.put(b"{}\n".to_vec()).expect("room").blocking_recv();
+        assert!(!stats.cannot_write(began));
+        assert!(stats.cannot_write(Instant::now() + 100 * HANGS_AFTER));
     }
 
     #[test]

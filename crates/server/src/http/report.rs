@@ -5,7 +5,6 @@ use super::state::HttpState;
 use crate::driver::meter::CoreView;
 use quorate_base::Now;
 use quorate_ops::report::{FencingReport, NodeReport};
-use std::sync::atomic::Ordering::Relaxed;
 
 impl HttpState {
     /// What this node knows about its own health and that of the cluster. It looks at no partition.
@@ -32,7 +31,7 @@ impl HttpState {
                 .first_ends_seconds()
                 .map(|it| it.saturating_mul(1000)),
             disk_free_bytes: files.disk_free_bytes,
-            is_audit_failing: telemetry.audit.is_failing.load(Relaxed),
+            is_audit_failing: telemetry.audit.cannot_write(std::time::Instant::now()),
             last_counted_change,
             brokers: image.cluster.broker_count(),
             fenced_brokers: image

@@ -409,6 +409,8 @@ pub struct AuditStats {
     pub waiting_bytes: QueueLevel<{ 32 << 20 }>,
     /// Whether the last write has failed.
     pub is_failing: AtomicBool,
+    /// When the writing thread last came back from the disk. It does that once per second.
+    pub last_round: tokio::sync::watch::Sender<Option<std::time::Instant>>,
     /// Lost lines, by reason.
     pub lost: LabelledCounter,
     /// Denials that were counted, but not logged one by one.

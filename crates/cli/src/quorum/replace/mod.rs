@@ -234,6 +234,12 @@ fn prepare(
 ) -> Result<Option<Preparation>, Failure> {
     let (id, dir) = (config.node_id, local.metadata.display());
     let format = |why: &str| Ok(Some(Preparation::Format { why: why.to_owned() }));
+    if let Some(given) = args.value("cluster-id").filter(|it| *it != view.cluster_id) {
+        let found = &view.cluster_id;
+        return Err(refused(format!(
+            "--cluster-id is {given}, but the running quorum belongs to cluster {found}. Check the addresses"
+        )));
+    }
     let Some(meta) = &local.meta else { return format("is not formatted") };
     if meta.node_id != id {
         return Err(refused(format!(
