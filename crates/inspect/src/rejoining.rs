@@ -41,6 +41,12 @@ impl Rejoining {
                 newest.id
             )));
         }
+        if !self.is_known && found.log.voters.is_some() && found.vote.epoch() > self.leader_epoch {
+            return Ok(Some(format!(
+                "has voted in epoch {}, which the quorum has not reached, so its controller acknowledges no records",
+                found.vote.epoch()
+            )));
+        }
         let has_batches = found.log.segments.iter().any(|it| it.batches > 0);
         if !has_batches && !self.is_known && found.log.voters.is_some() {
             return Ok(Some("was formatted with first voters, as if the quorum were new".into()));
@@ -122,4 +128,13 @@ fn log_that_its_controller_keeps_is_set_aside() {
     assert!(is_set_aside(true, &|it| it.refused_epoch = Some(3)));
     assert!(is_set_aside(true, &|it| it.refused_recovery = Some(3)));
     assert!(is_set_aside(false, &|_| {}), "a static voter");
+    let voted_in = |epoch| {
+        let mut found = Inspection::default();
+        found.log.voters = Some(crate::voters::VotersAt { offset: None, voters: Vec::new() });
+        found.vote.own = Some(quorate_storage::ElectionState { epoch, ..Default::default() });
+        let node = Rejoining { id: NodeId(1), is_known: false, leader: None, leader_epoch: 3 };
+        let why = node.why_set_aside(&found, || Ok::<_, ()>(Relation::Copies)).unwrap();
+        why.is_some_and(|it| it.contains("has voted"))
+    };
+    assert!(voted_in(4) && !voted_in(3));
 }

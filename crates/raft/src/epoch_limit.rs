@@ -74,24 +74,38 @@ impl Raft {
         self.accept_up_to(cx, highest, epoch)
     }
 
-    /// The same for an epoch in a request. [`Raft::charge_request`] must follow once the request is handled. An observer takes no
-    /// epoch from a response without a leader, and passes its own to nobody. So it needs no credit.
-    pub(crate) fn is_plausible_request(&mut self, cx: &mut Cx, epoch: Epoch) -> bool {
+    /// The same for the epoch in a vote request. [`Raft::charge_request`] must follow once the request is handled.
+    pub(crate) fn is_plausible_candidate(&mut self, cx: &mut Cx, epoch: Epoch) -> bool {
+        let binding = self.binding_epoch();
         let check = &mut self.epoch_check;
         check.add_credit(cx.now.time);
-        check.charge(self.epoch, CREDIT_KEPT);
+        check.charge(binding, CREDIT_KEPT);
         check.is_in_request = true;
-        let highest = self.epoch.saturating_add_unsigned(check.credit);
-        let is_free =
-            !self.is_voter() || mutated!(self, TakesAnyStepFromRequests | WidensEpochLimit);
-        self.is_plausible_epoch(cx, epoch) && (is_free || self.accept_up_to(cx, highest, epoch))
+        let highest = binding.saturating_add_unsigned(check.credit);
+        self.is_plausible_epoch(cx, epoch)
+            && (mutated!(self, TakesAnyStepFromRequests | WidensEpochLimit)
+                || self.accept_up_to(cx, highest, epoch))
+    }
+
+    /// The same for the epoch in a leader's request. That does not bind an observer, so an observer needs no credit for it.
+    pub(crate) fn is_plausible_leader(&mut self, cx: &mut Cx, epoch: Epoch) -> bool {
+        match self.is_voter() || self.can_be_elected() {
+            true => self.is_plausible_candidate(cx, epoch),
+            false => self.is_plausible_epoch(cx, epoch),
+        }
     }
 
     /// Takes the epochs that a request has added from the credit. A request that was refused costs nothing.
     pub(crate) fn charge_request(&mut self) {
-        if std::mem::take(&mut self.epoch_check.is_in_request) && self.is_voter() {
-            self.epoch_check.charge(self.epoch, 0);
+        if std::mem::take(&mut self.epoch_check.is_in_request) {
+            self.epoch_check.charge(self.binding_epoch(), 0);
         }
+    }
+
+    /// The epoch that this replica would pass on as a voter.
+    fn binding_epoch(&self) -> Epoch {
+        let own = if self.is_voter() || self.can_be_elected() { self.epoch } else { 0 };
+        own.max(self.promised_epoch())
     }
 
     fn accept_up_to(&mut self, cx: &mut Cx, highest: Epoch, epoch: Epoch) -> bool {

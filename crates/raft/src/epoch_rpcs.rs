@@ -206,8 +206,12 @@ impl Raft {
             other = None;
         }
         let impossible =
-            leader.0 < 0 || leader == self.config.node_id || !self.is_plausible_request(cx, epoch);
-        (impossible || other.is_some()).then_some(ErrorCode::InvalidRequest)
+            leader.0 < 0 || leader == self.config.node_id || !self.is_plausible_leader(cx, epoch);
+        // Its leader names a real successor soon enough. Without a leader, it would give its vote to anybody.
+        let stays = epoch > self.epoch
+            && self.is_observer_with_leader(cx.now.time)
+            && !mutated!(self, TrustsAnyKnownEndpoint);
+        (impossible || stays || other.is_some()).then_some(ErrorCode::InvalidRequest)
     }
 
     fn process_begin_epoch(
@@ -222,7 +226,7 @@ impl Raft {
             Ok(endpoints) => endpoints,
             Err((error, _)) => return Some(error),
         };
-        self.note_later_member(cx, leader, epoch, partition.voter_directory_id);
+        self.note_later_member(cx, epoch, partition.voter_directory_id);
         let is_me = !self.is_about_to_lead_alone()
             && self.is_me(NodeId::known(request.voter_id), partition.voter_directory_id)
             && !self.is_of_stranger(leader, epoch, partition.voter_directory_id)
@@ -246,19 +250,42 @@ impl Raft {
             && !mutated!(self, WaitsForMovedLeader)
             && matches!(&self.role, RoleState::Follower(it) if !it.has_fetched && !it.leader_resigned);
         let endpoints = match may_call {
+            true if self.moves_live_leader(cx, (leader, epoch), &endpoints, partition) => {
+                Vec::new()
+            }
             true if self.passes.is_from_other(leader, epoch, &partition.unknown_tags) => {
                 self.with_known_listeners(&endpoints)
             }
             true => endpoints,
             false => Vec::new(),
         };
-        if !self.maybe_transition(cx, epoch, Some(leader), endpoints.clone()) && !has_moved {
+        let is_news = self.maybe_transition(cx, epoch, Some(leader), endpoints.clone());
+        // An observer does not take the epoch of a leader that it cannot call.
+        if !is_news && !has_moved && epoch == self.epoch {
             self.leader_is_alive(cx, leader, endpoints);
         }
         if is_me {
             self.passes.receive(leader, epoch, &partition.unknown_tags);
         }
         (!is_me).then_some(ErrorCode::InvalidVoterKey)
+    }
+
+    /// Whether a request without the leader's pass names another address than the one at which the leader responds.
+    fn moves_live_leader(
+        &self,
+        cx: &Cx,
+        (leader, epoch): (NodeId, Epoch),
+        named: &[Endpoint],
+        partition: &begin_request::PartitionData,
+    ) -> bool {
+        let RoleState::Follower(state) = &self.role else { return false };
+        let both = self.on_default_listener(named).zip(self.leader_address(leader));
+        (state.leader, self.epoch) == (leader, epoch)
+            && !mutated!(self, TrustsAnyKnownEndpoint)
+            && self.has_live_leader(state, cx.now.time)
+            && !self.passes.is_from_leader(leader, epoch, &partition.unknown_tags)
+            && both
+                .is_some_and(|(named, used)| (&named.host, named.port) != (&used.host, used.port))
     }
 
     /// This replica sends brokers to the leader's other listeners, and never calls those itself. So only the leader may change them.

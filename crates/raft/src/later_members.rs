@@ -13,7 +13,7 @@ use crate::mutant::mutated;
 use crate::peers::Outstanding;
 use crate::raft::{Cx, Raft};
 use crate::same_quorum::names_as_voter;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
@@ -21,6 +21,9 @@ use std::time::Duration;
 
 /// In a DescribeQuorum response of an only voter: the offset after the last change of the voters, as an i64.
 const ALONE_SINCE: u32 = 20_486;
+/// In the same response of any other replica, if it has committed a set of several voters: its committed offset and epoch, as an i64
+/// and an i32.
+const SEVERAL_UNTIL: u32 = 20_487;
 /// The minimum time between two queries, however often this replica is called.
 const ASK_AT_MOST: Duration = Duration::from_secs(1);
 /// How long a candidate with a longer log is remembered.
@@ -83,11 +86,34 @@ impl Raft {
         });
     }
 
-    /// Adds the tagged field to the response of an only voter.
+    /// Adds the tagged field that says since when this replica is alone, or until when it was not.
     pub(crate) fn add_alone_since(&self, tags: &mut UnknownTags) {
+        let floor = self.committed_floor();
         if let Some(since) = self.mark.alone_since {
             tags.insert(ALONE_SINCE, Bytes::copy_from_slice(&since.offset.to_be_bytes()));
+        } else if let Some(epoch) = self.log.epoch_before(floor)
+            && self.history.at(floor).len() > 1
+            && self.kraft_version() > 0
+        {
+            let bytes = [&floor.to_be_bytes()[..], &epoch.to_be_bytes()].concat();
+            tags.insert(SEVERAL_UNTIL, bytes.into());
         }
+    }
+
+    /// Whether a controller has committed several voters after the point since which this replica is alone.
+    fn is_outgrown_by(&self, other: &PartitionData) -> bool {
+        let told = other.unknown_tags.iter().find(|(tag, _)| *tag == SEVERAL_UNTIL);
+        let until = told.and_then(|(_, bytes)| {
+            let mut bytes = &bytes[..];
+            Some(OffsetAndEpoch {
+                offset: bytes.try_get_i64().ok()?,
+                epoch: bytes.try_get_i32().ok()?,
+            })
+        });
+        // Voters that a recovery has left behind may have longer logs, but of earlier epochs.
+        until.zip(self.mark.alone_since).is_some_and(|(until, since)| {
+            until.offset >= since.offset && until.epoch >= since.epoch.max(self.last_recovery())
+        })
     }
 
     /// Whether a leader has been the only voter since an offset after which this replica has committed other voters. Then that
@@ -101,17 +127,11 @@ impl Raft {
             && !mutated!(self, TrustsOldLoneVoter)
     }
 
-    /// A node calls this replica by the id of its directory. If this log does not know the node, the configured controllers are
-    /// asked which quorum this replica belongs to.
-    pub(crate) fn note_later_member(
-        &mut self,
-        cx: &mut Cx,
-        sender: NodeId,
-        epoch: Epoch,
-        directory: Uuid,
-    ) {
+    /// A node calls this replica by the id of its directory. If this replica is the only voter, the configured controllers are
+    /// asked which quorum it belongs to.
+    pub(crate) fn note_later_member(&mut self, cx: &mut Cx, epoch: Epoch, directory: Uuid) {
         let now = cx.now.time;
-        if !self.is_named(directory) || !self.is_of_stranger(sender, epoch, directory) {
+        if !self.is_named(directory) || !self.is_only_voter() || self.was_recovered_since(epoch) {
             return;
         }
         let later = &mut self.lone_voter.later_members;
@@ -134,7 +154,7 @@ impl Raft {
         self.lone_voter.later_members.called.is_some_and(|at| now < at + patience)
     }
 
-    /// A configured controller has described its quorum. True if this replica is one of its voters and its log does not know the
+    /// A configured controller has described its quorum. True if this replica is one of its voters and its log does not have the
     /// others. Then it does not lead for a while.
     pub(crate) fn leave_to_later_members(
         &mut self,
@@ -144,19 +164,27 @@ impl Raft {
     ) -> bool {
         let now = cx.now.time;
         let ids = other.current_voters.iter().map(|voter| NodeId(voter.replica_id));
-        let unknown: Vec<NodeId> = ids
-            .filter(|id| !self.has_known_directory(*id))
-            .filter(|id| self.is_of_other_quorum(*id, other.leader_epoch))
-            .collect();
+        let is_outgrown = self.is_outgrown_by(other) && !mutated!(self, OutbidsFormerVoters);
+        let is_later = |id: &NodeId| match is_outgrown {
+            true => *id != self.config.node_id,
+            false => {
+                !self.has_known_directory(*id) && self.is_of_other_quorum(*id, other.leader_epoch)
+            }
+        };
+        let unknown: Vec<NodeId> = ids.filter(is_later).collect();
         let first = unknown.first().copied().filter(|_| !mutated!(self, IgnoresLaterMembers));
         let Some(first) = first else { return false };
-        if !self.may_have_later_members(now) || !names_as_voter(other, self.config.local_key()) {
+        // If they have a leader, this node stops instead (`lone_voter.rs`).
+        let is_leaderless = is_outgrown && other.error_code != 0;
+        if !(is_leaderless || self.may_have_later_members(now))
+            || !names_as_voter(other, self.config.local_key())
+        {
             return false;
         }
         self.lone_voter.later_members.outdated_until = now + self.config.fetch_timeout * 2;
         let why = format!(
-            "the controller at {}:{} counts this node as a voter, together with the nodes {unknown:?}, which this node's log does not \
-             know: the log is an old copy, or the directory was formatted again with its old id. This node does not lead. If it does \
+            "the controller at {}:{} counts this node as a voter, together with the nodes {unknown:?}, which are no voters in this \
+             node's log: the log is an old copy, or the directory was formatted again with its old id. This node does not lead. If it does \
              not follow the leader by itself, run `quorate quorum replace-controller --config FILE` here",
             call.to.host, call.to.port
         );

@@ -217,7 +217,9 @@ impl Raft {
             return;
         }
         if leader < 0 {
-            if self.may_have_later_members(cx.now.time) {
+            // Before it leads, a node with a history asks whether that is an old copy.
+            let may_be_old = self.is_about_to_lead_alone() && self.mark.alone_since.is_some();
+            if may_be_old || self.may_have_later_members(cx.now.time) {
                 self.send(cx, call.to.clone(), Purpose::DescribeOtherLeader, describe_request());
             }
             return;

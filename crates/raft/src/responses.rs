@@ -2,6 +2,7 @@
 //! checks that all requests share.
 
 use crate::raft::{Cx, Raft};
+use crate::role::RoleState;
 use crate::{Action, RequestId};
 use quorate_base::{NodeId, ReplicaKey};
 use quorate_protocol::{AnyResponse, ErrorCode, KStr};
@@ -57,7 +58,14 @@ impl Raft {
         } else {
             let told = self.epoch_leader == Some(id);
             let told = told.then(|| self.leader_endpoints.iter().find(named)).flatten();
-            told.or_else(|| self.voters().get(id).and_then(|v| v.endpoint(listener)))
+            let listed = self.voters().get(id).and_then(|v| v.endpoint(listener));
+            // Any process may have told the address. If only the listed one works, others get that.
+            let has_fetched = matches!(&self.role, RoleState::Follower(it) if it.has_fetched);
+            let used = self.leader_address(id).filter(|_| has_fetched);
+            let works = |it: &&crate::Endpoint| {
+                used.as_ref().is_some_and(|used| (&used.host, used.port) == (&it.host, it.port))
+            };
+            listed.filter(works).or(told).or(listed)
         }?;
         Some((endpoint.host.as_str(), endpoint.port))
     }

@@ -356,7 +356,12 @@ impl Raft {
 
     pub(crate) fn become_candidate(&mut self, cx: &mut Cx) {
         assert!(self.can_be_elected(), "an observer does not start an election");
-        let next = self.epoch.checked_add(1).expect("the last possible epoch is over");
+        // A voter that was removed may have gone back from the epoch of its last vote.
+        let next = self
+            .epoch
+            .max(self.promised_epoch())
+            .checked_add(1)
+            .expect("the last possible epoch is over");
         self.set_epoch(next);
         self.voted = Some(self.config.local_key());
         let deadline = cx.now.time + self.election_timeout();

@@ -57,6 +57,19 @@ impl Raft {
         })
     }
 
+    /// The same for a follower that may have lost records, and does not fetch under its own id yet (`recovery.rs`).
+    pub(crate) fn why_anonymous(&self) -> Option<String> {
+        let is_anonymous =
+            matches!(self.role, RoleState::Follower(_)) && !self.may_fetch_as_voter();
+        // Running voters respond within a moment.
+        let is_silent = |key| self.voter_address(key).is_some_and(|at| self.peers.is_silent(&at));
+        (is_anonymous && self.other_voters().iter().any(|it| is_silent(it.id))).then(|| {
+            "this voter may have lost records or votes, so it acknowledges nothing until more voters have responded. Start all \
+             controllers"
+                .to_owned()
+        })
+    }
+
     fn why_no_address(&self, leader: NodeId) -> Option<String> {
         if self.leader_address(leader).is_some() {
             return None;

@@ -91,7 +91,7 @@ impl Raft {
             || request.replica_id < 0
             || request.last_offset_epoch > request.replica_epoch
             || (!request.pre_vote && request.last_offset_epoch == request.replica_epoch)
-            || !self.is_plausible_request(cx, request.replica_epoch);
+            || !self.is_plausible_candidate(cx, request.replica_epoch);
         if malformed {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -100,7 +100,7 @@ impl Raft {
             directory_id: known_directory(request.replica_directory_id),
         };
         let (sender, epoch) = (candidate.id, request.replica_epoch);
-        self.note_later_member(cx, sender, epoch, request.voter_directory_id);
+        self.note_later_member(cx, epoch, request.voter_directory_id);
         let remote =
             OffsetAndEpoch { offset: request.last_offset, epoch: request.last_offset_epoch };
         let is_me = !self.note_grown_quorum(cx.now.time, (sender, epoch), remote)
@@ -143,7 +143,7 @@ impl Raft {
 
     /// An observer votes because it may be a voter already without knowing it. Its vote binds it to that epoch: it
     /// acknowledges no records of an earlier leader, and so cannot become a voter. So it does not vote while it has a leader.
-    fn is_observer_with_leader(&self, now: Time) -> bool {
+    pub(crate) fn is_observer_with_leader(&self, now: Time) -> bool {
         let has_leader =
             matches!(&self.role, RoleState::Follower(state) if self.has_live_leader(state, now));
         has_leader && !self.is_voter() && !mutated!(self, ObserversKeepEpochs)

@@ -145,3 +145,36 @@ fn old_copy_does_not_outbid_former_voters_that_were_added_again() {
     // This one has never learned of its removal.
     assert!(is_outbid(3, at(1, 2)));
 }
+
+/// The same, and voter 3 is down. Voter 2 says how far it has committed a set of several voters.
+#[test]
+fn old_copy_does_not_lead_next_to_one_voter_that_knows_better() {
+    // The second one was removed and has not learned of it. The third one was left behind by a recovery.
+    for (committed, last_recovery, leads) in
+        [(at(500, 4), 0, false), (at(1, 2), 0, true), (at(500, 3), 4, true)]
+    {
+        let (mut one, actions) = Setup {
+            dynamic: true,
+            voters: vec![NodeId(1)],
+            bootstrap_servers: vec![("n2".to_owned(), 9093)],
+            state: Some(epoch(4)),
+            committed: Some(at(10, 4)),
+            known_voters: [1, 2, 3].map(key).to_vec(),
+            last_recovery: Some(last_recovery),
+            ..Setup::default()
+        }
+        .start();
+        one.ignores_describe = true;
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        let actions = one.respond(rpc, leader_named(NodeId(-1), 4));
+        let PeerResponse::DescribeQuorum(mut response) = described_with_known_voters(-1, 4) else {
+            unreachable!()
+        };
+        let partition = &mut response.topics[0].partitions[0];
+        partition.error_code = ErrorCode::NotLeaderOrFollower.code();
+        let until = [&committed.offset.to_be_bytes()[..], &committed.epoch.to_be_bytes()].concat();
+        partition.unknown_tags.insert(20_487, until.into());
+        one.respond(calls(&actions)[0].0, PeerResponse::DescribeQuorum(response));
+        assert_eq!(one.raft.is_leader(), leads, "{committed}");
+    }
+}

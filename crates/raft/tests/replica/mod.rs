@@ -89,6 +89,8 @@ pub struct Setup {
     pub last_recovery: Option<i32>,
     /// Without this, the replica has credit for any epoch, like one that has been running for years.
     pub has_just_started: bool,
+    /// Voter sets after the first one, by their offsets.
+    pub later_voters: Vec<(Option<i64>, VoterSet)>,
 }
 
 impl Default for Setup {
@@ -113,6 +115,7 @@ impl Default for Setup {
             refused_epoch: None,
             last_recovery: None,
             has_just_started: false,
+            later_voters: Vec::new(),
         }
     }
 }
@@ -130,6 +133,7 @@ impl Setup {
         let mut kraft_versions = Vec::new();
         if self.dynamic {
             voters.push((Some(1), VoterSet::new(self.voters.iter().map(|id| voter(*id)))));
+            voters.extend(self.later_voters);
             kraft_versions.push((Some(0), 1));
         } else {
             let address = |id: &NodeId| (*id, format!("n{id}"), 9093);
