@@ -109,11 +109,16 @@ pub fn outside_of_quorum(quorum: &Quorum, observed: &ObservedQuorum) -> Vec<Stri
         .cloned()
         .collect();
     let problem = |(address, report): (String, Result<NodeReport, String>)| {
-        let report = report.ok()?;
-        let id = report.node_id.filter(|id| observed.replica(*id).is_none())?;
-        let why = report.not_ready?;
+        let (who, why) = match report {
+            Ok(report) => {
+                let id = report.node_id.filter(|id| observed.replica(*id).is_none())?;
+                (format!("Controller {id}"), report.not_ready?)
+            }
+            Err(why) if why == questions::HAS_NOT_CAUGHT_UP => ("A controller".to_owned(), why),
+            Err(_) => return None,
+        };
         Some(format!(
-            "Controller {id} runs at {address}, but does not follow this leader: {why}. Its log says more"
+            "{who} runs at {address}, but does not follow this leader: {why}. Its log says more"
         ))
     };
     questions::reports_at(&others, quorum.options()).into_iter().filter_map(problem).collect()
