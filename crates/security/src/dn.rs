@@ -31,12 +31,17 @@ pub fn not_after_seconds(certificate_der: &[u8]) -> Option<i64> {
 /// When a chain expires, in seconds since the Unix epoch: the earliest expiry of its certificates and its trusted
 /// authority. Among authorities with the same name, the renewed one counts.
 pub fn chain_expires_seconds<C: AsRef<[u8]>>(chain: &[C], trusted: &[C]) -> Option<i64> {
+    let (own, issuers) = chain.split_first()?;
     let (_, top) = X509Certificate::from_der(chain.last()?.as_ref()).ok()?;
     let issuer = Some(rfc2253(top.issuer()));
     let expires = |it: &C| not_after_seconds(it.as_ref());
     let authority =
         trusted.iter().filter(|it| subject_of(it.as_ref()) == issuer).filter_map(expires).max();
-    chain.iter().filter_map(expires).chain(authority).min()
+    let renewed = |link: &C| {
+        let is_same = |it: &&C| subject_of(it.as_ref()) == subject_of(link.as_ref());
+        issuers.iter().chain(trusted).filter(is_same).filter_map(expires).max()
+    };
+    issuers.iter().filter_map(renewed).chain(expires(own)).chain(authority).min()
 }
 
 /// The most specific part comes first, as RFC 2253 requires.
@@ -118,6 +123,8 @@ mod tests {
         assert_eq!(chain_expires_seconds(&[&middle, &early], &[]), not_after_seconds(&early));
         assert_eq!(chain_expires_seconds(&[&middle], &[&early]), not_after_seconds(&early));
         assert_eq!(chain_expires_seconds(&[&middle], &[&early, &late]), not_after_seconds(&middle));
+        // A former copy of the authority was left in the file.
+        assert_eq!(chain_expires_seconds(&[&middle, &early], &[&late]), not_after_seconds(&middle));
     }
 
     #[test]

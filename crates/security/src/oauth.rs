@@ -8,6 +8,7 @@ use crate::{KeySet, Secret};
 use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// An endpoint has to respond within this time.
@@ -126,7 +127,10 @@ fn fetch_keys(place: &TokenUrl) -> Result<KeySet, String> {
 /// The token with which this process logs in to other nodes.
 pub struct TokenSource {
     url: String,
+    is_file: bool,
     token: Refreshed<Token>,
+    /// Whether another node has rejected the token since it last changed.
+    was_rejected: Arc<AtomicBool>,
 }
 
 struct Token {
@@ -143,15 +147,27 @@ impl TokenSource {
         let place = TokenUrl::parse(&url)?;
         let settings = settings.clone();
         let previous = RefCell::new(Secret::new(""));
+        let is_file = matches!(place, TokenUrl::File(_));
+        let was_rejected = Arc::new(AtomicBool::new(false));
+        let rejected = was_rejected.clone();
         let fetch = move || {
             let (token, refresh) = fetch_token(&place, &settings)?;
-            check_successor(previous.borrow().reveal(), token.text.reveal(), since_epoch())?;
-            previous.replace(token.text.clone());
+            let (new, is_rejected) = (token.text.reveal(), rejected.load(Ordering::Relaxed));
+            check_successor(previous.borrow().reveal(), is_rejected, new, since_epoch())?;
+            if previous.replace(token.text.clone()).reveal() != new {
+                rejected.store(false, Ordering::Relaxed);
+            }
             Ok((token, refresh))
         };
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        Ok(Some(TokenSource { url: shown(&url), token }))
+        Ok(Some(TokenSource { url: shown(&url), is_file, token, was_rejected }))
+    }
+
+    /// Why the token's file cannot be used now. `None` for an endpoint, which may work again at any moment.
+    pub fn unusable_file(&self) -> Option<String> {
+        let why = self.failure().filter(|_| self.is_file)?;
+        Some(format!("it cannot use its token file: {why}"))
     }
 
     /// Why the last attempt to get a token failed, if it did.
@@ -188,6 +204,7 @@ impl TokenSource {
 
     /// Call this when another node has rejected the token. A new one is then fetched soon.
     pub fn is_rejected(&self) {
+        self.was_rejected.store(true, Ordering::Relaxed);
         self.token.refresh_soon();
     }
 
@@ -230,8 +247,16 @@ fn since_epoch() -> Duration {
 }
 
 /// A JWT that is still valid is replaced only by another one. A file may be half-written, or an old copy.
-fn check_successor(previous: &str, new: &str, now: Duration) -> Result<(), String> {
-    if jwt::expires(previous).is_none_or(|ends| ends <= now) {
+/// If the previous token `was_rejected`, it may be the damaged one, so its length proves nothing.
+fn check_successor(
+    previous: &str,
+    was_rejected: bool,
+    new: &str,
+    now: Duration,
+) -> Result<(), String> {
+    let is_jwt =
+        |token: &str| token.split('.').count() == 3 && !token.contains(char::is_whitespace);
+    if !is_jwt(previous) || jwt::expires(previous).is_none_or(|ends| ends <= now) {
         return Ok(());
     }
     let part = |token: &str, at| token.split('.').nth(at).unwrap_or_default().to_owned();
@@ -239,8 +264,8 @@ fn check_successor(previous: &str, new: &str, now: Duration) -> Result<(), Strin
     let is_cut = part(previous, 0) == part(new, 0) && part(new, 2).len() < part(previous, 2).len();
     match jwt::expires(new) {
         Some(ends) if ends <= now => Err("the new token has expired".to_owned()),
-        Some(_) if !is_cut => Ok(()),
-        _ => Err("the new token is not complete".to_owned()),
+        Some(_) if is_jwt(new) && (was_rejected || !is_cut) => Ok(()),
+        _ => Err("the new token is not exactly one complete JWT".to_owned()),
     }
 }
 
@@ -273,21 +298,31 @@ mod tests {
     use super::*;
     use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 
+    const NOW: Duration = Duration::from_secs(100);
+
+    fn token(ends: u64) -> String {
+        format!("header.{}.signature", BASE64_URL_SAFE_NO_PAD.encode(format!("{{\"exp\":{ends}}}")))
+    }
+
     #[test]
     fn valid_token_is_not_replaced_by_a_cut_or_expired_one() {
-        let token = |ends: u64| {
-            format!(
-                "header.{}.signature",
-                BASE64_URL_SAFE_NO_PAD.encode(format!("{{\"exp\":{ends}}}"))
-            )
-        };
-        let (now, valid, next) = (Duration::from_secs(100), token(200), token(300));
-        assert_eq!(check_successor(&valid, &next, now), Ok(()));
-        assert!(check_successor(&valid, &token(99), now).is_err());
+        let (valid, next) = (token(200), token(300));
+        assert_eq!(check_successor(&valid, false, &next, NOW), Ok(()));
+        assert!(check_successor(&valid, false, &token(99), NOW).is_err());
         for length in 0..next.len() {
-            assert!(check_successor(&valid, &next[..length], now).is_err(), "{length}");
+            assert!(check_successor(&valid, false, &next[..length], NOW).is_err(), "{length}");
         }
-        assert_eq!(check_successor(&token(99), "opaque", now), Ok(()));
+        assert_eq!(check_successor(&token(99), false, "opaque", NOW), Ok(()));
+    }
+
+    #[test]
+    fn damaged_token_does_not_keep_its_repair_out() {
+        let (valid, next) = (token(200), token(300));
+        for appended in [format!("{valid}\n{next}"), format!("{valid}{next}")] {
+            assert!(check_successor(&valid, false, &appended, NOW).is_err());
+            assert_eq!(check_successor(&appended, false, &next, NOW), Ok(()));
+        }
+        assert_eq!(check_successor(&format!("{valid}junk"), true, &next, NOW), Ok(()));
     }
 
     #[test]

@@ -225,3 +225,17 @@ fn token_is_reused_until_it_expires() {
     let source = TokenSource::open(&settings).expect("usable").expect("it has a place");
     assert!(source.wait().expect_err("it has expired").contains("expired"));
 }
+
+#[test]
+fn only_a_token_file_counts_as_unusable() {
+    let open = |url: &str| {
+        let source =
+            TokenSource::open(&client_settings(url)).expect("usable").expect("has a place");
+        assert!(source.wait().is_err());
+        source.unusable_file()
+    };
+    assert!(open("file:/no/such/token").expect("it is missing").contains("token file"));
+    let issuer = Issuer::default();
+    issuer.answers(503, "");
+    assert_eq!(open(&issuer.start()), None);
+}

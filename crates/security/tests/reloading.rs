@@ -1,6 +1,9 @@
 //! Stores that change while a node runs.
 
-use quorate_security::settings::{ClientAuth, PrincipalMapping, TlsSettings};
+use quorate_security::kerberos::Acceptor;
+use quorate_security::settings::{
+    ClientAuth, Mechanism, MechanismSettings, PrincipalMapping, TlsSettings,
+};
 use quorate_security::stores::{StoreKind, StoreSource};
 use quorate_security::{RELOAD_INTERVAL, ReloadingTlsConfig, tls};
 use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
@@ -79,5 +82,28 @@ fn stores_that_peers_would_refuse_do_not_replace_working_ones() {
             (is_used, is_used),
             "{name}"
         );
+    }
+}
+
+#[test]
+fn krb5_conf_that_the_next_start_could_not_read_is_noticed() {
+    let home = tempfile::tempdir().unwrap();
+    let (conf, included) = (home.path().join("krb5.conf"), home.path().join("conf.d"));
+    std::fs::create_dir(&included).unwrap();
+    std::fs::write(&conf, format!("includedir {}\n", included.display())).unwrap();
+    let jaas = format!(
+        "M required principal=kafka/localhost@EXAMPLE.COM krb5Conf='{}' useKeyTab=true keyTab='{}/tests/fixtures/kerberos.keytab';",
+        conf.display(),
+        env!("CARGO_MANIFEST_DIR")
+    );
+    let get = |key: &str| (key == "sasl.jaas.config").then(|| jaas.clone());
+    let settings = MechanismSettings::read(Mechanism::Gssapi, &get, &mut Vec::new());
+    let acceptor = Acceptor::open(&settings.kerberos.unwrap()).unwrap();
+    assert_eq!(acceptor.failure(), None);
+    std::fs::remove_dir(&included).unwrap();
+    let deadline = Instant::now() + 12 * RELOAD_INTERVAL;
+    while !acceptor.failure().is_some_and(|why| why.contains("conf.d")) {
+        assert!(Instant::now() < deadline, "{:?}", acceptor.failure());
+        std::thread::sleep(RELOAD_INTERVAL / 50);
     }
 }

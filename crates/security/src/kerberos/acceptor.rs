@@ -21,6 +21,8 @@ const START_PATIENCE: Duration = Duration::from_secs(60);
 pub struct Acceptor {
     principal: Name,
     keytab: Refreshed<Keytab>,
+    /// Reads `krb5.conf` again, only to learn whether the next start could.
+    conf_check: Refreshed<()>,
     rules: KerberosRules,
     default_realm: String,
     skew_seconds: i64,
@@ -38,7 +40,10 @@ impl Acceptor {
         let read = move || Ok((Keytab::read(&path, &owner)?, RELOAD_INTERVAL));
         let keytab = Refreshed::start("the keys of Kerberos", UNKNOWN_KEY_PAUSE, read)?;
         keytab.wait(START_PATIENCE)?;
+        let checked = settings.clone();
+        let check = move || Krb5Conf::load(&checked).map(|_| ((), RELOAD_INTERVAL));
         Ok(Acceptor {
+            conf_check: Refreshed::start("krb5.conf", RELOAD_INTERVAL, check)?,
             default_realm: conf.default_realm().unwrap_or(&principal.realm).to_owned(),
             skew_seconds: conf.skew_seconds()?,
             rules: settings.rules.clone(),
@@ -47,9 +52,9 @@ impl Acceptor {
         })
     }
 
-    /// Why the keytab cannot be read now. The keys that were read before are still used.
+    /// Why the keytab or `krb5.conf` cannot be read now. What was read before is still used.
     pub fn failure(&self) -> Option<String> {
-        self.keytab.failure()
+        self.keytab.failure().or_else(|| self.conf_check.failure())
     }
 
     /// The content of the ticket, if the KDC made it for this principal.

@@ -141,6 +141,7 @@ impl Security {
         self.gates
             .values()
             .find_map(|it| of_login(it.sasl.as_ref()?))
+            .or_else(|| self.outgoing.token()?.unusable_file())
             .or_else(|| (self.unusable_stores() > 0).then(store))
     }
 
