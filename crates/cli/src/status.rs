@@ -11,7 +11,7 @@ use quorate_base::NodeId;
 use quorate_client::{DescribedQuorum, Quorum};
 use quorate_ops::health::{Health, health, is_stuck, without_leader};
 use quorate_ops::names::printable;
-use quorate_ops::report::NodeReport;
+use quorate_ops::report::{NoReport, NodeReport};
 use quorate_ops::{ObservedQuorum, Program};
 use quorate_protocol::features::MetadataVersion;
 use serde_json::{Value, json as object};
@@ -108,14 +108,14 @@ pub fn outside_of_quorum(quorum: &Quorum, observed: &ObservedQuorum) -> Vec<Stri
         .filter(|it| !several::is_replica_at(observed, it))
         .cloned()
         .collect();
-    let problem = |(address, report): (String, Result<NodeReport, String>)| {
+    let problem = |(address, report): (String, Result<NodeReport, NoReport>)| {
         let (who, why) = match report {
             Ok(report) => {
                 let id = report.node_id.filter(|id| observed.replica(*id).is_none())?;
                 (format!("Controller {id}"), report.not_ready?)
             }
-            Err(why) if why == questions::HAS_NOT_CAUGHT_UP => ("A controller".to_owned(), why),
-            Err(_) => return None,
+            Err(why @ NoReport::NotCaughtUp) => ("A controller".to_owned(), why.to_string()),
+            Err(NoReport::Other(_)) => return None,
         };
         Some(format!(
             "{who} runs at {address}, but does not follow this leader: {why}. Its log says more"

@@ -270,7 +270,7 @@ fn status_asks_each_given_controller() {
     let both = format!("{},{}", leader.address, outside.address);
     let is_named = || quorate(&["status", "-b", &both]).out.contains("Controller 2 runs at");
     crate::support::wait_for("status names it", || is_named().then_some(()));
-    // This one knows no ACLs yet, and sends no report.
+    // This one knows no ACLs yet, so it denies the question.
     let with_acls = leader.observer_with(3, free_port(), &[nobody, AUTHORIZER]);
     let both = format!("{},{}", leader.address, with_acls.address);
     let is_named =

@@ -42,12 +42,15 @@ impl ReadView {
     /// Whether a client that is connected to this node may do this with the cluster. Until the ACLs are loaded, only super users
     /// may.
     pub fn allows(&self, context: &RequestContext, operation: Operation) -> bool {
-        let authorizer = self.config.authorizer.as_ref();
-        let is_known =
-            self.acls_loaded || authorizer.is_none_or(|it| it.is_super_user(&context.principal));
-        is_known
+        self.knows_permissions(context)
             && context.envelope_sender.is_none()
             && allowed(&self.config, &self.image, context, operation, &Resource::Cluster)
+    }
+
+    /// Whether this node can tell what a client may do. That needs the ACLs, except for a super user.
+    pub fn knows_permissions(&self, context: &RequestContext) -> bool {
+        let authorizer = self.config.authorizer.as_ref();
+        self.acls_loaded || authorizer.is_none_or(|it| it.is_super_user(&context.principal))
     }
 
     /// The response to a request that [`is_read`]. If a bug prevents it, `report` gets a line for the log.

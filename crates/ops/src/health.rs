@@ -1,7 +1,7 @@
 //! Is the cluster healthy, and if not, what comes first? Combines what the leader and each controller report.
 
 use crate::quorum::list;
-use crate::report::{NodeReport, ReportedIncident};
+use crate::report::{NoReport, NodeReport, ReportedIncident};
 use crate::{ObservedQuorum, Program, failures_tolerated};
 use quorate_base::{Incident, NodeId, utc_text};
 use quorate_config::FastFencing;
@@ -91,7 +91,7 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
 }
 
 /// What the controllers at these addresses say about a quorum without a leader.
-pub fn without_leader(reports: &BTreeMap<String, Result<NodeReport, String>>) -> Health {
+pub fn without_leader(reports: &BTreeMap<String, Result<NodeReport, NoReport>>) -> Health {
     let mut health = Health::default();
     for (address, report) in reports {
         match report {

@@ -31,6 +31,34 @@ pub fn tagged(content: &impl Serialize) -> UnknownTags {
     tags
 }
 
+/// A controller's response while it does not know all ACLs. Commands recognize this text.
+pub const HAS_NOT_CAUGHT_UP: &str =
+    "it has not caught up with a leader since its start, so it responds only to super users";
+
+/// Why there is no report from an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoReport {
+    /// A controller runs there, and does not know all ACLs yet.
+    NotCaughtUp,
+    /// Any other reason, for people.
+    Other(String),
+}
+
+impl From<String> for NoReport {
+    fn from(why: String) -> NoReport {
+        if why == HAS_NOT_CAUGHT_UP { NoReport::NotCaughtUp } else { NoReport::Other(why) }
+    }
+}
+
+impl std::fmt::Display for NoReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            NoReport::NotCaughtUp => HAS_NOT_CAUGHT_UP,
+            NoReport::Other(why) => why,
+        })
+    }
+}
+
 /// A question to one controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -4,7 +4,7 @@ use super::voter_calls::VoterCalls;
 use crate::audit::reading;
 use crate::http::state::HttpState;
 use quorate_controller::{Operation, ReadView, RequestContext};
-use quorate_ops::report::{Question, field, tagged};
+use quorate_ops::report::{HAS_NOT_CAUGHT_UP, Question, field, tagged};
 use quorate_protocol::messages::DescribeConfigsResponse;
 use quorate_protocol::{AnyResponse, ControllerRequest, UnknownTags};
 use std::io;
@@ -67,11 +67,12 @@ impl Questions {
                 (Operation::ClusterAction, "ClusterAction")
             }
         };
+        if !view.knows_permissions(context) {
+            return Err(HAS_NOT_CAUGHT_UP.to_owned());
+        }
         if !view.allows(context, operation) {
             let user = &context.principal;
-            return Err(format!(
-                "{user} needs the permission {name} on the cluster, or this controller has not read its ACLs yet"
-            ));
+            return Err(format!("{user} needs the permission {name} on the cluster"));
         }
         drop(view);
         match question {

@@ -6,21 +6,16 @@ use quorate_client::{Connection, Options};
 use quorate_ops::calls::{FailedCalls, can_elect, electors};
 use quorate_ops::health::TimedReport;
 use quorate_ops::names::printable;
-use quorate_ops::report::{NodeReport, Question, field, tagged};
+use quorate_ops::report::{NoReport, NodeReport, Question, field, tagged};
 use quorate_ops::stop_node::{can_return, enough_can_vote, others_can_log_in};
 use quorate_ops::{Controller, ObservedQuorum, majority, stop_controller};
-use quorate_protocol::ErrorCode;
-use quorate_protocol::messages::{DescribeClusterRequest, DescribeConfigsRequest};
+use quorate_protocol::messages::DescribeConfigsRequest;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a single controller may take. The commands continue without it.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The error of a controller with an authorizer that does not know all ACLs.
-pub const HAS_NOT_CAUGHT_UP: &str =
-    "it has not caught up with a leader since its start, so it responds only to super users";
 
 /// Connects to one controller.
 pub fn connect(address: &str, client: &Options) -> Result<Connection, String> {
@@ -37,14 +32,6 @@ pub fn ask<T: DeserializeOwned>(
     let response = connection.call(request).map_err(|it| it.to_string())?;
     let content = field(&response.unknown_tags).ok_or("it runs Kafka, or an older Quorate")?;
     serde_json::from_slice(content).map_err(|it| format!("its response cannot be read: {it}"))?
-}
-
-/// Such a controller denies a question as it denies a user without the permission. Only DescribeCluster has an error of its own for it.
-fn has_not_caught_up(connection: &mut Connection) -> bool {
-    let controllers = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
-    connection
-        .call(controllers)
-        .is_ok_and(|it| it.error_code == ErrorCode::UnknownServerError.code())
 }
 
 /// A controller's report.
@@ -109,14 +96,9 @@ pub fn ask_all<T: Send>(
 pub fn reports_at(
     addresses: &[String],
     client: &Options,
-) -> BTreeMap<String, Result<NodeReport, String>> {
-    let report = |address: &str| {
-        let mut connection = connect(address, client)?;
-        ask(&mut connection, Question::Report).map_err(|why| {
-            if has_not_caught_up(&mut connection) { HAS_NOT_CAUGHT_UP.to_owned() } else { why }
-        })
-    };
-    at_once(addresses.iter(), |it| (it.clone(), report(it)))
+) -> BTreeMap<String, Result<NodeReport, NoReport>> {
+    let report = |address: &str| ask(&mut connect(address, client)?, Question::Report);
+    at_once(addresses.iter(), |it| (it.clone(), report(it).map_err(NoReport::from)))
 }
 
 /// Does the work for each item on a thread of its own, because some controllers may not respond.
