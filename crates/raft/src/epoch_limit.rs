@@ -89,7 +89,7 @@ impl Raft {
 
     /// The same for the epoch in a leader's request. That does not bind an observer, so an observer needs no credit for it.
     pub(crate) fn is_plausible_leader(&mut self, cx: &mut Cx, epoch: Epoch) -> bool {
-        match self.is_voter() || self.can_be_elected() {
+        match self.passes_epoch_on() {
             true => self.is_plausible_candidate(cx, epoch),
             false => self.is_plausible_epoch(cx, epoch),
         }
@@ -102,9 +102,14 @@ impl Raft {
         }
     }
 
+    /// Whether the voters can learn this replica's epoch. A voter whose removal is not committed may still call them.
+    fn passes_epoch_on(&self) -> bool {
+        self.is_voter() || self.can_be_elected()
+    }
+
     /// The epoch that this replica would pass on as a voter.
     fn binding_epoch(&self) -> Epoch {
-        let own = if self.is_voter() || self.can_be_elected() { self.epoch } else { 0 };
+        let own = if self.passes_epoch_on() { self.epoch } else { 0 };
         own.max(self.promised_epoch())
     }
 

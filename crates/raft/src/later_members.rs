@@ -87,7 +87,7 @@ impl Raft {
     }
 
     /// Adds the tagged field that says since when this replica is alone, or until when it was not.
-    pub(crate) fn add_alone_since(&self, tags: &mut UnknownTags) {
+    pub(crate) fn add_voter_history(&self, tags: &mut UnknownTags) {
         let floor = self.committed_floor();
         if let Some(since) = self.mark.alone_since {
             tags.insert(ALONE_SINCE, Bytes::copy_from_slice(&since.offset.to_be_bytes()));

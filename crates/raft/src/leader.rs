@@ -558,7 +558,11 @@ impl AsLeader<'_> {
     }
 
     pub(crate) fn resign_to_successors(&mut self, cx: &mut Cx, to: Option<NodeId>) {
-        let successors = self.successors(to);
+        let mut successors = self.successors(to);
+        if to.is_some_and(|id| !self.passes.is_required(id)) {
+            // Kafka takes longer to start an election than the next successor would wait. Voters that are not named wait longer.
+            successors.truncate(1);
+        }
         if !successors.is_empty() {
             self.enter_resigned(cx, successors);
         }

@@ -136,8 +136,11 @@ impl AsFollower<'_> {
         let batch = self.log.last_batch_until(until).filter(|_| !state.snapshot_offered);
         match batch {
             Some(batch) => Comparison::Batch(batch),
-            None if state.leader_is_known_voter || !self.has_records_to_lose() => Comparison::Done,
-            None => Comparison::Identity,
+            None if state.leader_is_known_voter => Comparison::Done,
+            None if self.has_records_to_lose() || self.does_not_expect(state.leader) => {
+                Comparison::Identity
+            }
+            None => Comparison::Done,
         }
     }
 
@@ -406,6 +409,10 @@ impl AsFollower<'_> {
         let Some(partition) = described_partition(&result) else {
             if result.is_ok() {
                 self.note_leaders_recovery(None);
+                if !self.has_records_to_lose() {
+                    // Kafka denies this request to a user who may only replicate.
+                    return self.accept_leader_log(cx);
+                }
             }
             return self.handle_failed_call(cx, call, &result);
         };
@@ -421,6 +428,15 @@ impl AsFollower<'_> {
         if self.next_comparison() != Comparison::Identity {
             // Nothing else had to be checked: the logs themselves can be compared.
             return self.peers_mut().succeeded(&call.to);
+        }
+        if let Some(why) = self.why_unrelated(partition) {
+            self.refuse_leader(cx);
+            self.handle_bad_response(cx, call, &why);
+            return self.leave_leader(cx);
+        }
+        if !self.has_records_to_lose() {
+            self.peers_mut().succeeded(&call.to);
+            return self.accept_leader_log(cx);
         }
         let voters = &partition.current_voters;
         let leader_end =

@@ -10,6 +10,7 @@
 
 use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
+use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::recovered_quorum::{LAST_RECOVERY, told_recovery};
@@ -94,6 +95,45 @@ impl Raft {
     /// Whether this replica has known a voter with this id in its quorum.
     pub(crate) fn has_known_directory(&self, id: NodeId) -> bool {
         self.known_directories.0.contains_key(&id)
+    }
+
+    /// The voters that a replica with an empty log knows: from its first voter set, or from the time before its log was deleted.
+    fn expected_voters(&self) -> BTreeSet<NodeId> {
+        let mut ids = BTreeSet::new();
+        if self.log.end().offset > 0 || mutated!(self, FillsEmptyLogFromStrangers) {
+            return ids;
+        }
+        if self.is_voter() {
+            ids.extend(self.voters().ids());
+        }
+        if self.lost_committed_records() {
+            ids.extend(self.known_directories.0.keys());
+        }
+        ids
+    }
+
+    /// Whether the log is empty, and this leader is not among the voters that this replica knows.
+    pub(crate) fn does_not_expect(&self, leader: NodeId) -> bool {
+        let expected = self.expected_voters();
+        !expected.is_empty() && !expected.contains(&leader)
+    }
+
+    /// Why an empty log must not be filled by this leader: its quorum has never had a voter that this replica knows. The voters would
+    /// otherwise take that quorum's metadata for their own.
+    pub(crate) fn why_unrelated(&self, described: &PartitionData) -> Option<String> {
+        let expected = self.expected_voters();
+        let voters: Vec<NodeId> = described.current_voters.iter().map(|it| key_of(it).id).collect();
+        let named = named_voters(described);
+        let shares = voters.iter().chain(named.0.keys()).any(|id| expected.contains(id));
+        (!expected.is_empty() && !shares).then(|| {
+            format!(
+                "node {} leads another quorum with the same cluster id: its voters are {voters:?}, and those of this node are {:?}. This \
+                 node copies nothing from it. Check where the names in this node's configuration lead. If that quorum is the right \
+                 one, give this node its voters, and run `quorate quorum replace-controller` here",
+                described.leader_id,
+                Vec::from_iter(&expected)
+            )
+        })
     }
 
     /// Whether the leader's quorum can descend from the one that this replica knows: the leader names this replica, or half of
@@ -191,7 +231,7 @@ impl Raft {
             bytes.put_u128(key.directory_id.unwrap_or_default().as_u128());
         }
         tags.insert(VOTER_DIRECTORIES, bytes.freeze());
-        self.add_alone_since(&mut tags);
+        self.add_voter_history(&mut tags);
         tags
     }
 }

@@ -206,6 +206,20 @@ fn resigning_leader_shows_pass() {
     assert!(shown[&NodeId(3)].is_empty(), "a voter of Kafka");
 }
 
+/// Voters that are not named wait for an election timeout, and Kafka needs that time.
+#[test]
+fn transfer_to_kafka_names_no_other_successor() {
+    for (is_kafka, named) in [(true, &[2][..]), (false, &[2, 3])] {
+        let (mut leader, passes) = leader(true);
+        let (rpc, pass) = &passes[&NodeId(2)];
+        accept(&mut leader, *rpc, if is_kafka { UnknownTags::default() } else { pass.clone() });
+        fetch(&mut leader, pass);
+        let told = end_requests(&leader.step(Event::TransferLeader { to: Some(NodeId(2)) }));
+        let (.., request) = told.last().expect("it resigns");
+        assert_eq!(request.topics[0].partitions[0].preferred_successors, named);
+    }
+}
+
 #[test]
 fn resignation_with_pass_counts_at_once() {
     let pass = |byte: u8| {

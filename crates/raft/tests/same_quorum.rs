@@ -3,7 +3,7 @@
 
 use crate::replica::*;
 use quorate_protocol::UnknownTags;
-use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
+use quorate_protocol::messages::fetch_response::{NodeEndpoint, PartitionData, SnapshotId};
 
 /// The tagged field in which Quorate's leaders send the directories of static voters.
 const VOTER_DIRECTORIES: u32 = 20_480;
@@ -259,4 +259,41 @@ fn description_for_a_controller_lists_no_observers() {
     assert_eq!(observers(request.clone()), 1);
     request.topics[0].partitions[0].unknown_tags.insert(20_480, Bytes::new());
     assert_eq!(observers(request), 0);
+}
+
+/// Node 1 of voters 1, 2 and 3 hears of leader 7, whose voters are these. Returns whether it fetches, and its warnings.
+fn fills_empty_log(setup: Setup, voters: Option<&[i32]>) -> (bool, String) {
+    let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: vec![] };
+    let (mut one, _) = Setup { log, state: Some(epoch(4)), ..setup }.start();
+    one.ignores_describe = true;
+    let (probe, _) = one.follow(2, 5);
+    let mut named = fetch_answer(PartitionData {
+        error_code: ErrorCode::FencedLeaderEpoch.code(),
+        current_leader: leader_is(7, 6),
+        ..Default::default()
+    });
+    let endpoint = NodeEndpoint { node_id: 7, host: "c7".into(), port: 9093, ..Default::default() };
+    named.node_endpoints = vec![endpoint];
+    let actions = one.respond(probe, PeerResponse::Fetch(named));
+    assert!(sent_fetch(&actions).is_none(), "it asks first");
+    let PeerResponse::DescribeQuorum(mut response) = described(7, 6, None) else { unreachable!() };
+    let state = |id: &i32| describe::ReplicaState { replica_id: *id, ..Default::default() };
+    match voters {
+        Some(ids) => {
+            response.topics[0].partitions[0].current_voters = ids.iter().map(state).collect()
+        }
+        None => response.error_code = ErrorCode::ClusterAuthorizationFailed.code(),
+    }
+    let rpc = sent_describe(&actions).expect("it asks for the voters");
+    let actions = one.respond(rpc, PeerResponse::DescribeQuorum(response));
+    let fetches = sent_fetch(&actions).is_some() && one.raft.role() == Role::Follower;
+    (fetches, warnings(&actions))
+}
+
+#[test]
+fn empty_log_is_not_filled_by_a_quorum_without_a_known_voter() {
+    let (fetches, said) = fills_empty_log(Setup::default(), Some(&[7, 8, 9]));
+    assert!(!fetches && said.contains("leads another quorum"), "{said}");
+    assert!(fills_empty_log(Setup::default(), Some(&[1, 2, 3, 7])).0, "a voter was added");
+    assert!(fills_empty_log(Setup::default(), None).0, "Kafka denies the question");
 }

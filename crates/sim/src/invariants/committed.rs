@@ -80,9 +80,12 @@ impl Committed {
     }
 
     /// A node truncates a batch from its log. That batch must not be committed, whether the node knows it or not,
-    /// because this copy may be part of the majority.
-    pub fn cut_off(&self, id: NodeId, entry: &Entry) {
-        let known = self.batch_at(entry.base);
+    /// because this copy may be part of the majority. It cannot be if the node is an observer that still follows a leader from before
+    /// the commit; `observed_epoch` is the epoch of an observer.
+    pub fn cut_off(&self, id: NodeId, entry: &Entry, observed_epoch: Option<Epoch>) {
+        let binds =
+            |known: &&CommittedBatch| observed_epoch.is_none_or(|it| it >= known.committed_in);
+        let known = self.batch_at(entry.base).filter(binds);
         assert!(
             known.is_none_or(|known| known.entry != *entry),
             "COMMITTED: c{id} cuts off the batch at {} of epoch {}, which is committed",

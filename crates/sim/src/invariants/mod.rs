@@ -89,9 +89,10 @@ impl Invariants {
                     let has_no_metadata = to.offset == 0
                         && self.hears_strangers
                         && cut.iter().all(shadow::Entry::is_control);
+                    let observed_epoch = (status.role == "observer").then_some(status.epoch);
                     for entry in cut {
                         if !begins_again && !has_no_metadata {
-                            self.committed.cut_off(id, &entry);
+                            self.committed.cut_off(id, &entry, observed_epoch);
                         }
                     }
                 }
