@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use clap::Command;
 use quorate_config::combined::controller_id;
 use quorate_inspect::{InspectOptions, inspect};
-use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
+use quorate_storage::{COPY_MANIFEST, FileDisk, METADATA_DIR, MetaProperties};
 use std::path::PathBuf;
 
 /// Describes the command line.
@@ -33,6 +33,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let node_id = node_id.map_err(|_| Failure::usage("--node-id takes a number"))?;
     let all: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
     check_distinct(&all)?;
+    if let Some(backup) = all.iter().find(|it| node_id.is_some() && it.join(COPY_MANIFEST).exists())
+    {
+        return Err(Failure::usage(format!(
+            "{} is a backup, which belongs to no node: leave --node-id out",
+            backup.display()
+        )));
+    }
     // The controller of a combined node is a separate node, with its own log.
     let owner = |dir: &PathBuf| {
         MetaProperties::load(&FileDisk, dir).ok().flatten().map(|it| (it.cluster_id, it.node_id))

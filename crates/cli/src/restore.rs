@@ -214,6 +214,7 @@ fn corrections(parsed: &Parsed, attempt: Attempt, newest: &Image) -> Result<Corr
         };
         credentials.push(scram::credential(argument, salt).map_err(Failure::usage)?);
     }
+    scram::check_distinct(&credentials).map_err(Failure::usage)?;
     let stale_brokers = stale_brokers::parse(parsed)?;
     stale_brokers::check(&stale_brokers, newest)?;
     Ok(Corrections { stale_brokers, credentials })

@@ -157,3 +157,11 @@ fn link_to_a_directory_is_no_copy() {
     std::os::unix::fs::symlink(&dir, &link).unwrap();
     answer_of(binary().arg("fsck").args([dir, link])).assert_err(2, "are the same directory");
 }
+
+#[test]
+fn backup_has_no_node_to_expect() {
+    let backup = tempfile::tempdir().unwrap();
+    std::fs::write(backup.path().join(quorate_storage::COPY_MANIFEST), "{}").unwrap();
+    let answer = quorate(&["fsck", "--node-id", "1", &backup.path().display().to_string()]);
+    answer.assert_err(2, "leave --node-id out");
+}

@@ -263,6 +263,18 @@ fn refusals_write_nothing_and_say_what_to_do() {
             &["-s", "-r", "3.4", "-S", "SCRAM-SHA-256=[name=a,password=b]"],
             "3.5-IV2 or later",
         ),
+        (&dynamic, &["-s", "-f", "group.version=0", "-f", "group.version=1"], "to 0 and to 1"),
+        (
+            &dynamic,
+            &[
+                "-s",
+                "-S",
+                "SCRAM-SHA-256=[name=a,password=b]",
+                "-S",
+                "SCRAM-SHA-256=[name=a,password=c]",
+            ],
+            "names a twice",
+        ),
         (&dynamic, &["-s", "--nonsense"], "unexpected argument '--nonsense'"),
         (&fixed, &["-s"], "cannot specify controller.quorum.voters"),
         (&fixed, &["-f", "kraft.version=1"], "Cannot set kraft.version to 1"),

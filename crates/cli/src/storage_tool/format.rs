@@ -44,14 +44,17 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)
         .map_err(Failure::usage)?;
     let mut records = levels.records();
+    let mut credentials = Vec::new();
     for argument in args.values("add-scram") {
         let record = scram::credential(argument, random::fill).map_err(Failure::usage)?;
         if !levels.metadata_version.supports_scram() {
             let why = "SCRAM is only supported in metadata.version 3.5-IV2 or later.";
             return Err(Failure::usage(why));
         }
-        records.push(MetadataRecord::UserScramCredential(record));
+        credentials.push(record);
     }
+    scram::check_distinct(&credentials).map_err(Failure::usage)?;
+    records.extend(credentials.into_iter().map(MetadataRecord::UserScramCredential));
     let framed = |record: &MetadataRecord| -> Result<Bytes, Failure> {
         let version = record_version(record, levels.metadata_version);
         record.encode_framed(version).map_err(|error| Failure::failed(error.to_string()))

@@ -22,6 +22,17 @@ struct Fields {
     salted_password: Option<Vec<u8>>,
 }
 
+/// Fails if a user has two credentials for one mechanism. Only the last one would work.
+pub fn check_distinct(credentials: &[UserScramCredentialRecord]) -> Result<(), String> {
+    let mut seen = std::collections::BTreeSet::new();
+    match credentials.iter().find(|it| !seen.insert((it.name.as_str(), it.mechanism))) {
+        Some(it) => {
+            Err(format!("--add-scram names {} twice for one mechanism. Give one password", it.name))
+        }
+        None => Ok(()),
+    }
+}
+
 /// The record of `SCRAM-SHA-256=[name=alice,password=secret]`. A missing salt is drawn from
 /// `random`.
 pub fn credential(
