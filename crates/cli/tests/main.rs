@@ -24,6 +24,7 @@ mod other_cluster;
 mod output;
 mod quorum;
 mod recover;
+mod renewals;
 mod request_limit;
 mod scram_quorum;
 mod secured;

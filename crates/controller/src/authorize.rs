@@ -20,6 +20,11 @@ impl AuthorizerConfig {
     pub fn is_super_user(&self, principal: &Principal) -> bool {
         principal.is_among(&self.super_users)
     }
+
+    /// Whether `quorate.controller.principals` lets the principal act as a controller.
+    pub fn may_be_controller(&self, principal: &Principal) -> bool {
+        self.controllers.is_empty() || principal.is_among(&self.controllers)
+    }
 }
 
 /// Kafka's `ResourceType` numbers.

@@ -6,6 +6,7 @@
 
 pub mod dn;
 mod files;
+mod issuer;
 mod jks;
 mod jwks;
 mod jwt;
@@ -16,6 +17,7 @@ mod refreshed;
 mod reloading;
 pub mod sasl;
 pub mod stores;
+mod subjects;
 pub mod tls;
 
 pub use jwks::KeySet;
@@ -23,6 +25,7 @@ pub use jwt::{JwtError, JwtRules, VerifiedJwt};
 pub use oauth::{KeySource, TokenSource};
 pub use quorate_config::{Secret, connection as settings};
 pub use reloading::{RELOAD_INTERVAL, ReloadingTlsConfig};
+pub use subjects::SubjectCheck;
 
 /// Shortens an unverified name, so that clients cannot fill files with it.
 fn shorten(name: &str) -> String {

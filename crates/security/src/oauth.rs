@@ -1,20 +1,17 @@
 //! The keys that verify OAUTHBEARER tokens, and this node's own token, from files or over HTTP. Separate threads fetch
 //! both, so that no login waits for an endpoint.
 
+use crate::issuer::{self, HTTP_TIMEOUT, request_token};
 use crate::jwt;
 use crate::refreshed::{Fetched, Refreshed};
 use crate::settings::OauthSettings;
+use crate::subjects::{SubjectCheck, Subjects};
 use crate::{KeySet, Secret};
-use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// An endpoint has to respond within this time.
-const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Larger responses of an endpoint are errors.
-const ANSWER_MAX_BYTES: u64 = 1 << 20;
 /// At startup, the node waits this long for the first keys and the first token. After that, a separate thread fetches
 /// both.
 const START_PATIENCE: Duration = Duration::from_secs(1);
@@ -25,6 +22,8 @@ const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(5);
 const KEYS_REFRESH_MAX: Duration = Duration::from_secs(60);
 /// A token that another node rejected is replaced after this time at the earliest.
 const REJECTED_TOKEN_PAUSE: Duration = Duration::from_secs(5);
+/// A host that has rejected the newest token gets the previous one for this long. Then the newest one is tried again.
+const PREVIOUS_TOKEN_TIME: Duration = Duration::from_secs(30);
 /// A token without a known expiry is fetched again after this time. So are a token and keys from a file, because the file
 /// may be replaced.
 const TOKEN_REFRESH: Duration = Duration::from_secs(10);
@@ -49,16 +48,13 @@ impl TokenUrl {
         Err(format!("{url} is neither a file: nor an http(s): URL"))
     }
 
-    fn read(&self) -> Result<Vec<u8>, String> {
+    fn read(&self, settings: &OauthSettings) -> Result<Vec<u8>, String> {
         match self {
             TokenUrl::File(path) => {
                 crate::files::read(path).map_err(|error| format!("{}: {error}", path.display()))
             }
             TokenUrl::Http(url) => {
-                let response =
-                    agent().get(url).call().map_err(|error| format!("{}: {error}", shown(url)))?;
-                let body = response.into_body().into_with_config().limit(ANSWER_MAX_BYTES);
-                body.read_to_vec().map_err(|error| format!("{}: {error}", shown(url)))
+                issuer::get(url, settings).map_err(|why| format!("{}: {why}", shown(url)))
             }
         }
     }
@@ -72,10 +68,6 @@ fn shown(url: &str) -> String {
     format!("{scheme}://{}", &rest[user_ends..])
 }
 
-fn agent() -> ureq::Agent {
-    ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT)).build().into()
-}
-
 /// The keys that verify tokens, from an endpoint or a file.
 pub struct KeySource {
     url: String,
@@ -85,13 +77,13 @@ pub struct KeySource {
 impl KeySource {
     /// A file must be readable now. An endpoint that does not respond is called again in the background. Until it
     /// responds, no token is accepted.
-    pub fn open(url: &str, refresh: Duration) -> Result<KeySource, String> {
-        let place = TokenUrl::parse(url)?;
-        let refresh = refresh.min(match place {
-            TokenUrl::File(_) => fetch_keys(&place).map(|_| TOKEN_REFRESH)?,
+    pub fn open(url: &str, settings: &OauthSettings) -> Result<KeySource, String> {
+        let (place, settings) = (TokenUrl::parse(url)?, settings.clone());
+        let refresh = settings.jwks_refresh.min(match place {
+            TokenUrl::File(_) => fetch_keys(&place, &settings).map(|_| TOKEN_REFRESH)?,
             TokenUrl::Http(_) => KEYS_REFRESH_MAX,
         });
-        let fetch = move || Ok((fetch_keys(&place)?, refresh));
+        let fetch = move || Ok((fetch_keys(&place, &settings)?, refresh));
         let keys = Refreshed::start("the keys of OAUTHBEARER", UNKNOWN_KEY_PAUSE, fetch)?;
         // A failure is logged, and the next fetch follows soon.
         let _ = keys.wait(START_PATIENCE);
@@ -120,8 +112,8 @@ impl KeySource {
     }
 }
 
-fn fetch_keys(place: &TokenUrl) -> Result<KeySet, String> {
-    KeySet::parse(&place.read()?).map_err(|error| error.to_string())
+fn fetch_keys(place: &TokenUrl, settings: &OauthSettings) -> Result<KeySet, String> {
+    KeySet::parse(&place.read(settings)?).map_err(|error| error.to_string())
 }
 
 /// The token with which this process logs in to other nodes.
@@ -129,14 +121,64 @@ pub struct TokenSource {
     url: String,
     is_file: bool,
     token: Refreshed<Token>,
-    /// Whether another node has rejected the token since it last changed.
-    was_rejected: Arc<AtomicBool>,
+    renewals: Arc<Mutex<Renewals>>,
+    subjects: Arc<Subjects>,
 }
 
+#[derive(Clone)]
 struct Token {
     text: Secret,
     /// When the token expires, if known.
     ends: Option<Instant>,
+}
+
+impl Token {
+    fn is_valid(&self) -> bool {
+        self.ends.is_none_or(|ends| ends > Instant::now())
+    }
+}
+
+/// What is known about the last tokens.
+#[derive(Default)]
+struct Renewals {
+    newest: Option<Token>,
+    /// Whether another node has rejected the newest token.
+    was_rejected: bool,
+    /// The last token before it that no node has rejected. The others may not have the key of the newest one yet.
+    previous: Option<Token>,
+    /// The hosts that get the previous token, and since when.
+    get_previous: BTreeMap<String, Instant>,
+}
+
+impl Renewals {
+    fn renew(&mut self, token: &Token) {
+        let old = self.newest.replace(token.clone());
+        if old.as_ref().is_none_or(|it| it.text.reveal() != token.text.reveal()) {
+            if !std::mem::take(&mut self.was_rejected) {
+                self.previous = old;
+            }
+            self.get_previous.clear();
+        }
+    }
+
+    /// A host that rejects one token gets the other one next.
+    fn reject(&mut self, host: &str, now: Instant) {
+        self.forget_old(now);
+        if self.get_previous.remove(host).is_none() {
+            self.was_rejected = true;
+            self.get_previous.extend(self.previous.as_ref().map(|_| (host.to_owned(), now)));
+        }
+    }
+
+    fn forget_old(&mut self, now: Instant) {
+        self.previous.take_if(|it| !it.is_valid());
+        let has_previous = self.previous.is_some();
+        self.get_previous.retain(|_, since| has_previous && now < *since + PREVIOUS_TOKEN_TIME);
+    }
+}
+
+fn lock(renewals: &Mutex<Renewals>) -> MutexGuard<'_, Renewals> {
+    renewals.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl TokenSource {
@@ -146,28 +188,55 @@ impl TokenSource {
         let Some(url) = settings.token_url.clone() else { return Ok(None) };
         let place = TokenUrl::parse(&url)?;
         let settings = settings.clone();
-        let previous = RefCell::new(Secret::new(""));
         let is_file = matches!(place, TokenUrl::File(_));
-        let was_rejected = Arc::new(AtomicBool::new(false));
-        let rejected = was_rejected.clone();
+        let (renewals, subjects) = (Arc::<Mutex<Renewals>>::default(), Arc::<Subjects>::default());
+        let (known, allowed) = (renewals.clone(), subjects.clone());
         let fetch = move || {
             let (token, refresh) = fetch_token(&place, &settings)?;
-            let (new, is_rejected) = (token.text.reveal(), rejected.load(Ordering::Relaxed));
-            check_successor(previous.borrow().reveal(), is_rejected, new, since_epoch())?;
-            if previous.replace(token.text.clone()).reveal() != new {
-                rejected.store(false, Ordering::Relaxed);
+            let mut known = lock(&known);
+            if let Some(old) = known.newest.as_ref().filter(|it| it.is_valid()) {
+                let (old, new) = (old.text.reveal(), token.text.reveal());
+                check_successor(old, known.was_rejected, new, since_epoch())?;
+                let [old, new] = [old, new].map(|it| jwt::claimed(it, &settings.subject_claim));
+                let change = allowed.check_change(old.as_deref(), new.as_deref());
+                change.map_err(|why| format!("the new token is not used: {why}"))?;
             }
+            known.renew(&token);
             Ok((token, refresh))
         };
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        Ok(Some(TokenSource { url: shown(&url), is_file, token, was_rejected }))
+        Ok(Some(TokenSource { url: shown(&url), is_file, token, renewals, subjects }))
     }
 
-    /// Why the token's file cannot be used now. `None` for an endpoint, which may work again at any moment.
+    /// From now on, no token whose subject fails the check replaces a valid one whose subject passes it.
+    pub fn expect_subjects(&self, check: SubjectCheck) {
+        self.subjects.expect(check);
+    }
+
+    /// Why a new process would have no working token. A failed endpoint is no reason, because it may work again at any moment.
     pub fn unusable_file(&self) -> Option<String> {
-        let why = self.failure().filter(|_| self.is_file)?;
-        Some(format!("it cannot use its token file: {why}"))
+        let why = self.failure().filter(|_| self.is_file);
+        why.map(|why| format!("it cannot use its token file: {why}")).or_else(|| self.rejection())
+    }
+
+    /// A restart would forget the previous token.
+    fn rejection(&self) -> Option<String> {
+        let mut renewals = lock(&self.renewals);
+        renewals.forget_old(Instant::now());
+        let (host, _) = renewals.get_previous.first_key_value()?;
+        Some(format!(
+            "{host} has rejected its newest token, so it uses the previous one there. Check that all controllers have the key of the \
+             new token"
+        ))
+    }
+
+    /// The previous token, if this host has just rejected the newest one.
+    pub fn previous_for(&self, host: &str) -> Option<Secret> {
+        let mut renewals = lock(&self.renewals);
+        renewals.forget_old(Instant::now());
+        let previous = renewals.previous.as_ref()?;
+        renewals.get_previous.contains_key(host).then(|| previous.text.clone())
     }
 
     /// Why the last attempt to get a token failed, if it did.
@@ -202,16 +271,16 @@ impl TokenSource {
         (now_seconds >= ends - life / 10).then_some(ends)
     }
 
-    /// Call this when another node has rejected the token. A new one is then fetched soon.
-    pub fn is_rejected(&self) {
-        self.was_rejected.store(true, Ordering::Relaxed);
+    /// Call this when a host has rejected the token. A new one is then fetched soon.
+    pub fn is_rejected(&self, host: &str) {
+        lock(&self.renewals).reject(host, Instant::now());
         self.token.refresh_soon();
     }
 
     fn usable(&self, token: Result<Arc<Token>, String>) -> Result<Secret, String> {
         let url = &self.url;
         let token = token.map_err(|why| format!("there is no token from {url} yet: {why}"))?;
-        if token.ends.is_some_and(|ends| ends <= Instant::now()) {
+        if !token.is_valid() {
             return Err(format!("the token from {url} has expired, and there is no newer one"));
         }
         Ok(token.text.clone())
@@ -221,7 +290,7 @@ impl TokenSource {
 fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
     let (text, lifetime) = match place {
         TokenUrl::File(path) => {
-            let text = String::from_utf8(place.read()?);
+            let text = String::from_utf8(place.read(settings)?);
             let text = text.map_err(|_| format!("{} is not text", path.display()))?;
             (text.trim().to_owned(), None)
         }
@@ -269,30 +338,6 @@ fn check_successor(
     }
 }
 
-/// The client-credentials grant of RFC 6749, section 4.4. Returns the token and its lifetime.
-fn request_token(
-    url: &str,
-    settings: &OauthSettings,
-) -> Result<(String, Option<Duration>), String> {
-    let client = settings.client_id.as_ref().zip(settings.client_secret.as_ref());
-    let (id, secret) = client.ok_or("the client's id and secret are missing")?;
-    let mut form = vec![
-        ("grant_type", "client_credentials"),
-        ("client_id", id.as_str()),
-        ("client_secret", secret.reveal()),
-    ];
-    form.extend(settings.scope.as_deref().map(|scope| ("scope", scope)));
-    let response = agent().post(url).send_form(form).map_err(|error| error.to_string())?;
-    let body = response.into_body().into_with_config().limit(ANSWER_MAX_BYTES);
-    let body = body.read_to_vec().map_err(|error| error.to_string())?;
-    let value: serde_json::Value =
-        serde_json::from_slice(&body).map_err(|error| error.to_string())?;
-    let token = value.get("access_token").and_then(serde_json::Value::as_str);
-    let token = token.ok_or("there is no access_token in the response")?;
-    let seconds = value.get("expires_in").and_then(serde_json::Value::as_u64);
-    Ok((token.to_owned(), seconds.map(Duration::from_secs)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -323,6 +368,28 @@ mod tests {
             assert_eq!(check_successor(&appended, false, &next, NOW), Ok(()));
         }
         assert_eq!(check_successor(&format!("{valid}junk"), true, &next, NOW), Ok(()));
+    }
+
+    #[test]
+    fn host_that_rejects_the_newest_token_gets_the_previous_one() {
+        let (mut renewals, now) = (Renewals::default(), Instant::now());
+        let renew =
+            |it: &mut Renewals, text| it.renew(&Token { text: Secret::new(text), ends: None });
+        let hosts = |it: &Renewals| it.get_previous.keys().cloned().collect::<Vec<_>>();
+        renew(&mut renewals, "works");
+        renew(&mut renewals, "unknown key");
+        renewals.reject("c2", now);
+        renew(&mut renewals, "unknown key");
+        assert_eq!(hosts(&renewals), ["c2"]);
+        // Another rejected token does not push the working one out.
+        renew(&mut renewals, "unknown key again");
+        assert_eq!(renewals.previous.as_ref().map(|it| it.text.reveal()), Some("works"));
+        for host in ["c2", "c3", "c3"] {
+            renewals.reject(host, now);
+        }
+        assert_eq!(hosts(&renewals), ["c2"]);
+        renewals.forget_old(now + PREVIOUS_TOKEN_TIME);
+        assert!(hosts(&renewals).is_empty());
     }
 
     #[test]

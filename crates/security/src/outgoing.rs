@@ -59,13 +59,13 @@ impl ClientSecurity {
     /// Starts a login at a host, and returns the first token to send; `None` without a login. Blocks until the first
     /// OAUTHBEARER token or Kerberos ticket has been fetched. For tools.
     pub fn begin_login(&self, host: &str) -> Result<Option<(Login, Vec<u8>)>, String> {
-        self.begin(TokenSource::wait, |tickets| tickets.wait(host))
+        self.begin(host, TokenSource::wait, |tickets| tickets.wait(host))
     }
 
     /// Like [`ClientSecurity::begin_login`], but uses the current token or ticket and never waits for its issuer.
     /// For servers.
     pub fn begin_login_now(&self, host: &str) -> Result<Option<(Login, Vec<u8>)>, String> {
-        self.begin(TokenSource::current, |tickets| tickets.current(host))
+        self.begin(host, TokenSource::current, |tickets| tickets.current(host))
     }
 
     /// The host rejected the login. An OAUTHBEARER token or a Kerberos ticket is replaced soon.
@@ -74,7 +74,7 @@ impl ClientSecurity {
             tickets.is_rejected(host);
         }
         if let Some(token) = &self.token {
-            token.is_rejected();
+            token.is_rejected(host);
         }
     }
 
@@ -96,11 +96,16 @@ impl ClientSecurity {
 
     fn begin(
         &self,
+        host: &str,
         token: fn(&TokenSource) -> Result<Secret, String>,
         ticket: impl Fn(&TicketSource) -> Result<Arc<Credential>, String>,
     ) -> Result<Option<(Login, Vec<u8>)>, String> {
         let Some(sasl) = &self.sasl else { return Ok(None) };
-        let token = self.token.as_ref().map(token).transpose()?;
+        let token = self
+            .token
+            .as_ref()
+            .map(|it| it.previous_for(host).map_or_else(|| token(it), Ok))
+            .transpose()?;
         let ticket = self.tickets.as_ref().map(ticket).transpose()?;
         let mut random = [0; 24];
         SystemRandom::new().fill(&mut random).map_err(|_| "the system provides no random bytes")?;

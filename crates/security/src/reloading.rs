@@ -1,6 +1,7 @@
 //! TLS configurations that follow changes of their files.
 
 use crate::settings::TlsSettings;
+use crate::subjects::{SubjectCheck, Subjects};
 use crate::tls::{Loaded, TlsError, check_for_peers};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -19,6 +20,7 @@ pub struct ReloadingTlsConfig<C> {
     state: Mutex<State<C>>,
     /// Held by the one thread that checks the files.
     looking: Mutex<()>,
+    subjects: Subjects,
 }
 
 struct State<C> {
@@ -27,8 +29,27 @@ struct State<C> {
     /// The stamps of files that could not be loaded.
     refused: Option<Stamps>,
     looked: Instant,
-    /// The host at which other nodes with the same stores call this one, and whether they accept the loaded certificate.
-    peers: Option<(String, bool)>,
+    peers: Vec<Peer>,
+}
+
+/// One way in which other nodes with the same stores may call this one.
+#[derive(Clone)]
+struct Peer {
+    host: String,
+    /// Nodes may also call under a name that this one does not know. Then the rest of the certificate can still be checked.
+    checks_name: bool,
+    /// Whether the loaded stores work for that.
+    is_accepted: bool,
+}
+
+impl Peer {
+    fn check(&mut self, settings: &TlsSettings) -> Result<(), TlsError> {
+        let verifies_names = settings.verifies_names && self.checks_name;
+        let checked =
+            check_for_peers(&TlsSettings { verifies_names, ..settings.clone() }, &self.host);
+        self.is_accepted = checked.is_ok();
+        checked
+    }
 }
 
 /// Inode, size and time of the last change of each file. Images and archives give all files the same modification time.
@@ -43,15 +64,34 @@ impl<C> ReloadingTlsConfig<C> {
         let stamps = stamps(&settings);
         let loaded = read(&settings)?;
         let looked = Instant::now();
-        let state = Mutex::new(State { loaded, stamps, refused: None, looked, peers: None });
-        Ok(ReloadingTlsConfig { settings, read, state, looking: Mutex::new(()) })
+        let state = Mutex::new(State { loaded, stamps, refused: None, looked, peers: Vec::new() });
+        Ok(ReloadingTlsConfig {
+            settings,
+            read,
+            state,
+            looking: Mutex::new(()),
+            subjects: Subjects::default(),
+        })
     }
 
     /// Other nodes call this one at `host`, with the same stores. From now on, no stores that they would refuse replace stores that
     /// they accept. Reads the stores.
     pub fn expect_peers_at(&self, host: &str) {
-        let is_accepted = check_for_peers(&self.settings, host).is_ok();
-        self.state().peers = Some((host.to_owned(), is_accepted));
+        for checks_name in [true, false] {
+            let mut peer = Peer { host: host.to_owned(), checks_name, is_accepted: false };
+            let _ = peer.check(&self.settings);
+            self.state().peers.push(peer);
+        }
+    }
+
+    /// From now on, no certificate whose subject fails the check replaces a valid one whose subject passes it.
+    pub fn expect_subjects(&self, check: SubjectCheck) {
+        self.subjects.expect(check);
+    }
+
+    /// Whether the stores of these settings could replace those in use. Reads them.
+    pub fn would_accept(&self, settings: &TlsSettings) -> bool {
+        self.read_successor(settings).is_ok()
     }
 
     /// The configuration for the next connection. Checks the files if that is due, and then waits for the disk.
@@ -83,13 +123,13 @@ impl<C> ReloadingTlsConfig<C> {
         }
         // Files that were refused are read again: their permissions may have been corrected, or the disk may work again.
         let is_reported = state.refused.as_ref() == Some(&stamps);
-        let (peers, ends) = (state.peers.clone(), state.loaded.not_after_seconds);
         drop(state);
-        let read = self.read_successor(peers, ends);
+        let read = self.read_successor(&self.settings);
         let mut state = self.state();
         match read {
-            Ok((loaded, is_accepted)) => {
-                state.peers.iter_mut().for_each(|(_, it)| *it = is_accepted);
+            Ok((loaded, peers)) => {
+                // More peers may have been added meanwhile.
+                state.peers.iter_mut().zip(peers).for_each(|(old, new)| *old = new);
                 tracing::info!("reloaded the key and trust stores");
                 (state.loaded, state.stamps, state.refused) = (loaded, stamps, None);
             }
@@ -104,24 +144,30 @@ impl<C> ReloadingTlsConfig<C> {
         }
     }
 
-    /// Reads the changed stores, and says whether peers accept them. Fails if they would work less well than those in use, which
-    /// expire at `ends`.
-    fn read_successor(
-        &self,
-        peers: Option<(String, bool)>,
-        ends: Option<i64>,
-    ) -> Result<(Loaded<C>, bool), TlsError> {
-        let loaded = (self.read)(&self.settings)?;
+    /// Reads the changed stores, and says which peers accept them. Fails if they would work less well than those in use.
+    fn read_successor(&self, settings: &TlsSettings) -> Result<(Loaded<C>, Vec<Peer>), TlsError> {
+        let mut peers = self.state().peers.clone();
+        let (ends, subject) = (self.ends(), self.subject());
+        let loaded = (self.read)(settings)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let has_expired = |ends: Option<i64>| ends.is_some_and(|it| it < now.cast_signed());
-        if has_expired(loaded.not_after_seconds) && !has_expired(ends) {
+        let still_works = !has_expired(ends);
+        if still_works && has_expired(loaded.not_after_seconds) {
             return Err(TlsError::Expired);
         }
-        let Some((host, was_accepted)) = peers else { return Ok((loaded, true)) };
-        match check_for_peers(&self.settings, &host) {
-            Err(error) if was_accepted && !has_expired(ends) => Err(error),
-            checked => Ok((loaded, checked.is_ok())),
+        for peer in &mut peers {
+            let was_accepted = peer.is_accepted && still_works;
+            peer.check(settings).or_else(|error| if was_accepted { Err(error) } else { Ok(()) })?;
         }
+        let old = subject.as_deref().filter(|_| still_works);
+        let change = self.subjects.check_change(old, loaded.subject.as_deref());
+        change.map_err(TlsError::DeniedSubject)?;
+        Ok((loaded, peers))
+    }
+
+    /// The subject of the certificate in use; `None` without one.
+    pub fn subject(&self) -> Option<String> {
+        self.state().loaded.subject.clone()
     }
 
     /// The settings that do not change, such as the rules for principals.

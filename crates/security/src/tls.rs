@@ -50,6 +50,9 @@ pub enum TlsError {
         /// Why the handshake has failed.
         why: String,
     },
+    /// The certificate in a changed store names a user that other nodes would deny.
+    #[error("the new certificate would lock this controller out: {0}")]
+    DeniedSubject(String),
     /// None of the names is supported.
     #[error("none of ssl.cipher.suites is supported here; supported are {0}")]
     NoCipherSuite(String),
@@ -68,6 +71,8 @@ pub struct Loaded<C> {
     pub config: Arc<C>,
     /// When the own certificate or its authority expires, in seconds since the Unix epoch; `None` without one.
     pub not_after_seconds: Option<i64>,
+    /// The subject of the own certificate; `None` without one.
+    pub subject: Option<String>,
 }
 
 /// The configuration for a listener. Reads the stores.
@@ -92,8 +97,9 @@ pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> 
         let inner = verifier.build().map_err(|error| TlsError::Trust(error.to_string()))?;
         builder.with_client_cert_verifier(Arc::new(Clients { inner, trusted }))
     };
+    let subject = subject(&keys.chain);
     let config = builder.with_single_cert(keys.chain, keys.key)?;
-    Ok(Loaded { config: Arc::new(config), not_after_seconds })
+    Ok(Loaded { config: Arc::new(config), not_after_seconds, subject })
 }
 
 /// The configuration for outgoing connections. Reads the stores. If there is an own certificate, it is sent.
@@ -108,17 +114,21 @@ pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> 
         .with_protocol_versions(&versions(settings))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let (mut config, not_after_seconds) = match &settings.keys {
-        None => (builder.with_no_client_auth(), None),
+    let (mut config, not_after_seconds, subject) = match &settings.keys {
+        None => (builder.with_no_client_auth(), None, None),
         Some(source) => {
             let keys = load_keys(source, settings.key_password.as_ref())?;
-            let ends = expires_seconds(&keys.chain, settings);
-            (builder.with_client_auth_cert(keys.chain, keys.key)?, ends)
+            let (ends, subject) = (expires_seconds(&keys.chain, settings), subject(&keys.chain));
+            (builder.with_client_auth_cert(keys.chain, keys.key)?, ends, subject)
         }
     };
     // A resumed session checks no certificate. It would hide an expired one until the next restart.
     config.resumption = rustls::client::Resumption::disabled();
-    Ok(Loaded { config: Arc::new(config), not_after_seconds })
+    Ok(Loaded { config: Arc::new(config), not_after_seconds, subject })
+}
+
+fn subject(chain: &[CertificateDer<'_>]) -> Option<String> {
+    dn::subject_of(chain.first()?)
 }
 
 /// Runs a handshake in memory between a client and a listener at `host` that both have these settings. Reads the stores.

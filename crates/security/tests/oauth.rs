@@ -1,7 +1,10 @@
 //! Keys and tokens from an issuer's web server that is available, offline, or has changed.
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use quorate_security::sasl::{OauthServer, SaslStep};
-use quorate_security::settings::OauthSettings;
+use quorate_security::settings::{
+    ClientAuth, Mechanism, MechanismSettings, OauthSettings, TlsSettings,
+};
 use quorate_security::{JwtRules, KeySource, Secret, TokenSource};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -28,11 +31,14 @@ impl Issuer {
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let mut reader = BufReader::new(stream.expect("a connection"));
-                let (mut line, mut length) = (String::new(), 0);
+                let (mut line, mut length, mut login) = (String::new(), 0, String::new());
                 while line != "\r\n" {
                     line.clear();
                     reader.read_line(&mut line).expect("a header");
                     let lower = line.to_lowercase();
+                    if lower.starts_with("authorization:") {
+                        login = line["authorization:".len()..].trim().to_owned();
+                    }
                     if let Some(value) = lower.strip_prefix("content-length:") {
                         length = value.trim().parse().expect("a number");
                     }
@@ -40,7 +46,8 @@ impl Issuer {
                 let mut body = vec![0; length];
                 reader.read_exact(&mut body).expect("a body");
                 this.count.fetch_add(1, Ordering::SeqCst);
-                *this.asked.lock().unwrap() = String::from_utf8(body).expect("text");
+                *this.asked.lock().unwrap() =
+                    format!("{login} {}", String::from_utf8(body).expect("text"));
                 let (status, text) = this.answer.lock().unwrap().clone();
                 let length = text.len();
                 let head = format!("HTTP/1.1 {status} It\r\nContent-Length: {length}\r\n");
@@ -68,6 +75,10 @@ impl Issuer {
 /// The key of RFC 7515, appendix A.3, and a token signed with it: `{"iss":"joe","exp":1300819380,...}`.
 const KEYS: &str = r#"{"keys":[{"kty":"EC","crv":"P-256","x":"f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU","y":"x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0"}]}"#;
 const TOKEN: &str = "eyJhbGciOiJFUzI1NiJ9.eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ.DtEhU3ljbEg8L38VWAfUAqOyKAM6-Xx-F4GawxaepmXFCgfTjDxw5djxLa8ISlSApmWQxfKTUJqPP3-Kg6NU1Q";
+
+fn open_keys(url: &str, jwks_refresh: Duration) -> Result<KeySource, String> {
+    KeySource::open(url, &OauthSettings { jwks_refresh, ..OauthSettings::default() })
+}
 
 /// Whether the current keys accept the RFC's token.
 fn lets_in(keys: &KeySource) -> bool {
@@ -97,12 +108,12 @@ fn keys_are_required_and_outlive_their_issuer() {
     let at = issuer.start();
     for (status, response) in [(500, KEYS), (200, "{}"), (200, "<html>")] {
         issuer.answers(status, response);
-        let keys = KeySource::open(&at, Duration::ZERO).expect("it may come later");
+        let keys = open_keys(&at, Duration::ZERO).expect("it may come later");
         let why = keys.current().expect_err("no keys were sent");
         assert!(why.contains(&at), "the endpoint is named: {why}");
     }
     issuer.answers(200, KEYS);
-    let keys = KeySource::open(&at, Duration::ZERO).expect("it is there");
+    let keys = open_keys(&at, Duration::ZERO).expect("it is there");
     wait_until("the keys are there", || lets_in(&keys));
     issuer.answers(503, "");
     let before = issuer.count();
@@ -116,7 +127,7 @@ fn keys_are_required_and_outlive_their_issuer() {
 fn replaced_keys_accept_no_tokens() {
     let issuer = Issuer::default();
     issuer.answers(200, KEYS);
-    let keys = KeySource::open(&issuer.start(), Duration::ZERO).expect("it is there");
+    let keys = open_keys(&issuer.start(), Duration::ZERO).expect("it is there");
     wait_until("the keys are there", || lets_in(&keys));
     // Another point of the curve: twice the base.
     let other = KEYS
@@ -137,14 +148,14 @@ fn many_tokens_with_unknown_keys_cause_one_fetch() {
     let issuer = Issuer::default();
     issuer.answers(200, KEYS);
     let began = Instant::now();
-    let keys = KeySource::open(&issuer.start(), Duration::from_secs(3600)).expect("it is there");
+    let keys = open_keys(&issuer.start(), Duration::from_secs(3600)).expect("it is there");
     wait_until("the keys are there", || lets_in(&keys));
     for _ in 0..10_000 {
         keys.key_is_unknown();
     }
     // A second source of the same issuer already has its response. If the many tokens had caused a request, it would
     // have arrived before that one.
-    let second = KeySource::open(&issuer.at(), Duration::from_secs(3600)).expect("it is there");
+    let second = open_keys(&issuer.at(), Duration::from_secs(3600)).expect("it is there");
     wait_until("the second source has keys", || lets_in(&second));
     let early = issuer.count() - 2;
     assert!(early == 0 || early == 1 && began.elapsed().as_secs() >= 5, "one request per source");
@@ -164,7 +175,7 @@ fn silent() -> (TcpListener, String) {
 fn silent_endpoint_delays_no_start_or_login() {
     let (_listener, at) = silent();
     let began = Instant::now();
-    let keys = KeySource::open(&at, Duration::from_secs(3600)).expect("it may come later");
+    let keys = open_keys(&at, Duration::from_secs(3600)).expect("it may come later");
     for _ in 0..1000 {
         let why = keys.current().expect_err("it never responds");
         assert!(why.contains(&at), "the endpoint is named: {why}");
@@ -197,10 +208,18 @@ fn node_gets_token_for_id_and_secret() {
     let open = || TokenSource::open(&settings).expect("usable").expect("it has a place");
     issuer.answers(200, r#"{"access_token":"a.b.c","token_type":"Bearer"}"#);
     assert_eq!(open().wait().expect("given").reveal(), "a.b.c");
-    let requested = issuer.asked.lock().unwrap().clone();
-    let form =
-        "grant_type=client_credentials&client_id=controller&client_secret=s%26cret&scope=kafka";
-    assert_eq!(requested, form);
+    let requested = || issuer.asked.lock().unwrap().clone();
+    assert_eq!(
+        requested(),
+        "Basic Y29udHJvbGxlcjpzJmNyZXQ= grant_type=client_credentials&scope=kafka"
+    );
+    // An issuer that refuses HTTP Basic gets the secret in the form.
+    issuer.answers(401, "");
+    let _refused = open();
+    wait_until("the form is sent", || {
+        requested()
+            == " grant_type=client_credentials&scope=kafka&client_id=controller&client_secret=s%26cret"
+    });
     for (status, response) in [(401, r#"{"error":"invalid_client"}"#), (200, "{}")] {
         issuer.answers(status, response);
         let why = open().wait().expect_err("it gave none");
@@ -238,4 +257,76 @@ fn only_a_token_file_counts_as_unusable() {
     let issuer = Issuer::default();
     issuer.answers(503, "");
     assert_eq!(open(&issuer.start()), None);
+}
+
+#[test]
+fn token_of_a_denied_user_does_not_replace_a_working_one() {
+    let token = |user: &str| {
+        let claims =
+            BASE64_URL_SAFE_NO_PAD.encode(format!(r#"{{"sub":"{user}","exp":9000000000}}"#));
+        format!("header.{claims}.signature")
+    };
+    let issuer = Issuer::default();
+    let issue = |user| issuer.answers(200, &format!(r#"{{"access_token":"{}"}}"#, token(user)));
+    let settings =
+        OauthSettings { subject_claim: "sub".into(), ..client_settings(&issuer.start()) };
+    issue("controller");
+    let source = TokenSource::open(&settings).expect("usable").expect("it has a place");
+    source.wait().expect("given");
+    source.expect_subjects(Box::new(|it| if it == "guest" { Err("no".into()) } else { Ok(()) }));
+    issue("guest");
+    source.is_rejected("c2");
+    wait_until("it is refused", || source.failure().is_some_and(|it| it.contains("guest")));
+    assert_eq!(source.claim("sub").as_deref(), Some("controller"));
+    issue("successor");
+    wait_until("it is used", || source.claim("sub").as_deref() == Some("successor"));
+}
+
+/// Responds over TLS, and only to a client with a certificate. Returns its URL.
+fn serve_keys_privately(settings: &TlsSettings) -> String {
+    let config = quorate_security::tls::server(settings).expect("usable stores").config;
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("https://{}/", listener.local_addr().expect("bound"));
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let connection = rustls::ServerConnection::new(config.clone()).expect("a connection");
+            let mut reader = BufReader::new(rustls::StreamOwned::new(connection, stream));
+            if reader.by_ref().lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", KEYS.len());
+                let _ = reader.get_mut().write_all((head + KEYS).as_bytes());
+            }
+        }
+    });
+    url
+}
+
+#[test]
+fn issuer_with_a_private_authority_is_trusted_by_options_of_the_login_module() {
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.distinguished_name.push(rcgen::DnType::CommonName, "authority");
+    let new_key = || rcgen::KeyPair::generate().expect("a key");
+    let authority = rcgen::CertifiedIssuer::self_signed(params, new_key()).expect("an authority");
+    let (key, params) = (new_key(), rcgen::CertificateParams::new(["127.0.0.1".into()]).unwrap());
+    let certificate = params.signed_by(&key, &authority).expect("a certificate");
+    let home = tempfile::tempdir().expect("a directory");
+    let (keys, trust) = (home.path().join("keys.pem"), home.path().join("trust.pem"));
+    std::fs::write(&keys, key.serialize_pem() + &certificate.pem()).expect("a file");
+    std::fs::write(&trust, authority.pem()).expect("a file");
+    let jaas = format!(
+        "M required ssl.truststore.type=PEM ssl.truststore.location='{}' ssl.keystore.type=PEM ssl.keystore.location='{}';",
+        trust.display(),
+        keys.display()
+    );
+    let get = |key: &str| (key == "sasl.jaas.config").then(|| jaas.clone());
+    let settings = MechanismSettings::read(Mechanism::OauthBearer, &get, &mut Vec::new()).oauth;
+    let tls = settings.issuer_tls.clone().expect("it has such options");
+    let url = serve_keys_privately(&TlsSettings { client_auth: ClientAuth::Required, ..tls });
+
+    let trusting = KeySource::open(&url, &settings).expect("usable");
+    wait_until("the keys arrive", || lets_in(&trusting));
+    let other = open_keys(&url, Duration::ZERO).expect("usable");
+    wait_until("the option is named", || {
+        other.failure().is_some_and(|it| it.contains("ssl.truststore.location"))
+    });
 }

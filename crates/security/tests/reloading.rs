@@ -36,12 +36,13 @@ fn stores_that_peers_would_refuse_do_not_replace_working_ones() {
     let trust = home.path().join("trust.pem");
     std::fs::write(&trust, own.pem()).unwrap();
     let unchanged: fn(&mut CertificateParams) = |_| {};
-    let renewals: [(_, _, fn(&mut CertificateParams), _); 7] = [
+    let renewals: [(_, _, fn(&mut CertificateParams), _); 8] = [
         ("renewed", &own, unchanged, true),
         ("expired", &own, |it| it.not_after = date_time_ymd(2001, 1, 1), false),
         ("other authority", &other, unchanged, false),
         ("other name", &own, |it| it.subject_alt_names.clear(), false),
         ("only for servers", &own, |it| it.extended_key_usages = vec![ServerAuth], false),
+        ("called by another name", &other, unchanged, false),
         ("without peers", &other, unchanged, true),
         ("refused before", &other, unchanged, true),
     ];
@@ -64,7 +65,7 @@ fn stores_that_peers_would_refuse_do_not_replace_working_ones() {
         };
         let config = ReloadingTlsConfig::load(settings, tls::server).unwrap();
         if name != "without peers" {
-            config.expect_peers_at("c1");
+            config.expect_peers_at(if name == "called by another name" { "alias" } else { "c1" });
         }
         let new = home.path().join("new");
         write_keys(&new, signer, change);

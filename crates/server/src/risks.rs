@@ -28,12 +28,17 @@ const BROKER_REGISTERS_WITHIN: Duration = Duration::from_secs(90);
 /// The pause between two checks. A risk is reported this often only if it changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
+/// The user for the subject of a certificate, if a mapping rule matches.
+type UserOfSubject = Box<dyn Fn(&str) -> Option<Principal> + Send + Sync>;
+
 /// What is known from a node's file, and from its login.
 #[derive(Default)]
 pub struct Risks {
     authorizer: Option<AuthorizerConfig>,
     /// The user as which this node calls the others, unless a token names it.
     user: Option<Principal>,
+    /// Finds the user of a certificate, which can be renewed.
+    certificate_user: Option<UserOfSubject>,
     /// The claim of a token that names the user.
     subject_claim: String,
     /// The hosts of the controllers in the file.
@@ -55,6 +60,7 @@ impl Risks {
         Risks {
             authorizer: config.authorizer.as_ref().map(authorizer_config),
             user: config.authorizer.as_ref().and_then(|_| own_user(config)),
+            certificate_user: certificate_user(config),
             subject_claim: sasl.map(|it| it.oauth.subject_claim.clone()).unwrap_or_default(),
             hosts,
             login,
@@ -99,7 +105,9 @@ impl Risks {
             let subject = self.login.token()?.claim(&self.subject_claim)?;
             Some(Principal::user(quorate_config::trimmed(&subject)))
         };
-        let user = self.user.clone().or_else(of_token)?;
+        let of_certificate =
+            || self.certificate_user.as_ref()?(&self.login.tls.as_ref()?.subject()?);
+        let user = of_certificate().or_else(|| self.user.clone()).or_else(of_token)?;
         controllers_are_denied(authorizer, &user, image).map(|why| (user, why))
     }
 
@@ -127,8 +135,9 @@ impl Risks {
 
     /// Open connections need no ticket, so nothing else shows that the next election would fail.
     pub(crate) fn not_renewed(&self, view: &CoreView) -> Option<String> {
-        let mut listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
-        let why = listeners.find_map(|it| self.login.renewal_failure(&it.host))?;
+        // All hosts are asked, so that their tickets count as needed.
+        let listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
+        let why = listeners.filter_map(|it| self.login.renewal_failure(&it.host)).min()?;
         Some(format!(
             "this controller cannot renew its ticket or token: {why}. Once it has expired, new connections to other controllers fail, \
              and so does the next election. Repair that before you restart a controller"
@@ -230,13 +239,17 @@ fn own_user(config: &ServerConfig) -> Option<Principal> {
     if outgoing.protocol != Protocol::Ssl {
         return own_login(outgoing).map(|it| it.user);
     }
+    let Some(user_of) = certificate_user(config) else { return Some(Principal::anonymous()) };
+    user_of(&dn::subject_of(keys(outgoing.tls.as_ref()?)?.chain.first()?)?)
+}
+
+/// Finds the user for the subject of a certificate, if controllers log in with certificates.
+pub(crate) fn certificate_user(config: &ServerConfig) -> Option<UserOfSubject> {
     let listener = config.security.listeners.get(config.controller_listener_names.first()?)?;
-    let listener = listener.tls.as_ref()?;
-    if listener.client_auth == ClientAuth::None {
-        return Some(Principal::anonymous());
-    }
-    let subject = dn::subject_of(keys(outgoing.tls.as_ref()?)?.chain.first()?)?;
-    Some(Principal::user(&listener.mapping.name(&subject)?))
+    let tls = listener.tls.as_ref().filter(|it| it.client_auth != ClientAuth::None)?;
+    let mapping =
+        (config.security.outgoing.protocol == Protocol::Ssl).then(|| tls.mapping.clone())?;
+    Some(Box::new(move |subject| Some(Principal::user(&mapping.name(subject)?))))
 }
 
 /// A dynamic quorum tells the two apart by their directories, so nothing else shows it before this controller leads.

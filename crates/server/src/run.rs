@@ -26,6 +26,7 @@ use crate::net::security::{Security, SecurityError, SharedCredentials, load_tls}
 use crate::net::voter_calls::VoterCalls;
 use crate::node_config::{authorizer_config, node_config, topic_defaults};
 use crate::observations::{ObservationsFile, ObservationsWriter};
+use crate::renewals::{self, SettingsFile};
 use crate::risks::Risks;
 use crate::runtimes::Runtimes;
 use crate::telemetry::Telemetry;
@@ -147,7 +148,8 @@ fn start_and_wait(
     let bound = runtimes.listeners.block_on(bind_all(&config))?;
     let http = runtimes.http.block_on(bind_http(&config))?;
     let advertised = advertised(&config, &bound);
-    match Server::start(&config, dir, &advertised, http, &runtimes, &mut prng) {
+    let settings = SettingsFile { path: file.to_owned(), overrides: overrides.to_vec() };
+    match Server::start(&config, settings, dir, &advertised, http, &runtimes, &mut prng) {
         Ok(server) => {
             if let Some(balancer) = config.balancer.clone() {
                 let (views, published) = (server.views.clone(), server.published.clone());
@@ -268,6 +270,7 @@ struct Server {
 impl Server {
     fn start(
         config: &ServerConfig,
+        settings: SettingsFile,
         dir: NodeDir,
         advertised: &[Listener],
         http: Option<(BoundListener, HttpTls)>,
@@ -311,9 +314,10 @@ impl Server {
         runtimes.http.spawn(state.clone().watch_files(root, metadata_dir));
         // The HTTP listener opens before the snapshot is loaded, because that can take long. Health checks must see
         // that the node is starting.
+        let http_tls = http.as_ref().and_then(|(_, tls)| tls.clone());
         if let Some((bound, tls)) = http {
             if let Some(tls) = tls.clone() {
-                reload_regularly(move || drop(tls.current()))?;
+                renewals::reload_regularly(move || drop(tls.current()))?;
             }
             runtimes.http.spawn(state.clone().follow_leaders());
             runtimes.http.spawn(state.clone().keep_hashing());
@@ -346,11 +350,12 @@ impl Server {
         let security = Arc::new(Security::load(&config.security, &credentials)?);
         let called = &node_config.raft.default_listener;
         if let Some(own) = advertised.iter().find(|it| it.name.eq_ignore_ascii_case(called)) {
-            security.expect_peers_at(&own.name, &own.host);
+            renewals::expect_peers(config, own, &security, &http_tls);
         }
+        renewals::expect_permissions(config, &security, image_seen.clone());
         let risks = Arc::new(Risks::of(config, security.outgoing.clone()));
         state.knows_risks(risks.clone());
-        watch_certificates(security.clone(), telemetry.clone())?;
+        renewals::watch_certificates(security.clone(), telemetry.clone(), settings)?;
         runtimes.http.spawn(risks.keep_reporting(state.clone()));
         let NodeDir { log, reader, snapshots, votes, committed_store, lock, .. } = dir;
         let (disk, disk_thread) =
@@ -545,29 +550,6 @@ async fn shut_down_on_signal(
             });
         }
     }
-}
-
-/// Reloads changed stores, and records when certificates expire. This has its own thread: connections use the loaded
-/// stores, even while the disk with the files hangs.
-fn watch_certificates(security: Arc<Security>, telemetry: Arc<Telemetry>) -> std::io::Result<()> {
-    let record = move |security: &Security| {
-        telemetry.certificates.set(security.first_certificate_ends(), security.unusable_stores());
-        telemetry.certificates.unusable_file.send_replace(security.unusable_file());
-    };
-    record(&security);
-    reload_regularly(move || {
-        security.reload_stores();
-        record(&security);
-    })
-}
-
-/// Calls `reload` on a thread of its own, until the process ends.
-fn reload_regularly(reload: impl Fn() + Send + 'static) -> std::io::Result<()> {
-    let look = move || loop {
-        std::thread::sleep(quorate_security::RELOAD_INTERVAL);
-        reload();
-    };
-    std::thread::Builder::new().name("quorate-stores".to_owned()).spawn(look).map(drop)
 }
 
 /// Prints the one line on standard output, once this node is the leader or has fetched from it. A node that should be

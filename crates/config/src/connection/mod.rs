@@ -278,6 +278,8 @@ pub struct OauthSettings {
     pub client_secret: Option<Secret>,
     /// `sasl.oauthbearer.scope`, or `scope` of the login module.
     pub scope: Option<String>,
+    /// The `ssl.*` options of the login module, for `https:` endpoints. Without a trust store, the public authorities are trusted.
+    pub issuer_tls: Option<TlsSettings>,
 }
 
 impl MechanismSettings {
@@ -317,7 +319,15 @@ impl MechanismSettings {
         let text = |key: &str| own(key).filter(|text| !text.is_empty());
         let option = |name: &str| jaas.as_ref().and_then(|jaas| jaas.option(name)).cloned();
         let shown = |secret: Secret| secret.reveal().to_owned();
+        let has_tls = jaas.as_ref().is_some_and(|it| it.with_prefix("ssl.").next().is_some());
+        let mut of_options = Vec::new();
+        let issuer_tls =
+            has_tls.then(|| TlsSettings::read(&|key| option(key).map(shown), &mut of_options));
+        for Unusable { key, why } in of_options {
+            wrong("sasl.jaas.config", format!("its option {key}: {why}"));
+        }
         let oauth = OauthSettings {
+            issuer_tls,
             jwks_url: text("sasl.oauthbearer.jwks.endpoint.url"),
             jwks_refresh: millis(refresh).unwrap_or_default(),
             audiences: words(&text("sasl.oauthbearer.expected.audience").unwrap_or_default()),

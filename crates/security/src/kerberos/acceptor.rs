@@ -41,7 +41,7 @@ impl Acceptor {
         let keytab = Refreshed::start("the keys of Kerberos", UNKNOWN_KEY_PAUSE, read)?;
         keytab.wait(START_PATIENCE)?;
         let checked = settings.clone();
-        let check = move || Krb5Conf::load(&checked).map(|_| ((), RELOAD_INTERVAL));
+        let check = move || Krb5Conf::load(&checked)?.skew_seconds().map(|_| ((), RELOAD_INTERVAL));
         Ok(Acceptor {
             conf_check: Refreshed::start("krb5.conf", RELOAD_INTERVAL, check)?,
             default_realm: conf.default_realm().unwrap_or(&principal.realm).to_owned(),

@@ -21,6 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(9);
 const REJECTED_PAUSE: Duration = Duration::from_secs(5);
 /// With more hosts, the ticket that was unused for longest is dropped, and its thread ends.
 const HOSTS_MAX: usize = 512;
+/// A host that has never got a ticket is dropped if nobody asks for it for this long. It may be a mistyped name.
+const UNUSED_MAX: Duration = Duration::from_secs(300);
 
 /// The tickets of one client, by the host of the server.
 pub struct TicketSource {
@@ -43,12 +45,7 @@ enum Proof {
 impl TicketSource {
     /// Checks the files, but does not ask the KDC. They are read again for each new ticket.
     pub fn open(settings: &KerberosSettings) -> Result<TicketSource, String> {
-        let conf = Krb5Conf::load(settings)?;
-        let proof = Proof::find(settings, &conf)?;
-        if let Proof::Keytab(client, path) = &proof {
-            Keytab::read(path, client)?;
-        }
-        conf.kdcs(proof.realm())?;
+        check_files(settings)?;
         Ok(TicketSource {
             settings: Arc::new(settings.clone()),
             refused: Arc::default(),
@@ -75,8 +72,23 @@ impl TicketSource {
 
     /// Why the last attempt to get a ticket for this host failed, if it did.
     pub fn failure(&self, host: &str) -> Option<String> {
-        let hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
-        hosts.get(&host_in_principal(host))?.ticket.failure()
+        self.failure_at(host, Instant::now())
+    }
+
+    /// Servers ask for each voter regularly, so this also drops the hosts that they no longer need.
+    fn failure_at(&self, host: &str, now: Instant) -> Option<String> {
+        let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        let failure = hosts.get_mut(&host_in_principal(host)).and_then(|known| {
+            known.used = now;
+            known.ticket.failure()
+        });
+        hosts.retain(|_, it| now < it.used + UNUSED_MAX || it.ticket.current().is_ok());
+        failure
+    }
+
+    /// Why the next start could not use `krb5.conf` or the keytab. Reads them.
+    pub fn unusable_file(&self) -> Option<String> {
+        check_files(&self.settings).err()
     }
 
     /// The client's principal, and when it or its key expires, in seconds since 1970. It is known with the ticket for this host.
@@ -124,6 +136,15 @@ impl TicketSource {
         hosts.insert(host, Host { ticket: ticket.clone(), used: Instant::now() });
         Ok(ticket)
     }
+}
+
+fn check_files(settings: &KerberosSettings) -> Result<(), String> {
+    let conf = Krb5Conf::load(settings)?;
+    let proof = Proof::find(settings, &conf)?;
+    if let Proof::Keytab(client, path) = &proof {
+        Keytab::read(path, client)?;
+    }
+    conf.kdcs(proof.realm()).map(drop)
 }
 
 /// DNS is not asked, because whoever forges its response would choose the server (RFC 4120, 1.3).
@@ -201,5 +222,34 @@ fn ticket_cache(settings: &KerberosSettings) -> Result<PathBuf, String> {
             "the ticket cache {name} is not a file; set KRB5CCNAME=FILE:PATH, and run kinit again"
         )),
         _ => Ok(name.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::{Mechanism, MechanismSettings};
+
+    #[test]
+    fn host_without_a_ticket_is_dropped_and_a_lost_file_is_noticed() {
+        let home = tempfile::tempdir().unwrap();
+        let conf = home.path().join("krb5.conf");
+        std::fs::write(&conf, "[realms]\nEXAMPLE.COM = {\nkdc = 127.0.0.1:1\n}\n").unwrap();
+        let jaas = format!(
+            "M required principal=kafka/localhost@EXAMPLE.COM serviceName=kafka krb5Conf='{}' useKeyTab=true \
+             keyTab='{}/tests/fixtures/kerberos.keytab';",
+            conf.display(),
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let get = |key: &str| (key == "sasl.jaas.config").then(|| jaas.clone());
+        let settings = MechanismSettings::read(Mechanism::Gssapi, &get, &mut Vec::new());
+        let tickets = TicketSource::open(&settings.kerberos.unwrap()).unwrap();
+        assert!(tickets.current("voter").is_err() && tickets.current("mistyped").is_err());
+        tickets.failure_at("voter", Instant::now() + UNUSED_MAX);
+        assert_eq!(Vec::from_iter(tickets.hosts.lock().unwrap().keys()), ["voter"]);
+
+        assert_eq!(tickets.unusable_file(), None);
+        std::fs::write(&conf, "").unwrap();
+        assert!(tickets.unusable_file().is_some_and(|why| why.contains("no KDC")));
     }
 }

@@ -131,18 +131,27 @@ impl Security {
             + usize::from(self.outgoing.tls.as_ref().is_some_and(ReloadingTlsConfig::is_refused))
     }
 
-    /// Why this process could not start with its files as they are now. It still uses what it has read before.
-    pub fn unusable_file(&self) -> Option<String> {
+    /// Whether the stores of these settings could replace all those in use. Reads them.
+    pub fn would_accept_stores(&self, config: &SecurityConfig) -> bool {
+        fn accepts<C>(old: Option<&ReloadingTlsConfig<C>>, new: Option<&TlsSettings>) -> bool {
+            old.is_none_or(|old| new.is_some_and(|new| old.would_accept(new)))
+        }
+        let of_listener = |name| config.listeners.get(name)?.tls.as_ref();
+        self.gates.iter().all(|(name, gate)| accepts(gate.tls.as_ref(), of_listener(name)))
+            && accepts(self.outgoing.tls.as_ref(), config.outgoing.tls.as_ref())
+    }
+
+    /// Why this process could not start with the files for SASL as they are now. It still uses what it has read before. Reads files.
+    pub fn unusable_login(&self) -> Option<String> {
         let of_login = |sasl: &SaslAuth| {
             let of_keytab = sasl.acceptor.as_ref().and_then(Acceptor::failure);
             of_keytab.or_else(|| sasl.keys.as_ref()?.failure())
         };
-        let store = || "a key or trust store cannot be used; its log says why".to_owned();
         self.gates
             .values()
             .find_map(|it| of_login(it.sasl.as_ref()?))
             .or_else(|| self.outgoing.token()?.unusable_file())
-            .or_else(|| (self.unusable_stores() > 0).then(store))
+            .or_else(|| self.outgoing.tickets()?.unusable_file())
     }
 
     /// When the first certificate in use expires, in seconds since 1970; `None` without TLS.
@@ -162,11 +171,9 @@ impl ListenerAuth {
         let sasl = match settings.sasl.clone() {
             None => None,
             Some(settings) => {
-                let oauth = settings.mechanisms.iter().find_map(|it| {
-                    it.oauth.jwks_url.clone().map(|url| (url, it.oauth.jwks_refresh))
-                });
-                let keys =
-                    oauth.map(|(url, refresh)| KeySource::open(&url, refresh)).transpose()?;
+                let mut oauth = settings.mechanisms.iter().map(|it| &it.oauth);
+                let keys = oauth.find_map(|it| Some(KeySource::open(it.jwks_url.as_ref()?, it)));
+                let keys = keys.transpose()?;
                 let kerberos = settings.mechanisms.iter().find_map(|it| it.kerberos.as_ref());
                 let acceptor = kerberos.map(Acceptor::open).transpose()?;
                 let (replays, credentials) = (replays.clone(), credentials.clone());

@@ -1,0 +1,105 @@
+//! Certificates that change under a running controller, whose user is the subject of its certificate.
+
+use crate::support::running::{AUTHORIZER, Running, alone};
+use crate::support::{DEADLINE, http_get, quorate, wait_for};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
+use std::path::PathBuf;
+use tempfile::TempDir;
+
+struct Authority {
+    issuer: CertifiedIssuer<'static, KeyPair>,
+    dir: TempDir,
+}
+
+impl Authority {
+    fn new() -> Authority {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("trust.pem"), issuer.pem()).unwrap();
+        Authority { issuer, dir }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Replaces a key store. Its certificate expires on the first day of that year.
+    fn write(&self, file: &str, user: &str, year: i32) {
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, user);
+        params.not_after = date_time_ymd(year, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        let text = key.serialize_pem() + &params.signed_by(&key, &self.issuer).unwrap().pem();
+        std::fs::write(self.path("new"), text).unwrap();
+        std::fs::rename(self.path("new"), self.path(file)).unwrap();
+    }
+
+    fn stores(&self, keys: &str) -> String {
+        format!(
+            "ssl.truststore.type=PEM\nssl.truststore.location={}\nssl.keystore.type=PEM\nssl.keystore.location={}\n",
+            self.path("trust.pem").display(),
+            self.path(keys).display()
+        )
+    }
+
+    fn start_controller(&self) -> Running {
+        self.write("controller.pem", "controller", 2090);
+        self.write("admin.pem", "admin", 2090);
+        let client = format!("security.protocol=SSL\n{}", self.stores("admin.pem"));
+        std::fs::write(self.path("client"), client).unwrap();
+        alone(&[
+            "listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required",
+            "super.users=User:CN=controller;User:CN=successor;User:CN=admin",
+            AUTHORIZER,
+            &self.stores("controller.pem"),
+        ])
+    }
+
+    fn await_status(&self, it: &Running, complains: bool) {
+        let client = self.path("client").display().to_string();
+        wait_for("status changes", || {
+            let out = quorate(&["status", "-b", &it.address, "--command-config", &client]).out;
+            let is_named = out.contains("a key or trust store cannot be used");
+            (out.contains("leader") && is_named == complains).then_some(())
+        });
+    }
+}
+
+/// When the first certificate in use expires.
+fn ends(it: &Running) -> Option<i64> {
+    let (_, metrics) = http_get(it.http, "/metrics", DEADLINE)?;
+    let name = "quorate_certificate_expiry_timestamp_seconds ";
+    let value: f64 = metrics.lines().find_map(|it| it.strip_prefix(name))?.parse().ok()?;
+    format!("{value:.0}").parse().ok()
+}
+
+#[test]
+fn certificate_of_a_denied_user_is_not_used() {
+    let authority = Authority::new();
+    let it = authority.start_controller();
+    authority.write("controller.pem", "guest", 2091);
+    authority.await_status(&it, true);
+    assert_eq!(ends(&it), Some(date_time_ymd(2090, 1, 1).unix_timestamp()));
+    authority.write("controller.pem", "successor", 2092);
+    authority.await_status(&it, false);
+    let renewed = date_time_ymd(2092, 1, 1).unix_timestamp();
+    wait_for("it is used", || ends(&it).filter(|it| *it == renewed));
+    let log = it.log();
+    assert!(log.contains("User:CN=guest is not in super.users"), "{log}");
+}
+
+/// A new password is such a change too.
+#[test]
+fn store_that_needs_new_settings_does_not_prevent_a_restart() {
+    let authority = Authority::new();
+    let it = authority.start_controller();
+    std::fs::rename(authority.path("controller.pem"), authority.path("moved.pem")).unwrap();
+    authority.await_status(&it, true);
+    let settings = std::fs::read_to_string(it.node.file()).unwrap();
+    std::fs::write(it.node.file(), settings.replace("controller.pem", "moved.pem")).unwrap();
+    authority.await_status(&it, false);
+}

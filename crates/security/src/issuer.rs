@@ -1,0 +1,94 @@
+//! Calls to the issuer of OAUTHBEARER tokens: for its keys, and for this node's token.
+
+use crate::settings::{OauthSettings, TlsSettings};
+use crate::stores::{load_keys, load_trust};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use std::time::Duration;
+use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
+
+/// An endpoint has to respond within this time.
+pub(crate) const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Larger responses of an endpoint are errors.
+const RESPONSE_MAX_BYTES: u64 = 1 << 20;
+
+/// The document at a URL.
+pub(crate) fn get(url: &str, settings: &OauthSettings) -> Result<Vec<u8>, String> {
+    body(agent(settings)?.get(url).call())
+}
+
+/// The client-credentials grant of RFC 6749, section 4.4. Returns the token and its lifetime.
+pub(crate) fn request_token(
+    url: &str,
+    settings: &OauthSettings,
+) -> Result<(String, Option<Duration>), String> {
+    let client = settings.client_id.as_ref().zip(settings.client_secret.as_ref());
+    let (id, secret) = client.ok_or("the client's id and secret are missing")?;
+    let mut form = vec![("grant_type", "client_credentials")];
+    form.extend(settings.scope.as_deref().map(|scope| ("scope", scope)));
+    let (agent, login) = (agent(settings)?, format!("{id}:{}", secret.reveal()));
+    // Kafka uses HTTP Basic. Some issuers take the secret only in the form (section 2.3.1).
+    let basic = format!("Basic {}", BASE64_STANDARD.encode(login));
+    let response = match agent.post(url).header("Authorization", basic).send_form(form.clone()) {
+        Err(ureq::Error::StatusCode(400 | 401)) => {
+            form.extend([("client_id", id.as_str()), ("client_secret", secret.reveal())]);
+            agent.post(url).send_form(form)
+        }
+        response => response,
+    };
+    let value: serde_json::Value =
+        serde_json::from_slice(&body(response)?).map_err(|error| error.to_string())?;
+    let token = value.get("access_token").and_then(serde_json::Value::as_str);
+    let token = token.ok_or("there is no access_token in the response")?;
+    let seconds = value.get("expires_in").and_then(serde_json::Value::as_u64);
+    Ok((token.to_owned(), seconds.map(Duration::from_secs)))
+}
+
+fn body(
+    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+) -> Result<Vec<u8>, String> {
+    let read = |it: ureq::http::Response<ureq::Body>| {
+        it.into_body().into_with_config().limit(RESPONSE_MAX_BYTES).read_to_vec()
+    };
+    response.and_then(read).map_err(|error| match error.to_string() {
+        why if why.contains("UnknownIssuer") => format!(
+            "{why}. To trust a private authority, add the option ssl.truststore.location to sasl.jaas.config"
+        ),
+        why => why,
+    })
+}
+
+/// Reads the stores for each call, so that they can be renewed.
+fn agent(settings: &OauthSettings) -> Result<ureq::Agent, String> {
+    let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();
+    let tls = tls.map_err(|error| error.to_string())?.unwrap_or_default();
+    let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT));
+    Ok(config.tls_config(tls).build().into())
+}
+
+fn tls_config(settings: &TlsSettings) -> Result<TlsConfig, Box<dyn std::error::Error>> {
+    let owned = |all: &[rustls::pki_types::CertificateDer<'_>]| -> Vec<Certificate<'static>> {
+        all.iter().map(|it| Certificate::from_der(it).to_owned()).collect()
+    };
+    let mut config = TlsConfig::builder();
+    if let Some(trust) = &settings.trust {
+        config = config.root_certs(RootCerts::new_with_certs(&owned(&load_trust(trust)?)));
+    }
+    if let Some(keys) = &settings.keys {
+        let keys = load_keys(keys, settings.key_password.as_ref())?;
+        let key = PrivateKey::from_pem(pem(&keys.key).as_bytes())?;
+        config = config.client_cert(Some(ClientCert::new_with_certs(&owned(&keys.chain), key)));
+    }
+    Ok(config.build())
+}
+
+/// The HTTP library takes a key only as PEM.
+fn pem(key: &rustls::pki_types::PrivateKeyDer<'_>) -> zeroize::Zeroizing<String> {
+    use rustls::pki_types::PrivateKeyDer::{Pkcs1, Sec1};
+    let label = match key {
+        Pkcs1(_) => "RSA PRIVATE KEY",
+        Sec1(_) => "EC PRIVATE KEY",
+        _ => "PRIVATE KEY",
+    };
+    let content = BASE64_STANDARD.encode(key.secret_der());
+    format!("-----BEGIN {label}-----\n{content}\n-----END {label}-----\n").into()
+}
