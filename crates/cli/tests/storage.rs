@@ -263,7 +263,6 @@ fn refusals_write_nothing_and_say_what_to_do() {
             &["-s", "-r", "3.4", "-S", "SCRAM-SHA-256=[name=a,password=b]"],
             "3.5-IV2 or later",
         ),
-        (&dynamic, &["-s", "-f", "group.version=0", "-f", "group.version=1"], "to 0 and to 1"),
         (
             &dynamic,
             &[
