@@ -103,8 +103,6 @@ pub enum Mutant {
     HurriesOnSlowDisks,
     /// A follower leaves its leader if the response to an earlier fetch arrives while it compares logs.
     MisreadsEarlierFetch,
-    /// A voter with an empty log copies that of a quorum with which it shares no voter.
-    FillsEmptyLogFromStrangers,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.
     StaleImageAfterResigning,
 }

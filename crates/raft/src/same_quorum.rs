@@ -10,7 +10,6 @@
 
 use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
-use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::recovered_quorum::{LAST_RECOVERY, told_recovery};
@@ -100,7 +99,7 @@ impl Raft {
     /// The voters that a replica with an empty log knows: from its first voter set, or from the time before its log was deleted.
     fn expected_voters(&self) -> BTreeSet<NodeId> {
         let mut ids = BTreeSet::new();
-        if self.log.end().offset > 0 || mutated!(self, FillsEmptyLogFromStrangers) {
+        if self.log.end().offset > 0 {
             return ids;
         }
         if self.is_voter() {

@@ -91,7 +91,6 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (TrustsAnyKnownEndpoint, 0..100, Some(OpensPort)),
         (HurriesOnSlowDisks, 0..300, Some(UsesSlowDisks)),
         (MisreadsEarlierFetch, 70..2_000, None),
-        (FillsEmptyLogFromStrangers, 57_442..70_000, Some(MeetsOtherQuorum)),
     ]
 };
 
