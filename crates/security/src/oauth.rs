@@ -211,7 +211,7 @@ impl TokenSource {
 
     /// From now on, no token whose subject fails the check replaces a valid one whose subject passes it.
     pub fn expect_subjects(&self, check: SubjectCheck) {
-        self.subjects.expect(check);
+        self.subjects.set_check(check);
     }
 
     /// Why a new process would have no working token. A failed endpoint is no reason, because it may work again at any moment.

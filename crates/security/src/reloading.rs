@@ -86,7 +86,7 @@ impl<C> ReloadingTlsConfig<C> {
 
     /// From now on, no certificate whose subject fails the check replaces a valid one whose subject passes it.
     pub fn expect_subjects(&self, check: SubjectCheck) {
-        self.subjects.expect(check);
+        self.subjects.set_check(check);
     }
 
     /// Whether the stores of these settings could replace those in use. Reads them.

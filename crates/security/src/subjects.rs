@@ -11,7 +11,7 @@ pub(crate) struct Subjects(OnceLock<SubjectCheck>);
 
 impl Subjects {
     /// Only the first call counts.
-    pub fn expect(&self, check: SubjectCheck) {
+    pub fn set_check(&self, check: SubjectCheck) {
         let _ = self.0.set(check);
     }
 

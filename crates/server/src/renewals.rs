@@ -12,6 +12,7 @@ use quorate_config::address::Listener;
 use quorate_config::{ServerConfig, combined};
 use quorate_controller::{Principal, controllers_are_denied};
 use quorate_security::RELOAD_INTERVAL;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -44,7 +45,8 @@ pub(crate) fn expect_peers(
     // Health checks trust what the controllers trust only if both use the same certificate.
     let http = http.as_ref().filter(|it| Some(&it.settings().keys) == keys);
     let listed = config.static_voters.iter().filter(|it| it.id == config.node_id);
-    for host in listed.map(|it| &it.host).chain([&called.host]) {
+    let hosts: BTreeSet<&String> = listed.map(|it| &it.host).chain([&called.host]).collect();
+    for host in hosts {
         security.expect_peers_at(&called.name, host);
         http.iter().for_each(|tls| tls.expect_peers_at(host));
     }
