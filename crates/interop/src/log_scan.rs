@@ -28,24 +28,39 @@ const ALLOWED: &[(&str, &str)] = &[
 const FATAL: &[&str] =
     &["fatal fault", "Encountered fatal", "Fatal error", "FATAL", "Unexpected error handling"];
 
+/// A Kafka server that stops logs this, and removes its connections and their metrics. Its request handlers stop only after that.
+const CONNECTIONS_CLOSE: &str = "Stopping socket server request processors";
+/// The requests that the handlers still had then fail in several ways. No client gets these responses.
+const FAILED_REQUEST: [&str; 2] =
+    ["Exception when handling request", "Unexpected error handling request"];
+
 /// Fails if a log contains a fatal error, or an error that `ALLOWED` does not list. `extra_allowed` are further
 /// patterns that this test expects.
 pub fn scan_log(name: &str, log: &Path, extra_allowed: &[&str]) -> TestResult<()> {
     let text = std::fs::read(log)
         .map_err(|e| Failure(format!("cannot read the log of {name}, {}: {e}", log.display())))?;
     let text = String::from_utf8_lossy(&text);
-    let next_lines = text.lines().skip(1).chain([""]);
-    let bad: Vec<&str> = text
-        .lines()
-        .zip(next_lines)
-        .filter(|(line, next)| is_bad(line, extra_allowed) && !is_harmless_race(line, next))
-        .map(|(line, _)| line)
-        .take(5)
-        .collect();
+    let bad: Vec<&str> = bad_lines(&text, extra_allowed).take(5).collect();
     if bad.is_empty() {
         return Ok(());
     }
     Err(Failure(format!("the log of {name} ({}) holds errors:\n{}", log.display(), bad.join("\n"))))
+}
+
+fn bad_lines<'a>(text: &'a str, extra_allowed: &[&str]) -> impl Iterator<Item = &'a str> {
+    let next_lines = text.lines().skip(1).chain([""]);
+    let mut is_closing = false;
+    let is_reported = move |(line, next): &(&str, &str)| {
+        is_closing = line.contains(CONNECTIONS_CLOSE) || is_closing && !ends_closing(line);
+        let is_late = is_closing && FAILED_REQUEST.iter().any(|it| line.contains(it));
+        is_bad(line, extra_allowed) && !is_late && !is_harmless_race(line, next)
+    };
+    text.lines().zip(next_lines).filter(is_reported).map(|(line, _)| line)
+}
+
+/// Whether Kafka's request handlers have stopped, or a new process has begun to write to the log.
+fn ends_closing(line: &str) -> bool {
+    line.contains("shut down completely") || line.contains("kafka:type=kafka.Log4jController")
 }
 
 /// Errors that Kafka logs because of harmless races in its own code:
@@ -102,6 +117,20 @@ mod tests {
         assert!(!is_harmless_race(line, gone));
         assert!(is_harmless_race(&line.replace("BROKER_HEARTBEAT", "API_VERSIONS, x"), gone));
         assert!(is_bad(line, &[]));
+    }
+
+    #[test]
+    fn requests_may_fail_only_while_kafka_closes_its_connections() {
+        let failed = "[0 0] ERROR [Kafka Request Handler 7] Exception when handling request";
+        let closing = format!("[0 0] INFO [SocketServer] {CONNECTIONS_CLOSE}");
+        let bad = |lines: &[&str]| bad_lines(&lines.join("\n"), &[]).count();
+        assert_eq!(bad(&[&closing, failed]), 0);
+        assert_eq!(bad(&[failed, &closing]), 1);
+        assert_eq!(bad(&[&closing, "[0 0] ERROR the log is damaged"]), 1);
+        for end in ["INFO shut down completely", "INFO Registered kafka:type=kafka.Log4jController"]
+        {
+            assert_eq!(bad(&[&closing, end, failed]), 1);
+        }
     }
 
     #[test]
