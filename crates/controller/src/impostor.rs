@@ -12,7 +12,7 @@ use quorate_protocol::ControllerRequest;
 pub fn is_from_controller(config: &ControllerConfig, context: &RequestContext) -> Option<bool> {
     let authorizer = config.authorizer.as_ref().filter(|it| !it.controllers.is_empty())?;
     // A broker decides whose name is in an Envelope.
-    Some(context.envelope_sender.is_none() && context.principal.is_among(&authorizer.controllers))
+    Some(context.envelope_sender.is_none() && authorizer.may_be_controller(&context.principal))
 }
 
 /// Whether this is the request of a controller, from a principal that is not a controller.

@@ -1,8 +1,9 @@
 //! Calls to the issuer of OAUTHBEARER tokens: for its keys, and for this node's token.
 
 use crate::settings::{OauthSettings, TlsSettings};
-use crate::stores::{load_keys, load_trust};
+use crate::stores::{KeyMaterial, load_keys, load_trust};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use rustls::sign::CertifiedKey;
 use std::time::Duration;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
@@ -75,10 +76,20 @@ fn tls_config(settings: &TlsSettings) -> Result<TlsConfig, Box<dyn std::error::E
     }
     if let Some(keys) = &settings.keys {
         let keys = load_keys(keys, settings.key_password.as_ref())?;
+        check_pair(&keys)?;
         let key = PrivateKey::from_pem(pem(&keys.key).as_bytes())?;
         config = config.client_cert(Some(ClientCert::new_with_certs(&owned(&keys.chain), key)));
     }
     Ok(config.build())
+}
+
+/// The HTTP library panics if it cannot use the key, or if the certificate belongs to another one.
+fn check_pair(keys: &KeyMaterial) -> Result<(), String> {
+    let provider = rustls::crypto::ring::default_provider();
+    let pair = CertifiedKey::from_der(keys.chain.clone(), keys.key.clone_key(), &provider);
+    pair.map(drop).map_err(|error| {
+        format!("the key and the certificate in the ssl.keystore of sasl.jaas.config cannot be used together: {error}")
+    })
 }
 
 /// The HTTP library takes a key only as PEM.

@@ -26,7 +26,7 @@ pub struct JwtRules {
 pub struct VerifiedJwt {
     /// The principal.
     pub subject: String,
-    /// Milliseconds since the Unix epoch.
+    /// When its session ends, in milliseconds since the Unix epoch: at `exp`. If that has passed, at the end of the allowed clock skew.
     pub expires_at_ms: i64,
 }
 
@@ -112,7 +112,9 @@ pub(crate) fn verify(
     // A name with a no-break space is another name.
     let subject = subject.map(quorate_config::trimmed).filter(|it| !it.is_empty());
     let subject = subject.ok_or_else(|| claim(&rules.subject_claim))?.to_owned();
-    Ok(VerifiedJwt { subject, expires_at_ms: (expires * 1000.0) as i64 })
+    // A session that ends at once would make the client log in again without end, and never learn why.
+    let ends = if expires <= now { expires + skew } else { expires };
+    Ok(VerifiedJwt { subject, expires_at_ms: (ends * 1000.0) as i64 })
 }
 
 /// The value of a claim, without verifying the token.
@@ -196,6 +198,14 @@ mod tests {
         let token = issuer.token(json!({"alg": "ES256", "kid": "k"}), claims());
         let verified = verify(&token, &issuer.keys(), &rules(), NOW_MS).unwrap();
         assert_eq!(verified, VerifiedJwt { subject: "alice".into(), expires_at_ms: 1_000_100_000 });
+    }
+
+    #[test]
+    fn token_that_only_the_clock_skew_allows_gets_a_session() {
+        let issuer = Issuer::new();
+        let token = issuer.token(json!({"alg": "ES256", "kid": "k"}), claims());
+        let verified = verify(&token, &issuer.keys(), &rules(), 1_000_110_000).unwrap();
+        assert_eq!(verified.expires_at_ms, 1_000_130_000);
     }
 
     #[test]

@@ -288,7 +288,7 @@ impl TokenSource {
 }
 
 fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
-    let (text, lifetime) = match place {
+    let (text, stated) = match place {
         TokenUrl::File(path) => {
             let text = String::from_utf8(place.read(settings)?);
             let text = text.map_err(|_| format!("{} is not text", path.display()))?;
@@ -301,7 +301,11 @@ fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
     if text.is_empty() {
         return Err("the token is empty".to_owned());
     }
-    let lifetime = lifetime.or_else(|| jwt::expires(&text)?.checked_sub(since_epoch()));
+    // Other nodes see only the token. A cache in front of the issuer repeats `expires_in` unchanged.
+    let lifetime = match jwt::expires(&text) {
+        Some(ends) => ends.checked_sub(since_epoch()),
+        None => stated,
+    };
     let refresh = match place {
         TokenUrl::File(_) => TOKEN_REFRESH,
         // Kafka's clients refresh at the same point (sasl.login.refresh.window.factor).

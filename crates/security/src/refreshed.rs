@@ -1,6 +1,7 @@
 //! A value from an endpoint or a file that may be slow. A separate thread keeps it up to date, and readers get the
 //! newest value without waiting.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -137,7 +138,10 @@ fn keep<T>(
     loop {
         let began = Instant::now();
         shared.lock().fetching_since = Some(began);
-        let fetched = fetch();
+        // Nothing would start this thread again, and the value would expire.
+        let fetched = catch_unwind(AssertUnwindSafe(fetch)).unwrap_or_else(|_| {
+            Err("a bug in Quorate, please report it with the panic that it has printed".to_owned())
+        });
         let mut state = shared.lock();
         state.fetching_since = None;
         let pause = match fetched {
@@ -199,6 +203,20 @@ mod tests {
         let since = state.fetching_since.expect("it runs");
         assert_eq!(state.failure_at(since + FETCH_MAX), None);
         assert!(state.failure_at(since + 2 * FETCH_MAX).is_some_and(|it| it.contains("hangs")));
+    }
+
+    #[test]
+    fn fetch_that_panics_is_repeated() {
+        let (fetches, fetched) = channel();
+        let value = Refreshed::<()>::start("a value", Duration::ZERO, move || {
+            let _ = fetches.send(());
+            panic!("a library's bug")
+        })
+        .expect("a thread");
+        for _ in 0..2 {
+            fetched.recv_timeout(Duration::from_secs(60)).expect("it is fetched");
+        }
+        assert!(value.failure().is_some_and(|it| it.contains("a bug in Quorate")));
     }
 
     /// The issuer chooses the lifetime of its tokens.

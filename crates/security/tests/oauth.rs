@@ -246,6 +246,25 @@ fn token_is_reused_until_it_expires() {
 }
 
 #[test]
+fn token_is_renewed_by_its_own_end() {
+    let now = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+    let answer = |ends: u64, stated: u64| {
+        let claims = BASE64_URL_SAFE_NO_PAD.encode(format!(r#"{{"exp":{ends}}}"#));
+        format!(r#"{{"access_token":"a.{claims}.c","expires_in":{stated}}}"#)
+    };
+    let open = |answer: String| {
+        let issuer = Issuer::default();
+        issuer.answers(200, &answer);
+        let source = TokenSource::open(&client_settings(&issuer.start()));
+        (issuer, source.expect("usable").expect("it has a place"))
+    };
+    let (_, source) = open(answer(now + 3600, 0));
+    source.wait().expect("it is valid for an hour");
+    let (cache, _source) = open(answer(now + 2, 3600));
+    wait_until("the next token is requested", || cache.count() > 1);
+}
+
+#[test]
 fn only_a_token_file_counts_as_unusable() {
     let open = |url: &str| {
         let source =
@@ -300,8 +319,8 @@ fn serve_keys_privately(settings: &TlsSettings) -> String {
     url
 }
 
-#[test]
-fn issuer_with_a_private_authority_is_trusted_by_options_of_the_login_module() {
+/// An issuer that requires a certificate of its private authority: its URL, the settings that trust it, and the folder of their stores.
+fn private_issuer() -> (String, OauthSettings, tempfile::TempDir) {
     let mut params = rcgen::CertificateParams::default();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     params.distinguished_name.push(rcgen::DnType::CommonName, "authority");
@@ -322,7 +341,27 @@ fn issuer_with_a_private_authority_is_trusted_by_options_of_the_login_module() {
     let settings = MechanismSettings::read(Mechanism::OauthBearer, &get, &mut Vec::new()).oauth;
     let tls = settings.issuer_tls.clone().expect("it has such options");
     let url = serve_keys_privately(&TlsSettings { client_auth: ClientAuth::Required, ..tls });
+    (url, settings, home)
+}
 
+#[test]
+fn key_of_another_certificate_is_a_failure_until_it_is_repaired() {
+    let (url, settings, home) = private_issuer();
+    let store = home.path().join("keys.pem");
+    let right = std::fs::read_to_string(&store).expect("a file");
+    let certificate = &right[right.find("-----BEGIN CERTIFICATE").expect("it has one")..];
+    let other_key = rcgen::KeyPair::generate().expect("a key").serialize_pem();
+    std::fs::write(&store, other_key + certificate).expect("a file");
+    let keys = KeySource::open(&url, &settings).expect("usable");
+    wait_until("it fails", || keys.failure().is_some());
+    assert!(keys.failure().is_some_and(|it| it.contains("cannot be used together")));
+    std::fs::write(&store, &right).expect("a file");
+    wait_until("the keys arrive", || lets_in(&keys));
+}
+
+#[test]
+fn issuer_with_a_private_authority_is_trusted_by_options_of_the_login_module() {
+    let (url, settings, _home) = private_issuer();
     let trusting = KeySource::open(&url, &settings).expect("usable");
     wait_until("the keys arrive", || lets_in(&trusting));
     let other = open_keys(&url, Duration::ZERO).expect("usable");

@@ -13,6 +13,7 @@ use quorate_config::{ServerConfig, combined};
 use quorate_controller::{Principal, controllers_are_denied};
 use quorate_security::RELOAD_INTERVAL;
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -116,7 +117,8 @@ pub(crate) fn watch_certificates(
 pub(crate) fn reload_regularly(reload: impl Fn() + Send + 'static) -> std::io::Result<()> {
     let look = move || loop {
         std::thread::sleep(RELOAD_INTERVAL);
-        reload();
+        // A library may panic on a damaged file. That is printed, and the file that replaces it must still be read.
+        let _ = catch_unwind(AssertUnwindSafe(&reload));
     };
     std::thread::Builder::new().name("quorate-stores".to_owned()).spawn(look).map(drop)
 }

@@ -6,13 +6,14 @@ use super::files::{Keytab, read_ticket_cache};
 use super::kdc::{Kdc, RefusedKey};
 use super::name::Name;
 use super::{Credential, unix_time};
+use crate::RELOAD_INTERVAL;
 use crate::refreshed::{Fetched, Refreshed};
 use crate::settings::KerberosSettings;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 /// How long a tool waits for its first ticket: enough for two silent KDCs, and less than a login may take.
@@ -29,6 +30,8 @@ pub struct TicketSource {
     settings: Arc<KerberosSettings>,
     refused: Arc<RefusedKey>,
     hosts: Mutex<BTreeMap<String, Host>>,
+    /// Reads the files again, only to learn whether the next start could. Tools never ask, so they do not start it.
+    file_check: OnceLock<Result<Refreshed<()>, String>>,
 }
 
 struct Host {
@@ -50,6 +53,7 @@ impl TicketSource {
             settings: Arc::new(settings.clone()),
             refused: Arc::default(),
             hosts: Mutex::default(),
+            file_check: OnceLock::new(),
         })
     }
 
@@ -86,9 +90,17 @@ impl TicketSource {
         failure
     }
 
-    /// Why the next start could not use `krb5.conf` or the keytab. Reads them.
+    /// Why the next start could not use `krb5.conf` or the keytab, without waiting. The first call starts to watch them.
     pub fn unusable_file(&self) -> Option<String> {
-        check_files(&self.settings).err()
+        let start = || {
+            let settings = self.settings.clone();
+            let check = move || check_files(&settings).map(|()| ((), RELOAD_INTERVAL));
+            Refreshed::start("the files for Kerberos logins", RELOAD_INTERVAL, check)
+        };
+        match self.file_check.get_or_init(start) {
+            Ok(check) => check.failure(),
+            Err(why) => Some(why.clone()),
+        }
     }
 
     /// The client's principal, and when it or its key expires, in seconds since 1970. It is known with the ticket for this host.
@@ -250,6 +262,17 @@ mod tests {
 
         assert_eq!(tickets.unusable_file(), None);
         std::fs::write(&conf, "").unwrap();
-        assert!(tickets.unusable_file().is_some_and(|why| why.contains("no KDC")));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !tickets.unusable_file().is_some_and(|why| why.contains("no KDC")) {
+            assert!(Instant::now() < deadline, "the emptied file is not noticed");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+
+        // A file that hangs does not delay the caller, which also reloads the stores.
+        std::fs::remove_file(&conf).unwrap();
+        assert!(std::process::Command::new("mkfifo").arg(&conf).status().unwrap().success());
+        let (done, asked) = std::sync::mpsc::channel();
+        std::thread::spawn(move || done.send(tickets.unusable_file()));
+        assert!(asked.recv_timeout(Duration::from_secs(60)).unwrap().is_some());
     }
 }

@@ -141,7 +141,7 @@ impl Security {
             && accepts(self.outgoing.tls.as_ref(), config.outgoing.tls.as_ref())
     }
 
-    /// Why this process could not start with the files for SASL as they are now. It still uses what it has read before. Reads files.
+    /// Why this process could not start with the files for SASL as they are now. It still uses what it has read before.
     pub fn unusable_login(&self) -> Option<String> {
         let of_login = |sasl: &SaslAuth| {
             let of_keytab = sasl.acceptor.as_ref().and_then(Acceptor::failure);
