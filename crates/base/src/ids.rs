@@ -140,7 +140,8 @@ pub struct CommittedMark {
     /// Set while the log lacks some committed records, because it was deleted or replaced by an old copy. Only the records
     /// below this offset are there.
     pub held: Option<Offset>,
-    /// The voters with their directories, as a leader of the same quorum named them last.
+    /// The voters with their directories, as a leader of the same quorum named them last. An observer that knows no directories
+    /// yet lists their ids.
     pub voters: Vec<ReplicaKey>,
     /// The epoch of a leader after a recovery whose log lacks committed records of this node.
     pub refused_recovery: Option<Epoch>,

@@ -107,6 +107,7 @@ impl Raft {
         }
         if self.lost_committed_records() {
             ids.extend(self.known_directories.0.keys());
+            ids.extend(self.mark.voters.iter().map(|it| it.id));
         }
         ids
     }
@@ -160,7 +161,14 @@ impl Raft {
     /// removal, and call this replica as its voters.
     pub(crate) fn known_voter_keys(&mut self) -> Vec<ReplicaKey> {
         self.known_directories = self.known_voters();
-        self.known_directories.keys().collect()
+        let mut keys: Vec<ReplicaKey> = self.known_directories.keys().collect();
+        if !self.is_voter() && keys.iter().all(|it| it.id == self.config.node_id) {
+            // Otherwise an observer that loses its records would look for a quorum in which it was a voter.
+            let ids: BTreeSet<NodeId> =
+                self.voters().ids().into_iter().chain(self.epoch_leader).collect();
+            keys.extend(ids.into_iter().map(|id| ReplicaKey { id, directory_id: None }));
+        }
+        keys
     }
 
     pub(crate) fn match_quorum(&self, described: &PartitionData) -> QuorumMatch {

@@ -297,3 +297,20 @@ fn empty_log_is_not_filled_by_a_quorum_without_a_known_voter() {
     assert!(fills_empty_log(Setup::default(), Some(&[1, 2, 3, 7])).0, "a voter was added");
     assert!(fills_empty_log(Setup::default(), None).0, "Kafka denies the question");
 }
+
+/// It knows no directory but its own, and no quorum has had it as a voter.
+#[test]
+fn observer_that_lost_its_first_records_follows_again() {
+    let observer = || Setup { voters: vec![NodeId(2), NodeId(3)], ..Setup::default() };
+    let (mut first, _) = observer().start();
+    first.follow(2, 5);
+    let known_voters = first.saved_mark.voters.clone();
+    assert!(known_voters.contains(&key(1)), "it has records: {known_voters:?}");
+
+    let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: vec![] };
+    let (mut again, _) =
+        Setup { log, known_voters, committed: Some(at(0, 0)), ..observer() }.start();
+    let (_, fetch) = again.follow(2, 5);
+    assert_eq!(fetch.topics[0].partitions[0].fetch_offset, 0);
+    assert_eq!(again.raft.leader(), Some((NodeId(2), 5)));
+}
