@@ -118,6 +118,18 @@ pub enum StorageError {
         /// The directory from `metadata.log.dir`, or else the first of `log.dirs`.
         configured: PathBuf,
     },
+    /// Other files replaced those of a running node, and the node has saved its own next to them.
+    #[error(
+        "the files in {} were replaced while this node ran, perhaps by an old copy. The node saved its own as {}. They may be the last \
+         copy of acknowledged changes, so it does not start without them. To use them, rename each to its name without .saved. Only \
+         if the other files are the right ones, move them out of that directory", dir.display(), names.join(", ")
+    )]
+    SavedFiles {
+        /// The directory of the log.
+        dir: PathBuf,
+        /// The names of the saved files.
+        names: Vec<String>,
+    },
     /// The directory belongs to another cluster.
     #[error(
         "{} belongs to cluster {found}, not to {expected}; check log.dirs and the cluster id",
@@ -257,6 +269,7 @@ impl StorageError {
             | StorageError::DamagedProperties { .. }
             | StorageError::LogWithoutProperties { .. }
             | StorageError::CopyOfNode { .. }
+            | StorageError::SavedFiles { .. }
             | StorageError::Locked { .. } => 3,
             _ => 1,
         }

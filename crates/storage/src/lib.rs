@@ -46,12 +46,14 @@ pub use format::{
     DirRole, FormatSpec, FormattedDir, InitialVoters, check_format, check_log_has_properties,
     format, format_around_log,
 };
-pub use log::{Appended, BYTES_PER_SYNC_MAX, LogConfig, LogReader, LogWriter};
+pub use log::{Appended, BYTES_PER_SYNC_MAX, LogConfig, LogReader, LogWriter, SAVED_SUFFIX};
 pub use mem_disk::MemDisk;
 pub use meta_properties::{META_PROPERTIES, MetaProperties};
 #[cfg(feature = "mutants")]
 pub use mutant::{MUTANT, Mutant};
-pub use node_dir::{COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, open_node_dir};
+pub use node_dir::{
+    COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories, open_node_dir,
+};
 pub use recovery::{LogRecovery, TornTail, open_log, remove_leftovers};
 pub use replaced_log::{REPLACED_DIR, replaced_prefix};
 pub use retention::{

@@ -9,6 +9,9 @@ mod foreign_files;
 mod removed_files;
 mod truncated;
 
+pub use removed_files::SAVED_SUFFIX;
+pub(crate) use removed_files::check_nothing_saved;
+
 use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_file};
 use crate::epochs::EpochCache;
 use crate::error::{At, StorageError};

@@ -5,7 +5,7 @@ use crate::committed::CommittedStore;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{At, StorageError};
 use crate::format::{check_log_has_properties, check_owner};
-use crate::log::{LogConfig, LogReader, LogWriter};
+use crate::log::{LogConfig, LogReader, LogWriter, check_nothing_saved};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::mutant::mutated;
 use crate::recovery::{LogRecovery, ensure_partition_metadata, open_log, remove_leftovers};
@@ -84,8 +84,6 @@ pub fn open_node_dir(
     now_ms: i64,
 ) -> Result<NodeDir, StorageError> {
     let root = &config.root;
-    // Before any error that asks the operator to format a directory: formatting would hide the log permanently.
-    check_only_metadata_log(disk.as_ref(), root, &config.other_roots)?;
     let mut metas = load_metas(disk.as_ref(), config)?;
     let lock = disk.lock(&root.join(LOCK))?;
 
@@ -103,6 +101,7 @@ pub fn open_node_dir(
     let dir = root.join(METADATA_DIR);
     disk.create_dir_all(&dir).at("create", &dir)?;
     disk.sync_dir(root).at("sync", root)?;
+    check_nothing_saved(disk.as_ref(), &dir)?;
     let votes = VoteStore::new(disk.clone(), root, &dir).of_node(config.node_id);
     let saved_election = votes.load()?;
     let no_votes = saved_election.is_none();
@@ -189,6 +188,12 @@ pub fn open_node_dir(
     })
 }
 
+/// The first checks of [`open_node_dir`]: all directories are formatted for this node, and only the metadata directory has a metadata
+/// log. It changes nothing and takes no lock, so the node may run.
+pub fn check_directories(disk: &dyn Disk, config: &NodeDirConfig) -> Result<(), StorageError> {
+    load_metas(disk, config).map(drop)
+}
+
 /// Returns an error if any of `directories` except `root` has a `__cluster_metadata-0`, even an empty one, as Kafka
 /// does at start. This happens when a new disk was put first in `log.dirs`, or when `metadata.log.dir` was changed.
 pub(crate) fn check_only_metadata_log(
@@ -215,6 +220,8 @@ fn load_metas(
     disk: &dyn Disk,
     config: &NodeDirConfig,
 ) -> Result<Vec<(PathBuf, MetaProperties)>, StorageError> {
+    // Before any error that asks the operator to format a directory: formatting would hide the log permanently.
+    check_only_metadata_log(disk, &config.root, &config.other_roots)?;
     check_log_has_properties(disk, &config.root)?;
     let first = MetaProperties::load(disk, &config.root)?
         .ok_or_else(|| StorageError::NotFormatted { dir: config.root.clone() })?;

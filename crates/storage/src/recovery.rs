@@ -18,6 +18,7 @@
 //! | log starts above 0, no snapshot reaches its start | a file is missing | refuse |
 //! | newest snapshot is not part of the log | crash while installing it | log restarts at its end |
 //! | the same, but the log is committed past its end | a snapshot of another quorum | refuse |
+//! | the same, but the snapshot is damaged | an interrupted copy | refuse |
 //! | no segment | new directory, or the crash just above | log starts at the newest snapshot |
 //!
 //! "Broken" includes a whole batch with the wrong offset or an epoch that goes back. Kafka truncates at the first
@@ -29,6 +30,8 @@ use crate::error::{At, StorageError};
 use crate::log::{BYTES_PER_SYNC_MAX, LogConfig, LogWriter, Shared};
 use crate::mutant::mutated;
 use crate::segment::{Segment, Tail, file_name, parse_file_name};
+use crate::snapshot::Snapshots;
+use crate::snapshot_reader::SnapshotReader;
 use quorate_base::{CommittedMark, Offset, OffsetAndEpoch, Uuid};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -151,6 +154,13 @@ pub fn open_log(
             mark.offset
         );
         return Err(StorageError::Inconsistent { dir: dir.to_owned(), why });
+    }
+    if let Some(id) = restart {
+        // The log is given up for this file, so its name is not enough.
+        let path = Snapshots::new(disk.clone(), dir).path(id);
+        if disk.len(&path).at("look at", &path)?.is_some() {
+            SnapshotReader::verify(disk.as_ref(), &path)?;
+        }
     }
     let shared =
         Shared { dir: dir.to_owned(), segments, log_start, log_end, epochs, generation: 0 };

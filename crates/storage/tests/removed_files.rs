@@ -96,6 +96,27 @@ fn log_in_place_of_another_is_not_overwritten() {
     assert!(outcome.contains("00000000000000000002.log.saved"), "{outcome}");
     assert_eq!(fs::read(&active).expect("readable"), b"another log");
     assert_eq!(fs::read(active.with_extension("log.saved")).expect("readable"), records);
+
+    // A service manager starts the node again at once.
+    drop(node);
+    let refusal = try_open(temp.path()).expect_err("the saved file may be the last copy");
+    assert!(matches!(refusal, StorageError::SavedFiles { .. }), "{refusal}");
+    assert_eq!(refusal.exit_code(), 3);
+    fs::rename(active.with_extension("log.saved"), &active).expect("renamed");
+    assert_eq!(open(temp.path()).log_end.offset, 3);
+}
+
+#[test]
+fn log_is_not_given_up_for_a_damaged_snapshot() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let node = with_three_batches(temp.path());
+    let stray = node.snapshots.path(OffsetAndEpoch { offset: 99_999, epoch: 1 });
+    drop(node);
+    fs::write(&stray, "").expect("written");
+    let refusal = try_open(temp.path()).expect_err("the snapshot is empty");
+    assert!(matches!(refusal, StorageError::Corrupt { .. }), "{refusal}");
+    fs::remove_file(&stray).expect("deleted");
+    assert_eq!(open(temp.path()).log_end.offset, 3);
 }
 
 const SNAPSHOT: OffsetAndEpoch = OffsetAndEpoch { offset: 1, epoch: 1 };

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const COPY_BYTES: usize = 4 * 1024 * 1024;
-/// For files whose name now belongs to another file.
-const SAVED_SUFFIX: &str = ".saved";
+/// For files whose name now belongs to another file. No node starts next to such a file: it may be the last copy of its records.
+pub const SAVED_SUFFIX: &str = ".saved";
 
 /// A snapshot that is kept open, so that it can be written again if it is deleted.
 #[derive(Clone, Debug)]
@@ -73,8 +73,8 @@ impl LogWriter {
                     .to_owned()
             }
             Ok(saved) => format!(
-                "Other files are in that place now, so this process has written its records to {}. If they are needed, rename \
-                 these files to their names without {SAVED_SUFFIX} before the next start",
+                "Other files are in that place now, so this process has written its records to {}. The node does not start \
+                 until these files have their names without {SAVED_SUFFIX} again, or are moved away",
                 saved.iter().map(|it| it.display().to_string()).collect::<Vec<_>>().join(", ")
             ),
             Err(error) => format!(
@@ -216,6 +216,16 @@ impl LogWriter {
         }
         Ok(saved)
     }
+}
+
+/// Fails if an earlier process has saved files in the log's directory, and nobody has decided about them yet.
+pub(crate) fn check_nothing_saved(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+    let mut names = disk.list(dir).at("list", dir)?;
+    names.retain(|it| it.ends_with(SAVED_SUFFIX));
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(StorageError::SavedFiles { dir: dir.to_owned(), names })
 }
 
 fn missing(file: &Path) -> impl FnOnce(StorageError) -> StorageError {
