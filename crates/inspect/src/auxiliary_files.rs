@@ -5,7 +5,7 @@ use crate::files::{self, Entry, EntryKind};
 use crate::finding::{Finding, Kind, Location};
 use crate::log::LogState;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch, Uuid};
-use quorate_storage::{QUORUM_STATE, REPLACED_DIR, parse_snapshot_file_name};
+use quorate_storage::{QUORUM_STATE, REPLACED_DIR, SAVED_SUFFIX, parse_snapshot_file_name};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -44,6 +44,8 @@ pub(crate) fn sort(dir: &Path, entries: &[Entry], findings: &mut Vec<Finding>) -
                 EntryKind::Directory if !is_ours && !small => Kind::StrangeDirectory,
                 _ => Kind::NotAFile,
             });
+        } else if name.ends_with(SAVED_SUFFIX) {
+            note(Kind::SavedFile);
         } else if LEFT_OVERS.iter().any(|suffix| name.ends_with(suffix)) {
             note(Kind::LeftOver);
         } else if extension == Some("log") {

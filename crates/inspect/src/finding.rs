@@ -157,6 +157,8 @@ pub enum Kind {
     LeftOver,
     /// A file that neither Kafka nor Quorate writes.
     StrangeFile,
+    /// A file that a controller saved when another one took its name.
+    SavedFile,
     /// A directory inside the metadata directory.
     StrangeDirectory,
     /// A directory with the name of a file.

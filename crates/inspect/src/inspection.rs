@@ -68,6 +68,8 @@ pub struct Inspection {
     /// The epoch of a recovered quorum whose log this node refused to follow. The node has not taken part in elections
     /// since then.
     pub refused_recovery: Option<Epoch>,
+    /// From `quorate.committed`: the log was not recovered after this epoch.
+    pub last_recovery: Option<Epoch>,
     /// The epoch of a leader of its own quorum that lacked records which are committed here.
     pub refused_epoch: Option<Epoch>,
     /// The present and former voters in `quorate.committed`, with their directories.
@@ -138,8 +140,17 @@ impl Inspection {
     }
 
     /// Whether `quorate.committed` was deleted or damaged. Quorate saves it before its first vote.
-    fn has_lost_mark(&self) -> bool {
+    pub(crate) fn has_lost_mark(&self) -> bool {
         self.committed.is_none() && self.vote.own.as_ref().is_some_and(|vote| vote.epoch > 0)
+    }
+
+    /// What it means that no directory has a `__cluster_metadata-0`.
+    fn why_no_log(&self) -> Kind {
+        match self.committed.filter(|it| it.offset > 0) {
+            Some(committed) => Kind::EndsBelowCommitted { committed, log_end: self.log.end },
+            None if self.has_lost_mark() || !self.known_voters.is_empty() => Kind::LogDeleted,
+            None => Kind::NoMetadataLog,
+        }
     }
 
     /// The highest epoch in any file.
@@ -163,11 +174,7 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
         .map(|it| it.path.join(METADATA_DIR))
         .filter(|it| it.is_dir())
         .collect();
-    if let Some(first) = holders.first() {
-        inspection.metadata_dir = Some(first.clone());
-    } else if let Some(root) = inspection.roots.first() {
-        findings.push(Finding { place: Location::of(&root.path), kind: Kind::NoMetadataLog });
-    }
+    inspection.metadata_dir = holders.first().cloned();
     let Some(root) = inspection.root().map(|root| root.path.clone()) else {
         inspection.findings = findings;
         return inspection;
@@ -177,6 +184,7 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
     match committed.load() {
         Ok(mark) => {
             inspection.refused_recovery = mark.as_ref().and_then(|mark| mark.refused_recovery);
+            inspection.last_recovery = mark.as_ref().and_then(|mark| mark.last_recovery);
             inspection.refused_epoch = mark.as_ref().and_then(|mark| mark.refused_epoch);
             inspection.known_voters = mark.iter().flat_map(|mark| mark.voters.clone()).collect();
             inspection.committed = mark.as_ref().map(|mark| mark.end);
@@ -194,6 +202,8 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
     }
     if let Some(dir) = inspection.metadata_dir.clone() {
         read_log(&mut inspection, &root, &dir, options.stop_at, &mut findings);
+    } else {
+        findings.push(Finding { place: Location::of(&root), kind: inspection.why_no_log() });
     }
     for other in holders.iter().skip(1) {
         read_second_log(&mut inspection, other, options.stop_at, &mut findings);

@@ -1,7 +1,8 @@
 //! Decides whether a controller keeps the log in its directory when it becomes a voter again.
 
+use crate::finding::Kind;
 use crate::{Inspection, Relation, voter_ids};
-use quorate_base::{Epoch, NodeId, RESTORE_EPOCH_MARGIN, ReplicaKey};
+use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_MARGIN, ReplicaKey};
 
 /// A controller that will become a voter again, and the quorum that it joins.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +41,14 @@ impl Rejoining {
                 "is damaged: no controller starts on its snapshot with {}",
                 newest.id
             )));
+        }
+        if let Some(finding) = found.findings.iter().find(|it| prevents_start(&it.kind)) {
+            return Ok(Some(format!("is damaged: {}", finding.kind.text().what)));
+        }
+        if found.log_end().epoch.saturating_sub(self.leader_epoch) >= RECOVERY_EPOCH_GAP {
+            return Ok(Some(
+                "holds a log that was recovered or restored without this quorum".into(),
+            ));
         }
         if !self.is_known && found.log.voters.is_some() && found.vote.epoch() > self.leader_epoch {
             return Ok(Some(format!(
@@ -104,6 +113,11 @@ impl Rejoining {
     }
 }
 
+/// Whether no controller starts with this finding, even if the log has all committed records.
+fn prevents_start(kind: &Kind) -> bool {
+    matches!(kind, Kind::SegmentGap { .. } | Kind::StartWithoutSnapshot { .. } | Kind::SavedFile)
+}
+
 /// Whether the directory's own voter set is this node alone: formatted with `--standalone`, or with a static
 /// configuration that names no other node.
 fn votes_alone(found: &Inspection, id: NodeId) -> bool {
@@ -128,6 +142,10 @@ fn log_that_its_controller_keeps_is_set_aside() {
     assert!(is_set_aside(true, &|it| it.refused_epoch = Some(3)));
     assert!(is_set_aside(true, &|it| it.refused_recovery = Some(3)));
     assert!(is_set_aside(false, &|_| {}), "a static voter");
+    assert!(is_set_aside(true, &|it| it.log.end.epoch = 3 + RECOVERY_EPOCH_GAP), "recovered alone");
+    let (place, kind) = (crate::Location::of("log"), Kind::StartWithoutSnapshot { start: 5 });
+    let damage = crate::Finding { place, kind };
+    assert!(is_set_aside(true, &|it| it.findings.push(damage.clone())));
     let voted_in = |epoch| {
         let mut found = Inspection::default();
         found.log.voters = Some(crate::voters::VotersAt { offset: None, voters: Vec::new() });

@@ -343,6 +343,7 @@ const OTHER_DAMAGES: &[Damage] = &[
     ("bad-segment-name", PROBLEM, |c| { let copy = c.read(LOG); c.write("0.log", copy); }),
     ("left-over", NOTE, |c| c.write("00000000000000000100-0000000001-123.checkpoint.part", "")),
     ("left-over", NOTE, |c| c.write("00000000000000000000.log.deleted", "")),
+    ("saved-file", PROBLEM, |c| c.write("00000000000000000000.log.saved", "records")),
     ("strange-file", WARNING, |c| c.write("notes.txt", "")),
     ("strange-directory", WARNING, |c| fs::create_dir(c.path("lost+found")).expect("can be")),
     ("not-a-file", PROBLEM, |c| fs::create_dir(c.path("00000000000000000900.log")).expect("can be")),

@@ -157,7 +157,7 @@ fn a_log_that_ends_within_a_transaction_gives_it_up_before_anything_is_raised() 
 }
 
 #[test]
-fn the_best_log_wins_and_the_others_promise_not_to_vote() {
+fn best_log_wins_and_removed_voters_are_left_behind() {
     let golden = KILLED.map(Golden::new);
     shorten(&golden[0], 20);
     let all: Vec<&Golden> = golden[..2].iter().collect();
@@ -168,9 +168,12 @@ fn the_best_log_wins_and_the_others_promise_not_to_vote() {
         found.refusals,
         [Refusal::MajorityAvailable { here: vec![NodeId(1), NodeId(2)], of: 3 }]
     );
+    let before = look(&golden[0]);
     run(&found);
+    // Its log has the old voters. In the new epoch, it could lead next to the recovered node.
     let other = look(&golden[0]);
-    assert_eq!(other.vote.epoch(), found.epoch);
+    assert_eq!(other.vote.epoch(), before.vote.epoch());
+    assert_eq!(other.refused_recovery, Some(found.epoch));
     assert_eq!(other.log.end, plan(&request(&[&golden[0]])).expect("a plan").end);
 
     // Make node 1 the leader, with the log of node 2.

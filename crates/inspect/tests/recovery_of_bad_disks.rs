@@ -254,3 +254,57 @@ fn log_of_another_quorum_is_no_diverged_copy() {
     let found = plan(&Request { target, endpoints, ..request(&golden[..2]) }).expect("a plan");
     assert!(matches!(found.refusals[..], [.., Refusal::NotRelated { .. }]), "{:?}", found.refusals);
 }
+
+#[test]
+fn directories_must_be_a_majority_of_the_new_voters() {
+    let golden = three();
+    let with = |ids: &[i32]| {
+        let voters = Some(ids.iter().copied().map(NodeId).collect());
+        plan(&Request { voters, target: Some(golden[0].root.clone()), ..request(&golden[..2]) })
+    };
+    let error = with(&[1, 3]).expect_err("node 3 would not follow");
+    assert!(error.to_string().contains("names node 3, but not its directory"), "{error}");
+    with(&[1, 2, 3]).expect("two of three elect a leader");
+}
+
+#[test]
+fn target_may_be_spelled_differently() {
+    let golden = three();
+    let target = Some(golden[0].dir.join(".."));
+    let found = plan(&Request { target, ..request(&golden[..1]) }).expect("a plan");
+    assert_eq!(found.candidates.len(), 1);
+    execute(&found, None, "T", 1000).expect("it locks the directory once");
+}
+
+#[test]
+fn saved_file_is_not_left_out() {
+    let golden = three();
+    fs::write(golden[0].dir.join(format!("{LOG}.saved")), "records").expect("can be written");
+    let error = plan(&request(&golden)).expect_err("it may have more records");
+    assert!(error.to_string().contains(".log.saved"), "{error}");
+}
+
+#[test]
+fn deleted_folder_is_a_problem_if_records_were_committed() {
+    let [golden, ..] = three();
+    let mark = CommittedMark::from(look(&golden).log_end());
+    CommittedStore::new(Arc::new(FileDisk), &golden.root).save(mark).expect("can be written");
+    fs::remove_dir_all(&golden.dir).expect("can be deleted");
+    let found = look(&golden);
+    assert!(!found.is_clean() && found.to_text().contains("ends-below-committed"));
+}
+
+/// Node 3 ends before the start of the kept log, so no batch shows that it was part of the first recovery.
+#[test]
+fn mistyped_address_is_corrected_with_the_same_directories() {
+    let golden = three();
+    write_segment(&golden[2], &read_log(&golden[2])[..5]);
+    let moving_to = |host: &str| {
+        let change = EndpointChange { id: NodeId(1), name: None, host: host.to_owned(), port: 1 };
+        plan(&Request { endpoints: vec![change], ..request(&golden) }).expect("a plan")
+    };
+    let first = moving_to("mistyped");
+    execute(&first, None, "T", 1000).expect("can be written");
+    let second = moving_to("right");
+    assert_eq!((second.refusals, second.may_lose), (vec![], vec![]));
+}

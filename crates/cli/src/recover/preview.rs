@@ -114,6 +114,13 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
     for it in plan.others() {
         writeln!(out, "  the same in {}, which is not changed otherwise", it.directory.display())?;
     }
+    for it in plan.removed() {
+        let dir = it.directory.display();
+        writeln!(
+            out,
+            "  a note in {dir}, so that this node no longer leads or elects an old voter"
+        )?;
+    }
     if plan.source != plan.target {
         writeln!(
             out,

@@ -13,7 +13,8 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
     let mut candidates: Vec<Candidate> = Vec::new();
     let mut useless = Vec::new();
     let mut directories: Vec<&PathBuf> = request.directories.iter().collect();
-    directories.extend(request.target.iter().filter(|it| !request.directories.contains(it)));
+    let is_named = |target: &&PathBuf| request.directories.iter().any(|it| same_path(it, target));
+    directories.extend(request.target.iter().filter(|it| !is_named(it)));
     for directory in directories {
         let found = read(directory);
         let Some(meta) = found.meta().filter(|_| !hides_log(&found)) else {
@@ -44,6 +45,13 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
                 "{} is a snapshot of cluster {cluster:?}, not of {}. Move it away, or leave out this directory",
                 path.display(),
                 meta.cluster_id
+            )));
+        }
+        if let Some(saved) = found.findings.iter().find(|it| it.kind == Kind::SavedFile) {
+            return Err(PlanError::Wrong(format!(
+                "{} may have records that no log has. Decide about it first: `quorate fsck {}` says how",
+                saved.place.path.display(),
+                directory.display()
             )));
         }
         let key = ReplicaKey { id: meta.node_id, directory_id: meta.directory_id };

@@ -102,7 +102,7 @@ pub fn execute(
     }
     let mut done = RecoveryResult { backups: Vec::new(), written: Vec::new() };
     let others: Vec<&Candidate> = plan.others().collect();
-    for it in std::iter::once(plan.target()).chain(others.iter().copied()) {
+    for it in std::iter::once(plan.target()).chain(plan.other_voters()) {
         let copy = back_up(it, plan, backup_dir, stamp)?;
         Owner::of(&it.directory)?.take(&copy)?;
         done.backups.push(copy);
@@ -127,7 +127,27 @@ pub fn execute(
     for it in std::iter::once(plan.target()).chain(others) {
         done.written.extend([METADATA_DIR, VOTE, COMMITTED].map(|name| it.directory.join(name)));
     }
+    // Last: if the recovery is interrupted before its end, the old voters must still be able to elect a leader.
+    for it in plan.removed() {
+        done.written.extend(leave_behind(&disk, it, plan.epoch)?);
+    }
     Ok(done)
+}
+
+/// Keeps a removed voter from leading or electing one of the old voters. Returns the file that was written.
+fn leave_behind(
+    disk: &Arc<dyn Disk>,
+    removed: &Candidate,
+    recovery: Epoch,
+) -> Result<Option<PathBuf>, ExecuteError> {
+    // A missing mark keeps the node from voting, and a new one would hide that.
+    if removed.inspection.has_lost_mark() {
+        return Ok(None);
+    }
+    let store = CommittedStore::new(disk.clone(), &removed.directory).of_replica(removed.key);
+    let old = store.load().ok().flatten().unwrap_or_default();
+    store.save(CommittedMark { refused_recovery: Some(recovery), ..old })?;
+    Ok(Some(store.path().to_owned()))
 }
 
 /// Saves the new epoch without a vote, in `root` and `dir`.

@@ -4,7 +4,7 @@ use super::plan::{Candidate, Plan, Refusal, old_voters};
 use crate::Inspection;
 use crate::copies::{Relation, compare_logs};
 use crate::log::LogState;
-use quorate_base::{OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Uuid};
+use quorate_base::{Epoch, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Uuid};
 use std::collections::BTreeSet;
 
 /// Adds the losses and refusals that the other logs show.
@@ -15,7 +15,12 @@ pub(super) fn compare(plan: &mut Plan) {
     for (_, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
         let (end, mark) = (it.inspection.log_end(), it.inspection.committed);
         // A deleted log ended at least where its committed records did.
-        let was_recovered = was_recovered_since(plan.end, mark.map_or(end, |it| it.max(end)));
+        let mut reached = mark.map_or(end, |it| it.max(end));
+        // This directory may have been part of the recovery, and has not fetched since.
+        let is_kept = |epoch: &Epoch| kept.epochs.iter().any(|it| it.epoch == *epoch);
+        let shared_recovery = it.inspection.last_recovery.filter(is_kept);
+        reached.epoch = reached.epoch.max(shared_recovery.unwrap_or(0));
+        let was_recovered = was_recovered_since(plan.end, reached);
         let common = match compare_logs(kept, &it.inspection.log) {
             Relation::Different(at) => {
                 let (one, other) = (kept_directory.clone(), it.directory.clone());

@@ -199,8 +199,22 @@ impl Plan {
         image.map(|it| CounterBumps::of(&it.image, self.attempt))
     }
 
-    /// The directories of other voters. Their votes are raised to the new epoch too.
+    /// The directories of the other voters that stay. Their votes are raised to the new epoch too.
     pub fn others(&self) -> impl Iterator<Item = &Candidate> {
+        self.other_voters().filter(|it| self.stays(it))
+    }
+
+    /// The directories of the voters that are removed. They keep their epoch: their logs have the old voters, so they could lead the
+    /// new one too. They are marked as left behind by this recovery instead.
+    pub fn removed(&self) -> impl Iterator<Item = &Candidate> {
+        self.other_voters().filter(|it| !self.stays(it))
+    }
+
+    fn stays(&self, it: &Candidate) -> bool {
+        it.key.id != self.target().key.id && self.new_voters.ids().contains(&it.key.id)
+    }
+
+    pub(super) fn other_voters(&self) -> impl Iterator<Item = &Candidate> {
         let target = self.target;
         let others = self.candidates.iter().enumerate().filter(move |(i, _)| *i != target);
         // A voter with an empty disk has no vote to protect. With a vote file, it would count as a voter that has lost
@@ -258,7 +272,9 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
         }
     }
     let has_directory = |id: &&NodeId| here.contains(id) || **id == candidates[target].key.id;
-    if !has_majority
+    let ids = new_voters.ids();
+    let can_elect = ids.iter().filter(has_directory).count() > ids.len() / 2;
+    if !(has_majority && can_elect)
         && let Some(absent) = request.voters.iter().flatten().find(|id| !has_directory(id))
     {
         return Err(PlanError::Wrong(format!(
