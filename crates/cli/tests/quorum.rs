@@ -347,6 +347,61 @@ fn replacement_checks_the_new_address_before_it_changes_anything() {
     assert_eq!(quorum.current_voters.len(), 3);
 }
 
+#[test]
+fn replacement_starts_no_second_quorum() {
+    let leader = support::running::alone(&[]);
+    let node = Node::fixed(2);
+    let line = ["quorum", "replace-controller", "-b", &leader.address, "-c", &node.file()];
+    quorate(&line).assert_err(3, "lists only node 2, so it would lead a second quorum");
+    assert!(!node.dir().exists());
+}
+
+/// `format --standalone` was run on every machine.
+#[test]
+fn controller_that_has_only_led_itself_can_be_replaced() {
+    let leader = support::running::alone(&[]);
+    let node = Node::standalone(2);
+    let server = node.start();
+    server.await_active();
+    server.signal("TERM");
+    server.end();
+    let line = ["quorum", "replace-controller", "-b", &leader.address, "-c", &node.file()];
+    quorate(&[&line[..], &["--dry-run"]].concat()).assert_out(0, "make controller 2 a voter");
+}
+
+/// The leader still remembers the last fetch of the stopped process.
+#[test]
+fn replacement_waits_for_the_port_of_the_controller_that_it_has_started() {
+    let leader = support::running::alone(&[]);
+    let (_second, third) = (added(&leader, 2), added(&leader, 3));
+    let port = third.address.rsplit_once(':').unwrap().1.parse().unwrap();
+    third.stop();
+    let new_disk = leader.observer_with(3, port, &[]);
+    let line = ["quorum", "replace-controller", "-b", &leader.address, "-c", &new_disk.node.file()];
+    support::wait_for("the old voter is silent", || {
+        (quorate(&[&line[..], &["--dry-run"]].concat()).exit_code == 0).then_some(())
+    });
+    let (_node, _) = new_disk.stop();
+    let answer = quorate(&[&line[..], &["--start", "true", "--timeout-ms", "15000"]].concat());
+    assert!(!answer.err.contains("advertised.listeners"), "{answer:?}");
+}
+
+#[test]
+fn controller_is_not_stopped_if_it_would_refuse_its_directories() {
+    let leader = support::running::alone(&[]);
+    let (_second, third) = (added(&leader, 2), added(&leader, 3));
+    let file = third.node.file();
+    let ask = || quorate(&["quorum", "-b", &leader.address, "safe-to-stop", "3", "-c", &file]);
+    support::wait_for("it may stop", || (ask().exit_code == 0).then_some(()));
+    let (text, dir) = (std::fs::read_to_string(&file).unwrap(), third.node.dir());
+    std::fs::write(&file, format!("{text}\nlog.dirs={0},{0}-new", dir.display())).unwrap();
+    let answer = ask();
+    assert!(
+        answer.exit_code != 0 && format!("{answer:?}").contains("is not formatted"),
+        "{answer:?}"
+    );
+}
+
 fn added(leader: &support::running::Running, id: i32) -> support::running::Running {
     let new = leader.observer(id);
     let line = ["quorum", "-b", &leader.address, "add-controller", "-c", &new.node.file()];

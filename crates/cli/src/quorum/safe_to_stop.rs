@@ -11,9 +11,12 @@ use quorate_config::StorageConfig;
 use quorate_controller::ControllerConfig;
 use quorate_ops::stop_node::{may_stop_broker, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
-use quorate_storage::{FileDisk, MetaProperties, read_properties};
+use quorate_storage::{
+    FileDisk, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
+    read_properties,
+};
 use serde_json::json;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Prints the answer, and ends with 3 if it is no.
@@ -68,6 +71,7 @@ impl NextStart {
         let properties = read_properties(Path::new(file))?;
         let config = StorageConfig::from_properties(&properties)?;
         let refusal = crate::server::check_settings(&properties).err().map(|it| it.to_string());
+        let refusal = refusal.or_else(|| refused_directories(&config));
         let meta = MetaProperties::load(&FileDisk, &config.metadata_dir).ok();
         Ok(NextStart { file: file.to_owned(), config, refusal, meta })
     }
@@ -117,6 +121,31 @@ impl NextStart {
             )),
             _ => None,
         }
+    }
+}
+
+/// Why a server would refuse the log directories. Only the node's own machine shows that.
+fn refused_directories(config: &StorageConfig) -> Option<String> {
+    let is_own = |dir: &PathBuf| {
+        MetaProperties::load(&FileDisk, dir)
+            .ok()
+            .flatten()
+            .is_some_and(|it| it.node_id == config.node_id)
+    };
+    if !config.log_dirs.iter().any(is_own) {
+        return None;
+    }
+    let directories = NodeDirConfig {
+        root: config.metadata_dir.clone(),
+        other_roots: config.log_dirs.clone(),
+        node_id: config.node_id,
+        cluster_id: None,
+        log: LogConfig::default(),
+    };
+    match check_directories(&FileDisk, &directories) {
+        // The server's user may be allowed to read more than this one.
+        Ok(()) | Err(StorageError::Io { .. }) => None,
+        Err(error) => Some(error.to_string()),
     }
 }
 

@@ -6,6 +6,7 @@
 //! leader's current state, so the command can be repeated after any interruption.
 
 mod directory;
+mod membership;
 
 use super::change::{
     ChangeError, NewVoter, add_voter, advertised_listeners, check_address, from_file, remove_voter,
@@ -18,6 +19,7 @@ use crate::peers;
 use crate::shadow::arguments::Bootstrap;
 use crate::storage_tool::format_to_join;
 use directory::{Directories, Owners, refused, set_aside};
+use membership::{check_configuration, check_former_voter};
 use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, Connection, DescribedQuorum, LiveOptions, Options, Quorum};
 use quorate_config::StorageConfig;
@@ -64,7 +66,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
     let preparation = prepare(args, &config, &local, &view, &quorum)?;
     let Some(preparation) = preparation else { return finished(&config, &local, &view) };
     advertised_listeners(file, &config, view.is_static())?;
-    check_voter(&config, &local, &mut described, &view, &quorum)?;
+    check_voter(&config, &local, &preparation, &mut described, &view, &quorum)?;
     let id = config.node_id;
     match &preparation {
         Preparation::Keep => {
@@ -201,29 +203,6 @@ fn is_own(described: &DescribedQuorum, id: NodeId, local: &Directories) -> bool 
         && (directory.is_none() || directory == own)
 }
 
-/// The configuration must be of the same kind as the quorum, or the node could not become a voter.
-fn check_configuration(
-    file: &Path,
-    config: &StorageConfig,
-    view: &ObservedQuorum,
-) -> Result<(), Failure> {
-    let (id, shown) = (config.node_id, file.display());
-    let ids: Vec<NodeId> = view.voters.keys().copied().collect();
-    if view.is_static() && config.static_voters.iter().all(|it| it.id != id) {
-        return Err(refused(format!(
-            "the quorum is static, but {shown} does not list node {id} in controller.quorum.voters, so it would \
-             not vote. Take that line from the file of another controller (its voters are {ids:?})"
-        )));
-    }
-    if view.is_static() && !ids.contains(&id) {
-        return Err(refused(format!(
-            "node {id} is not one of the voters {ids:?} of this static quorum; check node.id in {shown}. If a recovery has \
-             removed this node, do not change its id: see \"If the quorum is static\" in docs/guide/recover.md"
-        )));
-    }
-    Ok(())
-}
-
 /// What is to be done with the directory; `None`: it is the voter's own.
 fn prepare(
     args: &Parsed,
@@ -297,6 +276,7 @@ fn finished(
 fn check_voter(
     config: &StorageConfig,
     local: &Directories,
+    preparation: &Preparation,
     described: &mut DescribedQuorum,
     view: &ObservedQuorum,
     quorum: &Quorum,
@@ -304,7 +284,8 @@ fn check_voter(
     let id = config.node_id;
     await_majority(id, view, quorum)?;
     let Some(old) = view.voters.get(&id) else {
-        return check_former_voter(id, local, quorum, view);
+        let is_set_aside = matches!(preparation, Preparation::Format { .. });
+        return check_former_voter(id, local, is_set_aside, quorum, view);
     };
     // The leader sees only the id of a static voter. That voter may be the process that runs on this directory.
     if view.is_static() && local.holder.is_some() {
@@ -405,31 +386,6 @@ fn await_silence(quorum: &Quorum, old: &Replica, view: &ObservedQuorum) -> Resul
     }
 }
 
-/// A node that is not a voter may be one whose replacement was interrupted after the old voter was removed.
-fn check_former_voter(
-    id: NodeId,
-    local: &Directories,
-    quorum: &Quorum,
-    view: &ObservedQuorum,
-) -> Result<(), Failure> {
-    if view.observers.iter().any(|it| it.key.id == id) && local.holder.is_some() {
-        return Ok(());
-    }
-    let options = LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone());
-    let mut live = quorate_client::LiveImage::new(options);
-    live.catch_up(Duration::from_millis(ANSWER_MS.unsigned_abs().into()))?;
-    if live.image().cluster.controller(id).is_some() {
-        outln!("Controller {id} is not a voter now, but it was registered in this cluster.");
-        return Ok(());
-    }
-    let ids: Vec<NodeId> = view.voters.keys().copied().collect();
-    Err(refused(format!(
-        "node {id} was never a controller of this cluster; the voters are {ids:?}. Check node.id. To add a new \
-         controller: quorate storage format --no-initial-controllers, start it, then quorate quorum \
-         add-controller"
-    )))
-}
-
 fn preview(
     config: &StorageConfig,
     preparation: &Preparation,
@@ -480,6 +436,7 @@ fn complete(
 ) -> Result<(), Failure> {
     let id = new.id;
     let key = ReplicaKey { id, directory_id: Some(new.directory_id) };
+    let began = Instant::now();
     let (mut told, mut last_error) = (None::<Step>, None::<String>);
     loop {
         let mut described = quorum.describe()?;
@@ -511,6 +468,11 @@ fn complete(
                     });
                 }
                 if let Err(why) = check_address(quorum, &view.cluster_id, new) {
+                    // The fetch may be that of the process that was stopped, and the new one may not listen yet.
+                    if is_started && began.elapsed() < 2 * ALIVE && !quorum.is_over() {
+                        std::thread::sleep(LOOK_INTERVAL);
+                        continue;
+                    }
                     return Err(refused(format!(
                         "{why}. The old voter stays. Correct advertised.listeners, restart the controller, and run this again. If only \
                          this machine cannot reach that address, use remove-controller and add-controller"

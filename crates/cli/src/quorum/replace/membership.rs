@@ -1,0 +1,75 @@
+//! Whether the node that a configuration describes can be a voter of the quorum that was found.
+
+use super::directory::{Directories, refused};
+use crate::failure::Failure;
+use crate::quorum::leader::ANSWER_MS;
+use quorate_base::NodeId;
+use quorate_client::{LiveOptions, Quorum};
+use quorate_config::StorageConfig;
+use quorate_ops::{ObservedQuorum, keeps_vote};
+use std::path::Path;
+use std::time::Duration;
+
+/// The configuration must be of the same kind as the quorum, or the node could not become a voter.
+pub(super) fn check_configuration(
+    file: &Path,
+    config: &StorageConfig,
+    view: &ObservedQuorum,
+) -> Result<(), Failure> {
+    let (id, shown) = (config.node_id, file.display());
+    let ids: Vec<NodeId> = view.voters.keys().copied().collect();
+    if view.is_static() && config.static_voters.iter().all(|it| it.id != id) {
+        return Err(refused(format!(
+            "the quorum is static, but {shown} does not list node {id} in controller.quorum.voters, so it would \
+             not vote. Take that line from the file of another controller (its voters are {ids:?})"
+        )));
+    }
+    if view.is_static() && !ids.contains(&id) {
+        return Err(refused(format!(
+            "node {id} is not one of the voters {ids:?} of this static quorum; check node.id in {shown}. If a recovery has \
+             removed this node, do not change its id: see \"If the quorum is static\" in docs/guide/recover.md"
+        )));
+    }
+    // With an empty directory, such a node would lead a quorum of its own at once.
+    if matches!(&config.static_voters[..], [only] if only.id == id) && ids != [id] {
+        return Err(refused(format!(
+            "controller.quorum.voters in {shown} lists only node {id}, so it would lead a second quorum. The voters are {ids:?}. \
+             Take the settings for the quorum from the file of another controller"
+        )));
+    }
+    keeps_vote(view, id, &shown.to_string(), config).map_err(refused)
+}
+
+/// A node that is not a voter may be one whose replacement was interrupted after the old voter was removed. Or it was formatted as
+/// a quorum of its own from the start, and its directory `is_set_aside` now.
+pub(super) fn check_former_voter(
+    id: NodeId,
+    local: &Directories,
+    is_set_aside: bool,
+    quorum: &Quorum,
+    view: &ObservedQuorum,
+) -> Result<(), Failure> {
+    if view.observers.iter().any(|it| it.key.id == id) && local.holder.is_some() {
+        return Ok(());
+    }
+    let options = LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone());
+    let mut live = quorate_client::LiveImage::new(options);
+    live.catch_up(Duration::from_millis(ANSWER_MS.unsigned_abs().into()))?;
+    if live.image().cluster.controller(id).is_some() {
+        outln!("Controller {id} is not a voter now, but it was registered in this cluster.");
+        return Ok(());
+    }
+    let is_for_cluster = local.meta.as_ref().is_some_and(|it| it.cluster_id == view.cluster_id);
+    if is_set_aside && is_for_cluster && live.image().cluster.broker(id).is_none() {
+        outln!(
+            "Controller {id} has never joined this quorum, but it was formatted for this cluster."
+        );
+        return Ok(());
+    }
+    let ids: Vec<NodeId> = view.voters.keys().copied().collect();
+    Err(refused(format!(
+        "node {id} was never a controller of this cluster; the voters are {ids:?}. Check node.id. To add a new \
+         controller: quorate storage format --no-initial-controllers, start it, then quorate quorum \
+         add-controller"
+    )))
+}
