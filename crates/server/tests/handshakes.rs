@@ -35,7 +35,7 @@ fn security() -> Security {
 }
 
 /// A ClientHello. The server has to sign its response to it.
-fn hello() -> Vec<u8> {
+pub fn hello() -> Vec<u8> {
     let config = ClientConfig::builder()
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth();

@@ -314,6 +314,24 @@ impl TestHttp {
         release
     }
 
+    /// What the server sends to a client that has closed its side before the server looks at its message.
+    fn response_to_abandoned(&self, message: &[u8]) -> Vec<u8> {
+        let workers = self.runtime.metrics().num_workers();
+        let barrier = Arc::new(std::sync::Barrier::new(workers + 1));
+        for barrier in vec![barrier.clone(); workers] {
+            self.runtime.spawn(async move { [barrier.wait(), barrier.wait()] });
+        }
+        barrier.wait();
+        let mut stream = self.connect();
+        stream.write_all(message).expect("sent");
+        stream.shutdown(std::net::Shutdown::Write).expect("closed");
+        barrier.wait();
+        let mut response = Vec::new();
+        // The server resets a connection whose bytes it has not read.
+        let _ = stream.read_to_end(&mut response);
+        response
+    }
+
     fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).expect("the port accepts");
         stream.set_read_timeout(Some(DEADLINE)).expect("a timeout");
@@ -672,6 +690,7 @@ fn port_with_tls_responds_only_to_clients_with_certificate() {
     };
     assert!(ask(true).starts_with("HTTP/1.1 200 OK"), "{}", ask(true));
     assert_eq!(ask(false), "");
+    assert_eq!(http.response_to_abandoned(&crate::handshakes::hello()), b"", "it signs nothing");
     let _busy = http.occupy_blocking_thread();
     assert!(ask(true).starts_with("HTTP/1.1 200 OK"), "a handshake needs no other thread");
     assert_eq!(http.raw(b"GET /livez HTTP/1.1\r\n\r\n").find("200"), None);

@@ -4,6 +4,8 @@ use super::state::HttpState;
 use super::{Answer, Request, answer};
 use crate::net::accept::{self, BoundListener};
 use crate::net::crowd::{Crowd, Place};
+use crate::net::logins::{Logins, first_message};
+use crate::net::memory::{Holder, Trust};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body, Incoming};
@@ -69,7 +71,7 @@ pub async fn bind(listener: &Listener) -> io::Result<BoundListener> {
 
 /// Serves until its task is dropped. The caller reloads `tls`.
 pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, limits: HttpLimits) {
-    let crowd = Arc::new(Crowd::default());
+    let (crowd, logins) = (Arc::new(Crowd::default()), Arc::new(Logins::default()));
     loop {
         let (stream, from) = match bound.accept().await {
             Ok(accepted) => accepted,
@@ -83,16 +85,17 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, li
         if crowd.count() >= limits.connections {
             crowd.make_room(|_| true, Duration::ZERO, true);
         }
-        let (state, tls) = (state.clone(), tls.clone());
+        let (state, tls, logins) = (state.clone(), tls.clone(), logins.clone());
         let address = from.ip().to_canonical();
-        crowd.join(address, network(address), |place| {
+        let who = Holder { trust: Trust::Stranger, address: network(address) };
+        crowd.join(address, who.address, |place| {
             let task = tokio::spawn(async move {
                 // A response is one single write.
                 let _ = stream.set_nodelay(true);
                 let due = Instant::now() + limits.first_request;
                 let ended = match tls {
                     None => converse(stream, &state, &place, limits, due).await,
-                    Some(tls) => match shake_hands(stream, tls, due).await {
+                    Some(tls) => match shake_hands(stream, &tls, &logins, who, due).await {
                         Ok(stream) => converse(stream, &state, &place, limits, due).await,
                         Err(error) => {
                             return tracing::debug!(%from, %error, "a TLS handshake failed");
@@ -110,13 +113,24 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, li
     }
 }
 
+/// Each handshake costs a signature, and a client can repeat one ClientHello for free. So addresses take turns, and the thread that
+/// accepts connections does not wait for a signature.
 async fn shake_hands(
     stream: TcpStream,
-    tls: Arc<ReloadingTlsConfig<ServerConfig>>,
+    tls: &ReloadingTlsConfig<ServerConfig>,
+    logins: &Logins,
+    who: Holder,
     due: Instant,
 ) -> io::Result<TlsStream<TcpStream>> {
-    // Another thread reads changed stores. A health check waits neither for a disk nor for a free thread.
-    timeout_at(due, TlsAcceptor::from(tls.held()).accept(stream)).await?
+    let crowded = || io::Error::other("too many others wait for a handshake");
+    let handshake = async {
+        first_message(&stream, true).await.map_err(|error| io::Error::other(error.to_string()))?;
+        let login = logins.begin(who, due).await.ok_or_else(crowded)?;
+        // Another thread reads changed stores. A health check waits neither for a disk nor for a free thread.
+        let accepting = TlsAcceptor::from(tls.held()).accept(stream);
+        logins.handshake(who, &login, accepting).await.ok_or_else(crowded)?.0
+    };
+    timeout_at(due, handshake).await?
 }
 
 async fn converse(
