@@ -13,6 +13,7 @@ mod import_schema;
 mod interop;
 mod kube;
 mod maven;
+mod mutants;
 mod python_client;
 mod real_kafka;
 mod schema;
@@ -53,6 +54,8 @@ usage: cargo xtask TASK
   sim [--seeds N] [--start-seed S]
                           the deterministic simulator, two seeds at a time; prints what reproduces
                           the first that fails
+  mutants [FAULT]...      puts fixed faults that the simulator cannot find back into a copy of the sources,
+                          one at a time; a test must find each
   differential corpus | [--kafka RELEASE] [--seed N] [--seeds K] [--ops M] [--only I,J] [--keep-going] [--words]
                           random administration of Kafka's controller and of ours, every answer and
                           record compared; prints the shortest series that shows a difference
@@ -102,6 +105,7 @@ fn main() -> ExitCode {
         ["bench", rest @ ..] => real_kafka::bench(rest),
         ["fetch-kafka"] => real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS),
         ["sim", rest @ ..] => sim::sim(rest),
+        ["mutants", filters @ ..] => mutants::mutants(filters),
         ["differential", rest @ ..] => differential::differential(rest),
         ["fuzz", rest @ ..] => fuzz::fuzz(rest),
         ["suites", rest @ ..] => suites::suites(rest),
