@@ -17,11 +17,14 @@ const LIFETIME: Duration = Duration::from_secs(100);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn plain_login() -> Arc<ClientSecurity> {
-    let get = |key: &str| match key {
+    login(|key| match key {
         "sasl.mechanism" => Some("PLAIN".to_owned()),
         "sasl.jaas.config" => Some("M required username=\"a\" password=\"b\";".to_owned()),
         _ => None,
-    };
+    })
+}
+
+fn login(get: impl Fn(&str) -> Option<String>) -> Arc<ClientSecurity> {
     let mut problems = Vec::new();
     let protocol = Protocol::SaslPlaintext;
     let settings = OutgoingSettings::read(protocol, "sasl.mechanism", &get, &mut problems);
@@ -131,4 +134,30 @@ fn response_without_a_request_is_an_error() {
     session.receive(&versions, start).unwrap();
     let error = session.receive(&versions, start).unwrap_err();
     assert!(matches!(error, ClientError::Unexpected(_)), "{error}");
+}
+
+#[test]
+fn token_that_a_session_has_used_is_not_replaced_by_a_cut_one() {
+    // The claims are `{"exp":9000000000}`.
+    const TOKEN: &str = "e30.eyJleHAiOjkwMDAwMDAwMDB9.signature";
+    let home = tempfile::tempdir().unwrap();
+    let (file, next) = (home.path().join("token"), home.path().join("next"));
+    std::fs::write(&file, TOKEN).unwrap();
+    let security = login(|key| match key {
+        "sasl.mechanism" => Some("OAUTHBEARER".to_owned()),
+        "sasl.jaas.config" => Some("M required;".to_owned()),
+        "sasl.oauthbearer.token.endpoint.url" => Some(format!("file:{}", file.display())),
+        _ => None,
+    });
+    let (source, now) = (security.token().unwrap(), Instant::now());
+    let token = source.wait().unwrap();
+    serve(&mut session(security.clone(), now), now);
+    source.is_rejected("node without keys", &token);
+    std::fs::write(&next, &TOKEN[..TOKEN.len() - 3]).unwrap();
+    std::fs::rename(&next, &file).unwrap();
+    while source.failure().is_none() {
+        assert_eq!(source.current().unwrap().reveal(), TOKEN);
+        assert!(now.elapsed() < Duration::from_secs(60), "the file is not read again");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }

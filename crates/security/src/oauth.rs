@@ -7,7 +7,7 @@ use crate::refreshed::{Fetched, Refreshed};
 use crate::settings::OauthSettings;
 use crate::subjects::{SubjectCheck, Subjects};
 use crate::{KeySet, Secret};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -24,6 +24,8 @@ const KEYS_REFRESH_MAX: Duration = Duration::from_secs(60);
 const REJECTED_TOKEN_PAUSE: Duration = Duration::from_secs(5);
 /// A host that has rejected the newest token gets the previous one for this long. Then the newest one is tried again.
 const PREVIOUS_TOKEN_TIME: Duration = Duration::from_secs(30);
+/// At most this many tokens are kept besides the newest one.
+const OLDER_TOKENS_MAX: usize = 4;
 /// A token without a known expiry is fetched again after this time. So are a token and keys from a file, because the file
 /// may be replaced.
 const TOKEN_REFRESH: Duration = Duration::from_secs(10);
@@ -138,41 +140,94 @@ impl Token {
     }
 }
 
+/// A token, and what other nodes have said about it.
+struct KeptToken {
+    token: Token,
+    /// Whether any node has ever accepted it.
+    is_accepted: bool,
+    /// The hosts that rejected it at their last login with it.
+    rejected_by: BTreeSet<String>,
+}
+
+impl KeptToken {
+    fn is(&self, text: &Secret) -> bool {
+        self.token.text.reveal() == text.reveal()
+    }
+
+    /// A rejection alone proves little: the other node may have had no keys yet.
+    fn may_be_damaged(&self) -> bool {
+        !self.is_accepted && !self.rejected_by.is_empty()
+    }
+}
+
 /// What is known about the last tokens.
 #[derive(Default)]
 struct Renewals {
-    newest: Option<Token>,
-    /// Whether another node has rejected the newest token.
-    was_rejected: bool,
-    /// The last token before it that no node has rejected. The others may not have the key of the newest one yet.
-    previous: Option<Token>,
-    /// The hosts that get the previous token, and since when.
+    newest: Option<KeptToken>,
+    /// Valid tokens before it, the oldest first. The others may not have the key of the newest one yet.
+    older: Vec<KeptToken>,
+    /// The hosts that get a previous token, and since when.
     get_previous: BTreeMap<String, Instant>,
 }
 
 impl Renewals {
     fn renew(&mut self, token: &Token) {
-        let old = self.newest.replace(token.clone());
-        if old.as_ref().is_none_or(|it| it.text.reveal() != token.text.reveal()) {
-            if !std::mem::take(&mut self.was_rejected) {
-                self.previous = old;
-            }
-            self.get_previous.clear();
+        if let Some(same) = self.newest.as_mut().filter(|it| it.is(&token.text)) {
+            same.token.ends = token.ends;
+            return;
+        }
+        let returned = self.older.iter().position(|it| it.is(&token.text));
+        let (is_accepted, rejected_by) = returned
+            .map(|at| self.older.remove(at))
+            .map_or_else(Default::default, |it| (it.is_accepted, it.rejected_by));
+        let new = KeptToken { token: token.clone(), is_accepted, rejected_by };
+        self.older.extend(self.newest.replace(new));
+        self.older.retain(|it| it.token.is_valid());
+        // Open connections try no token, so any number of bad ones may follow an accepted one.
+        let worth = |it: &KeptToken| (it.is_accepted, it.rejected_by.is_empty());
+        if self.older.len() > OLDER_TOKENS_MAX
+            && let Some((at, _)) = self.older.iter().enumerate().min_by_key(|(_, it)| worth(it))
+        {
+            self.older.remove(at);
+        }
+        self.get_previous.clear();
+    }
+
+    /// The older token that this host most likely accepts. Of equal ones, it is the last.
+    fn previous(&self, host: &str) -> Option<&Secret> {
+        let chance = |it: &&KeptToken| {
+            (!it.rejected_by.contains(host), it.is_accepted, it.rejected_by.is_empty())
+        };
+        self.older.iter().max_by_key(chance).map(|it| &it.token.text)
+    }
+
+    fn find(&mut self, text: &Secret) -> Option<&mut KeptToken> {
+        self.newest.iter_mut().chain(&mut self.older).find(|it| it.is(text))
+    }
+
+    fn accept(&mut self, host: &str, text: &Secret) {
+        if let Some(kept) = self.find(text) {
+            kept.is_accepted = true;
+            kept.rejected_by.remove(host);
         }
     }
 
-    /// A host that rejects one token gets the other one next.
-    fn reject(&mut self, host: &str, now: Instant) {
-        self.forget_old(now);
-        if self.get_previous.remove(host).is_none() {
-            self.was_rejected = true;
-            self.get_previous.extend(self.previous.as_ref().map(|_| (host.to_owned(), now)));
+    /// A host that rejects the newest token gets a previous one next, and the other way round.
+    fn reject(&mut self, host: &str, text: &Secret, now: Instant) {
+        if let Some(kept) = self.find(text) {
+            kept.rejected_by.insert(host.to_owned());
         }
+        if self.newest.as_ref().is_some_and(|it| it.is(text)) {
+            self.get_previous.insert(host.to_owned(), now);
+        } else {
+            self.get_previous.remove(host);
+        }
+        self.forget_old(now);
     }
 
     fn forget_old(&mut self, now: Instant) {
-        self.previous.take_if(|it| !it.is_valid());
-        let has_previous = self.previous.is_some();
+        self.older.retain(|it| it.token.is_valid());
+        let has_previous = !self.older.is_empty();
         self.get_previous.retain(|_, since| has_previous && now < *since + PREVIOUS_TOKEN_TIME);
     }
 }
@@ -194,9 +249,9 @@ impl TokenSource {
         let fetch = move || {
             let (token, refresh) = fetch_token(&place, &settings)?;
             let mut known = lock(&known);
-            if let Some(old) = known.newest.as_ref().filter(|it| it.is_valid()) {
-                let (old, new) = (old.text.reveal(), token.text.reveal());
-                check_successor(old, known.was_rejected, new, since_epoch())?;
+            if let Some(kept) = known.newest.as_ref().filter(|it| it.token.is_valid()) {
+                let (old, new) = (kept.token.text.reveal(), token.text.reveal());
+                check_successor(old, kept.may_be_damaged(), new, since_epoch())?;
                 let [old, new] = [old, new].map(|it| jwt::claimed(it, &settings.subject_claim));
                 let change = allowed.check_change(old.as_deref(), new.as_deref());
                 change.map_err(|why| format!("the new token is not used: {why}"))?;
@@ -231,12 +286,11 @@ impl TokenSource {
         ))
     }
 
-    /// The previous token, if this host has just rejected the newest one.
+    /// A previous token, if this host has just rejected the newest one.
     pub fn previous_for(&self, host: &str) -> Option<Secret> {
         let mut renewals = lock(&self.renewals);
         renewals.forget_old(Instant::now());
-        let previous = renewals.previous.as_ref()?;
-        renewals.get_previous.contains_key(host).then(|| previous.text.clone())
+        renewals.previous(host).filter(|_| renewals.get_previous.contains_key(host)).cloned()
     }
 
     /// Why the last attempt to get a token failed, if it did.
@@ -271,9 +325,14 @@ impl TokenSource {
         (now_seconds >= ends - life / 10).then_some(ends)
     }
 
-    /// Call this when a host has rejected the token. A new one is then fetched soon.
-    pub fn is_rejected(&self, host: &str) {
-        lock(&self.renewals).reject(host, Instant::now());
+    /// Call this when a host has accepted a token. That token is then kept until it expires, in case its successors do not work.
+    pub fn is_accepted(&self, host: &str, token: &Secret) {
+        lock(&self.renewals).accept(host, token);
+    }
+
+    /// Call this when a host has rejected a token. A new one is then fetched soon.
+    pub fn is_rejected(&self, host: &str, token: &Secret) {
+        lock(&self.renewals).reject(host, token, Instant::now());
         self.token.refresh_soon();
     }
 
@@ -320,10 +379,10 @@ fn since_epoch() -> Duration {
 }
 
 /// A JWT that is still valid is replaced only by another one. A file may be half-written, or an old copy.
-/// If the previous token `was_rejected`, it may be the damaged one, so its length proves nothing.
+/// If the previous token `may_be_damaged`, its length proves nothing.
 fn check_successor(
     previous: &str,
-    was_rejected: bool,
+    may_be_damaged: bool,
     new: &str,
     now: Duration,
 ) -> Result<(), String> {
@@ -337,7 +396,7 @@ fn check_successor(
     let is_cut = part(previous, 0) == part(new, 0) && part(new, 2).len() < part(previous, 2).len();
     match jwt::expires(new) {
         Some(ends) if ends <= now => Err("the new token has expired".to_owned()),
-        Some(_) if is_jwt(new) && (was_rejected || !is_cut) => Ok(()),
+        Some(_) if is_jwt(new) && (may_be_damaged || !is_cut) => Ok(()),
         _ => Err("the new token is not exactly one complete JWT".to_owned()),
     }
 }
@@ -374,26 +433,61 @@ mod tests {
         assert_eq!(check_successor(&format!("{valid}junk"), true, &next, NOW), Ok(()));
     }
 
+    fn renew(renewals: &mut Renewals, text: &str) -> Secret {
+        renewals.renew(&Token { text: Secret::new(text), ends: None });
+        Secret::new(text)
+    }
+
     #[test]
     fn host_that_rejects_the_newest_token_gets_the_previous_one() {
         let (mut renewals, now) = (Renewals::default(), Instant::now());
-        let renew =
-            |it: &mut Renewals, text| it.renew(&Token { text: Secret::new(text), ends: None });
         let hosts = |it: &Renewals| it.get_previous.keys().cloned().collect::<Vec<_>>();
-        renew(&mut renewals, "works");
-        renew(&mut renewals, "unknown key");
-        renewals.reject("c2", now);
+        let works = renew(&mut renewals, "works");
+        let unknown = renew(&mut renewals, "unknown key");
+        renewals.reject("c2", &unknown, now);
         renew(&mut renewals, "unknown key");
         assert_eq!(hosts(&renewals), ["c2"]);
         // Another rejected token does not push the working one out.
-        renew(&mut renewals, "unknown key again");
-        assert_eq!(renewals.previous.as_ref().map(|it| it.text.reveal()), Some("works"));
-        for host in ["c2", "c3", "c3"] {
-            renewals.reject(host, now);
+        let again = renew(&mut renewals, "unknown key again");
+        for host in ["c2", "c3"] {
+            assert_eq!(renewals.previous(host).map(Secret::reveal), Some("works"));
+        }
+        for (host, token) in [("c2", &again), ("c3", &again), ("c3", &works)] {
+            renewals.reject(host, token, now);
         }
         assert_eq!(hosts(&renewals), ["c2"]);
         renewals.forget_old(now + PREVIOUS_TOKEN_TIME);
         assert!(hosts(&renewals).is_empty());
+    }
+
+    #[test]
+    fn untried_tokens_do_not_push_an_accepted_one_out() {
+        let mut renewals = Renewals::default();
+        let works = renew(&mut renewals, "works");
+        renewals.accept("c2", &works);
+        for number in 0..20 {
+            renew(&mut renewals, &format!("other audience {number}"));
+        }
+        assert_eq!(renewals.previous("c3").map(Secret::reveal), Some("works"));
+        assert_eq!(renewals.older.len(), OLDER_TOKENS_MAX);
+        // After its end, an untried token is better than none.
+        renewals.older[0].token.ends = Some(Instant::now());
+        renewals.forget_old(Instant::now());
+        assert_eq!(renewals.previous("c3").map(Secret::reveal), Some("other audience 18"));
+    }
+
+    #[test]
+    fn passing_rejection_does_not_count_against_a_token() {
+        let (mut renewals, now) = (Renewals::default(), Instant::now());
+        let may_be_damaged = |it: &Renewals| it.newest.as_ref().unwrap().may_be_damaged();
+        let works = renew(&mut renewals, "works");
+        renewals.reject("c2", &works, now);
+        assert!(may_be_damaged(&renewals));
+        renewals.accept("c2", &works);
+        renewals.reject("c3", &works, now);
+        assert!(!may_be_damaged(&renewals));
+        renew(&mut renewals, "unknown key");
+        assert_eq!(renewals.previous("c2").map(Secret::reveal), Some("works"));
     }
 
     #[test]

@@ -68,13 +68,20 @@ impl ClientSecurity {
         self.begin(host, TokenSource::current, |tickets| tickets.current(host))
     }
 
+    /// The host accepted the login. An OAUTHBEARER token is kept, in case its successors do not work.
+    pub fn login_is_accepted(&self, host: &str, login: &Login) {
+        if let Some((source, token)) = self.token.as_ref().zip(login.token()) {
+            source.is_accepted(host, token);
+        }
+    }
+
     /// The host rejected the login. An OAUTHBEARER token or a Kerberos ticket is replaced soon.
-    pub fn login_is_rejected(&self, host: &str) {
+    pub fn login_is_rejected(&self, host: &str, login: &Login) {
         if let Some(tickets) = &self.tickets {
             tickets.is_rejected(host);
         }
-        if let Some(token) = &self.token {
-            token.is_rejected(host);
+        if let Some((source, token)) = self.token.as_ref().zip(login.token()) {
+            source.is_rejected(host, token);
         }
     }
 

@@ -294,7 +294,7 @@ fn token_of_a_denied_user_does_not_replace_a_working_one() {
     source.wait().expect("given");
     source.expect_subjects(Box::new(|it| if it == "guest" { Err("no".into()) } else { Ok(()) }));
     issue("guest");
-    source.is_rejected("c2");
+    source.is_rejected("c2", &Secret::new(token("controller")));
     wait_until("it is refused", || source.failure().is_some_and(|it| it.contains("guest")));
     assert_eq!(source.claim("sub").as_deref(), Some("controller"));
     issue("successor");

@@ -155,7 +155,7 @@ impl Session {
         now: Instant,
     ) -> Result<(), ClientError> {
         if response.error_code != ErrorCode::None.code() {
-            self.options.security.login_is_rejected(host_of(&self.address));
+            self.options.security.login_is_rejected(host_of(&self.address), &login);
             let why = response.error_message.as_deref().unwrap_or("no reason given");
             let setting = match mechanism {
                 Mechanism::OauthBearer => "sasl.oauthbearer.token.endpoint.url",
@@ -172,7 +172,10 @@ impl Session {
         let next = login.answer(&response.auth_bytes);
         match next.map_err(|denied| self.login_error(mechanism, denied))? {
             Some(token) => self.send_token(mechanism, login, token, now),
-            None => self.logged_in(now),
+            None => {
+                self.options.security.login_is_accepted(host_of(&self.address), &login);
+                self.logged_in(now)
+            }
         }
     }
 

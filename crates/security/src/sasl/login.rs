@@ -5,7 +5,11 @@ use crate::settings::MechanismSettings;
 use std::time::SystemTime;
 
 /// The client's side of an authentication with any mechanism. It returns tokens until there is none left to send.
-pub struct Login(State);
+pub struct Login {
+    state: State,
+    /// The OAUTHBEARER token that it shows.
+    token: Option<Secret>,
+}
 
 enum State {
     /// The next response ends the login.
@@ -39,16 +43,19 @@ impl Login {
         let hash = match settings.mechanism {
             Mechanism::Plain => {
                 let first = PlainClient::new(user.reveal(), password).first();
-                return Ok((Login(State::LastSent), first));
+                return Ok((Login::new(State::LastSent), first));
             }
             Mechanism::OauthBearer => {
-                let token = token.unwrap_or_else(|| Secret::new(""));
-                return Ok((Login(State::TokenShown), OauthClient::new(token).first()));
+                let shown = token.clone().unwrap_or_else(|| Secret::new(""));
+                return Ok((
+                    Login { state: State::TokenShown, token },
+                    OauthClient::new(shown).first(),
+                ));
             }
             Mechanism::Gssapi => {
                 let ticket = ticket.ok_or("there is no Kerberos ticket")?;
                 let (client, first) = GssapiClient::begin(ticket, SystemTime::now())?;
-                return Ok((Login(State::Kerberos(client)), first));
+                return Ok((Login::new(State::Kerberos(client)), first));
             }
             Mechanism::ScramSha256 => Hash::Sha256,
             Mechanism::ScramSha512 => Hash::Sha512,
@@ -56,25 +63,33 @@ impl Login {
         let by_token = option("tokenauth").is(b"true");
         let client = ScramClient::new(hash, user.reveal(), password, random, by_token);
         let first = client.first();
-        Ok((Login(State::Challenged(client)), first))
+        Ok((Login::new(State::Challenged(client)), first))
+    }
+
+    fn new(state: State) -> Login {
+        Login { state, token: None }
+    }
+
+    pub(crate) fn token(&self) -> Option<&Secret> {
+        self.token.as_ref()
     }
 
     /// Handles the server's response to the last token. Returns the next one to send, or `None` at the end.
     pub fn answer(&mut self, response: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationFailed> {
-        match std::mem::replace(&mut self.0, State::LastSent) {
+        match std::mem::replace(&mut self.state, State::LastSent) {
             State::Challenged(mut client) => {
                 let proof = client.prove(response)?;
-                self.0 = State::Proved(client);
+                self.state = State::Proved(client);
                 Ok(Some(proof))
             }
             State::Kerberos(mut client) => {
                 let next = client.answer(response);
-                self.0 = State::Kerberos(client);
+                self.state = State::Kerberos(client);
                 next
             }
             State::Proved(client) => client.verify(response).map(|()| None),
             State::TokenShown if !response.is_empty() => {
-                self.0 = State::TokenRefused;
+                self.state = State::TokenRefused;
                 Ok(Some(OauthClient::acknowledge_refusal()))
             }
             State::TokenRefused => Err(AuthenticationFailed("the token is rejected".to_owned())),
