@@ -3,11 +3,11 @@
 use crate::session::GREETING_TIMEOUT;
 use crate::tls::server_name;
 use crate::{ClientError, Options};
+use quorate_security::names::{BlockingResolver, Fallback};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::sync::mpsc::channel;
 use std::time::Duration;
 
 /// What a [`crate::Connection`] reads and writes. ZooKeeper's client uses it too.
@@ -102,22 +102,8 @@ impl Read for Stream {
 
 /// The current addresses of `host:port`, at least one.
 pub fn addresses_of(address: &str, options: &Options) -> Result<Vec<SocketAddr>, ClientError> {
-    let found = look_up(address, options.request_timeout.min(GREETING_TIMEOUT));
-    let found = found.and_then(|all| match all.is_empty() {
-        true => Err(io::Error::new(ErrorKind::NotFound, "the name has no address")),
-        false => Ok(all),
-    });
+    let timeout = options.request_timeout.min(GREETING_TIMEOUT);
+    // With remembered addresses, `safe-to-stop` would allow a restart after which the node finds nobody.
+    let found = BlockingResolver::of_process().addresses(address, timeout, Fallback::None);
     found.map_err(|source| ClientError::Connect { address: address.to_owned(), source })
-}
-
-/// A DNS lookup cannot be canceled, so it runs on a separate thread, which may be
-/// abandoned.
-fn look_up(address: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
-    let (found, wait) = channel();
-    let requested = address.to_owned();
-    std::thread::Builder::new()
-        .spawn(move || found.send(requested.to_socket_addrs().map(Iterator::collect)))?;
-    wait.recv_timeout(timeout).unwrap_or_else(|_| {
-        Err(io::Error::new(ErrorKind::TimedOut, "the name server does not respond"))
-    })
 }

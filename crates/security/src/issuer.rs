@@ -1,5 +1,6 @@
 //! Calls to the issuer of OAUTHBEARER tokens: for its keys, and for this node's token.
 
+use crate::names::{BlockingResolver, Fallback};
 use crate::settings::{OauthSettings, TlsSettings};
 use crate::stores::{KeyMaterial, load_keys, load_trust};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -12,9 +13,9 @@ pub(crate) const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Larger responses of an endpoint are errors.
 const RESPONSE_MAX_BYTES: u64 = 1 << 20;
 
-/// The document at a URL.
+/// The document at a URL. It needs DNS, because a failure tells `safe-to-stop` that a new process would get no keys.
 pub(crate) fn get(url: &str, settings: &OauthSettings) -> Result<Vec<u8>, String> {
-    body(agent(settings)?.get(url).call())
+    body(agent(settings, Fallback::None)?.get(url).call())
 }
 
 /// The client-credentials grant of RFC 6749, section 4.4. Returns the token and its lifetime.
@@ -26,7 +27,8 @@ pub(crate) fn request_token(
     let (id, secret) = client.ok_or("the client's id and secret are missing")?;
     let mut form = vec![("grant_type", "client_credentials")];
     form.extend(settings.scope.as_deref().map(|scope| ("scope", scope)));
-    let (agent, login) = (agent(settings)?, format!("{id}:{}", secret.reveal()));
+    let agent = agent(settings, Fallback::LastKnown)?;
+    let login = format!("{id}:{}", secret.reveal());
     // Kafka uses HTTP Basic. Some issuers take the secret only in the form (section 2.3.1).
     let basic = format!("Basic {}", BASE64_STANDARD.encode(login));
     let response = match agent.post(url).header("Authorization", basic).send_form(form.clone()) {
@@ -59,11 +61,11 @@ fn body(
 }
 
 /// Reads the stores for each call, so that they can be renewed.
-fn agent(settings: &OauthSettings) -> Result<ureq::Agent, String> {
+fn agent(settings: &OauthSettings, fallback: Fallback) -> Result<ureq::Agent, String> {
     let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();
     let tls = tls.map_err(|error| error.to_string())?.unwrap_or_default();
     let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT));
-    Ok(config.tls_config(tls).build().into())
+    Ok(BlockingResolver::of_process().http_agent(config.tls_config(tls).build(), fallback))
 }
 
 fn tls_config(settings: &TlsSettings) -> Result<TlsConfig, Box<dyn std::error::Error>> {

@@ -1,7 +1,7 @@
 //! Authentication and encryption: TLS from Kafka's stores, principals from certificates, and both sides of the SASL
 //! mechanisms. This crate opens no Kafka connections. TLS settings become `rustls` configurations, and a SASL mechanism
 //! is a state machine that gets a token and returns one. It reads the files of stores, and OAUTHBEARER's keys and
-//! tokens from files or over HTTP. It gets Kerberos tickets from a KDC.
+//! tokens from files or over HTTP. It gets Kerberos tickets from a KDC. It also has the DNS lookups that these calls and other crates share.
 #![forbid(unsafe_code)]
 
 pub mod dn;
@@ -11,6 +11,7 @@ mod jks;
 mod jwks;
 mod jwt;
 pub mod kerberos;
+pub mod names;
 mod oauth;
 pub mod outgoing;
 mod refreshed;

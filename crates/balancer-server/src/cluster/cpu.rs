@@ -6,6 +6,7 @@ use crate::clock::wall_ms;
 use quorate_base::{NodeId, Offset};
 use quorate_client::records::{FetchOptions, Isolation, OffsetAt};
 use quorate_client::{Brokers, ClientError, Options};
+use quorate_security::names::{BlockingResolver, Fallback};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::mpsc::channel;
@@ -150,9 +151,11 @@ fn reported_cpu(value: &[u8]) -> Option<(NodeId, f64)> {
 /// Reads the page of an exporter, without a proxy.
 fn exported_cpu(host: &str, port: u16) -> Option<f64> {
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    let request = ureq::get(format!("http://{host}:{port}/metrics")).config();
+    let config = ureq::Agent::config_builder();
     // One deadline for the whole page. Otherwise a slow exporter would keep a thread for each measurement.
-    let request = request.timeout_global(Some(READING)).proxy(None).max_redirects(0).build();
+    let config = config.timeout_global(Some(READING)).proxy(None).max_redirects(0).build();
+    let agent = BlockingResolver::of_process().http_agent(config, Fallback::None);
+    let request = agent.get(format!("http://{host}:{port}/metrics"));
     let (body, mut page) = (request.call().ok()?.into_body(), Vec::new());
     body.into_reader().take(PAGE_MAX_BYTES).read_to_end(&mut page).ok()?;
     cpu_seconds(&String::from_utf8_lossy(&page))

@@ -7,15 +7,18 @@ use super::key::{Encrypted, Key, SUPPORTED, Usage, supported_types};
 use super::messages::{ApRequest, Authenticator, Credential, VERSION};
 use super::name::Name;
 use super::{MESSAGE_MAX_BYTES, random_number, unix_time};
+use crate::names::{BlockingResolver, Fallback};
 use picky_krb::constants::error_codes as codes;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 /// After this time without a whole response, the next KDC is asked.
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// The same for the first lookup of its name. The C library asks the second name server after five seconds.
+const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(6);
 /// The lifetime that is asked for. The KDC shortens it to what it allows.
 const LIFETIME_SECONDS: i64 = 24 * 3600;
 const AS_REQUEST: u32 = 10;
@@ -42,6 +45,7 @@ pub(super) struct RefusedKey(Mutex<Option<(Vec<u8>, Instant)>>);
 pub(super) struct Kdc {
     realm: String,
     addresses: Vec<String>,
+    names: BlockingResolver,
 }
 
 /// A request for a ticket, without the proof of who asks.
@@ -55,7 +59,8 @@ struct Request<'a> {
 
 impl Kdc {
     pub fn of(conf: &Krb5Conf, realm: &str) -> Result<Kdc, String> {
-        Ok(Kdc { realm: realm.to_owned(), addresses: conf.kdcs(realm)? })
+        let names = BlockingResolver::of_process().clone();
+        Ok(Kdc { realm: realm.to_owned(), addresses: conf.kdcs(realm)?, names })
     }
 
     /// Gets a ticket-granting ticket with the newest key in a keytab.
@@ -127,13 +132,17 @@ impl Kdc {
     fn send(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
         let mut failures = Vec::new();
         for _ in 0..self.addresses.len() {
-            match call_host(&self.addresses[0], message) {
+            match self.look_up(&self.addresses[0]).and_then(|all| call_any(&all, message)) {
                 Ok(response) => return Ok(response),
                 Err(error) => failures.push(format!("{}: {error}", self.addresses[0])),
             }
             self.addresses.rotate_left(1);
         }
         Err(format!("no KDC of {} responds over TCP ({})", self.realm, failures.join("; ")))
+    }
+
+    fn look_up(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+        self.names.addresses(host, LOOK_UP_TIMEOUT, Fallback::LastKnown)
     }
 }
 
@@ -262,10 +271,10 @@ fn hinted_key<'k>(response: &[u8], keys: &[&'k Key]) -> Option<&'k Key> {
     types.find_map(|wanted| keys.iter().copied().find(|key| key.key_type() == wanted))
 }
 
-/// Tries each address of `host:port`.
-fn call_host(host: &str, message: &[u8]) -> io::Result<Vec<u8>> {
+/// Tries each address of a name.
+fn call_any(all: &[SocketAddr], message: &[u8]) -> io::Result<Vec<u8>> {
     let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
-    for address in host.to_socket_addrs()? {
+    for &address in all {
         match call(address, message) {
             Ok(response) if is_final(&response) => return Ok(response),
             Ok(_) => {
@@ -305,5 +314,29 @@ fn call(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(error) => return Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::names::tests::{LONG, name_server};
+
+    #[test]
+    fn kdc_is_reached_while_the_lookup_of_its_name_hangs() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let host = format!("kdc.test:{}", listener.local_addr().unwrap().port());
+        let (server, names) = name_server(2);
+        names.addresses(&host, LONG, Fallback::None).unwrap();
+        let _silence = server.silence.write();
+        let reply = der::application(AS_REPLY, &der::fields([(0, der::number(VERSION))]));
+        let frame = [&u32::try_from(reply.len()).unwrap().to_be_bytes()[..], &reply].concat();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept()?;
+            stream.write_all(&frame)?;
+            io::copy(&mut stream, &mut io::sink())
+        });
+        let mut kdc = Kdc { realm: "TEST".to_owned(), addresses: vec![host], names };
+        assert_eq!(kdc.send(b"request"), Ok(reply));
     }
 }

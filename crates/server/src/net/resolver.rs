@@ -1,47 +1,30 @@
-//! Resolves host names. A lookup blocks its thread until DNS responds, and cannot be canceled. So each lookup has its
-//! own thread. There is one per name at a time, and their total number is limited.
+//! Resolves host names for tasks. [`LookUps`] has the threads that wait for DNS, and limits their number.
 
-use std::collections::HashMap;
+use quorate_security::names::{Found, LookUps, Outcome, PATIENCE, ask_system};
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use tokio::sync::watch;
-
-/// After this time without a response, the addresses of the last successful lookup are used.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// Maximum number of names whose addresses are remembered.
-const KNOWN_MAX: usize = 256;
-
-/// The result of a lookup. It contains the error as text, because several callers may wait for the same lookup.
-type Found = Result<Vec<IpAddr>, (io::ErrorKind, String)>;
-
-/// Resolves a name with the operating system.
-type LookUp = dyn Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync;
 
 /// Resolves host names. Cheap to clone.
 #[derive(Clone)]
 pub struct Resolver {
-    shared: Arc<Shared>,
+    shared: Arc<LookUps<Watched>>,
 }
 
-struct Shared {
-    look_up: Box<LookUp>,
-    running_max: usize,
-    state: Mutex<State>,
-}
+#[derive(Clone, Default)]
+struct Watched(watch::Sender<Option<Found>>);
 
-#[derive(Default)]
-struct State {
-    running: HashMap<String, watch::Receiver<Option<Found>>>,
-    known: HashMap<String, Vec<IpAddr>>,
+impl Outcome for Watched {
+    fn publish(&self, found: Found) {
+        self.0.send_replace(Some(found));
+    }
 }
 
 impl Resolver {
     /// Uses the operating system, with at most `running_max` concurrent lookups.
     pub fn new(running_max: usize) -> Resolver {
-        let ask = |name: &str| Ok((name, 0).to_socket_addrs()?.map(|it| it.ip()).collect());
-        Resolver::with(running_max, ask)
+        Resolver::with(running_max, ask_system)
     }
 
     /// Uses `look_up`, which can block.
@@ -49,8 +32,7 @@ impl Resolver {
         running_max: usize,
         look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
     ) -> Resolver {
-        let (look_up, state) = (Box::new(look_up), Mutex::default());
-        Resolver { shared: Arc::new(Shared { look_up, running_max, state }) }
+        Resolver { shared: LookUps::new(running_max, look_up) }
     }
 
     /// The addresses of a host, to connect to it. If the lookup hangs or fails, returns those of the last successful
@@ -75,7 +57,7 @@ impl Resolver {
         if let Ok(ip) = host.parse() {
             return Ok(vec![ip]);
         }
-        let mut running = self.shared.clone().start(host)?;
+        let mut running = self.shared.start(host)?.0.subscribe();
         let found = running.wait_for(Option::is_some).await;
         let found = found.map_err(|_| io::Error::other("the look-up ended without a result"))?;
         let found = found.clone().expect("waited for");
@@ -83,44 +65,7 @@ impl Resolver {
     }
 
     fn known(&self, host: &str) -> Option<Vec<IpAddr>> {
-        self.shared.state().known.get(host).cloned()
-    }
-}
-
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Joins a running lookup of this name, or starts one.
-    fn start(self: Arc<Shared>, host: &str) -> io::Result<watch::Receiver<Option<Found>>> {
-        let mut state = self.state();
-        if let Some(running) = state.running.get(host) {
-            return Ok(running.clone());
-        }
-        if state.running.len() >= self.running_max {
-            let why = format!(
-                "{} other look-ups wait for the name server: it does not respond",
-                state.running.len()
-            );
-            return Err(io::Error::new(io::ErrorKind::ResourceBusy, why));
-        }
-        let (done, running) = watch::channel(None);
-        let (shared, name) = (self.clone(), host.to_owned());
-        std::thread::Builder::new().name("quorate-names".to_owned()).spawn(move || {
-            let found = (shared.look_up)(&name);
-            let mut state = shared.state();
-            state.running.remove(&name);
-            if let Ok(addresses) = &found
-                && (state.known.len() < KNOWN_MAX || state.known.contains_key(&name))
-            {
-                state.known.insert(name, addresses.clone());
-            }
-            drop(state);
-            done.send_replace(Some(found.map_err(|error| (error.kind(), error.to_string()))));
-        })?;
-        state.running.insert(host.to_owned(), running.clone());
-        Ok(running)
+        self.shared.known(host)
     }
 }
 
@@ -128,6 +73,7 @@ impl Shared {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+    use std::time::Duration;
 
     const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 

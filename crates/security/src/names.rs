@@ -1,0 +1,277 @@
+//! Resolves host names. A lookup blocks its thread until DNS responds, and cannot be canceled. So each lookup has its
+//! own thread. There is one per name at a time, and their total number is limited.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs};
+use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+
+/// After this time without a response, the addresses of the last successful lookup are used.
+pub const PATIENCE: Duration = Duration::from_secs(1);
+/// Maximum number of names whose addresses are remembered.
+const KNOWN_MAX: usize = 256;
+/// Maximum number of lookups for all blocking callers of a process.
+const RUNNING_MAX: usize = 64;
+
+/// The result of a lookup. It contains the error as text, because several callers may wait for the same lookup.
+pub type Found = Result<Vec<IpAddr>, (io::ErrorKind, String)>;
+
+/// Resolves a name, and may block.
+type LookUp = dyn Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync;
+
+/// Where the callers of one lookup find its result. Threads and tasks wait in different ways.
+pub trait Outcome: Clone + Default + Send + 'static {
+    /// The lookup has ended. This must not block.
+    fn publish(&self, found: Found);
+}
+
+/// The running lookups of a resolver, and the last addresses of each name.
+pub struct LookUps<O> {
+    look_up: Box<LookUp>,
+    running_max: usize,
+    state: Mutex<State<O>>,
+    ended: Condvar,
+}
+
+#[derive(Default)]
+struct State<O> {
+    running: HashMap<String, O>,
+    known: HashMap<String, Vec<IpAddr>>,
+}
+
+/// Asks the operating system, without a timeout.
+pub fn ask_system(name: &str) -> io::Result<Vec<IpAddr>> {
+    Ok((name, 0).to_socket_addrs()?.map(|it| it.ip()).collect())
+}
+
+impl<O: Outcome> LookUps<O> {
+    /// Runs at most `running_max` calls of `look_up` at a time.
+    pub fn new(
+        running_max: usize,
+        look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
+    ) -> Arc<LookUps<O>> {
+        let (look_up, state) = (Box::new(look_up), Mutex::default());
+        Arc::new(LookUps { look_up, running_max, state, ended: Condvar::new() })
+    }
+
+    /// Joins a running lookup of this name, or starts one. Fails if too many are running.
+    pub fn start(self: &Arc<Self>, host: &str) -> io::Result<O> {
+        self.start_in(&mut self.state(), host)
+    }
+
+    /// The addresses of the last successful lookup.
+    pub fn known(&self, host: &str) -> Option<Vec<IpAddr>> {
+        self.state().known.get(host).cloned()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<O>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn start_in(self: &Arc<Self>, state: &mut State<O>, host: &str) -> io::Result<O> {
+        if let Some(running) = state.running.get(host) {
+            return Ok(running.clone());
+        }
+        if state.running.len() >= self.running_max {
+            let why = format!(
+                "{} other look-ups wait for the name server: it does not respond",
+                state.running.len()
+            );
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, why));
+        }
+        let running = O::default();
+        let (shared, name, done) = (self.clone(), host.to_owned(), running.clone());
+        std::thread::Builder::new().name("quorate-names".to_owned()).spawn(move || {
+            let found = (shared.look_up)(&name);
+            let mut state = shared.state();
+            state.running.remove(&name);
+            if let Ok(addresses) = &found
+                && (state.known.len() < KNOWN_MAX || state.known.contains_key(&name))
+            {
+                state.known.insert(name, addresses.clone());
+            }
+            done.publish(found.map_err(|error| (error.kind(), error.to_string())));
+            shared.ended.notify_all();
+        })?;
+        state.running.insert(host.to_owned(), running.clone());
+        Ok(running)
+    }
+}
+
+impl Outcome for Arc<OnceLock<Found>> {
+    fn publish(&self, found: Found) {
+        self.get_or_init(|| found);
+    }
+}
+
+/// What a caller gets if a lookup hangs or fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fallback {
+    /// The error. For checks that must see what a new process would see, and for hosts whose old address may belong to another one.
+    None,
+    /// The addresses of the last successful lookup, if there was one.
+    LastKnown,
+}
+
+/// Resolves host names for threads that may wait. Cheap to clone.
+#[derive(Clone)]
+pub struct BlockingResolver(Arc<LookUps<Arc<OnceLock<Found>>>>);
+
+impl BlockingResolver {
+    /// The one resolver that the whole process shares.
+    pub fn of_process() -> &'static BlockingResolver {
+        static SHARED: LazyLock<BlockingResolver> =
+            LazyLock::new(|| BlockingResolver(LookUps::new(RUNNING_MAX, ask_system)));
+        &SHARED
+    }
+
+    /// The addresses of `host:port`, at least one. Waits at most for `timeout`.
+    pub fn addresses(
+        &self,
+        address: &str,
+        timeout: Duration,
+        fallback: Fallback,
+    ) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(literal) = address.parse() {
+            return Ok(vec![literal]);
+        }
+        let invalid = |why| io::Error::new(io::ErrorKind::InvalidInput, why);
+        let (host, port) =
+            address.rsplit_once(':').ok_or_else(|| invalid("invalid socket address"))?;
+        let port = port.parse().map_err(|_| invalid("invalid port value"))?;
+        let found = match self.0.known(host).filter(|_| fallback == Fallback::LastKnown) {
+            Some(known) => self.fresh(host, timeout.min(PATIENCE)).unwrap_or(known),
+            None => self.fresh(host, timeout)?,
+        };
+        if found.is_empty() {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+        }
+        Ok(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
+    }
+
+    /// An HTTP client that uses this resolver. The library's own one abandons a thread for each lookup that hangs.
+    pub fn http_agent(&self, config: ureq::config::Config, fallback: Fallback) -> ureq::Agent {
+        let resolver = HttpResolver { names: self.clone(), fallback };
+        ureq::Agent::with_parts(config, DefaultConnector::default(), resolver)
+    }
+
+    fn fresh(&self, host: &str, timeout: Duration) -> io::Result<Vec<IpAddr>> {
+        let (shared, began) = (&self.0, Instant::now());
+        // A tool may call hundreds of brokers at once, so it waits for a place.
+        let is_full = |it: &mut State<_>| {
+            it.running.len() >= shared.running_max && !it.running.contains_key(host)
+        };
+        let waited = shared.ended.wait_timeout_while(shared.state(), timeout, is_full);
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let running = shared.start_in(&mut state, host)?;
+        let left = timeout.saturating_sub(began.elapsed());
+        drop(shared.ended.wait_timeout_while(state, left, |_| running.get().is_none()));
+        let silent = || Err((io::ErrorKind::TimedOut, "the name server does not respond".into()));
+        running
+            .get()
+            .cloned()
+            .unwrap_or_else(silent)
+            .map_err(|(kind, why)| io::Error::new(kind, why))
+    }
+}
+
+struct HttpResolver {
+    names: BlockingResolver,
+    fallback: Fallback,
+}
+
+impl fmt::Debug for HttpResolver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpResolver").finish_non_exhaustive()
+    }
+}
+
+impl ureq::unversioned::resolver::Resolver for HttpResolver {
+    fn resolve(
+        &self,
+        uri: &ureq::http::Uri,
+        _: &ureq::config::Config,
+        timeout: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        let parts = uri.scheme().zip(uri.authority());
+        let address = parts.and_then(|(scheme, host)| DefaultResolver::host_and_port(scheme, host));
+        let address = address.ok_or(ureq::Error::HostNotFound)?;
+        let mut all = self.empty();
+        for found in self.names.addresses(&address, *timeout.after, self.fallback)? {
+            // The list has a fixed size.
+            let _ = all.try_push(found);
+        }
+        Ok(all)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use std::sync::RwLock;
+    use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+    const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+    const SHORT: Duration = Duration::from_millis(10);
+    pub const LONG: Duration = Duration::from_secs(60);
+
+    /// Lookups hang while a test holds `silence` for writing.
+    #[derive(Default)]
+    pub struct NameServer {
+        pub silence: RwLock<()>,
+        asked: AtomicUsize,
+    }
+
+    pub fn name_server(running_max: usize) -> (Arc<NameServer>, BlockingResolver) {
+        let server = Arc::<NameServer>::default();
+        let shared = server.clone();
+        let look_ups = LookUps::new(running_max, move |_| {
+            shared.asked.fetch_add(1, SeqCst);
+            drop(shared.silence.read());
+            Ok(vec![HOME])
+        });
+        (server, BlockingResolver(look_ups))
+    }
+
+    #[test]
+    fn callers_that_give_up_leave_few_threads() {
+        let (server, names) = name_server(2);
+        let silence = server.silence.write();
+        for address in ["a:1", "a:2", "b:1", "a:1", "c:1", "d:1"] {
+            let error = names.addresses(address, SHORT, Fallback::None).unwrap_err();
+            assert!(error.to_string().contains("does not respond"), "{error}");
+        }
+        assert_eq!(names.0.state().running.len(), 2);
+        assert!(names.addresses("[::1]:1", SHORT, Fallback::None).is_ok());
+        drop(silence);
+        // The next caller waits for a place.
+        assert_eq!(names.addresses("e:7", LONG, Fallback::None).unwrap(), [(HOME, 7).into()]);
+        drop(names.0.ended.wait_timeout_while(names.0.state(), LONG, |it| !it.running.is_empty()));
+        assert_eq!(server.asked.load(SeqCst), 3);
+    }
+
+    #[test]
+    fn last_addresses_are_only_for_callers_that_want_them() {
+        let (server, names) = name_server(2);
+        let found = names.addresses("a:1", LONG, Fallback::LastKnown).unwrap();
+        let _silence = server.silence.write();
+        assert_eq!(names.addresses("a:1", SHORT, Fallback::LastKnown).unwrap(), found);
+        assert!(names.addresses("a:1", SHORT, Fallback::None).is_err());
+    }
+
+    #[test]
+    fn http_requests_share_a_lookup_that_hangs() {
+        let (server, names) = name_server(8);
+        let _silence = server.silence.write();
+        for _ in 0..3 {
+            let config = ureq::Agent::config_builder().timeout_resolve(Some(SHORT)).proxy(None);
+            let agent = names.http_agent(config.build(), Fallback::None);
+            let error = agent.get("https://issuer.test/keys").call().unwrap_err();
+            assert!(error.to_string().contains("the name server does not respond"), "{error}");
+        }
+        assert_eq!(Vec::from_iter(names.0.state().running.keys()), ["issuer.test"]);
+    }
+}
