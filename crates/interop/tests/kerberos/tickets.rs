@@ -228,3 +228,16 @@ fn broken_kdc_is_passed_over() -> TestResult<()> {
     ticket(&kdc.settings("alice", "alice"))?;
     kdc.finish()
 }
+
+#[test]
+fn kdc_that_lacks_the_new_key_is_passed_over() -> TestResult<()> {
+    let (kdc, lagging) = (Kdc::start()?, Kdc::start()?);
+    let first = format!("kdc = {}\nkdc = ", lagging.address);
+    let conf = std::fs::read_to_string(kdc.path("krb5.conf")).map_err(fault)?;
+    std::fs::write(kdc.path("krb5.conf"), conf.replace("kdc = ", &first)).map_err(fault)?;
+    ticket(&kdc.settings("alice", "alice"))?;
+    // This principal needs no pre-authentication.
+    ticket(&kdc.settings(SERVICE, "kafka"))?;
+    lagging.finish()?;
+    kdc.finish()
+}

@@ -6,6 +6,7 @@ use super::files::Keytab;
 use super::key::{Encrypted, Key, SUPPORTED, Usage, supported_types};
 use super::messages::{ApRequest, Authenticator, Credential, VERSION};
 use super::name::Name;
+use super::refusals::Refusals;
 use super::{MESSAGE_MAX_BYTES, random_number, unix_time};
 use crate::names::{BlockingResolver, Fallback};
 use picky_krb::constants::error_codes as codes;
@@ -32,14 +33,6 @@ const ERROR: u32 = 30;
 const PROOF_BY_TICKET: u32 = 1;
 const PROOF_BY_TIMESTAMP: u32 = 2;
 const KEY_TYPE_HINTS: u32 = 19;
-
-/// A key that the KDC has refused is not tried again for this long. KDCs lock a principal after a few failed logins, also for
-/// the nodes that have the right key.
-const REFUSED_KEY_PAUSE: Duration = Duration::from_secs(15 * 60);
-
-/// A fingerprint of the key that the KDC refused last, and when.
-#[derive(Default)]
-pub(super) struct RefusedKey(Mutex<Option<(Vec<u8>, Instant)>>);
 
 /// The KDCs of one realm. The one that responded last is asked first.
 pub(super) struct Kdc {
@@ -68,7 +61,7 @@ impl Kdc {
         &mut self,
         client: &Name,
         path: &Path,
-        refused: &RefusedKey,
+        refused: &Mutex<Refusals>,
     ) -> Result<Credential, String> {
         let keytab = Keytab::read(path, client)?;
         let version = keytab.newest_version();
@@ -79,35 +72,68 @@ impl Kdc {
         let wrong_key = || {
             format!(
                 "key version {version} of {client} in {} is not the key that the KDC has: the keytab \
-                 is out of date, or was made from a wrong password; export it again",
+                 is out of date, or was made from a wrong password, or the KDCs have not replicated a new key \
+                 yet; if the key is new, wait for the replication, otherwise export it again",
                 path.display()
             )
         };
-        let mut response = self.send(&request.encode(None))?;
-        if error_code(&response) == Some(codes::KDC_ERR_PREAUTH_REQUIRED) {
-            let key = hinted_key(&response, &keys).unwrap_or(keys[0]);
-            let (seconds, micros) = unix_time(SystemTime::now());
-            let now = der::fields([(0, der::time(seconds)), (1, der::number(micros))]);
-            let proof = (PROOF_BY_TIMESTAMP, key.encrypt(Usage::Timestamp, &now)?);
-            let (_, fingerprint) = key.checksum(Usage::TgsChecksum, &[]);
-            // The threads of all hosts take turns, so that only one of them fails.
-            let mut refused = refused.0.lock().unwrap_or_else(PoisonError::into_inner);
-            if refused
-                .as_ref()
-                .is_some_and(|(it, at)| *it == fingerprint && at.elapsed() < REFUSED_KEY_PAUSE)
-            {
-                return Err(wrong_key());
-            }
-            response = self.send(&request.encode(Some(proof)))?;
-            if let Some(codes::KDC_ERR_PREAUTH_FAILED | codes::KRB_AP_ERR_BAD_INTEGRITY) =
-                error_code(&response)
-            {
-                *refused = Some((fingerprint, Instant::now()));
-                return Err(wrong_key());
+        let open = |response: &[u8]| {
+            let (ticket, content) = request.reply(AS_REPLY, response)?;
+            let plain = keytab.decrypt(Usage::AsReply, &content);
+            plain.map(|it| request.credential(ticket, &it)).transpose()
+        };
+        let (_, response) = self.send(&request.encode(None))?;
+        if error_code(&response) != Some(codes::KDC_ERR_PREAUTH_REQUIRED) {
+            // A request without a proof is no failed login, so all KDCs may be asked.
+            let elsewhere = || {
+                self.all_addresses().into_iter().find_map(|(at, host)| {
+                    let ticket = open(&call(at, &request.encode(None)).ok()?).ok()??;
+                    self.prefer(&host);
+                    Some(ticket)
+                })
+            };
+            return open(&response)?.or_else(elsewhere).ok_or_else(wrong_key);
+        }
+        let key = hinted_key(&response, &keys).unwrap_or(keys[0]);
+        let (seconds, micros) = unix_time(SystemTime::now());
+        let now = der::fields([(0, der::time(seconds)), (1, der::number(micros))]);
+        let proof = (PROOF_BY_TIMESTAMP, key.encrypt(Usage::Timestamp, &now)?);
+        // The threads of all hosts take turns, so that only one of them fails.
+        let mut refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
+        refused.use_key(keys[0].checksum(Usage::TgsChecksum, &[]).1);
+        let response = self.prove(&request.encode(Some(proof)), &mut refused)?;
+        open(&response.ok_or_else(wrong_key)?)?.ok_or_else(wrong_key)
+    }
+
+    /// Sends a request with a proof of the key. `None` if the KDCs refuse the key, or have refused it a short time ago.
+    fn prove(&mut self, message: &[u8], refused: &mut Refusals) -> Result<Option<Vec<u8>>, String> {
+        if refused.is_empty() {
+            let (at, response) = self.send(message)?;
+            if !record_verdict(refused, at, &response) {
+                return Ok(Some(response));
             }
         }
-        let (ticket, content) = request.reply(AS_REPLY, &response)?;
-        request.credential(ticket, &keytab.decrypt(Usage::AsReply, &content).ok_or_else(wrong_key)?)
+        let (mut all, mut silent) = (self.all_addresses(), None);
+        all.sort_by_key(|(at, _)| refused.order(*at));
+        for (at, host) in all {
+            if !refused.may_ask(at, Instant::now()) {
+                continue;
+            }
+            match call_any(&[at], message) {
+                Ok((_, response)) if record_verdict(refused, at, &response) => {}
+                Ok((_, response)) => {
+                    self.prefer(&host);
+                    return Ok(Some(response));
+                }
+                Err(error) if refused.has_accepted(at) => silent = Some(format!("{host}: {error}")),
+                Err(_) => {}
+            }
+        }
+        silent.map_or(Ok(None), |why| {
+            Err(format!(
+                "the KDC that has the key does not respond ({why}), and another one has refused it; check their replication"
+            ))
+        })
     }
 
     /// Gets a ticket for a service of this realm.
@@ -123,13 +149,14 @@ impl Kdc {
         };
         let authenticator = authenticator.encrypt(key, Usage::TgsAuthenticator)?;
         let proof = (PROOF_BY_TICKET, ApRequest::encode(&granting.ticket, authenticator, false));
-        let response = self.send(&request.encode(Some(proof)))?;
+        let (_, response) = self.send(&request.encode(Some(proof)))?;
         let (ticket, content) = request.reply(TGS_REPLY, &response)?;
         let plain = key.decrypt(Usage::TgsReply, &content).ok_or_else(|| request.unusable())?;
         Ok(Credential { client_ends: granting.client_ends, ..request.credential(ticket, &plain)? })
     }
 
-    fn send(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
+    /// The first response, and who sent it.
+    fn send(&mut self, message: &[u8]) -> Result<(SocketAddr, Vec<u8>), String> {
         let mut failures = Vec::new();
         for _ in 0..self.addresses.len() {
             match self.look_up(&self.addresses[0]).and_then(|all| call_any(&all, message)) {
@@ -139,6 +166,20 @@ impl Kdc {
             self.addresses.rotate_left(1);
         }
         Err(format!("no KDC of {} responds over TCP ({})", self.realm, failures.join("; ")))
+    }
+
+    /// The address of each KDC, with its `host:port`.
+    fn all_addresses(&self) -> Vec<(SocketAddr, String)> {
+        let mut all = Vec::new();
+        for host in &self.addresses {
+            all.extend(self.look_up(host).into_iter().flatten().map(|at| (at, host.clone())));
+        }
+        all
+    }
+
+    /// Later requests go to this KDC first. One that lacks the client's new key may also lack that of the service.
+    fn prefer(&mut self, host: &str) {
+        self.addresses.sort_by_key(|it| it != host);
     }
 
     fn look_up(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
@@ -255,6 +296,19 @@ fn error_code(response: &[u8]) -> Option<u32> {
     Der(response).application(ERROR)?.field(6)?.number()
 }
 
+/// Records what a KDC has said about a proof. True if it has refused the key.
+fn record_verdict(refused: &mut Refusals, kdc: SocketAddr, response: &[u8]) -> bool {
+    match error_code(response) {
+        Some(codes::KDC_ERR_PREAUTH_FAILED | codes::KRB_AP_ERR_BAD_INTEGRITY) => {
+            refused.refuse(kdc, Instant::now());
+            return true;
+        }
+        Some(_) => {}
+        None => refused.accept(kdc),
+    }
+    false
+}
+
 /// False if another KDC may do better.
 fn is_final(response: &[u8]) -> bool {
     let is_reply =
@@ -272,11 +326,11 @@ fn hinted_key<'k>(response: &[u8], keys: &[&'k Key]) -> Option<&'k Key> {
 }
 
 /// Tries each address of a name.
-fn call_any(all: &[SocketAddr], message: &[u8]) -> io::Result<Vec<u8>> {
+fn call_any(all: &[SocketAddr], message: &[u8]) -> io::Result<(SocketAddr, Vec<u8>)> {
     let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
     for &address in all {
         match call(address, message) {
-            Ok(response) if is_final(&response) => return Ok(response),
+            Ok(response) if is_final(&response) => return Ok((address, response)),
             Ok(_) => {
                 last = io::Error::other("it is unavailable, or its response is not a valid reply")
             }
@@ -337,6 +391,6 @@ mod tests {
             io::copy(&mut stream, &mut io::sink())
         });
         let mut kdc = Kdc { realm: "TEST".to_owned(), addresses: vec![host], names };
-        assert_eq!(kdc.send(b"request"), Ok(reply));
+        assert_eq!(kdc.send(b"request").map(|it| it.1), Ok(reply));
     }
 }

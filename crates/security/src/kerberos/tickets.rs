@@ -3,8 +3,9 @@
 
 use super::conf::Krb5Conf;
 use super::files::{Keytab, read_ticket_cache};
-use super::kdc::{Kdc, RefusedKey};
+use super::kdc::Kdc;
 use super::name::Name;
+use super::refusals::Refusals;
 use super::{Credential, unix_time};
 use crate::RELOAD_INTERVAL;
 use crate::refreshed::{Fetched, Refreshed};
@@ -28,7 +29,7 @@ const UNUSED_MAX: Duration = Duration::from_secs(300);
 /// The tickets of one client, by the host of the server.
 pub struct TicketSource {
     settings: Arc<KerberosSettings>,
-    refused: Arc<RefusedKey>,
+    refused: Arc<Mutex<Refusals>>,
     hosts: Mutex<BTreeMap<String, Host>>,
     /// Reads the files again, only to learn whether the next start could. Tools never ask, so they do not start it.
     file_check: OnceLock<Result<Refreshed<()>, String>>,
@@ -172,7 +173,11 @@ fn seconds_left(ticket: &Credential) -> i64 {
 }
 
 /// Logs in again each time, because no ticket lasts longer than the one that granted it.
-fn fetch(settings: &KerberosSettings, refused: &RefusedKey, host: &str) -> Fetched<Credential> {
+fn fetch(
+    settings: &KerberosSettings,
+    refused: &Mutex<Refusals>,
+    host: &str,
+) -> Fetched<Credential> {
     let service =
         settings.service_name.as_deref().ok_or("sasl.kerberos.service.name is missing")?;
     let conf = Krb5Conf::load(settings)?;
