@@ -60,6 +60,11 @@ fn body(
     })
 }
 
+/// Fails if the stores for the issuer cannot be used. Reads them.
+pub(crate) fn check_stores(settings: &TlsSettings) -> Result<(), String> {
+    tls_config(settings).map(drop).map_err(|error| error.to_string())
+}
+
 /// Reads the stores for each call, so that they can be renewed.
 fn agent(settings: &OauthSettings, fallback: Fallback) -> Result<ureq::Agent, String> {
     let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();

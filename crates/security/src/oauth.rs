@@ -4,12 +4,12 @@
 use crate::issuer::{self, HTTP_TIMEOUT, request_token};
 use crate::jwt;
 use crate::refreshed::{Fetched, Refreshed};
-use crate::settings::OauthSettings;
+use crate::settings::{OauthSettings, TlsSettings};
 use crate::subjects::{SubjectCheck, Subjects};
-use crate::{KeySet, Secret};
+use crate::{KeySet, RELOAD_INTERVAL, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// At startup, the node waits this long for the first keys and the first token. After that, a separate thread fetches
@@ -125,6 +125,10 @@ pub struct TokenSource {
     token: Refreshed<Token>,
     renewals: Arc<Mutex<Renewals>>,
     subjects: Arc<Subjects>,
+    /// The stores for the token endpoint.
+    issuer_tls: Option<TlsSettings>,
+    /// Reads them again, only to learn whether the next start could. Tools never ask, so they do not start it.
+    store_check: OnceLock<Result<Refreshed<()>, String>>,
 }
 
 #[derive(Clone)]
@@ -244,6 +248,7 @@ impl TokenSource {
         let place = TokenUrl::parse(&url)?;
         let settings = settings.clone();
         let is_file = matches!(place, TokenUrl::File(_));
+        let issuer_tls = settings.issuer_tls.clone().filter(|_| !is_file);
         let (renewals, subjects) = (Arc::<Mutex<Renewals>>::default(), Arc::<Subjects>::default());
         let (known, allowed) = (renewals.clone(), subjects.clone());
         let fetch = move || {
@@ -261,7 +266,8 @@ impl TokenSource {
         };
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        Ok(Some(TokenSource { url: shown(&url), is_file, token, renewals, subjects }))
+        let (url, store_check) = (shown(&url), OnceLock::new());
+        Ok(Some(TokenSource { url, is_file, token, renewals, subjects, issuer_tls, store_check }))
     }
 
     /// From now on, no token whose subject fails the check replaces a valid one whose subject passes it.
@@ -272,7 +278,24 @@ impl TokenSource {
     /// Why a new process would have no working token. A failed endpoint is no reason, because it may work again at any moment.
     pub fn unusable_file(&self) -> Option<String> {
         let why = self.failure().filter(|_| self.is_file);
-        why.map(|why| format!("it cannot use its token file: {why}")).or_else(|| self.rejection())
+        why.map(|why| format!("it cannot use its token file: {why}"))
+            .or_else(|| self.unusable_store())
+            .or_else(|| self.rejection())
+    }
+
+    /// Does not wait. The first call starts to watch the stores, because the next fetch of a token may be hours away.
+    fn unusable_store(&self) -> Option<String> {
+        let settings = self.issuer_tls.as_ref()?;
+        let start = || {
+            let settings = settings.clone();
+            let check = move || issuer::check_stores(&settings).map(|()| ((), RELOAD_INTERVAL));
+            Refreshed::start("the stores for the issuer of tokens", RELOAD_INTERVAL, check)
+        };
+        let why = match self.store_check.get_or_init(start) {
+            Ok(check) => check.failure()?,
+            Err(why) => why.clone(),
+        };
+        Some(format!("it cannot use a store in sasl.jaas.config for the issuer of tokens: {why}"))
     }
 
     /// A restart would forget the previous token.

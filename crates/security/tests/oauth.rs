@@ -369,3 +369,12 @@ fn issuer_with_a_private_authority_is_trusted_by_options_of_the_login_module() {
         other.failure().is_some_and(|it| it.contains("ssl.truststore.location"))
     });
 }
+
+#[test]
+fn lost_store_for_the_issuer_counts_as_unusable() {
+    let (url, OauthSettings { issuer_tls, .. }, home) = private_issuer();
+    let settings = OauthSettings { issuer_tls, ..client_settings(&url) };
+    let source = TokenSource::open(&settings).expect("usable").expect("it has a place");
+    std::fs::remove_file(home.path().join("trust.pem")).expect("it was there");
+    wait_until("it is named", || source.unusable_file().is_some_and(|it| it.contains("trust.pem")));
+}
