@@ -55,6 +55,10 @@ pub enum JwtError {
     Unexpected(&'static str),
 }
 
+/// Anybody can send a token, and parsed JSON can need 40 times as much memory as its text. So no longer text is parsed before the
+/// signature is verified. A header with a chain of certificates fits.
+pub(crate) const UNVERIFIED_MAX_BYTES: usize = 16 * 1024;
+
 /// Verifies signature and claims. `now_ms` is the time since the Unix epoch.
 pub(crate) fn verify(
     token: &str,
@@ -64,6 +68,9 @@ pub(crate) fn verify(
 ) -> Result<VerifiedJwt, JwtError> {
     let (signed, signature) = token.rsplit_once('.').ok_or(JwtError::Form)?;
     let (header, claims) = signed.split_once('.').ok_or(JwtError::Form)?;
+    if header.len() > UNVERIFIED_MAX_BYTES {
+        return Err(JwtError::Form);
+    }
     let header = json(header)?;
     let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).map_err(|_| JwtError::Form)?;
     let algorithm = header.get("alg").and_then(Value::as_str).ok_or(JwtError::Form)?;
@@ -206,6 +213,21 @@ mod tests {
         let token = issuer.token(json!({"alg": "ES256", "kid": "k"}), claims());
         let verified = verify(&token, &issuer.keys(), &rules(), 1_000_110_000).unwrap();
         assert_eq!(verified.expires_at_ms, 1_000_130_000);
+    }
+
+    #[test]
+    fn only_verified_json_may_be_large() {
+        let (issuer, large) = (Issuer::new(), json!("x".repeat(UNVERIFIED_MAX_BYTES)));
+        let check = |token: &str| verify(token, &issuer.keys(), &rules(), NOW_MS).map(drop);
+        let token = issuer.token(json!({"alg": "ES256", "more": large}), claims());
+        assert_eq!(check(&token), Err(JwtError::Form));
+        let mut claims = claims();
+        claims["groups"] = large;
+        let token = issuer.token(json!({"alg": "ES256"}), claims);
+        assert_eq!(check(&token), Ok(()));
+        let message = crate::sasl::OauthClient::new(crate::Secret::new(token)).first();
+        let mechanism = crate::sasl::Mechanism::OauthBearer;
+        assert_eq!(crate::sasl::claimed_name(mechanism, &message, "sub"), None);
     }
 
     #[test]

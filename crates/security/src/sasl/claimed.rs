@@ -10,6 +10,7 @@ pub fn claimed_name(mechanism: Mechanism, token: &[u8], subject_claim: &str) -> 
         Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
             from_saslname(text.split(',').find_map(|field| field.strip_prefix("n="))?)?
         }
+        Mechanism::OauthBearer if text.len() > jwt::UNVERIFIED_MAX_BYTES => return None,
         Mechanism::OauthBearer => jwt::claimed(oauth::bearer_token(text)?, subject_claim)?,
         // The name is encrypted: see `GssapiServer::claimed_name`.
         Mechanism::Gssapi => return None,
