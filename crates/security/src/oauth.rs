@@ -158,6 +158,13 @@ impl KeptToken {
         self.token.text.reveal() == text.reveal()
     }
 
+    /// A token that had expired when it arrived has no `ends`. Other nodes may accept it for a moment, but it is not kept.
+    fn is_valid(&self) -> bool {
+        let has_expired =
+            || jwt::expires(self.token.text.reveal()).is_some_and(|it| it <= since_epoch());
+        self.token.is_valid() && (self.token.ends.is_some() || !has_expired())
+    }
+
     /// A rejection alone proves little: the other node may have had no keys yet.
     fn may_be_damaged(&self) -> bool {
         !self.is_accepted && !self.rejected_by.is_empty()
@@ -186,7 +193,7 @@ impl Renewals {
             .map_or_else(Default::default, |it| (it.is_accepted, it.rejected_by));
         let new = KeptToken { token: token.clone(), is_accepted, rejected_by };
         self.older.extend(self.newest.replace(new));
-        self.older.retain(|it| it.token.is_valid());
+        self.older.retain(KeptToken::is_valid);
         // Open connections try no token, so any number of bad ones may follow an accepted one.
         let worth = |it: &KeptToken| (it.is_accepted, it.rejected_by.is_empty());
         if self.older.len() > OLDER_TOKENS_MAX
@@ -230,7 +237,7 @@ impl Renewals {
     }
 
     fn forget_old(&mut self, now: Instant) {
-        self.older.retain(|it| it.token.is_valid());
+        self.older.retain(KeptToken::is_valid);
         let has_previous = !self.older.is_empty();
         self.get_previous.retain(|_, since| has_previous && now < *since + PREVIOUS_TOKEN_TIME);
     }
@@ -497,6 +504,15 @@ mod tests {
         renewals.older[0].token.ends = Some(Instant::now());
         renewals.forget_old(Instant::now());
         assert_eq!(renewals.previous("c3").map(Secret::reveal), Some("other audience 18"));
+    }
+
+    #[test]
+    fn token_that_arrived_after_its_end_is_not_kept() {
+        let mut renewals = Renewals::default();
+        let late = renew(&mut renewals, &token(99));
+        renewals.accept("c2", &late);
+        renew(&mut renewals, "next");
+        assert!(renewals.previous("c2").is_none());
     }
 
     #[test]
