@@ -382,7 +382,7 @@ fn replacement_waits_for_the_port_of_the_controller_that_it_has_started() {
         (quorate(&[&line[..], &["--dry-run"]].concat()).exit_code == 0).then_some(())
     });
     let (_node, _) = new_disk.stop();
-    let answer = quorate(&[&line[..], &["--start", "true", "--timeout-ms", "15000"]].concat());
+    let answer = quorate(&[&line[..], &["--start", "true", "--timeout-ms", "3000"]].concat());
     assert!(!answer.err.contains("advertised.listeners"), "{answer:?}");
 }
 

@@ -280,7 +280,7 @@ impl TestHttp {
 
     fn start_with(tls: HttpTls, limits: HttpLimits, dialects: &[Dialect]) -> TestHttp {
         let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
+            .worker_threads(1)
             .max_blocking_threads(1)
             .enable_all()
             .build()
@@ -316,11 +316,9 @@ impl TestHttp {
 
     /// What the server sends to a client that has closed its side before the server looks at its message.
     fn response_to_abandoned(&self, message: &[u8]) -> Vec<u8> {
-        let workers = self.runtime.metrics().num_workers();
-        let barrier = Arc::new(std::sync::Barrier::new(workers + 1));
-        for barrier in vec![barrier.clone(); workers] {
-            self.runtime.spawn(async move { [barrier.wait(), barrier.wait()] });
-        }
+        let barrier = Arc::new(std::sync::Barrier::new(2));
+        let of_worker = barrier.clone();
+        self.runtime.spawn(async move { [of_worker.wait(), of_worker.wait()] });
         barrier.wait();
         let mut stream = self.connect();
         stream.write_all(message).expect("sent");

@@ -71,7 +71,6 @@ impl NextStart {
         let properties = read_properties(Path::new(file))?;
         let config = StorageConfig::from_properties(&properties)?;
         let refusal = crate::server::check_settings(&properties).err().map(|it| it.to_string());
-        let refusal = refusal.or_else(|| refused_directories(&config));
         let meta = MetaProperties::load(&FileDisk, &config.metadata_dir).ok();
         Ok(NextStart { file: file.to_owned(), config, refusal, meta })
     }
@@ -94,7 +93,9 @@ impl NextStart {
             it.node_id == id && (it.cluster_id != observed.cluster_id || is_other_disk)
         };
         match self.meta.iter().flatten().find(is_other) {
-            None => Ok(()),
+            None => refused_directories(&self.config).map_or(Ok(()), |why| {
+                Err(format!("with {file}, node {id} would not start: {why}"))
+            }),
             Some(meta) => Err(format!(
                 "with {file}, node {id} would come back without a vote: {dir} is not the directory of this voter. It was formatted for \
                  cluster {}. Check log.dirs and metadata.log.dir",

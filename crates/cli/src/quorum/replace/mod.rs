@@ -469,7 +469,7 @@ fn complete(
                 }
                 if let Err(why) = check_address(quorum, &view.cluster_id, new) {
                     // The fetch may be that of the process that was stopped, and the new one may not listen yet.
-                    if is_started && began.elapsed() < 2 * ALIVE && !quorum.is_over() {
+                    if is_started && began.elapsed() < 2 * ALIVE {
                         std::thread::sleep(LOOK_INTERVAL);
                         continue;
                     }
