@@ -140,7 +140,7 @@ impl Inspection {
     }
 
     /// Whether `quorate.committed` was deleted or damaged. Quorate saves it before its first vote.
-    pub(crate) fn has_lost_mark(&self) -> bool {
+    fn has_lost_mark(&self) -> bool {
         self.committed.is_none() && self.vote.own.as_ref().is_some_and(|vote| vote.epoch > 0)
     }
 

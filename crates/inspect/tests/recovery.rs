@@ -174,6 +174,8 @@ fn best_log_wins_and_removed_voters_are_left_behind() {
     let other = look(&golden[0]);
     assert_eq!(other.vote.epoch(), before.vote.epoch());
     assert_eq!(other.refused_recovery, Some(found.epoch));
+    let again = plan(&wanted).expect("a plan").refusals;
+    assert!(matches!(again[..], [Refusal::MajorityAvailable { .. }]), "{again:?}");
     assert_eq!(other.log.end, plan(&request(&[&golden[0]])).expect("a plan").end);
 
     // Make node 1 the leader, with the log of node 2.

@@ -35,7 +35,7 @@ impl CommittedStore {
     }
 
     /// The same file, as that of this node and directory. Each saved mark names them.
-    pub fn of_replica(self, owner: ReplicaKey) -> CommittedStore {
+    pub(crate) fn of_replica(self, owner: ReplicaKey) -> CommittedStore {
         CommittedStore { owner: Some(owner), ..self }
     }
 

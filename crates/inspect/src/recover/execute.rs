@@ -129,25 +129,17 @@ pub fn execute(
     }
     // Last: if the recovery is interrupted before its end, the old voters must still be able to elect a leader.
     for it in plan.removed() {
-        done.written.extend(leave_behind(&disk, it, plan.epoch)?);
+        // Until it follows the new leader, it neither leads nor elects one of the old voters.
+        let recovery = Some(plan.epoch);
+        let mark = CommittedMark {
+            refused_recovery: recovery,
+            last_recovery: recovery,
+            ..CommittedMark::default()
+        };
+        CommittedStore::new(disk.clone(), &it.directory).save(mark)?;
+        done.written.push(it.directory.join(COMMITTED));
     }
     Ok(done)
-}
-
-/// Keeps a removed voter from leading or electing one of the old voters. Returns the file that was written.
-fn leave_behind(
-    disk: &Arc<dyn Disk>,
-    removed: &Candidate,
-    recovery: Epoch,
-) -> Result<Option<PathBuf>, ExecuteError> {
-    // A missing mark keeps the node from voting, and a new one would hide that.
-    if removed.inspection.has_lost_mark() {
-        return Ok(None);
-    }
-    let store = CommittedStore::new(disk.clone(), &removed.directory).of_replica(removed.key);
-    let old = store.load().ok().flatten().unwrap_or_default();
-    store.save(CommittedMark { refused_recovery: Some(recovery), ..old })?;
-    Ok(Some(store.path().to_owned()))
 }
 
 /// Saves the new epoch without a vote, in `root` and `dir`.

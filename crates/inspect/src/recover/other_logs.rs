@@ -121,7 +121,11 @@ fn was_recovered_since(kept: OffsetAndEpoch, other: OffsetAndEpoch) -> bool {
 
 /// Whether the kept log belongs to the recovered quorum that this node has refused. A later recovery has higher epochs.
 fn has_refused(it: &Candidate, kept: &LogState) -> bool {
-    let Some(refused) = it.inspection.refused_recovery else { return false };
+    // A voter that the recovery has removed has the same mark, but its log was compared then.
+    let refused = it.inspection.refused_recovery;
+    let Some(refused) = refused.filter(|_| refused != it.inspection.last_recovery) else {
+        return false;
+    };
     let first = it.inspection.log_end().epoch.saturating_add(RECOVERY_EPOCH_GAP);
     let epochs = kept.epochs.iter().map(|it| it.epoch);
     epochs.chain([kept.end.epoch]).any(|epoch| (first..=refused).contains(&epoch))
