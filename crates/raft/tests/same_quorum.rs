@@ -307,10 +307,9 @@ fn observer_that_lost_its_first_records_follows_again() {
     let known_voters = first.saved_mark.voters.clone();
     assert!(known_voters.contains(&key(1)), "it has records: {known_voters:?}");
 
-    let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: vec![] };
-    let (mut again, _) =
-        Setup { log, known_voters, committed: Some(at(0, 0)), ..observer() }.start();
-    let (_, fetch) = again.follow(2, 5);
-    assert_eq!(fetch.topics[0].partitions[0].fetch_offset, 0);
-    assert_eq!(again.raft.leader(), Some((NodeId(2), 5)));
+    let emptied =
+        || Setup { known_voters: known_voters.clone(), committed: Some(at(0, 0)), ..observer() };
+    let (fetches, said) = fills_empty_log(emptied(), Some(&[2, 3, 7]));
+    assert!(fetches, "{said}");
+    assert!(!fills_empty_log(emptied(), Some(&[7, 8, 9])).0, "another quorum");
 }
