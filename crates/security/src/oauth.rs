@@ -3,13 +3,13 @@
 
 use crate::issuer::{self, HTTP_TIMEOUT, request_token};
 use crate::jwt;
-use crate::refreshed::{Fetched, Refreshed};
+use crate::refreshed::{Fetched, FileCheck, Refreshed};
 use crate::settings::{OauthSettings, TlsSettings};
 use crate::subjects::{SubjectCheck, Subjects};
-use crate::{KeySet, RELOAD_INTERVAL, Secret};
+use crate::{KeySet, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// At startup, the node waits this long for the first keys and the first token. After that, a separate thread fetches
@@ -127,8 +127,7 @@ pub struct TokenSource {
     subjects: Arc<Subjects>,
     /// The stores for the token endpoint.
     issuer_tls: Option<TlsSettings>,
-    /// Reads them again, only to learn whether the next start could. Tools never ask, so they do not start it.
-    store_check: OnceLock<Result<Refreshed<()>, String>>,
+    store_check: FileCheck,
 }
 
 #[derive(Clone)]
@@ -273,7 +272,7 @@ impl TokenSource {
         };
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        let (url, store_check) = (shown(&url), OnceLock::new());
+        let (url, store_check) = (shown(&url), FileCheck::default());
         Ok(Some(TokenSource { url, is_file, token, renewals, subjects, issuer_tls, store_check }))
     }
 
@@ -293,15 +292,8 @@ impl TokenSource {
     /// Does not wait. The first call starts to watch the stores, because the next fetch of a token may be hours away.
     fn unusable_store(&self) -> Option<String> {
         let settings = self.issuer_tls.as_ref()?;
-        let start = || {
-            let settings = settings.clone();
-            let check = move || issuer::check_stores(&settings).map(|()| ((), RELOAD_INTERVAL));
-            Refreshed::start("the stores for the issuer of tokens", RELOAD_INTERVAL, check)
-        };
-        let why = match self.store_check.get_or_init(start) {
-            Ok(check) => check.failure()?,
-            Err(why) => why.clone(),
-        };
+        let what = "the stores for the issuer of tokens";
+        let why = self.store_check.failure(what, settings, issuer::check_stores)?;
         Some(format!("it cannot use a store in sasl.jaas.config for the issuer of tokens: {why}"))
     }
 

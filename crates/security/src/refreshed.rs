@@ -1,8 +1,9 @@
 //! A value from an endpoint or a file that may be slow. A separate thread keeps it up to date, and readers get the
 //! newest value without waiting.
 
+use crate::RELOAD_INTERVAL;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The first pause after a failure. It doubles up to [`RETRY_MAX`].
@@ -96,6 +97,30 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
     pub fn refresh_soon(&self) {
         self.shared.lock().refresh_soon = true;
         self.shared.changed.notify_all();
+    }
+}
+
+/// Reads files again, only to learn whether the next start could. The first question starts its thread, so tools never start it.
+#[derive(Default)]
+pub(crate) struct FileCheck(OnceLock<Result<Refreshed<()>, String>>);
+
+impl FileCheck {
+    /// Why `check` failed last, without waiting. Only the arguments of the first call count.
+    pub fn failure<S: Clone + Send + 'static>(
+        &self,
+        what: &'static str,
+        settings: &S,
+        check: fn(&S) -> Result<(), String>,
+    ) -> Option<String> {
+        let start = || {
+            let settings = settings.clone();
+            let check = move || check(&settings).map(|()| ((), RELOAD_INTERVAL));
+            Refreshed::start(what, RELOAD_INTERVAL, check)
+        };
+        match self.0.get_or_init(start) {
+            Ok(check) => check.failure(),
+            Err(why) => Some(why.clone()),
+        }
     }
 }
 

@@ -7,14 +7,13 @@ use super::kdc::Kdc;
 use super::name::Name;
 use super::refusals::Refusals;
 use super::{Credential, unix_time};
-use crate::RELOAD_INTERVAL;
-use crate::refreshed::{Fetched, Refreshed};
+use crate::refreshed::{Fetched, FileCheck, Refreshed};
 use crate::settings::KerberosSettings;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 /// How long a tool waits for its first ticket: enough for two silent KDCs, and less than a login may take.
@@ -31,8 +30,7 @@ pub struct TicketSource {
     settings: Arc<KerberosSettings>,
     refused: Arc<Mutex<Refusals>>,
     hosts: Mutex<BTreeMap<String, Host>>,
-    /// Reads the files again, only to learn whether the next start could. Tools never ask, so they do not start it.
-    file_check: OnceLock<Result<Refreshed<()>, String>>,
+    file_check: FileCheck,
 }
 
 struct Host {
@@ -54,7 +52,7 @@ impl TicketSource {
             settings: Arc::new(settings.clone()),
             refused: Arc::default(),
             hosts: Mutex::default(),
-            file_check: OnceLock::new(),
+            file_check: FileCheck::default(),
         })
     }
 
@@ -93,15 +91,7 @@ impl TicketSource {
 
     /// Why the next start could not use `krb5.conf` or the keytab, without waiting. The first call starts to watch them.
     pub fn unusable_file(&self) -> Option<String> {
-        let start = || {
-            let settings = self.settings.clone();
-            let check = move || check_files(&settings).map(|()| ((), RELOAD_INTERVAL));
-            Refreshed::start("the files for Kerberos logins", RELOAD_INTERVAL, check)
-        };
-        match self.file_check.get_or_init(start) {
-            Ok(check) => check.failure(),
-            Err(why) => Some(why.clone()),
-        }
+        self.file_check.failure("the files for Kerberos logins", &*self.settings, check_files)
     }
 
     /// The client's principal, and when it or its key expires, in seconds since 1970. It is known with the ticket for this host.
