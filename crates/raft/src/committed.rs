@@ -98,7 +98,7 @@ impl Raft {
     fn report_lost_records(&mut self, cx: &mut Cx) {
         let (end, mark) = (self.log.end(), self.mark.end);
         let had = match mark.offset {
-            0 => "had records".to_owned(),
+            0 => "had records, or had fetched a snapshot".to_owned(),
             _ => format!("had committed records up to {mark}"),
         };
         let message = format!(
@@ -145,6 +145,16 @@ impl Raft {
 }
 
 impl AsFollower<'_> {
+    /// A snapshot has no batch to compare, and that of a static quorum names no directory. If it reached the disk first,
+    /// a power cut would leave a log that any quorum with the same node ids could continue.
+    pub(crate) fn save_voters_before_first_snapshot(&mut self, cx: &mut Cx) {
+        let knows_others = self.known_directories.keys().any(|it| it.id != self.config.node_id);
+        if self.mark.voters.is_empty() && knows_others {
+            self.mark_mut().voters = self.known_voter_keys();
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        }
+    }
+
     /// The log is empty again because the leader never had these records. That does not count as a loss.
     pub(crate) fn note_emptied_log(&mut self, cx: &mut Cx) {
         if self.log.end().offset == 0 && self.mark.end.offset == 0 && !self.mark.voters.is_empty() {

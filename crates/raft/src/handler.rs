@@ -144,7 +144,7 @@ impl AsFollower<'_> {
         clock_mut: clock as ClockDifference,
         compared_mut: compared as Option<(NodeId, Epoch)>,
         refused_logs_mut: refused_logs as BTreeMap<NodeId, Time>,
-        refused_in_epoch_mut: refused_in_epoch as Option<(PeerAddress, Epoch)>,
+        refused_in_epoch_mut: refused_in_epoch as Option<crate::lost_by_quorum::Refusal>,
         refused_leader_to_ask_mut: refused_leader_to_ask as Option<RefusedLeader>,
         known_directories_mut: known_directories as KnownVoters,
         request_voters_at_mut: request_voters_at as Time,

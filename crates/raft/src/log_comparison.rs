@@ -6,6 +6,7 @@
 //! logs should share. The follower appends and truncates nothing before that.
 
 use crate::handler::AsFollower;
+use crate::lost_by_quorum::Refusal;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
@@ -17,6 +18,7 @@ use quorate_base::{
     Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Time,
 };
 use quorate_protocol::batch::batches;
+use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use quorate_protocol::messages::fetch_response;
 use std::time::Duration;
 
@@ -207,7 +209,8 @@ impl AsFollower<'_> {
         let until = cx.now.time + self.config.fetch_timeout * 10;
         self.refused_logs_mut().insert(leader, until);
         let at = self.leader_address(leader);
-        *self.refused_in_epoch_mut() = at.clone().map(|it| (it, self.epoch));
+        let epoch = self.epoch;
+        *self.refused_in_epoch_mut() = at.clone().map(|at| Refusal { at, epoch, directory: None });
         // Any process can claim to lead and name its own address. Only a node at a known address proves a recovery.
         let is_known = at.is_some_and(|it| self.is_known_address(&it.host, it.port));
         let recovery = self.recovery_since_log_end();
@@ -429,6 +432,15 @@ impl AsFollower<'_> {
             // Nothing else had to be checked: the logs themselves can be compared.
             return self.peers_mut().succeeded(&call.to);
         }
+        self.check_identity(cx, call, partition);
+        if !matches!(self.role, RoleState::Follower(_)) {
+            self.note_refused_directory(&call.to, partition);
+        }
+    }
+
+    /// Follows or refuses a leader that has no batch to compare.
+    fn check_identity(&mut self, cx: &mut Cx, call: &Outstanding, partition: &PartitionData) {
+        let (leader, epoch) = (NodeId(partition.leader_id), self.epoch);
         if let Some(why) = self.why_unrelated(partition) {
             self.refuse_leader(cx);
             self.handle_bad_response(cx, call, &why);
@@ -448,7 +460,8 @@ impl AsFollower<'_> {
             return self.leave_refused_leader(cx);
         }
         let match_quorum = self.match_quorum(partition);
-        let has_lost_records = self.refused_in_epoch.as_ref() == Some(&(call.to.clone(), epoch))
+        let refusal = self.refused_in_epoch.as_ref();
+        let has_lost_records = refusal.is_some_and(|it| it.applies_to(&call.to, partition))
             || self.mark.refused_epoch.is_some() && match_quorum == QuorumMatch::Same;
         if has_lost_records && self.holds_committed_records() {
             // If a leader lacks records, it lacks them for its whole epoch. The next leaders of its quorum lack them too, even

@@ -9,9 +9,30 @@ use crate::handler::AsFollower;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
-use crate::same_quorum::{QuorumMatch, describe_request, described_partition};
+use crate::same_quorum::{QuorumMatch, describe_request, described_partition, leader_directories};
 use crate::{Action, PeerAddress, PeerResponse, RpcFailure};
-use quorate_base::{Epoch, NodeId, Time};
+use quorate_base::{Epoch, NodeId, Time, Uuid};
+use quorate_protocol::messages::describe_quorum_response::PartitionData;
+
+/// A leader whose log was refused. Another quorum may have a leader with the same id in the same epoch, and a name can lead
+/// first to one and then to the other.
+#[derive(Clone, Debug)]
+pub(crate) struct Refusal {
+    pub at: PeerAddress,
+    pub epoch: Epoch,
+    /// The leader's own directory, once it has named it.
+    pub directory: Option<Uuid>,
+}
+
+impl Refusal {
+    /// Whether the leader that sent this description from that address may be the refused one.
+    pub fn applies_to(&self, at: &PeerAddress, described: &PartitionData) -> bool {
+        let named = leader_directories(described);
+        let has_other_directory =
+            self.directory.is_some_and(|it| !named.is_empty() && !named.contains(&it));
+        (&self.at, self.epoch) == (at, described.leader_epoch) && !has_other_directory
+    }
+}
 
 /// A question to a leader whose log was refused.
 #[derive(Clone, Debug)]
@@ -32,6 +53,15 @@ impl AsFollower<'_> {
             let epoch = self.epoch;
             *self.refused_leader_to_ask_mut() =
                 Some(RefusedLeader { to, leader, epoch, ask_until });
+        }
+    }
+
+    /// Remembers which directory the refused leader has, if this description is its own.
+    pub(crate) fn note_refused_directory(&mut self, at: &PeerAddress, described: &PartitionData) {
+        if let Some(refusal) = self.refused_in_epoch_mut()
+            && refusal.applies_to(at, described)
+        {
+            refusal.directory = leader_directories(described).pop();
         }
     }
 
@@ -69,8 +99,11 @@ impl Raft {
         };
         self.peers.succeeded(&call.to);
         self.refused_leader_to_ask = None;
-        if (NodeId(partition.leader_id), partition.leader_epoch) == refused
-            && self.match_quorum(partition) == QuorumMatch::Same
+        if (NodeId(partition.leader_id), partition.leader_epoch) != refused {
+            return;
+        }
+        self.as_follower().note_refused_directory(&call.to, partition);
+        if self.match_quorum(partition) == QuorumMatch::Same
             // One voter that leads alone from an old or reformatted disk says nothing about the quorum's later leaders.
             && self.keeps_known_voters(partition)
             && !mutated!(self, ForgetsLostRecords)

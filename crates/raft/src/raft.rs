@@ -85,9 +85,8 @@ pub struct Raft {
     pub(crate) compared: Option<(NodeId, Epoch)>,
     /// Nodes whose logs were refused, and until when they get no vote.
     pub(crate) refused_logs: BTreeMap<NodeId, Time>,
-    /// The leader whose log was refused last, and its epoch. Another quorum may have a leader with the same id in the same
-    /// epoch, at another address.
-    pub(crate) refused_in_epoch: Option<(crate::PeerAddress, Epoch)>,
+    /// The leader whose log was refused last.
+    pub(crate) refused_in_epoch: Option<crate::lost_by_quorum::Refusal>,
     /// A refused leader that has not said yet which quorum it leads.
     pub(crate) refused_leader_to_ask: Option<crate::lost_by_quorum::RefusedLeader>,
     /// The leader that this observer refused last, its epoch, and when to try it again.

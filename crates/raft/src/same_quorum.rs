@@ -305,6 +305,11 @@ pub(crate) fn names_as_voter(described: &PartitionData, key: ReplicaKey) -> bool
     })
 }
 
+/// The present and former directories that a leader names for itself.
+pub(crate) fn leader_directories(described: &PartitionData) -> Vec<Uuid> {
+    named_voters(described).0.remove(&NodeId(described.leader_id)).unwrap_or_default()
+}
+
 fn key_of(described: &ReplicaState) -> ReplicaKey {
     let directory_id = known_directory(described.replica_directory_id);
     ReplicaKey { id: NodeId(described.replica_id), directory_id }

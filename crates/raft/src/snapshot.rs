@@ -212,6 +212,7 @@ impl AsFollower<'_> {
         self.peers_mut().succeeded(&call.to);
         cx.push(Action::WriteSnapshotChunk { id, position, bytes });
         if end == size {
+            self.save_voters_before_first_snapshot(cx);
             *self.installing_mut() = Some(id);
             cx.push(Action::InstallSnapshot { id });
         }

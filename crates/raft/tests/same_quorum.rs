@@ -54,7 +54,8 @@ fn takes_snapshot(one: &mut Replica, named: &[ReplicaKey]) -> (bool, String) {
     };
     let mut actions = one.begin(2, 6).1;
     let mut said = String::new();
-    while one.ms < 3000 {
+    let until = one.ms + 2000;
+    while one.ms < until {
         let mut next = Vec::new();
         for action in actions {
             let (rpc, result) = match action {
@@ -312,4 +313,35 @@ fn observer_that_lost_its_first_records_follows_again() {
     let (fetches, said) = fills_empty_log(emptied(), Some(&[2, 3, 7]));
     assert!(fetches, "{said}");
     assert!(!fills_empty_log(emptied(), Some(&[7, 8, 9])).0, "another quorum");
+}
+
+/// The name of node 2 led to another quorum for a while. Its leader had the same id and the same epoch.
+#[test]
+fn refusal_of_other_quorums_leader_does_not_apply_to_own_leader() {
+    let mut one = away_for_long();
+    assert!(!takes_snapshot(&mut one, &[on_disk(1, 610), on_disk(2, 620), on_disk(3, 630)]).0);
+    one.ms += 60_000;
+    let (taken, said) = takes_snapshot(&mut one, &[on_disk(2, 22), on_disk(3, 33)]);
+    assert!(taken, "{said}");
+}
+
+/// After a power cut, only these directories tell the quorum of the snapshot from another one with the same node ids.
+#[test]
+fn directories_are_saved_before_the_first_snapshot() {
+    let log = LogSummary::default();
+    let observer = Setup { voters: vec![NodeId(2), NodeId(3)], log, ..Setup::default() };
+    let (mut one, _) = Setup { state: Some(epoch(4)), ..observer }.start();
+    one.ignores_describe = true;
+    let (rpc, _) = one.follow(2, 6);
+    let offer = PartitionData {
+        snapshot_id: SnapshotId { end_offset: 50, epoch: 6, ..Default::default() },
+        current_leader: leader_is(2, 6),
+        ..Default::default()
+    };
+    let rpc = sent_describe(&one.respond_to_fetch(rpc, offer)).expect("it asks for the voters");
+    let actions = one.respond(rpc, describes(&[on_disk(2, 22), on_disk(3, 33)]));
+    let rpc = sent_chunk_request(&actions).expect("it fetches the snapshot");
+    let actions = one.respond_with_chunk(rpc, whole_chunk(at(50, 6), b"abc"));
+    assert!(actions.iter().any(|it| matches!(it, Action::InstallSnapshot { .. })), "{actions:?}");
+    assert!(one.saved_mark.voters.contains(&on_disk(3, 33)), "{:?}", one.saved_mark);
 }
