@@ -4,6 +4,7 @@
 //! tokens from files or over HTTP. It gets Kerberos tickets from a KDC. It also has the DNS lookups that these calls and other crates share.
 #![forbid(unsafe_code)]
 
+mod chains;
 pub mod dn;
 mod files;
 mod issuer;

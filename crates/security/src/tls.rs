@@ -1,6 +1,7 @@
 //! Converts TLS settings to `rustls` configurations. Adds what Java accepts but `rustls` does not: trusted certificates
 //! that are not authorities, and names in the subject.
 
+use crate::chains::searched;
 use crate::settings::{ClientAuth, TlsSettings};
 use crate::stores::{StoreError, load_keys, load_trust};
 use crate::{dn, shorten};
@@ -277,7 +278,8 @@ impl ServerCertVerifier for Servers {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verdict = self.inner.verify_server_cert(leaf, intermediates, name, ocsp, now);
+        let verdict =
+            self.inner.verify_server_cert(leaf, &searched(intermediates), name, ocsp, now);
         let wrong_name = |error: &Error| {
             matches!(
                 error,
@@ -350,7 +352,7 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.inner.verify_client_cert(leaf, intermediates, now) {
+        match self.inner.verify_client_cert(leaf, &searched(intermediates), now) {
             Err(error) if is_trusted_itself(&error, &self.trusted, leaf, now) => {
                 Ok(ClientCertVerified::assertion())
             }

@@ -6,6 +6,7 @@ use quorate_security::settings::{ClientAuth, TlsSettings};
 use quorate_security::stores::{StoreKind, StoreSource, load_keys, load_trust};
 use quorate_security::tls::Loaded;
 use quorate_security::{Secret, dn, tls};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, ServerConfig, ServerConnection};
 use std::io::{Read, Write};
@@ -133,12 +134,18 @@ fn connect(
     for _ in 0..10 {
         wire.clear();
         client.write_tls(&mut wire).unwrap();
-        server.read_tls(&mut &wire[..]).unwrap();
-        server.process_new_packets().map_err(|e| format!("server: {e}"))?;
+        let mut rest = &wire[..];
+        while !rest.is_empty() {
+            server.read_tls(&mut rest).unwrap();
+            server.process_new_packets().map_err(|e| format!("server: {e}"))?;
+        }
         wire.clear();
         server.write_tls(&mut wire).unwrap();
-        client.read_tls(&mut &wire[..]).unwrap();
-        client.process_new_packets().map_err(|e| format!("client: {e}"))?;
+        let mut rest = &wire[..];
+        while !rest.is_empty() {
+            client.read_tls(&mut rest).unwrap();
+            client.process_new_packets().map_err(|e| format!("client: {e}"))?;
+        }
     }
     let mut heard = [0; 5];
     server.reader().read_exact(&mut heard).map_err(|e| e.to_string())?;
@@ -171,6 +178,50 @@ fn untrusted_and_wrong_names_are_rejected() {
         assert!(handshake(&node, &node, "elsewhere").unwrap_err().starts_with("client:"));
         let careless = TlsSettings { verifies_names: false, ..node.clone() };
         assert!(handshake(&node, &careless, "elsewhere").is_ok(), "{index}");
+    }
+}
+
+/// A node that trusts its own root. Its chain has that many levels of authorities, with `width` authorities of one name in each.
+fn with_chain(home: &std::path::Path, levels: usize, width: usize) -> TlsSettings {
+    let authority = |level: usize| {
+        let mut params = CertificateParams::new([]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, format!("{width} at level {level}"));
+        params
+    };
+    let key = || KeyPair::generate().unwrap();
+    let mut issuer = CertifiedIssuer::self_signed(authority(0), key()).unwrap();
+    let (root, mut chain) = (issuer.pem(), String::new());
+    for level in 1..=levels {
+        let signed = |_| CertifiedIssuer::signed_by(authority(level), key(), &issuer).unwrap();
+        let mut all: Vec<_> = (0..width).map(signed).collect();
+        all.iter().for_each(|it| chain.insert_str(0, &it.pem()));
+        issuer = all.pop().unwrap();
+    }
+    let (own, leaf) = (key(), CertificateParams::new(["localhost".into()]).unwrap());
+    let keys = own.serialize_pem() + &leaf.signed_by(&own, &issuer).unwrap().pem() + &chain;
+    let written = |name: &str, text: String| {
+        let path = home.join(format!("{name}-{width}.pem"));
+        std::fs::write(&path, text).unwrap();
+        Some(StoreSource::File { path, kind: StoreKind::Pem, password: None })
+    };
+    TlsSettings {
+        keys: written("keys", keys),
+        trust: written("root", root),
+        ..settings(None, None)
+    }
+}
+
+/// The search ends because it has tried all paths, and not at the limit of `webpki`, which takes seconds to reach.
+#[test]
+fn chain_with_many_paths_is_refused_at_once() {
+    let home = tempfile::tempdir().unwrap();
+    let (node, stranger) = (with_chain(home.path(), 4, 2), with_chain(home.path(), 6, 8));
+    handshake(&node, &node, "localhost").expect("a long chain with cross-signed authorities");
+    let stranger = TlsSettings { trust: node.trust.clone(), ..stranger };
+    for (server, client, side) in [(&node, &stranger, "server"), (&stranger, &node, "client")] {
+        let refusal = handshake(server, client, "localhost").unwrap_err();
+        assert_eq!(refusal, format!("{side}: invalid peer certificate: UnknownIssuer"));
     }
 }
 

@@ -1,0 +1,26 @@
+//! Limits the search for a path from a peer's certificate to a trusted one.
+//!
+//! The peer chooses its intermediate certificates, and needs no key for them. `webpki` tries each path through them, and parses
+//! all of them again at each step. Fifty made-up authorities keep it busy for seconds, and nothing can interrupt it.
+
+use rustls::pki_types::CertificateDer;
+use webpki::EndEntityCert;
+
+/// Java accepts chains of ten certificates (`jdk.tls.maxCertificateChainLength`).
+const INTERMEDIATES_MAX: usize = 9;
+/// An authority has two certificates while another one cross-signs it. Paths have at most six intermediates, so the search has
+/// at most 127 steps.
+const PER_SUBJECT_MAX: usize = 2;
+
+/// The intermediates that the search may use. Leaving one out never makes a chain valid.
+pub(crate) fn searched<'a>(sent: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
+    let mut kept: Vec<(Vec<u8>, &CertificateDer<'a>)> = Vec::new();
+    for certificate in sent.iter().take(INTERMEDIATES_MAX) {
+        let Ok(parsed) = EndEntityCert::try_from(certificate) else { continue };
+        let same_subject = kept.iter().filter(|(subject, _)| subject == parsed.subject());
+        if same_subject.count() < PER_SUBJECT_MAX && !kept.iter().any(|it| it.1 == certificate) {
+            kept.push((parsed.subject().to_vec(), certificate));
+        }
+    }
+    kept.into_iter().map(|(_, certificate)| certificate.clone()).collect()
+}
