@@ -60,7 +60,7 @@ pub struct Controller {
     /// True once the image has all ACLs that existed when this process started.
     acls_loaded: bool,
     /// Responses that wait for raft to write a kraft.version.
-    awaiting_raft: BTreeMap<RequestId, Reply>,
+    awaiting_raft: BTreeMap<RequestId, (Reply, Option<RequestContext>)>,
     /// Kept for one term as the active controller.
     mutation_quotas: MutationQuotas,
     token_secrets: TokenSecrets,
@@ -375,6 +375,13 @@ impl Controller {
         if !is_whole && !effect(&request).is_of_broker() {
             return self.refuse(step, token, version, &request, ErrorCode::PolicyViolation);
         }
+        if let Some((level, validate_only)) = decided.kraft_version {
+            // Raft may refuse, and then no level may change. So the other levels are decided again after its response.
+            let again = (!draft.is_empty()).then_some(context);
+            let reply = Reply { token, api_version: version, request, response: decided.response };
+            self.awaiting_raft.insert(token, (reply, again));
+            return step.actions.push(Action::UpgradeKraftVersion { token, level, validate_only });
+        }
         self.append(step, draft);
         self.end_outdated_shutdown(&request);
         if let Some(refused) = &decided.refused
@@ -395,11 +402,6 @@ impl Controller {
                 | ControllerRequest::ControllerRegistration(_)
         );
         let reply = Reply { token, api_version: version, request, response: decided.response };
-        if let Some((level, validate_only)) = decided.kraft_version {
-            self.awaiting_raft.insert(token, reply);
-            step.actions.push(Action::UpgradeKraftVersion { token, level, validate_only });
-            return;
-        }
         self.reply(step, reply);
         if may_need_registration {
             self.register_self(step);
@@ -456,7 +458,7 @@ impl Controller {
     fn on_deactivated(&mut self, step: &mut Step<'_>) {
         assert!(self.active.take().is_some(), "deactivated without being active");
         let mut waiting = self.timeline.resign();
-        waiting.extend(std::mem::take(&mut self.awaiting_raft).into_values());
+        waiting.extend(std::mem::take(&mut self.awaiting_raft).into_values().map(|it| it.0));
         self.mutation_quotas.clear();
         self.migration.copying = None;
         self.guesses.drop_open();
@@ -530,7 +532,7 @@ impl Controller {
         message: Option<String>,
     ) {
         // The reply is gone if leadership was lost since.
-        let Some(mut reply) = self.awaiting_raft.remove(&token) else { return };
+        let Some((mut reply, again)) = self.awaiting_raft.remove(&token) else { return };
         if !error.is_none() {
             let text = message.unwrap_or_else(|| error.message().to_owned());
             reply.response = AnyResponse::UpdateFeatures(UpdateFeaturesResponse {
@@ -545,7 +547,10 @@ impl Controller {
             draft.push(NoOpRecord::default());
             self.append(step, draft);
         }
-        self.reply(step, reply);
+        match again.filter(|_| error.is_none()) {
+            Some(context) => self.decide_in_order(step, token, context, reply.request),
+            None => self.reply(step, reply),
+        }
     }
 
     fn env<'a>(&'a mut self, step: &Step<'_>) -> Env<'a> {

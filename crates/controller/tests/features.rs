@@ -387,6 +387,27 @@ fn raft_writes_kraft_version() {
     );
 }
 
+/// `kafka-features upgrade --release-version` names all features in one request.
+#[test]
+fn no_level_changes_unless_raft_raises_kraft_version() {
+    for (error, level) in [(ErrorCode::InvalidUpdateVersion, 30), (ErrorCode::None, 31)] {
+        let mut world = World::active(30);
+        world.raft.kraft_version = 0;
+        let mut request = update("metadata.version", 31, UPGRADE);
+        request.feature_updates.extend(update("kraft.version", 1, UPGRADE).feature_updates);
+        let token = world.send(ControllerRequest::UpdateFeatures(request));
+        if error.is_none() {
+            world.raft.kraft_version = 1;
+            world.end += 2;
+        }
+        world.step(Event::KraftVersionUpgraded { token, error, message: None });
+        world.commit();
+        assert_eq!(world.answers[&token].error_codes()[0], error.code());
+        assert_eq!(world.controller.committed().metadata_version().level(), level);
+        assert_eq!(world.upgrades, [(token, 1, false)]);
+    }
+}
+
 #[test]
 fn test_unregister_controller() {
     let unregister = |id| {
