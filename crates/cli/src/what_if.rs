@@ -13,11 +13,13 @@ use quorate_client::{LiveImage, LiveOptions, Options, Quorum};
 use quorate_controller::ControllerConfig;
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
+use quorate_ops::stop_node::own_brokers;
 use quorate_ops::what_if::{
-    Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, decommission, fence,
-    memory, upgrade,
+    Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, UpgradeQuorum,
+    decommission, fence, memory, upgrade,
 };
 use quorate_ops::{ObservedQuorum, StopController, stop_controller};
+use quorate_protocol::releases::BECOMES_DYNAMIC;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -90,10 +92,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let answer = match question {
         "stop" => Answer::of_stop(&state, &config, &ids(value)?, limit)?,
         "fence" => Answer::of_fence(&fence(&state.image, &config, &ids(value)?)?, limit),
-        "upgrade" => {
-            let voters: Vec<NodeId> = state.voters().collect();
-            Answer::of_upgrade(&upgrade(&state.image, &config, &voters, value)?)
-        }
+        "upgrade" => Answer::of_upgrade(&upgrade(&state.image, &config, &state.voting(), value)?),
         "decommission" => {
             let plan = decommission(&state.image, value)?;
             let mut answer = Answer::of_decommission(&plan, limit);
@@ -107,7 +106,10 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                 return Err(Failure::usage("--stop-controller takes one id"));
             };
             state.check_controller(*id)?;
-            state.answer_for_controller(*id)?
+            match state.with_other_halves(&all).len() {
+                1 => state.answer_for_controller(*id)?,
+                _ => Answer::of_stop(&state, &config, &all, limit)?,
+            }
         }
     };
     let at = state.at;
@@ -162,6 +164,7 @@ struct State {
     at: OffsetAndEpoch,
     /// `None` if the metadata was read from a directory.
     quorum: Option<ObservedQuorum>,
+    is_static: bool,
     client: Options,
 }
 
@@ -188,6 +191,7 @@ impl State {
         Ok(State {
             image: live.image().clone(),
             at: live.applied(),
+            is_static: observed.is_static(),
             quorum: Some(observed),
             client,
         })
@@ -210,11 +214,36 @@ impl State {
                 loaded.at
             )));
         }
-        Ok(State { image: loaded.image, at: loaded.at, quorum: None, client: Options::default() })
+        let is_static = found.log.kraft_version == 0;
+        Ok(State {
+            image: loaded.image,
+            at: loaded.at,
+            quorum: None,
+            is_static,
+            client: Options::default(),
+        })
     }
 
     fn voters(&self) -> impl Iterator<Item = NodeId> {
         self.quorum.iter().flat_map(|it| it.voters.keys().copied())
+    }
+
+    fn voting(&self) -> UpgradeQuorum {
+        let silent = self.quorum.iter().flat_map(|quorum| {
+            let others = quorum.voters.values().filter(|it| it.key.id != quorum.leader_id);
+            others.filter(|it| !it.fetched_within(quorum.fetch_timeout())).map(|it| it.key.id)
+        });
+        let (voters, silent) = (self.voters().collect(), silent.collect());
+        UpgradeQuorum { voters, is_static: self.is_static, silent }
+    }
+
+    /// These nodes, and whatever stops with them: the broker and the controller of a combined node stop together.
+    fn with_other_halves(&self, ids: &[NodeId]) -> Vec<NodeId> {
+        let combined = self.quorum.iter().flat_map(|it| own_brokers(it, &it.reports));
+        let stopped = combined.filter(|(one, other)| ids.contains(one) || ids.contains(other));
+        let halves = stopped.flat_map(|(one, other)| [one, other]).filter(|it| !ids.contains(it));
+        let known = halves.filter(|it| self.is_broker(*it) || self.is_controller(*it));
+        ids.iter().copied().chain(known).collect()
     }
 
     fn answer_for_controller(&self, id: NodeId) -> Result<Answer, InvalidQuestion> {
@@ -318,6 +347,7 @@ impl Answer {
         ids: &[NodeId],
         limit: usize,
     ) -> Result<Answer, Failure> {
+        let (named, ids) = (ids.len(), state.with_other_halves(ids));
         let (controllers, brokers) = (
             ids.iter().copied().filter(|id| state.is_controller(*id)).collect::<Vec<_>>(),
             ids.iter().copied().filter(|id| state.is_broker(*id)).collect::<Vec<_>>(),
@@ -328,6 +358,10 @@ impl Answer {
             return Err(InvalidQuestion(state.unknown(*unknown)).into());
         }
         let mut answer = Answer { fine: true, text: String::new(), json: json!({}) };
+        if let Some(added @ [_, ..]) = ids.get(named..) {
+            answer.text += &format!("{added:?} stop too: a combined node stops as a whole\n");
+            answer.json["stop_too"] = json!(added);
+        }
         if !brokers.is_empty() {
             let of_brokers = Answer::of_fence(&fence(&state.image, config, &brokers)?, limit);
             answer.fine &= of_brokers.fine;
@@ -384,6 +418,12 @@ impl Answer {
         for id in &it.unregistered_voters {
             text += &format!("BLOCKED by voter {id}: it has not registered, start it\n");
         }
+        for id in &it.silent_voters {
+            text += &format!("BLOCKED by voter {id}: kraft.version needs all voters, start it\n");
+        }
+        if it.makes_dynamic {
+            text += &format!("{BECOMES_DYNAMIC}\n");
+        }
         if let Some(refusal) = &it.refusal {
             text += &format!("the controller would refuse: {refusal}\n");
         }
@@ -404,7 +444,8 @@ impl Answer {
             })).collect::<Vec<_>>(),
             "unregistered_voters": it.unregistered_voters,
             "refusal": it.refusal,
-            "one_way": it.one_way,
+            "silent_voters": it.silent_voters,
+            "one_way": it.one_way || it.makes_dynamic,
         });
         Answer { fine: it.is_possible(), text, json }
     }

@@ -363,6 +363,10 @@ fn safe_to_stop_considers_the_broker() {
     let topic = NewTopic::assigned("orders", vec![vec![1, 2]]);
     Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
     says(ask("10001"), 0, "1 partition(s) would stop working, such as orders-0 (accepted");
+    let what_if = |question, id| quorate(&["what-if", question, id, "-b", &node.address]);
+    says(what_if("--stop", "1"), 1, "THE QUORUM LOSES ITS MAJORITY");
+    says(what_if("--stop", "10001"), 1, "as brokers: [1]");
+    says(what_if("--stop-controller", "10001"), 1, "as brokers: [1]");
     says(
         quorate(&["what-if", "--stop", "1", "-b", &node.address]),
         1,

@@ -84,6 +84,31 @@ fn join_and_leave(name: &str, first: Controller, joining: Controller) -> TestRes
     quorum.finish()
 }
 
+/// Kafka's leader would carry out the removal, and the quorum would end with it.
+#[test]
+fn needed_voter_is_not_removed_while_kafka_leads() -> TestResult<()> {
+    let mut quorum = Quorum::builder("needed").dynamic().voter(JAVA).joins_later().start()?;
+    let (leader, _) = quorum.await_leader()?;
+    let bootstrap = quorum.addresses()[&leader].clone();
+    let ours = ["quorum", "--bootstrap", &bootstrap];
+    let mut voters = vec![leader];
+    for _ in 0..2 {
+        let id = quorum.add_observer(OURS)?;
+        await_observer(&mut quorum, id)?;
+        let file = quorum.controllers[&id].properties().display().to_string();
+        quorum.quorate(&[&ours[..], &["add-controller", "-c", &file]].concat())?.ok()?;
+        voters.push(id);
+        quorum.await_voters(&voters)?;
+    }
+    quorum.controller(voters[2]).kill();
+    let (id, directory) = (voters[1].to_string(), quorum.directory_id(voters[1]).to_string());
+    let remove = ["remove-controller", "--id", &id, "--directory-id", &directory];
+    quorum.quorate(&[&ours[..], &remove].concat())?.refused_with("could not commit anything")?;
+    quorum.controller(voters[2]).start()?;
+    quorum.await_voters(&voters)?;
+    quorum.finish()
+}
+
 /// Transfers leadership between the two Quorate controllers, and then to Kafka's. It cannot be transferred back,
 /// because Kafka's controller does not have this API.
 #[test]

@@ -2,7 +2,7 @@
 //! leader's rules to what it reports.
 
 use crate::majority;
-use crate::quorum::{ObservedQuorum, list};
+use crate::quorum::{ObservedQuorum, Program, list};
 use quorate_base::{NodeId, ReplicaKey};
 
 /// Why the leader would not add this replica to the voters.
@@ -36,6 +36,13 @@ pub fn may_remove(observed: &ObservedQuorum, key: ReplicaKey) -> Result<(), Stri
     }
 }
 
+/// Whether the leader would remove this voter even if the others could commit nothing without it, as Kafka's leaders do. Then the
+/// tool has to ask [`may_remove`] itself.
+pub fn leader_removes_unchecked(observed: &ObservedQuorum, key: ReplicaKey) -> bool {
+    observed.program(observed.leader_id) != Program::Quorate
+        && observed.voters.values().any(|it| it.key == key)
+}
+
 fn must_be_dynamic(observed: &ObservedQuorum) -> Result<(), String> {
     if observed.is_static() {
         return Err("kraft.version is 0. Raise it with kafka-features, or change controller.quorum.voters on all nodes".to_owned());
@@ -50,13 +57,18 @@ fn can_commit(
     removed: Option<NodeId>,
 ) -> Result<(), String> {
     let stays = |id: &&NodeId| ![removed, Some(observed.leader_id)].contains(&Some(**id));
-    let is_silent = |id: &&NodeId| !observed.voters[*id].fetched_within(observed.fetch_timeout());
+    // A voter that has just died seems to fetch for two more seconds. Only Quorate's leaders ask again.
+    let is_kafka = observed.program(observed.leader_id) == Program::Kafka;
+    let is_silent = |id: &&NodeId| {
+        !observed.voters[*id].fetched_within(observed.fetch_timeout())
+            || is_kafka && observed.unreachable_reason(**id).is_some()
+    };
     let silent: Vec<&NodeId> = observed.voters.keys().filter(stays).filter(is_silent).collect();
     if count - silent.len() >= majority(count) {
         return Ok(());
     }
     Err(format!(
-        "voters {} do not fetch from the leader, so the new voters could not commit anything. Start those voters first, or remove \
+        "voters {} do not fetch from the leader, or do not respond, so the new voters could not commit anything. Start those voters first, or remove \
          one of them instead",
         list(silent)
     ))

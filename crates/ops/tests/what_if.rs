@@ -3,7 +3,7 @@
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::ControllerConfig;
 use quorate_metadata::Image;
-use quorate_ops::what_if::{brokers_named, decommission, fence, upgrade};
+use quorate_ops::what_if::{UpgradeQuorum, brokers_named, decommission, fence, upgrade};
 use quorate_protocol::features::MetadataVersion;
 use quorate_protocol::records::register_broker_record::BrokerFeature;
 use quorate_protocol::records::{
@@ -143,16 +143,17 @@ fn an_unclean_election_is_told_where_the_topic_allows_it() {
 #[test]
 fn a_node_that_is_too_old_blocks_an_upgrade_and_is_named() {
     let mut world = World::new();
-    let fine = upgrade(&world.0, &config(), &[], "4.0").expect("a release");
+    let fine = upgrade(&world.0, &config(), &UpgradeQuorum::default(), "4.0").expect("a release");
     assert!(fine.blockers.iter().all(|it| it.feature != "metadata.version"), "{fine:?}");
     assert!(fine.changes.contains_key("metadata.version"));
     world.broker(NodeId(7), "c", MetadataVersion::IBP_3_9_IV0.level());
-    let blocked = upgrade(&world.0, &config(), &[], "4.3").expect("a release");
+    let blocked =
+        upgrade(&world.0, &config(), &UpgradeQuorum::default(), "4.3").expect("a release");
     let by_old = blocked.blockers.iter().find(|it| it.feature == "metadata.version");
     let by_old = by_old.expect("broker 7 is too old");
     assert_eq!((by_old.node.as_str(), by_old.supports.1), ("broker 7", 21));
     assert!(!blocked.is_possible() && blocked.refusal.is_some());
-    assert!(upgrade(&world.0, &config(), &[], "9.9").is_err());
+    assert!(upgrade(&world.0, &config(), &UpgradeQuorum::default(), "9.9").is_err());
 }
 
 #[test]
@@ -168,9 +169,22 @@ fn a_voter_that_never_registered_blocks_an_upgrade() {
         }],
         ..Default::default()
     });
-    let found = upgrade(&world.0, &config(), &[100, 101].map(NodeId), "4.0").expect("a release");
+    let quorum = UpgradeQuorum { voters: [100, 101].map(NodeId).into(), ..Default::default() };
+    let found = upgrade(&world.0, &config(), &quorum, "4.0").expect("a release");
     assert_eq!(found.unregistered_voters, [NodeId(101)]);
     assert!(!found.is_possible());
+}
+
+/// `kafka-features upgrade --release-version` raises kraft.version too.
+#[test]
+fn upgrade_of_a_static_quorum_makes_it_dynamic() {
+    let world = World::new();
+    for is_static in [true, false] {
+        let quorum = UpgradeQuorum { is_static, silent: vec![NodeId(101)], ..Default::default() };
+        let found = upgrade(&world.0, &config(), &quorum, "4.0").expect("a release");
+        assert_eq!(found.changes.get("kraft.version"), is_static.then_some(&(0, 1)));
+        assert_eq!((found.makes_dynamic, found.silent_voters.len()), (is_static, is_static.into()));
+    }
 }
 
 #[test]

@@ -68,6 +68,10 @@ pub fn release_of(newest: i16) -> Option<&'static str> {
     MetadataVersion::from_level(newest).map(MetadataVersion::release)
 }
 
+/// What [`raise_command`] also does to a static quorum.
+pub const BECOMES_DYNAMIC: &str = "the quorum becomes dynamic for good (kraft.version 1): the log then has the voters, and \
+     controller.quorum.voters no longer decides. To avoid that, name each feature with --feature instead of --release-version";
+
 /// The command that raises the levels of a running cluster to those of a release. `controllers` are addresses for
 /// `--bootstrap-controller`.
 pub fn raise_command(controllers: &str, to: MetadataVersion) -> String {

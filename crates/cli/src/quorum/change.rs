@@ -11,7 +11,7 @@ use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
 use quorate_ops::names::printable;
 use quorate_ops::stop_node::enough_can_vote;
-use quorate_ops::voter_changes::{may_add, may_remove};
+use quorate_ops::voter_changes::{leader_removes_unchecked, may_add, may_remove};
 use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
@@ -45,6 +45,12 @@ impl ChangeError {
                 Failure::failed(format!(
                     "the leader has lost its leadership while it tried to {what} ({why}). The change may have taken effect. Stop \
                      no controller and delete no directory before `quorate status` shows a leader and its voters"
+                ))
+            }
+            ChangeError::Refused { code, why } if code == ErrorCode::RequestTimedOut.code() => {
+                Failure::failed(format!(
+                    "cannot {what}: {why}. The change may still take effect. Stop no controller and delete no directory \
+                     before `quorate status` shows a leader and its voters"
                 ))
             }
             ChangeError::Refused { why, .. } => Failure::failed(format!("cannot {what}: {why}")),
@@ -206,9 +212,12 @@ pub fn remove(args: &Parsed) -> Result<(), Failure> {
     let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
     check_removal(&quorum, &observed, id)?;
     let what = format!("remove controller {id} with directory id {directory_id}");
-    if args.has("dry-run") {
-        may_remove(&observed, ReplicaKey { id, directory_id: Some(directory_id) })
+    let key = ReplicaKey { id, directory_id: Some(directory_id) };
+    if args.has("dry-run") || leader_removes_unchecked(&observed, key) {
+        may_remove(&observed, key)
             .map_err(|why| Failure::failed(format!("cannot {what}: {why}")))?;
+    }
+    if args.has("dry-run") {
         outln!("DRY RUN of removing KRaft controller {id} with directory id {directory_id}");
         return Ok(());
     }

@@ -5,7 +5,7 @@ use quorate_client::{CONTROLLERS, ClientError, DescribedQuorum};
 use quorate_protocol::features::{Feature, MetadataVersion};
 use quorate_protocol::messages::update_features_request::FeatureUpdateKey;
 use quorate_protocol::messages::{DescribeClusterRequest, UpdateFeaturesRequest};
-use quorate_protocol::releases::raise_command;
+use quorate_protocol::releases::{BECOMES_DYNAMIC, raise_command};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 
 /// The upgrade type of UpdateFeatures that only raises levels.
@@ -29,6 +29,9 @@ pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> 
     let finalized = versions.finalized_features.iter().find(|it| it.name == name)?;
     let supported = versions.supported_features.iter().find(|it| it.name == name)?.max_version;
     let current = MetadataVersion::from_level(finalized.max_version_level)?;
+    let mut levels = versions.finalized_features.iter();
+    let is_static =
+        !levels.any(|it| it.name == Feature::KRaftVersion.name() && it.max_version_level > 0);
     if !may_alter(described) {
         return None;
     }
@@ -42,7 +45,7 @@ pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> 
         accepted = Some(newest);
         next = MetadataVersion::from_level(newest.level() + 1);
     }
-    Some(text(current, accepted?, bootstrap))
+    Some(text(current, accepted?, bootstrap, is_static))
 }
 
 /// DescribeCluster returns this to any user who may describe the cluster, which this command needs anyway.
@@ -82,13 +85,16 @@ fn accepts(described: &mut DescribedQuorum, version: MetadataVersion) -> Result<
     })
 }
 
-fn text(current: MetadataVersion, to: MetadataVersion, bootstrap: &str) -> String {
+fn text(current: MetadataVersion, to: MetadataVersion, bootstrap: &str, is_static: bool) -> String {
     let mut text = format!(
         "All registered brokers and controllers accept metadata.version {to}; the cluster has {current}.\n\
          Raising it adds:\n"
     );
     for added in current.raise_brings(to) {
         text += &format!("  - {added}\n");
+    }
+    if is_static {
+        text += &format!("  - {BECOMES_DYNAMIC}\n");
     }
     text + &format!(
         "To raise it, once you will not go back to an older release: {}\n",
@@ -103,7 +109,8 @@ mod tests {
     #[test]
     fn hint_names_levels_additions_and_command() {
         let to = MetadataVersion::from_name("4.3").unwrap();
-        let text = text(MetadataVersion::FORMAT_DEFAULT, to, "h:9093");
+        let text = text(MetadataVersion::FORMAT_DEFAULT, to, "h:9093", true);
+        assert!(text.contains("the quorum becomes dynamic"), "{text}");
         assert!(text.starts_with("All registered brokers and controllers accept metadata.version 4.3-IV0; the cluster has 3.9-IV0."));
         assert!(text.contains("\n  - share groups (share.version 1)\n"), "{text}");
         let command =

@@ -8,7 +8,7 @@ mod upgrade;
 pub use decommission::{Decommission, Move, UnplaceablePartition, brokers_named, decommission};
 pub use fence::{Fence, fence};
 pub use memory::{Memory, memory};
-pub use upgrade::{IncompatibleNode, Upgrade, upgrade};
+pub use upgrade::{IncompatibleNode, Upgrade, UpgradeQuorum, upgrade};
 
 use quorate_base::NodeId;
 use quorate_metadata::Image;

@@ -27,6 +27,17 @@ pub struct IncompatibleNode {
     pub supports: (i16, i16),
 }
 
+/// What is known about the quorum of an upgrade.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct UpgradeQuorum {
+    /// Empty if they are not known.
+    pub voters: Vec<NodeId>,
+    /// Whether kraft.version is 0.
+    pub is_static: bool,
+    /// The voters that do not fetch from the leader.
+    pub silent: Vec<NodeId>,
+}
+
 /// What an upgrade (or downgrade) would change and what blocks it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upgrade {
@@ -38,6 +49,10 @@ pub struct Upgrade {
     pub blockers: Vec<IncompatibleNode>,
     /// Voters that have not registered, so their supported levels are unknown.
     pub unregistered_voters: Vec<NodeId>,
+    /// True if kraft.version is raised: from then on the log has the voters, and not the configuration.
+    pub makes_dynamic: bool,
+    /// Voters that are down. The leader needs the directory of each voter to raise kraft.version.
+    pub silent_voters: Vec<NodeId>,
     /// The controller's own reason, if it would refuse the change.
     pub refusal: Option<String>,
     /// True if the change cannot be reverted.
@@ -47,18 +62,21 @@ pub struct Upgrade {
 impl Upgrade {
     /// True if no obstacle was found.
     pub fn is_possible(&self) -> bool {
-        self.blockers.is_empty() && self.unregistered_voters.is_empty() && self.refusal.is_none()
+        self.silent_voters.is_empty()
+            && self.blockers.is_empty()
+            && self.unregistered_voters.is_empty()
+            && self.refusal.is_none()
     }
 }
 
-/// `release`: a Kafka release ("4.4") or a level's name ("4.4-IV0"). `voters`: of the quorum, empty if not
-/// known.
+/// `release`: a Kafka release ("4.4") or a level's name ("4.4-IV0").
 pub fn upgrade(
     image: &Image,
     config: &ControllerConfig,
-    voters: &[NodeId],
+    quorum: &UpgradeQuorum,
     release: &str,
 ) -> Result<Upgrade, InvalidQuestion> {
+    let voters = quorum.voters.as_slice();
     let target =
         MetadataVersion::from_name(release).map_err(|error| InvalidQuestion(error.to_string()))?;
     let now = image.metadata_version();
@@ -73,6 +91,12 @@ pub fn upgrade(
         let known = image.features.level(feature.name());
         wanted
             .insert(feature.name(), if target > now { level.max(known) } else { level.min(known) });
+    }
+    // It is not in the image, so it counts as 0 below.
+    let kraft_version = default_level(Feature::KRaftVersion, target);
+    let makes_dynamic = quorum.is_static && target >= now && kraft_version > 0;
+    if makes_dynamic {
+        wanted.insert(Feature::KRaftVersion.name(), kraft_version);
     }
     let current = |name: &str| match name == Feature::MetadataVersion.name() {
         true => now.level(),
@@ -92,6 +116,8 @@ pub fn upgrade(
                 .collect(),
             false => Vec::new(),
         },
+        makes_dynamic,
+        silent_voters: if makes_dynamic { quorum.silent.clone() } else { Vec::new() },
         refusal: refusal(image, config, voters, &wanted),
         one_way: target > now && now.metadata_changes_between(target),
     })
