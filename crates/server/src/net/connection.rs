@@ -233,9 +233,14 @@ impl Connection {
     async fn exchange(&mut self, login: Option<&Login>) -> Result<(), CloseReason> {
         self.place.iter().for_each(|place| place.is_served(false));
         login.iter().for_each(|login| login.client_is_silent(true));
-        let frame = or_idle(self.context.limits.max_idle, self.next_frame()).await??;
+        let reading = or_idle(self.context.limits.max_idle, self.next_frame());
+        let (frame, has_waited) = super::pipelines::noting_wait(reading).await;
+        let frame = frame??;
         login.iter().for_each(|login| login.client_is_silent(false));
         self.place.iter().for_each(|place| place.is_served(true));
+        if !has_waited {
+            Box::pin(self.context.pipelines.take_turn(self.holder().trust)).await;
+        }
         // Boxed, because thousands of connections wait for a request, but few for a response.
         Box::pin(self.respond(frame)).await
     }

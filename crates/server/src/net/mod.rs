@@ -17,6 +17,7 @@ pub mod logins;
 pub mod members;
 pub mod memory;
 pub mod peer;
+mod pipelines;
 pub mod questions;
 pub mod rate_limited_log;
 mod reads;
@@ -80,6 +81,7 @@ pub struct ConnectionContext {
     large: LargeWork,
     /// Logins of all connections.
     logins: Logins,
+    pipelines: pipelines::Pipelines,
     /// Memory for responses of all connections.
     pub responses: ResponseMemory,
     /// The nodes of the cluster, for which memory is reserved.
@@ -132,6 +134,7 @@ impl ConnectionContext {
             arriving,
             large: LargeWork::default(),
             logins: Logins::default(),
+            pipelines: Default::default(),
             responses,
             members: Members::fixed(Addresses::new()),
             rate_limited_log,
