@@ -229,7 +229,10 @@ impl Controller {
             Event::Request { token, context, request } => {
                 self.on_request(step, token, context, request)
             }
-            Event::Cancelled { token } => self.backlog.cancel(token),
+            Event::Cancelled { token } => {
+                self.backlog.cancel(token);
+                self.timeline.cancel(token);
+            }
             Event::Activated { epoch } => self.on_activated(step, epoch),
             Event::CaughtUp => self.acls_loaded = true,
             Event::Deactivated => self.on_deactivated(step),

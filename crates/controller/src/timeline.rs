@@ -132,6 +132,13 @@ impl Timeline {
         }
     }
 
+    /// Drops the response to a client that has left. Its request no longer counts against any memory budget.
+    pub(crate) fn cancel(&mut self, token: RequestId) {
+        for append in &mut self.in_flight {
+            self.waiting_replies -= append.replies.extract_if(.., |it| it.token == token).count();
+        }
+    }
+
     /// How many responses wait for a commit.
     pub(crate) fn waiting_replies(&self) -> usize {
         self.waiting_replies

@@ -408,6 +408,18 @@ fn no_level_changes_unless_raft_raises_kraft_version() {
     }
 }
 
+/// A waiting response holds its whole request.
+#[test]
+fn response_is_not_kept_for_a_client_that_has_left() {
+    let mut world = World::active(30);
+    let request = || ControllerRequest::UpdateFeatures(update("metadata.version", 31, UPGRADE));
+    let (left, stays) = (world.send(request()), world.send(request()));
+    world.step(Event::Cancelled { token: left });
+    world.commit();
+    assert!(world.answers.contains_key(&stays) && !world.answers.contains_key(&left));
+    assert_eq!(world.controller.committed().metadata_version().level(), 31);
+}
+
 #[test]
 fn test_unregister_controller() {
     let unregister = |id| {
