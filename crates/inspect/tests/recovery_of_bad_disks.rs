@@ -138,6 +138,27 @@ fn voters_are_known_after_retention() {
     }
 }
 
+/// A list without the directory's own node is that of a broker, which needs only one of the voters.
+#[test]
+fn static_voters_are_not_taken_from_a_brokers_list() {
+    let golden = three();
+    let dir = &golden[0].dir;
+    for entry in fs::read_dir(dir).expect("readable") {
+        let path = entry.expect("readable").path();
+        if path.extension().is_some_and(|it| it == "checkpoint") {
+            fs::remove_file(path).expect("can be removed");
+        }
+    }
+    let voters = [1, 2, 3].map(NodeId);
+    let (leader_id, granting_voters) = (NodeId(1), voters.to_vec());
+    let record = ControlRecord::LeaderChange { leader_id, voters: voters.into(), granting_voters };
+    fs::write(dir.join(LOG), encode_control_batch(0, 1, 1000, &[record])).expect("written");
+    let state = r#"{"clusterId":"","leaderId":1,"leaderEpoch":1,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":7}],"data_version":0}"#;
+    fs::write(dir.join("quorum-state"), state).expect("written");
+    let found = plan(&request(&golden[..1])).expect("a plan");
+    assert_eq!(Vec::from_iter(found.old_voters.iter().map(|it| it.id)), voters);
+}
+
 /// An earlier recovery or a hostile request has left the same high epoch on both disks. A voter knows a recovery by its epoch.
 #[test]
 fn two_recoveries_of_one_quorum_get_different_epochs() {

@@ -308,8 +308,11 @@ pub(super) fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     if let Some(dynamic) = &best.log.voters {
         return dynamic.voters.iter().map(|voter| voter.key).collect();
     }
-    let ids = best.vote.static_voters().map(<[NodeId]>::to_vec);
-    let ids = ids.or_else(|| best.log.leader.as_ref().map(|it| it.voters.clone()));
+    let listed = best.vote.static_voters().map(<[NodeId]>::to_vec);
+    let logged = best.log.leader.as_ref().map(|it| it.voters.clone());
+    // A broker has only the list of its own configuration, and any one voter in it is enough to find the leader.
+    let votes = best.meta().zip(listed.as_ref()).is_none_or(|(it, ids)| ids.contains(&it.node_id));
+    let ids = if votes { listed.or(logged) } else { logged.or(listed) };
     let ids = ids.unwrap_or_else(|| best.acknowledged.keys().copied().collect());
     let key = |id| ReplicaKey { id, directory_id: None };
     ids.into_iter().map(key).collect()
