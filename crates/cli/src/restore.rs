@@ -192,6 +192,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     };
     let dir = config.metadata_dir.display();
     outln!("\nrestored into {dir}; start a controller with {file}. {next}");
+    if config.combined.is_some() {
+        outln!(
+            "WARNING: {file} starts the broker too. To correct settings before that, run `quorate split-config`, and start only \
+             the controller"
+        );
+    }
     if !parsed.has("no-probe") {
         running_brokers::warn(&restored.image);
     }

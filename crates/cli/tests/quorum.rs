@@ -408,3 +408,47 @@ fn added(leader: &support::running::Running, id: i32) -> support::running::Runni
     support::wait_for("it is added", || (quorate(&line).exit_code == 0).then_some(()));
     new
 }
+
+/// Kafka's leader would add it.
+#[test]
+fn broker_is_not_added_as_a_voter() {
+    use quorate_protocol::ApiKey;
+    use quorate_protocol::header::{RequestFrame, encode_response_chunks};
+    use quorate_protocol::messages::ApiVersionsResponse;
+    use quorate_protocol::messages::api_versions_response::ApiVersion;
+    use std::io::{Read, Write};
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("CONTROLLER://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            let mut size = [0; 4];
+            while socket.read_exact(&mut size).is_ok() {
+                let mut frame = vec![0; u32::from_be_bytes(size) as usize];
+                socket.read_exact(&mut frame).unwrap();
+                let frame = RequestFrame::decode(frame.into()).unwrap();
+                let produce = ApiVersion { api_key: ApiKey::Produce.id(), ..Default::default() };
+                let response =
+                    ApiVersionsResponse { api_keys: vec![produce], ..Default::default() };
+                let chunks =
+                    encode_response_chunks(&response.into(), frame.version, frame.correlation_id);
+                let bytes = chunks.unwrap().concat();
+                socket
+                    .write_all(&[&(bytes.len() as u32).to_be_bytes()[..], &bytes].concat())
+                    .unwrap();
+            }
+        }
+    });
+    let node = crate::support::Node::standalone(1);
+    let server = node.start();
+    let add = [
+        "add-controller",
+        "--id",
+        "5",
+        "--directory-id",
+        "AAAAAAAA0AAAAAAAAAAAAQ",
+        "--endpoint",
+        &endpoint,
+    ];
+    let added = crate::support::quorate(&[&["quorum", "-b", &server.address()][..], &add].concat());
+    added.assert_err(3, "a broker responds at");
+}

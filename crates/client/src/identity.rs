@@ -33,6 +33,11 @@ impl Connection {
         Ok(response.error_code == ErrorCode::RebootstrapRequired.code())
     }
 
+    /// Whether the server is a broker. A broker fetches the metadata like an observer, so only its APIs show that it cannot vote.
+    pub fn is_broker(&self) -> bool {
+        self.api_versions().api_keys.iter().any(|it| it.api_key == ApiKey::Produce.id())
+    }
+
     /// Whether this controller says that it belongs to another cluster. Quorate's also say that without a leader.
     pub fn is_of_other_cluster(&mut self, cluster_id: &str) -> bool {
         match self.cluster_id() {

@@ -8,7 +8,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// What a [`crate::Connection`] reads and writes. ZooKeeper's client uses it too.
 #[derive(Debug)]
@@ -36,16 +36,19 @@ impl Stream {
 
     /// Does the TLS handshake. The certificate must be for the name in `address`.
     pub fn secure(
-        mut socket: TcpStream,
+        socket: TcpStream,
         address: &str,
         config: Arc<ClientConfig>,
     ) -> io::Result<Stream> {
         let wrong =
             |error: rustls::Error| io::Error::new(ErrorKind::InvalidInput, error.to_string());
         let mut connection = ClientConnection::new(config, server_name(address)?).map_err(wrong)?;
+        // The socket's timeout counts for each read, so a server could send one byte after another for hours.
+        let deadline = socket.read_timeout()?.map(|timeout| Instant::now() + timeout * 2);
+        let mut limited = Limited { socket: &socket, deadline };
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket).map_err(|error| match error.kind() {
-                ErrorKind::WouldBlock => {
+            connection.complete_io(&mut limited).map_err(|error| match error.kind() {
+                ErrorKind::WouldBlock | ErrorKind::TimedOut => {
                     io::Error::new(ErrorKind::TimedOut, "no response to the TLS handshake in time")
                 }
                 _ => error,
@@ -91,6 +94,35 @@ impl Stream {
     }
 }
 
+/// A socket that begins no read after a deadline.
+struct Limited<'a> {
+    socket: &'a TcpStream,
+    deadline: Option<Instant>,
+}
+
+impl Read for Limited<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.deadline.is_some_and(|it| Instant::now() >= it) {
+            return Err(ErrorKind::TimedOut.into());
+        }
+        self.socket.read(buffer)
+    }
+}
+
+impl Write for Limited<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.socket.write(bytes)
+    }
+
+    fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        self.socket.write_vectored(parts)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.socket.flush()
+    }
+}
+
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
@@ -106,4 +138,33 @@ pub fn addresses_of(address: &str, options: &Options) -> Result<Vec<SocketAddr>,
     // With remembered addresses, `safe-to-stop` would allow a restart after which the node finds nobody.
     let found = BlockingResolver::of_process().addresses(address, timeout, Fallback::None);
     found.map_err(|source| ClientError::Connect { address: address.to_owned(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handshake_that_trickles_in_is_given_up() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        socket.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+        let server = std::thread::spawn(move || {
+            let (mut peer, _) = listener.accept().unwrap();
+            peer.write_all(&[0x16, 3, 3, 0x40, 0]).unwrap();
+            (0..3000).any(|_| {
+                std::thread::sleep(Duration::from_millis(10));
+                peer.write_all(&[0]).is_err()
+            })
+        });
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(rustls::RootCertStore::empty())
+            .with_no_client_auth();
+        let error = Stream::secure(socket, "localhost:1", Arc::new(config)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
+        assert!(server.join().unwrap(), "the client left while the server was still sending");
+    }
 }

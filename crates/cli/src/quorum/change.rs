@@ -47,9 +47,13 @@ impl ChangeError {
                      no controller and delete no directory before `quorate status` shows a leader and its voters"
                 ))
             }
-            ChangeError::Refused { code, why } if code == ErrorCode::RequestTimedOut.code() => {
+            // Quorate's leaders say if they have not appended the change. Kafka's do not.
+            ChangeError::Refused { code, why }
+                if code == ErrorCode::RequestTimedOut.code()
+                    && !why.contains("nothing was changed") =>
+            {
                 Failure::failed(format!(
-                    "cannot {what}: {why}. The change may still take effect. Stop no controller and delete no directory \
+                    "cannot {what}: {why}. The change may have taken effect. Stop no controller and delete no directory \
                      before `quorate status` shows a leader and its voters"
                 ))
             }
@@ -165,6 +169,15 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
 /// A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
 fn check_addition(quorum: &Quorum, voter: &NewVoter) -> Result<(), Failure> {
     let first = voter.listeners.first().map(|it| host_port(&it.host, it.port));
+    // Kafka's leader would make it a voter, and the broker would exit.
+    let is_broker =
+        |at: &&String| questions::connect(at, quorum.options()).is_ok_and(|it| it.is_broker());
+    if let Some(address) = first.as_ref().filter(is_broker) {
+        let message = format!(
+            "refused, because a broker responds at {address}. Only a controller can be a voter: name the controller's file with --config"
+        );
+        return Err(Failure { message, exit_code: 3 });
+    }
     let reports = questions::reports_at(first.as_slice(), quorum.options());
     match reports.into_values().flatten().find_map(|it| it.unwritable) {
         None => Ok(()),
