@@ -87,7 +87,8 @@ fn join_and_leave(name: &str, first: Controller, joining: Controller) -> TestRes
 /// Kafka's leader would carry out the removal, and the quorum would end with it.
 #[test]
 fn needed_voter_is_not_removed_while_kafka_leads() -> TestResult<()> {
-    let mut quorum = Quorum::builder("needed").dynamic().voter(JAVA).joins_later().start()?;
+    let mut quorum =
+        Quorum::builder("needed").dynamic().voter(JAVA).joins_later().joins_later().start()?;
     let (leader, _) = quorum.await_leader()?;
     let bootstrap = quorum.addresses()[&leader].clone();
     let ours = ["quorum", "--bootstrap", &bootstrap];
