@@ -177,6 +177,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }
         outln!("\nWARNING: no second controller could join: {why}");
     }
+    if restored.was_dynamic && !matches!(voters, InitialVoters::Explicit(_)) {
+        outln!(
+            "\nWARNING: kraft.version goes from 1 to 0, because {file} has controller.quorum.voters. All controllers and brokers \
+             need that setting now: with controller.quorum.bootstrap.servers they cannot join. To keep kraft.version 1, change \
+             the file to that setting, and restore into an empty directory with --initial-controllers or --standalone"
+        );
+    }
     write(&restored, &config, &cluster_id, voters)?;
     let next = match is_alone {
         true => "It is the only voter. Do not restore another controller: that would be a second quorum. Add the others when \

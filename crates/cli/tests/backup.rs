@@ -160,6 +160,16 @@ fn backup_that_lost_its_end_stays_incomplete_until_it_has_fetched_it() {
 }
 
 #[test]
+fn restore_says_that_a_static_file_lowers_kraft_version() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    let (from, new) = (to.display().to_string(), Node::voter(1, "1@127.0.0.1:1"));
+    quorate(&["restore", "--from", &from, "-c", &new.file(), "--no-probe"])
+        .assert_out(0, "kraft.version goes from 1 to 0");
+}
+
+#[test]
 fn restore_refuses_a_quorum_without_this_node_or_a_cluster_id() {
     let (node, server) = lone_quorum(1);
     let to = node.dir().with_file_name("backup");

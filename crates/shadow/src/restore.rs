@@ -96,6 +96,8 @@ impl Corrections {
 pub struct RestoreResult {
     /// The new snapshot's id.
     pub id: OffsetAndEpoch,
+    /// Whether the quorum had its voters in the log at the end of the backup (kraft.version 1).
+    pub was_dynamic: bool,
     /// The end of the restored state in the backup.
     pub target: OffsetAndEpoch,
     /// The backup's end.
@@ -193,6 +195,7 @@ impl RestorePoint {
             id: snapshot_id(target, backup_end, margins, corrections)?,
             target,
             backup_end,
+            was_dynamic: self.newest.quorum().kraft_version.is_some_and(|it| it > 0),
             clock_fault: self.clock_fault,
             timestamp_ms: self.target.timestamp_ms(),
             consequences: consequences::of(&restored, now),
