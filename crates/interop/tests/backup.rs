@@ -41,7 +41,7 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
     let first = run_quorate(&copy)?.ok()?;
     let offset = number_after(&first, "everything committed up to offset ")?;
 
-    what_if(&cluster, &address, &backup)?;
+    what_if(&cluster, &address, &backup, is_static)?;
     // These commands also work through a broker, which reports the controllers' addresses.
     let broker = cluster.broker(1).address();
     for command in [&["status"][..], &["quorum", "status"], &["what-if", "--upgrade", "4.3"]] {
@@ -143,7 +143,7 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
 }
 
 /// `what-if` must return the same results for the running cluster and for the backup.
-fn what_if(cluster: &Cluster, address: &str, backup: &str) -> TestResult<()> {
+fn what_if(cluster: &Cluster, address: &str, backup: &str, is_static: bool) -> TestResult<()> {
     for source in [["--bootstrap", address], ["--dir", backup]] {
         let ask = |question: &[&str]| run_quorate(&[&["what-if"], &source[..], question].concat());
         let fence = ask(&["--fence", "1"])?;
@@ -154,7 +154,8 @@ fn what_if(cluster: &Cluster, address: &str, backup: &str) -> TestResult<()> {
         decommission.says("\"brokers_left\": 0")?;
         let nobody = ask(&["--fence", "77"])?;
         ensure!(nobody.code == 2, "{}", nobody.fault("knows broker 77"));
-        ask(&["--upgrade", "4.3"])?.ok()?.says("nothing")?;
+        let change = if is_static { "kraft.version: 0 -> 1" } else { "nothing changes" };
+        ask(&["--upgrade", "4.3"])?.ok()?.says(change)?;
     }
     let id = cluster.controller.id.to_string();
     let stop = run_quorate(&["what-if", "--bootstrap", address, "--stop-controller", &id])?;
