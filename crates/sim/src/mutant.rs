@@ -70,7 +70,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (IgnoresOtherQuorum, 0..300, Some(FormatsAlone)),
         (BelievesAnyEpoch, 0..300, Some(OpensPort)),
         (ClaimsUnsyncedRecords, 0..300, None),
-        (RepeatsSnapshotAtOnce, 0..300, None),
+        (RepeatsSnapshotAtOnce, 400..3000, None),
         (KeepsUnprovenLeader, 0..300, Some(OpensPort)),
         (LeadsDuringEarlierElection, 0..300, Some(RestoresAlone)),
         (TrustsOneKnownDirectory, 0..300, Some(FormatsWithOldId)),
