@@ -43,9 +43,8 @@ impl Stream {
         let wrong =
             |error: rustls::Error| io::Error::new(ErrorKind::InvalidInput, error.to_string());
         let mut connection = ClientConnection::new(config, server_name(address)?).map_err(wrong)?;
-        // The socket's timeout counts for each read, so a server could send one byte after another for hours.
-        let deadline = socket.read_timeout()?.map(|timeout| Instant::now() + timeout * 2);
-        let mut limited = Limited { socket: &socket, deadline };
+        // A handshake has two round trips.
+        let mut limited = Limited::new(&socket, 2)?;
         while connection.is_handshaking() {
             connection.complete_io(&mut limited).map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock | ErrorKind::TimedOut => {
@@ -94,10 +93,19 @@ impl Stream {
     }
 }
 
-/// A socket that begins no read after a deadline.
+/// A socket that begins no read after a deadline. The socket's timeout counts for each read, and TLS reads until it has a whole
+/// record. So a server could send one byte after another for hours.
 struct Limited<'a> {
     socket: &'a TcpStream,
     deadline: Option<Instant>,
+}
+
+impl Limited<'_> {
+    /// The deadline is after this many of the socket's timeouts.
+    fn new(socket: &TcpStream, timeouts: u32) -> io::Result<Limited<'_>> {
+        let time = socket.read_timeout()?.and_then(|it| it.checked_mul(timeouts));
+        Ok(Limited { socket, deadline: time.and_then(|it| Instant::now().checked_add(it)) })
+    }
 }
 
 impl Read for Limited<'_> {
@@ -127,7 +135,10 @@ impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Stream::Plain(socket) => socket.read(buffer),
-            Stream::Tls(stream) => stream.read(buffer),
+            Stream::Tls(stream) => {
+                let mut limited = Limited::new(&stream.sock, 1)?;
+                rustls::Stream::new(&mut stream.conn, &mut limited).read(buffer)
+            }
         }
     }
 }
@@ -144,8 +155,8 @@ pub fn addresses_of(address: &str, options: &Options) -> Result<Vec<SocketAddr>,
 mod tests {
     use super::*;
 
-    #[test]
-    fn handshake_that_trickles_in_is_given_up() {
+    /// A socket whose peer sends a TLS record byte by byte. Its thread returns true if the client has left before the end.
+    fn trickle() -> (TcpStream, Arc<ClientConfig>, std::thread::JoinHandle<bool>) {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
@@ -163,7 +174,24 @@ mod tests {
             .unwrap()
             .with_root_certificates(rustls::RootCertStore::empty())
             .with_no_client_auth();
-        let error = Stream::secure(socket, "localhost:1", Arc::new(config)).unwrap_err();
+        (socket, Arc::new(config), server)
+    }
+
+    #[test]
+    fn record_that_trickles_in_is_given_up() {
+        let (socket, config, server) = trickle();
+        let connection =
+            ClientConnection::new(config, server_name("localhost:1").unwrap()).unwrap();
+        let error =
+            Stream::Tls(Box::new(StreamOwned::new(connection, socket))).read(&mut [0]).unwrap_err();
+        assert!(matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock), "{error}");
+        assert!(server.join().unwrap(), "the client left while the server was still sending");
+    }
+
+    #[test]
+    fn handshake_that_trickles_in_is_given_up() {
+        let (socket, config, server) = trickle();
+        let error = Stream::secure(socket, "localhost:1", config).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
         assert!(server.join().unwrap(), "the client left while the server was still sending");
     }
