@@ -5,8 +5,10 @@ use bytes::Bytes;
 use quorate_base::{Attempt, CommittedMark, NodeId, OffsetAndEpoch, Prng, RECOVERY_EPOCH_MARGIN};
 use quorate_inspect::recover::{EndpointChange, NewVoters, Refusal, Request, execute, plan};
 use quorate_inspect::{InspectOptions, Inspection, inspect};
-use quorate_protocol::batch::{Batch, batches, encode_control_batch};
+use quorate_protocol::MetadataRecord;
+use quorate_protocol::batch::{Batch, batches, encode_control_batch, encode_data_batch};
 use quorate_protocol::control::ControlRecord;
+use quorate_protocol::records::RegisterControllerRecord;
 use quorate_storage::{
     CommittedStore, ElectionState, FileDisk, QuorumStateVersion, SnapshotVoters, Snapshots,
     VoteStore,
@@ -157,6 +159,16 @@ fn static_voters_are_not_taken_from_a_brokers_list() {
     fs::write(dir.join("quorum-state"), state).expect("written");
     let found = plan(&request(&golden[..1])).expect("a plan");
     assert_eq!(Vec::from_iter(found.old_voters.iter().map(|it| it.id)), voters);
+
+    // After a snapshot, the leader's record is gone.
+    let registration = |controller_id| {
+        let record = RegisterControllerRecord { controller_id, ..Default::default() };
+        MetadataRecord::from(record).encode_framed(0).expect("encodes")
+    };
+    fs::write(dir.join(LOG), encode_data_batch(0, 1, 1000, &[1, 2].map(registration)))
+        .expect("written");
+    let found = plan(&request(&golden[..1])).expect("a plan");
+    assert_eq!(Vec::from_iter(found.old_voters.iter().map(|it| it.id.0)), [1, 2, 7]);
 }
 
 /// An earlier recovery or a hostile request has left the same high epoch on both disks. A voter knows a recovery by its epoch.

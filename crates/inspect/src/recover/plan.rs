@@ -312,7 +312,12 @@ pub(super) fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     let logged = best.log.leader.as_ref().map(|it| it.voters.clone());
     // A broker has only the list of its own configuration, and any one voter in it is enough to find the leader.
     let votes = best.meta().zip(listed.as_ref()).is_none_or(|(it, ids)| ids.contains(&it.node_id));
-    let ids = if votes { listed.or(logged) } else { logged.or(listed) };
+    // A snapshot has no list. Some registered controllers may be no voters, but too many only make a majority harder to show.
+    let with_registered = |listed: Vec<NodeId>| {
+        let registered = best.log.image.iter().flat_map(|it| it.image.cluster.controllers());
+        Vec::from_iter(BTreeSet::from_iter(registered.map(|it| it.id).chain(listed)))
+    };
+    let ids = if votes { listed.or(logged) } else { logged.or(listed.map(with_registered)) };
     let ids = ids.unwrap_or_else(|| best.acknowledged.keys().copied().collect());
     let key = |id| ReplicaKey { id, directory_id: None };
     ids.into_iter().map(key).collect()
