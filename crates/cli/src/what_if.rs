@@ -1,29 +1,23 @@
 //! `quorate what-if`: the decisions that a change would lead to, on a copy of the metadata.
 
+mod assumptions;
+mod state;
+
 use crate::args::{Parsed, bootstrap, command_config, flag, option};
-use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::quorum::observe::observe;
-use crate::quorum::questions::check_stop;
-use crate::quorum::several::check_one_cluster;
-use crate::shadow::arguments::{Bootstrap, rules};
+use assumptions::Assumptions;
 use clap::{ArgGroup, Command};
-use quorate_base::{NodeId, OffsetAndEpoch};
-use quorate_client::{LiveImage, LiveOptions, Options, Quorum};
+use quorate_base::NodeId;
 use quorate_controller::ControllerConfig;
-use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
-use quorate_ops::stop_node::own_brokers;
+use quorate_ops::StopController;
 use quorate_ops::what_if::{
-    Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, UpgradeQuorum,
-    decommission, fence, memory, upgrade,
+    Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, decommission, fence,
+    memory, upgrade,
 };
-use quorate_ops::{ObservedQuorum, StopController, stop_controller};
 use quorate_protocol::releases::BECOMES_DYNAMIC;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::path::Path;
-use std::time::Duration;
+use state::State;
 
 /// Describes the command line.
 pub fn command() -> Command {
@@ -42,7 +36,7 @@ pub fn command() -> Command {
             option(
                 "config",
                 "FILE",
-                "Properties of the controllers, for min.insync.replicas and unclean.leader.election.enable",
+                "Properties of a broker or controller, for min.insync.replicas and unclean.leader.election.enable",
             )
             .short('c'),
             command_config(),
@@ -60,10 +54,6 @@ pub fn command() -> Command {
 const QUESTIONS: [&str; 6] =
     ["stop", "fence", "upgrade", "decommission", "stop-controller", "partitions"];
 
-/// Timeout for requests to the quorum.
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long another controller may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of partitions that are named for each kind, unless the user requests all.
 const NAMED: usize = 10;
 
@@ -81,13 +71,15 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if parsed.has("dir") {
         parsed.refuse(&["command-config"], "with --dir: no connection is made")?;
     }
-    let mut config = rules(parsed.value("config"))?;
+    let mut assumed = Assumptions::of_file(parsed.value("config"))?;
     let state = State::load(parsed)?;
-    if !parsed.has("config")
-        && let Some(least) = state.quorum.as_ref().and_then(ObservedQuorum::min_insync_replicas)
-    {
-        config.settings.min_insync_replicas = least;
-    }
+    let stops_brokers = match question {
+        "upgrade" => false,
+        "decommission" => true,
+        _ => state.with_other_halves(&ids(value)?).iter().any(|id| state.is_broker(*id)),
+    };
+    let notes = if stops_brokers { assumed.complete(&state) } else { Vec::new() };
+    let config = assumed.config;
     let limit = if parsed.has("list") { usize::MAX } else { NAMED };
     let answer = match question {
         "stop" => Answer::of_stop(&state, &config, &ids(value)?, limit)?,
@@ -108,7 +100,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             state.check_controller(*id)?;
             match state.with_other_halves(&all).len() {
                 1 => state.answer_for_controller(*id)?,
-                _ => Answer::of_stop(&state, &config, &all, limit)?,
+                _ => Answer::of_stop(&state, &config, &all, limit)?.with_controller_at_top(),
             }
         }
     };
@@ -117,9 +109,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         let mut out = answer.json;
         out["as_of"] = json!({ "offset": at.offset, "epoch": at.epoch });
         out["nothing_against_it"] = json!(answer.fine);
+        out["notes"] = json!(notes);
         outln!("{out:#}");
     } else {
-        outln!("as of {at}\n{}", answer.text);
+        let notes = String::from_iter(notes.iter().map(|it| format!("note: {it}\n")));
+        outln!("as of {at}\n{}{notes}", answer.text);
     }
     match answer.fine {
         true => Ok(()),
@@ -156,144 +150,6 @@ fn ids(list: &str) -> Result<Vec<NodeId>, Failure> {
         id.ok_or_else(|| Failure::usage(format!("{text} is not a node id: a number from 0")))
     };
     list.split(',').map(parse).collect()
-}
-
-/// The cluster state that the questions are about.
-struct State {
-    image: Image,
-    at: OffsetAndEpoch,
-    /// `None` if the metadata was read from a directory.
-    quorum: Option<ObservedQuorum>,
-    is_static: bool,
-    client: Options,
-}
-
-impl State {
-    fn load(args: &Parsed) -> Result<State, Failure> {
-        match (Bootstrap::unless(args, args.has("dir"))?, args.value("dir")) {
-            (Some(bootstrap), None) => {
-                let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
-                State::of_quorum(&bootstrap, client)
-            }
-            (None, Some(dir)) => State::of_directory(Path::new(dir)),
-            _ => Err(Failure::usage("one of --bootstrap and --dir is needed")),
-        }
-    }
-
-    fn of_quorum(bootstrap: &Bootstrap, client: Options) -> Result<State, Failure> {
-        let addresses = bootstrap.controllers(&client);
-        let mut live = LiveImage::new(LiveOptions::anonymous(addresses.clone(), client.clone()));
-        live.catch_up(TIMEOUT)?;
-        let client = Options { connect_timeout: CONNECT_TIMEOUT, ..client };
-        let quorum = Quorum::new(addresses, client.clone(), TIMEOUT);
-        let observed = observe(&quorum)?;
-        check_one_cluster(&quorum, &observed.cluster_id)?;
-        Ok(State {
-            image: live.image().clone(),
-            at: live.applied(),
-            is_static: observed.is_static(),
-            quorum: Some(observed),
-            client,
-        })
-    }
-
-    fn of_directory(dir: &Path) -> Result<State, Failure> {
-        let found = inspect(&InspectOptions::of(dir));
-        let end = found.log_end().offset.max(found.committed_end());
-        let Some(loaded) = found.log.image else {
-            return Err(Failure::failed(format!(
-                "no metadata can be read from {}; `quorate fsck` says why",
-                dir.display()
-            )));
-        };
-        let ends_early = found.log.damaged.is_some() || loaded.at.offset < end;
-        if ends_early && found.findings.iter().any(|it| it.severity().is_problem()) {
-            return Err(Failure::failed(format!(
-                "the log in {} can be read only up to {}, so the answer would ignore later changes; `quorate fsck` says why",
-                dir.display(),
-                loaded.at
-            )));
-        }
-        let is_static = found.log.kraft_version == 0;
-        Ok(State {
-            image: loaded.image,
-            at: loaded.at,
-            quorum: None,
-            is_static,
-            client: Options::default(),
-        })
-    }
-
-    fn voters(&self) -> impl Iterator<Item = NodeId> {
-        self.quorum.iter().flat_map(|it| it.voters.keys().copied())
-    }
-
-    fn voting(&self) -> UpgradeQuorum {
-        let silent = self.quorum.iter().flat_map(|quorum| {
-            let others = quorum.voters.values().filter(|it| it.key.id != quorum.leader_id);
-            others.filter(|it| !it.fetched_within(quorum.fetch_timeout())).map(|it| it.key.id)
-        });
-        let (voters, silent) = (self.voters().collect(), silent.collect());
-        UpgradeQuorum { voters, is_static: self.is_static, silent }
-    }
-
-    /// These nodes, and whatever stops with them: the broker and the controller of a combined node stop together.
-    fn with_other_halves(&self, ids: &[NodeId]) -> Vec<NodeId> {
-        let combined = self.quorum.iter().flat_map(|it| own_brokers(it, &it.reports));
-        let stopped = combined.filter(|(one, other)| ids.contains(one) || ids.contains(other));
-        let halves = stopped.flat_map(|(one, other)| [one, other]).filter(|it| !ids.contains(it));
-        let known = halves.filter(|it| self.is_broker(*it) || self.is_controller(*it));
-        ids.iter().copied().chain(known).collect()
-    }
-
-    fn answer_for_controller(&self, id: NodeId) -> Result<Answer, InvalidQuestion> {
-        let unknown = || {
-            InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned())
-        };
-        let observed = self.quorum.as_ref().ok_or_else(unknown)?;
-        let mut answer = Answer::of_controller(&stop_controller(observed, id));
-        if let Err(why) = check_stop(observed, &self.client, id) {
-            answer.fine = false;
-            answer.text += &format!("BUT DO NOT STOP IT NOW: {why}\n");
-            answer.json["obstacle"] = json!(why);
-        }
-        Ok(answer)
-    }
-
-    /// Voters, and controllers that registered (metadata.version 3.7 and later).
-    fn is_controller(&self, id: NodeId) -> bool {
-        let voters: Vec<NodeId> = self.voters().collect();
-        let is_registered = self.image.cluster.controller(id).is_some();
-        voters.contains(&id)
-            || (is_registered && !quorate_controller::is_replaced(&self.image, &voters, id))
-    }
-
-    fn is_broker(&self, id: NodeId) -> bool {
-        self.image.cluster.broker(id).is_some()
-    }
-
-    /// A broker reads the metadata too. To call it "a controller without a vote" would sound as if it
-    /// could be stopped without harm.
-    fn check_controller(&self, id: NodeId) -> Result<(), InvalidQuestion> {
-        if self.quorum.is_none() || self.is_controller(id) {
-            return Ok(());
-        }
-        Err(InvalidQuestion(match self.is_broker(id) {
-            true => format!(
-                "node {id} is a broker, not a controller; `--stop {id}` shows what stopping it does"
-            ),
-            false => self.unknown(id),
-        }))
-    }
-
-    fn unknown(&self, id: NodeId) -> String {
-        let brokers: Vec<NodeId> = self.image.cluster.brokers().map(|it| it.id).collect();
-        let registered = self.image.cluster.controllers().map(|it| it.id);
-        let controllers: BTreeSet<NodeId> = self.voters().chain(registered).collect();
-        format!(
-            "no node has the id {id}; the brokers are {brokers:?}, the controllers {controllers:?}"
-        )
-    }
 }
 
 /// The result to print.
@@ -392,6 +248,14 @@ impl Answer {
             );
         }
         Ok(answer)
+    }
+
+    /// The JSON of `--stop-controller` has the same fields for each kind of node.
+    fn with_controller_at_top(mut self) -> Answer {
+        for (name, value) in self.json["controller"].as_object().cloned().unwrap_or_default() {
+            self.json[name] = value;
+        }
+        self
     }
 
     fn of_upgrade(it: &Upgrade) -> Answer {

@@ -2,9 +2,10 @@
 
 use crate::support::{Answer, Process, decides, free_ports, quorate, wait_for};
 use quorate_base::{NodeId, Uuid};
-use quorate_client::{Admin, NewTopic};
+use quorate_client::{Admin, NewTopic, Options};
 use quorate_controller::is_replaced;
 use quorate_protocol::records::RegisterBrokerRecord;
+use quorate_server::survey::questions::reports_at;
 use quorate_storage::{Disk, FileDisk, read_properties};
 use quorate_testkit::SimulatedBroker;
 use std::fs::{self, File, Permissions};
@@ -367,6 +368,8 @@ fn safe_to_stop_considers_the_broker() {
     says(what_if("--stop", "1"), 1, "THE QUORUM LOSES ITS MAJORITY");
     says(what_if("--stop", "10001"), 1, "as brokers: [1]");
     says(what_if("--stop-controller", "10001"), 1, "as brokers: [1]");
+    let json = quorate(&["what-if", "--stop-controller", "10001", "--json", "-b", &node.address]);
+    says(json, 1, "\"controller\": 10001");
     says(
         quorate(&["what-if", "--stop", "1", "-b", &node.address]),
         1,
@@ -374,6 +377,24 @@ fn safe_to_stop_considers_the_broker() {
     );
     brokers[1].want_fence().unwrap();
     says(ask("10001"), 3, "Wait until their other replicas are in sync");
+}
+
+/// The metadata shows a crashed broker as working until its session ends.
+#[test]
+fn controller_reports_that_its_broker_has_crashed() {
+    let node = Combined::formatted();
+    node.configure("broker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500");
+    let _server = node.start();
+    let broker = node.await_broker(0);
+    let reports = |is_unsettled| {
+        let all = reports_at(std::slice::from_ref(&node.address), &Options::default());
+        all.into_values().flatten().find(|it| it.is_own_broker_unsettled == is_unsettled)
+    };
+    wait_for("the broker has run for a whole session", || reports(false));
+    signal("-KILL", broker);
+    wait_for("the controller reports the crash", || reports(true));
+    wait_for("the next broker has run for a whole session", || reports(false));
+    assert_eq!(node.read("starts").lines().count(), 2);
 }
 
 #[test]

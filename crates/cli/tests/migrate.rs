@@ -1,7 +1,7 @@
 //! `quorate migrate`, `status` and `quorum safe-to-stop` as their users see them: texts and exit codes. With Kafka's controllers it is
 //! tested in `interop`.
 
-use crate::support::{Node, Server, quorate};
+use crate::support::{Node, Server, active_broker, quorate};
 
 fn lone() -> (Node, Server, String) {
     let node = Node::standalone(1);
@@ -49,6 +49,7 @@ fn a_plan_refuses_what_is_unsafe_and_says_what_is_done_otherwise() {
     let answer = quorate(&[&plan[..], &["-c", &file, "--accept-outage"]].concat());
     assert_eq!(answer.exit_code, 0, "{answer:?}");
     assert!(answer.out.contains(&format!("kafka-server-start.sh {file}")), "{answer:?}");
+    answer.assert_out(0, "safe-to-stop 1 --wait --accept-outage");
 
     // Another cluster's directory, and a policy that nobody would enforce.
     let meta = node.dir().join("meta.properties");
@@ -80,5 +81,18 @@ fn wrong_usage_ends_with_2_and_says_what_is_missing() {
         let answer = quorate(args);
         assert_eq!(answer.exit_code, 2, "{args:?}: {answer:?}");
         assert!(answer.err.contains(hint), "{args:?}: {answer:?}");
+    }
+}
+
+#[test]
+fn new_controller_may_not_have_a_brokers_id() {
+    let (_node, server, bootstrap) = lone();
+    active_broker(&server.await_active());
+    for (id, is_refused) in [(11, true), (12, false)] {
+        let new = Node::dynamic(id);
+        let answer =
+            quorate(&["migrate", "plan", "--to-kafka", "-b", &bootstrap, "-c", &new.file()]);
+        let refusal = format!("REFUSED node {id}: a registered broker has the same id");
+        assert_eq!(answer.out.contains(&refusal), is_refused, "{answer:?}");
     }
 }

@@ -402,6 +402,22 @@ fn controller_is_not_stopped_if_it_would_refuse_its_directories() {
     );
 }
 
+/// Kafka's broker exits when a controller with its id leads. An observer stands for the broker, because both only fetch.
+#[test]
+fn controller_with_the_id_of_another_process_is_not_added() {
+    let leader = support::running::alone(&[]);
+    let (other, new) = (leader.observer(2), leader.observer(2));
+    let add = |more: &[&str]| {
+        let line = ["quorum", "-b", &leader.address, "add-controller", "-c", &new.node.file()];
+        quorate(&[&line[..], more].concat())
+    };
+    let is_refused =
+        || add(&["--dry-run"]).err.contains("another process fetches with the same id");
+    support::wait_for("it is refused", || is_refused().then_some(()));
+    other.stop();
+    support::wait_for("it is added", || (add(&[]).exit_code == 0).then_some(()));
+}
+
 fn added(leader: &support::running::Running, id: i32) -> support::running::Running {
     let new = leader.observer(id);
     let line = ["quorum", "-b", &leader.address, "add-controller", "-c", &new.node.file()];

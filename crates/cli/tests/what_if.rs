@@ -64,3 +64,18 @@ fn controller_that_observes_is_no_reason_to_raise_the_level() {
     let answer = quorate(&["quorum", "status", "-b", &leader.address]);
     assert!(answer.exit_code == 0 && !answer.err.contains("To raise it"), "{answer:?}");
 }
+
+/// Without eligible leader replicas, the metadata has no default for all brokers.
+#[test]
+fn min_insync_replicas_may_be_in_a_brokers_file() {
+    let leader = alone(&["broker.session.timeout.ms=600000"]);
+    let _brokers = [11, 12].map(|id| leader.broker(id, 1));
+    leader.create("orders", &[11, 12]);
+    let ask = ["what-if", "-b", &leader.address, "--stop", "11"];
+    quorate(&ask).assert_out(0, "note: this assumes min.insync.replicas=1");
+    let file = leader.node.dir().with_extension("broker");
+    std::fs::write(&file, "process.roles=broker\nnode.id=11\ncontroller.listener.names=CONTROLLER\nmin.insync.replicas=2\n").unwrap();
+    let answer = quorate(&[&ask[..], &["--config", file.to_str().unwrap()]].concat());
+    answer.assert_out(1, "1 partition(s) below min.insync.replicas");
+    assert!(!answer.out.contains("note:"), "{answer:?}");
+}

@@ -86,6 +86,13 @@ pub struct ControllerInfo {
     pub settings: BTreeMap<String, Setting>,
 }
 
+impl ControllerInfo {
+    /// The node's `min.insync.replicas`; `None` if this client may not see it.
+    pub fn min_insync_replicas(&self) -> Option<i32> {
+        self.settings.get("min.insync.replicas")?.value.as_ref()?.parse().ok()
+    }
+}
+
 /// The program that a controller runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
@@ -131,7 +138,7 @@ impl ObservedQuorum {
 
     /// The leader's `min.insync.replicas`, which applies to topics without their own value; `None` if it is not known.
     pub fn min_insync_replicas(&self) -> Option<i32> {
-        self.info(self.leader_id)?.settings.get("min.insync.replicas")?.value.as_ref()?.parse().ok()
+        self.info(self.leader_id)?.min_insync_replicas()
     }
 
     /// Reads the leader's response to DescribeQuorum, which arrived at `now_ms` of this machine's clock. No controller has

@@ -136,6 +136,8 @@ pub struct NodeReport {
     pub fast_fencing: FencingReport,
     /// The broker that it runs, if it is a combined node.
     pub own_broker: Option<NodeId>,
+    /// True if that broker does not run, or was started so recently that the session of the previous process may still last.
+    pub is_own_broker_unsettled: bool,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.

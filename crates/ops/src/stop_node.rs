@@ -57,12 +57,26 @@ pub fn own_brokers(observed: &ObservedQuorum, reports: &Reports) -> BTreeMap<Nod
     reports.iter().filter_map(of).collect()
 }
 
+/// The brokers that the metadata still lists as working, although they may have crashed or hang. The controller fences such a broker
+/// only when its session ends.
+pub fn doubtful_brokers(observed: &ObservedQuorum, image: &Image) -> Vec<NodeId> {
+    let reports = || observed.reports.values().flatten().map(|it| &it.report);
+    let is_unsettled =
+        |id| reports().any(|it| it.own_broker == Some(id) && it.is_own_broker_unsettled);
+    let has_stopped_fetching = |id| {
+        let mut replicas = observed.observers.iter().filter(|it| it.key.id == id).peekable();
+        replicas.peek().is_some() && !replicas.any(|it| it.fetched_within(observed.fetch_timeout()))
+    };
+    let working = image.cluster.brokers().filter(|it| it.is_active()).map(|it| it.id);
+    working.filter(|id| is_unsettled(*id) || has_stopped_fetching(*id)).collect()
+}
+
 /// Whether the broker of the combined node with controller `id` may stop, with the reason. A controller is back after a second,
 /// and its broker after minutes. `accept_outage`: partitions may stop working if they have all their replicas, because waiting
 /// does not help then.
 pub fn may_stop_broker(
     (image, config): (&Image, &ControllerConfig),
-    own_brokers: &BTreeMap<NodeId, NodeId>,
+    observed: &ObservedQuorum,
     (id, broker): (NodeId, NodeId),
     accept_outage: bool,
 ) -> Result<String, String> {
@@ -72,8 +86,15 @@ pub fn may_stop_broker(
         return Ok(format!("Its broker {broker} stops too, but is already unavailable"));
     }
     let with = format!("broker {broker} stops with controller {id}");
-    if let Some(down) = own_brokers.values().copied().find(|it| !works(*it)) {
+    if let Some(down) =
+        own_brokers(observed, &observed.reports).into_values().find(|it| !works(*it))
+    {
         return Err(format!("{with}, and broker {down} of another combined node is not back yet"));
+    }
+    if let Some(other) = doubtful_brokers(observed, image).into_iter().find(|it| *it != broker) {
+        return Err(format!(
+            "{with}, and broker {other} has just ended, started, or stopped fetching. Wait until it works again, or is fenced"
+        ));
     }
     let effect = fence(image, config, &[broker]).map_err(|why| why.to_string())?;
     let mut harmed = [effect.offline, effect.unclean, effect.under_min_isr].concat();
@@ -102,7 +123,9 @@ pub fn may_stop_broker(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::quorum::tests::{quorum, replica};
     use crate::report::NodeReport;
+    use quorate_base::ReplicaKey;
     use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
     use quorate_protocol::records::RegisterBrokerRecord;
 
@@ -121,23 +144,37 @@ mod tests {
         assert_eq!(others_can_log_in(&reports, NodeId(2)), Ok(()));
     }
 
+    /// The answer for the node with broker 1. The other combined node has broker 2.
+    fn verdict(
+        fenced: bool,
+        is_own_broker_unsettled: bool,
+        fetched_ms_ago: u64,
+    ) -> Result<String, String> {
+        let mut image = Image::empty();
+        for (broker_id, fenced) in [(1, false), (2, fenced)] {
+            let broker = RegisterBrokerRecord { broker_id, fenced, ..Default::default() };
+            image.apply(&broker.into()).unwrap();
+        }
+        let mut observed = quorum(&[]);
+        let own_broker = Some(NodeId(2));
+        observed.reports =
+            with(10_002, NodeReport { own_broker, is_own_broker_unsettled, ..Default::default() });
+        let key = ReplicaKey { id: NodeId(2), directory_id: None };
+        observed.observers.push(replica(key, Some(fetched_ms_ago)));
+        let config = ControllerConfig::default();
+        may_stop_broker((&image, &config), &observed, (NodeId(10_001), NodeId(1)), true)
+    }
+
     #[test]
     fn broker_of_the_last_node_must_be_back() {
-        let brokers = [(NodeId(10_002), NodeId(2))].into();
-        for fenced in [true, false] {
-            let mut image = Image::empty();
-            for (broker_id, fenced) in [(1, false), (2, fenced)] {
-                image
-                    .apply(&RegisterBrokerRecord { broker_id, fenced, ..Default::default() }.into())
-                    .unwrap();
-            }
-            let verdict = may_stop_broker(
-                (&image, &ControllerConfig::default()),
-                &brokers,
-                (NodeId(10_001), NodeId(1)),
-                true,
-            );
-            assert_eq!(verdict.is_err(), fenced, "{verdict:?}");
+        assert!(verdict(false, false, 0).is_ok());
+        assert!(verdict(true, false, 0).is_err_and(|it| it.contains("is not back yet")));
+    }
+
+    #[test]
+    fn broker_that_has_just_crashed_or_hangs_does_not_count() {
+        for verdict in [verdict(false, true, 0), verdict(false, false, 5000)] {
+            assert!(verdict.is_err_and(|it| it.contains("broker 2 has just ended")));
         }
     }
 

@@ -23,6 +23,21 @@ pub fn may_add(observed: &ObservedQuorum, key: ReplicaKey) -> Result<(), String>
     can_commit(observed, observed.voters.len() + 1, None)
 }
 
+/// Fails if another process fetches with the id of this future voter. No leader checks that, and Kafka's broker exits when a
+/// controller with its id leads.
+pub fn has_own_id(observed: &ObservedQuorum, key: ReplicaKey) -> Result<(), String> {
+    let mut others = observed.observers.iter().filter(|it| it.key.id == key.id && it.key != key);
+    let is_known = observed.observers.iter().any(|it| it.key == key);
+    match others.find(|it| is_known && it.fetched_within(observed.fetch_timeout())) {
+        None => Ok(()),
+        Some(other) => Err(format!(
+            "another process fetches with the same id ({}). If it is a broker, it would exit when this controller leads: give \
+             the controller an id of its own. If it is an earlier controller, stop it and try again",
+            other.key
+        )),
+    }
+}
+
 /// Why the leader would not remove this replica from the voters.
 pub fn may_remove(observed: &ObservedQuorum, key: ReplicaKey) -> Result<(), String> {
     must_be_dynamic(observed)?;
@@ -77,7 +92,7 @@ fn can_commit(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::tests::quorum;
+    use crate::quorum::tests::{quorum, replica};
     use quorate_base::Uuid;
 
     /// Voter 3 is down, and node 4 observes.
@@ -104,6 +119,17 @@ mod tests {
         assert_refused(may_add(&observed, other_disk), "no process with that directory");
         observed.finalized.insert("kraft.version".to_owned(), 0);
         assert_refused(may_add(&observed, key(4)), "kraft.version is 0");
+    }
+
+    #[test]
+    fn id_of_a_running_broker_is_refused() {
+        let (mut observed, key) = observed();
+        assert_eq!(has_own_id(&observed, key(4)), Ok(()));
+        let broker = ReplicaKey { directory_id: Some(Uuid::from_u128(8)), ..key(4) };
+        observed.observers.push(replica(broker, Some(9000)));
+        assert_eq!(has_own_id(&observed, key(4)), Ok(()), "it has stopped");
+        observed.observers.push(replica(broker, Some(500)));
+        assert_refused(has_own_id(&observed, key(4)), "the same id");
     }
 
     #[test]

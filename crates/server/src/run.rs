@@ -159,8 +159,10 @@ fn start_and_wait(
             }
             let (views, published) = (server.views.clone(), server.published.clone());
             let telemetry = server.context.telemetry.clone();
-            let broker = combined
-                .map(|it| SupervisedBroker::start(it, cluster_id, views, published, telemetry));
+            let session = config.controller.broker_session_timeout;
+            let broker = combined.map(|it| {
+                SupervisedBroker::start(it, cluster_id, session, views, published, telemetry)
+            });
             Ok(server.serve(runtimes, bound, config.node_id, broker.transpose()?))
         }
         Err(error) => {

@@ -1,7 +1,7 @@
 //! `quorate quorum add-controller` and `remove-controller` (KIP-853).
 
 use super::leader::{quorum_of, refused};
-use super::observe::observe_from;
+use super::observe::{observe_from, of_leader};
 use super::{node_id, questions};
 use crate::args::Parsed;
 use crate::failure::Failure;
@@ -10,8 +10,9 @@ use quorate_client::{ClientError, DescribedQuorum, Quorum, host_port};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
 use quorate_ops::names::printable;
+use quorate_ops::report::{NodeReport, Question};
 use quorate_ops::stop_node::enough_can_vote;
-use quorate_ops::voter_changes::{leader_removes_unchecked, may_add, may_remove};
+use quorate_ops::voter_changes::{has_own_id, leader_removes_unchecked, may_add, may_remove};
 use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
@@ -153,7 +154,8 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
     let what = format!("controller {id} with directory id {directory} and endpoints: ");
     let what = what + &endpoints.join(", ");
     let mut described = quorum.describe()?;
-    check_addition(&quorum, &voter)?;
+    check_addition(&quorum, &of_leader(&mut described), &voter)
+        .map_err(|why| Failure { message: format!("refused, because {why}"), exit_code: 3 })?;
     if args.has("dry-run") {
         check_as_leader(&quorum, &mut described, &voter)
             .map_err(|why| Failure::failed(format!("cannot add {what}: {why}")))?;
@@ -166,29 +168,30 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
-fn check_addition(quorum: &Quorum, voter: &NewVoter) -> Result<(), Failure> {
-    let first = voter.listeners.first().map(|it| host_port(&it.host, it.port));
+/// The checks that no leader makes, or only Quorate's.
+fn check_addition(
+    quorum: &Quorum,
+    observed: &ObservedQuorum,
+    voter: &NewVoter,
+) -> Result<(), String> {
+    let id = voter.id;
+    has_own_id(observed, ReplicaKey { id, directory_id: Some(voter.directory_id) })?;
+    let Some(address) = voter.listeners.first().map(|it| host_port(&it.host, it.port)) else {
+        return Ok(());
+    };
+    // Only the leader has to reach it.
+    let Ok(mut connection) = questions::connect(&address, quorum.options()) else { return Ok(()) };
     // Kafka's leader would make it a voter, and the broker would exit.
-    let is_broker =
-        |at: &&String| questions::connect(at, quorum.options()).is_ok_and(|it| it.is_broker());
-    if let Some(address) = first.as_ref().filter(is_broker) {
-        let message = format!(
-            "refused, because a broker responds at {address}. Only a controller can be a voter: name the controller's file with --config"
-        );
-        return Err(Failure { message, exit_code: 3 });
+    if connection.is_broker() {
+        return Err(format!(
+            "a broker responds at {address}. Only a controller can be a voter: name the controller's file with --config"
+        ));
     }
-    let reports = questions::reports_at(first.as_slice(), quorum.options());
-    match reports.into_values().flatten().find_map(|it| it.unwritable) {
+    // A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
+    let report = questions::ask::<NodeReport>(&mut connection, Question::Report);
+    match report.ok().and_then(|it| it.unwritable) {
         None => Ok(()),
-        Some(why) => Err(Failure {
-            message: format!(
-                "refused, because controller {} could not save a vote: {}",
-                voter.id,
-                printable(&why)
-            ),
-            exit_code: 3,
-        }),
+        Some(why) => Err(format!("controller {id} could not save a vote: {}", printable(&why))),
     }
 }
 
@@ -209,7 +212,9 @@ pub fn check_address(quorum: &Quorum, cluster_id: &str, voter: &NewVoter) -> Res
     let (id, Some(first)) = (voter.id, voter.listeners.first()) else { return Ok(()) };
     let address = host_port(&first.host, first.port);
     let is_other = questions::connect(&address, quorum.options())
-        .and_then(|mut it| it.is_other_node(cluster_id, id).map_err(|it| it.to_string()))
+        .and_then(|mut it| {
+            Ok(it.is_broker() || it.is_other_node(cluster_id, id).map_err(|it| it.to_string())?)
+        })
         .map_err(|why| format!("node {id} cannot be reached at {address} ({why})"))?;
     if is_other {
         return Err(format!("a broker or another controller than {id} responds at {address}"));

@@ -166,10 +166,11 @@ fn beyond_vote(
     live.catch_up(time).map_err(|why| {
         format!("broker {broker} stops too, and its partitions cannot be read: {why}")
     })?;
+    // The controller of a combined node has the same file as its broker.
     let mut config = ControllerConfig::default();
     if let Some(least) = observed.min_insync_replicas() {
         config.settings.min_insync_replicas = least;
     }
-    may_stop_broker((live.image(), &config), &brokers, (id, broker), accept_outage)
+    may_stop_broker((live.image(), &config), observed, (id, broker), accept_outage)
         .map(|it| format!(". {it}"))
 }

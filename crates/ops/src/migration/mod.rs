@@ -16,6 +16,7 @@ use crate::quorum::list;
 use crate::{ObservedQuorum, Program};
 use quorate_base::NodeId;
 use quorate_config::{Properties, ServerConfig};
+use quorate_metadata::Image;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -119,6 +120,9 @@ pub fn plan(request: Request<'_>) -> Plan {
     if method == Method::GrowAndShrink {
         check_growth(observed, &of_new, &old, &of_voters, &mut findings);
     }
+    if let ReadMetadata::Complete(image) = &metadata {
+        of_new.iter().for_each(|file| check_id(image, file, &mut findings));
+    }
     quorum_checks::check(observed, &old, method, to_kafka, accept_outage, &mut findings);
     metadata_checks::check(metadata, to_kafka, &mut findings);
     for file in &files {
@@ -132,7 +136,7 @@ pub fn plan(request: Request<'_>) -> Plan {
     if let Some(file) = command_config {
         bootstrap += &format!(" --command-config {file}");
     }
-    let commands = steps::Commands { observed, to_kafka, bootstrap };
+    let commands = steps::Commands { observed, to_kafka, accept_outage, bootstrap };
     let steps = match method {
         Method::InPlace => commands.replace_in_place(&old, &of_voters),
         Method::GrowAndShrink => commands.grow_and_shrink(&old, &of_new),
@@ -216,6 +220,17 @@ fn check_growth(
                  Stop it before you remove it",
             );
         }
+    }
+}
+
+/// A node with both roles may be that broker.
+fn check_id(image: &Image, file: &NodeFile, findings: &mut Findings) {
+    let is_broker =
+        file.properties.get("process.roles").is_some_and(|it| it.value.contains("broker"));
+    if !is_broker && image.cluster.broker(file.id).is_some() {
+        let text = "a registered broker has the same id, and Kafka's broker exits when a controller with its id leads. Give the \
+                    controller an id of its own, or unregister that broker if it is gone for good";
+        findings.add(Refusal, &format!("node {}", file.id), text);
     }
 }
 

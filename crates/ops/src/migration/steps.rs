@@ -31,6 +31,7 @@ impl Step {
 pub(super) struct Commands<'a> {
     pub observed: &'a ObservedQuorum,
     pub to_kafka: bool,
+    pub accept_outage: bool,
     /// `host:port,...`, and the option that says how to connect.
     pub bootstrap: String,
 }
@@ -85,7 +86,9 @@ impl Commands<'_> {
 
     fn ask(&self, id: NodeId) -> Step {
         let bootstrap = &self.bootstrap;
-        let command = format!("quorate quorum safe-to-stop {id} --wait --bootstrap {bootstrap}");
+        let consent = if self.accept_outage { " --accept-outage" } else { "" };
+        let command =
+            format!("quorate quorum safe-to-stop {id} --wait{consent} --bootstrap {bootstrap}");
         Step::new(id, &format!("ask whether the quorum can spare node {id} now"), Some(command))
     }
 

@@ -16,6 +16,7 @@ use quorate_storage::{LOCK, META_PROPERTIES, lock_holder};
 use std::io;
 use std::process::Child;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -50,6 +51,7 @@ impl SupervisedBroker {
     pub fn start(
         node: CombinedNode,
         cluster_id: String,
+        session_timeout: Duration,
         views: watch::Receiver<Option<Arc<CoreView>>>,
         published: watch::Receiver<PublishedImage>,
         telemetry: Arc<Telemetry>,
@@ -65,7 +67,16 @@ impl SupervisedBroker {
         let (orders, order) = watch::channel(Order::Run);
         let stops_within = node.stop_timeout.saturating_add(OTHER_BROKERS + PAUSE_MIN);
         telemetry.supervised_broker.get_or_init(|| broker);
-        let supervisor = Supervisor { node, cluster_id, files, views, published, telemetry, order };
+        let supervisor = Supervisor {
+            node,
+            cluster_id,
+            session_timeout,
+            files,
+            views,
+            published,
+            telemetry,
+            order,
+        };
         // The kernel sends the broker SIGTERM when this thread ends.
         let thread = std::thread::Builder::new().name("quorate-broker".to_owned());
         thread.spawn(move || supervisor.run())?;
@@ -97,6 +108,7 @@ fn next_pause(last: Duration, ran_for: Duration) -> Duration {
 struct Supervisor {
     node: CombinedNode,
     cluster_id: String,
+    session_timeout: Duration,
     files: BrokerFiles,
     views: watch::Receiver<Option<Arc<CoreView>>>,
     published: watch::Receiver<PublishedImage>,
@@ -110,7 +122,12 @@ impl Supervisor {
         let mut pause = Duration::ZERO;
         while let Some(mut broker) = self.start_when_possible() {
             let started = Instant::now();
-            self.wait(Order::Run, || !matches!(broker.try_wait(), Ok(None)));
+            self.wait(Order::Run, || {
+                let runs = matches!(broker.try_wait(), Ok(None));
+                let is_settled = runs && started.elapsed() > self.session_timeout;
+                self.telemetry.is_broker_settled.store(is_settled, Relaxed);
+                !runs
+            });
             match (broker.try_wait(), self.is(Order::Run)) {
                 (Ok(Some(status)), true) => {
                     pause = next_pause(pause, started.elapsed());

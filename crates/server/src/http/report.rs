@@ -46,6 +46,8 @@ impl HttpState {
             lack_replicas: problems.at_min_isr + problems.under_replicated,
             fast_fencing: self.fencing(view.as_deref()),
             own_broker: telemetry.supervised_broker.get().copied(),
+            is_own_broker_unsettled: telemetry.supervised_broker.get().is_some()
+                && !telemetry.is_broker_settled.load(std::sync::atomic::Ordering::Relaxed),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
                 .iter()

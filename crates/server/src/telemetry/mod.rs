@@ -100,6 +100,9 @@ pub struct Telemetry {
     pub unreachable_brokers: Counter,
     /// The broker of a combined node.
     pub supervised_broker: OnceLock<NodeId>,
+    /// Whether that broker has run for longer than a session lasts. Until then, the registration of a process that has crashed may
+    /// look like its own.
+    pub is_broker_settled: AtomicBool,
     /// The driver of a migration from ZooKeeper; `None` on a node without its setting.
     pub zk_migration: tokio::sync::watch::Sender<Option<quorate_zk_migration::Status>>,
     stopping: AtomicBool,
@@ -126,6 +129,7 @@ impl Telemetry {
             incidents: Incidents::new(clock),
             unreachable_brokers: Counter::default(),
             supervised_broker: OnceLock::new(),
+            is_broker_settled: AtomicBool::new(false),
             zk_migration: tokio::sync::watch::Sender::default(),
             stopping: AtomicBool::new(false),
         })

@@ -1,0 +1,179 @@
+//! The cluster that `quorate what-if` asks about: a running quorum, or a directory.
+
+use super::Answer;
+use crate::args::Parsed;
+use crate::command_config::client_options;
+use crate::failure::Failure;
+use crate::quorum::observe::{ask_each, observe};
+use crate::quorum::questions::check_stop;
+use crate::quorum::several::check_one_cluster;
+use crate::shadow::arguments::Bootstrap;
+use quorate_base::{NodeId, OffsetAndEpoch};
+use quorate_client::{Brokers, LiveImage, LiveOptions, Options, Quorum};
+use quorate_inspect::{InspectOptions, inspect};
+use quorate_metadata::Image;
+use quorate_ops::stop_node::own_brokers;
+use quorate_ops::what_if::{InvalidQuestion, UpgradeQuorum};
+use quorate_ops::{ObservedQuorum, stop_controller};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+/// Timeout for requests to the quorum.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long another controller, or a broker, may take to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The cluster state that the questions are about.
+pub(super) struct State {
+    pub image: Image,
+    pub at: OffsetAndEpoch,
+    /// `None` if the metadata was read from a directory.
+    pub quorum: Option<ObservedQuorum>,
+    is_static: bool,
+    client: Options,
+    /// The addresses that the user named, if they are those of brokers.
+    brokers: Vec<String>,
+}
+
+impl State {
+    pub fn load(args: &Parsed) -> Result<State, Failure> {
+        match (Bootstrap::unless(args, args.has("dir"))?, args.value("dir")) {
+            (Some(bootstrap), None) => {
+                let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
+                State::of_quorum(&bootstrap, client)
+            }
+            (None, Some(dir)) => State::of_directory(Path::new(dir)),
+            _ => Err(Failure::usage("one of --bootstrap and --dir is needed")),
+        }
+    }
+
+    fn of_quorum(bootstrap: &Bootstrap, client: Options) -> Result<State, Failure> {
+        let addresses = bootstrap.controllers(&client);
+        let mut live = LiveImage::new(LiveOptions::anonymous(addresses.clone(), client.clone()));
+        live.catch_up(TIMEOUT)?;
+        let client = Options { connect_timeout: CONNECT_TIMEOUT, ..client };
+        let named = bootstrap.addresses.iter().filter(|it| !addresses.contains(it));
+        let brokers = named.cloned().collect();
+        let quorum = Quorum::new(addresses, client.clone(), TIMEOUT);
+        let observed = observe(&quorum)?;
+        check_one_cluster(&quorum, &observed.cluster_id)?;
+        Ok(State {
+            image: live.image().clone(),
+            at: live.applied(),
+            is_static: observed.is_static(),
+            quorum: Some(observed),
+            client,
+            brokers,
+        })
+    }
+
+    fn of_directory(dir: &Path) -> Result<State, Failure> {
+        let found = inspect(&InspectOptions::of(dir));
+        let end = found.log_end().offset.max(found.committed_end());
+        let Some(loaded) = found.log.image else {
+            return Err(Failure::failed(format!(
+                "no metadata can be read from {}; `quorate fsck` says why",
+                dir.display()
+            )));
+        };
+        let ends_early = found.log.damaged.is_some() || loaded.at.offset < end;
+        if ends_early && found.findings.iter().any(|it| it.severity().is_problem()) {
+            return Err(Failure::failed(format!(
+                "the log in {} can be read only up to {}, so the answer would ignore later changes; `quorate fsck` says why",
+                dir.display(),
+                loaded.at
+            )));
+        }
+        let is_static = found.log.kraft_version == 0;
+        Ok(State {
+            image: loaded.image,
+            at: loaded.at,
+            quorum: None,
+            is_static,
+            client: Options::default(),
+            brokers: Vec::new(),
+        })
+    }
+
+    /// The highest `min.insync.replicas` of the running brokers. `None` if none of them could be asked.
+    pub fn brokers_min_insync_replicas(&self) -> Option<i32> {
+        let options = Options { request_timeout: CONNECT_TIMEOUT, ..self.client.clone() };
+        let brokers = Brokers::connect(self.brokers.clone(), options.clone()).ok()?;
+        let asking = Quorum::new(self.brokers.clone(), options, CONNECT_TIMEOUT);
+        let all = ask_each(&asking, brokers.addresses().clone()).into_values();
+        all.filter_map(|it| it.info.ok()?.min_insync_replicas()).max()
+    }
+
+    fn voters(&self) -> impl Iterator<Item = NodeId> {
+        self.quorum.iter().flat_map(|it| it.voters.keys().copied())
+    }
+
+    pub fn voting(&self) -> UpgradeQuorum {
+        let silent = self.quorum.iter().flat_map(|quorum| {
+            let others = quorum.voters.values().filter(|it| it.key.id != quorum.leader_id);
+            others.filter(|it| !it.fetched_within(quorum.fetch_timeout())).map(|it| it.key.id)
+        });
+        let (voters, silent) = (self.voters().collect(), silent.collect());
+        UpgradeQuorum { voters, is_static: self.is_static, silent }
+    }
+
+    /// These nodes, and whatever stops with them: the broker and the controller of a combined node stop together.
+    pub fn with_other_halves(&self, ids: &[NodeId]) -> Vec<NodeId> {
+        let combined = self.quorum.iter().flat_map(|it| own_brokers(it, &it.reports));
+        let stopped = combined.filter(|(one, other)| ids.contains(one) || ids.contains(other));
+        let halves = stopped.flat_map(|(one, other)| [one, other]).filter(|it| !ids.contains(it));
+        let known = halves.filter(|it| self.is_broker(*it) || self.is_controller(*it));
+        ids.iter().copied().chain(known).collect()
+    }
+
+    pub fn answer_for_controller(&self, id: NodeId) -> Result<Answer, InvalidQuestion> {
+        let unknown = || {
+            InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned())
+        };
+        let observed = self.quorum.as_ref().ok_or_else(unknown)?;
+        let mut answer = Answer::of_controller(&stop_controller(observed, id));
+        if let Err(why) = check_stop(observed, &self.client, id) {
+            answer.fine = false;
+            answer.text += &format!("BUT DO NOT STOP IT NOW: {why}\n");
+            answer.json["obstacle"] = json!(why);
+        }
+        Ok(answer)
+    }
+
+    /// Voters, and controllers that registered (metadata.version 3.7 and later).
+    pub fn is_controller(&self, id: NodeId) -> bool {
+        let voters: Vec<NodeId> = self.voters().collect();
+        let is_registered = self.image.cluster.controller(id).is_some();
+        voters.contains(&id)
+            || (is_registered && !quorate_controller::is_replaced(&self.image, &voters, id))
+    }
+
+    pub fn is_broker(&self, id: NodeId) -> bool {
+        self.image.cluster.broker(id).is_some()
+    }
+
+    /// A broker reads the metadata too. To call it "a controller without a vote" would sound as if it
+    /// could be stopped without harm.
+    pub fn check_controller(&self, id: NodeId) -> Result<(), InvalidQuestion> {
+        if self.quorum.is_none() || self.is_controller(id) {
+            return Ok(());
+        }
+        Err(InvalidQuestion(match self.is_broker(id) {
+            true => format!(
+                "node {id} is a broker, not a controller; `--stop {id}` shows what stopping it does"
+            ),
+            false => self.unknown(id),
+        }))
+    }
+
+    pub fn unknown(&self, id: NodeId) -> String {
+        let brokers: Vec<NodeId> = self.image.cluster.brokers().map(|it| it.id).collect();
+        let registered = self.image.cluster.controllers().map(|it| it.id);
+        let controllers: BTreeSet<NodeId> = self.voters().chain(registered).collect();
+        format!(
+            "no node has the id {id}; the brokers are {brokers:?}, the controllers {controllers:?}"
+        )
+    }
+}
