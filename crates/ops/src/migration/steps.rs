@@ -86,9 +86,9 @@ impl Commands<'_> {
 
     fn ask(&self, id: NodeId) -> Step {
         let bootstrap = &self.bootstrap;
-        let consent = if self.accept_outage { " --accept-outage" } else { "" };
+        let consent = if self.accept_outage { "--accept-outage " } else { "" };
         let command =
-            format!("quorate quorum safe-to-stop {id} --wait{consent} --bootstrap {bootstrap}");
+            format!("quorate quorum safe-to-stop {id} --wait {consent}--bootstrap {bootstrap}");
         Step::new(id, &format!("ask whether the quorum can spare node {id} now"), Some(command))
     }
 
