@@ -42,7 +42,7 @@ pub fn truncate(log: &mut LogWriter, to: OffsetAndEpoch) -> Result<(), StorageEr
 }
 
 /// The result of retention.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RetentionResult {
     /// The new start of the log, if it has moved.
     pub start: Option<Offset>,

@@ -1,4 +1,4 @@
-//! A disk that stops completing writes: its node stays alive and reports the problem, and the other nodes keep
+//! A disk that stops completing writes or reads: its node stays alive and reports the problem, and the other nodes keep
 //! working.
 
 use quorate_base::{NodeId, Prng};
@@ -6,26 +6,49 @@ use quorate_client::{Admin, CONTROLLERS};
 use quorate_server::run::run_on;
 use quorate_storage::{Disk, DiskFile, DiskLock, FileDisk, FormatSpec, StorageError, format};
 use quorate_testkit::free_port;
-use quorate_testkit::{http_get, wait_for};
+use quorate_testkit::{http_get, wait_for, wait_until};
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Real files. Their syncs block while the disk hangs, and then take some more time.
-#[derive(Clone, Debug, Default)]
-struct HangingDisk(Arc<(Mutex<bool>, Condvar)>, Duration);
+/// Its callers block while it is closed.
+#[derive(Debug, Default)]
+struct Gate(Mutex<bool>, Condvar);
 
-impl HangingDisk {
+impl Gate {
     fn hang(&self, hangs: bool) {
-        *self.0.0.lock().unwrap() = hangs;
-        self.0.1.notify_all();
+        *self.0.lock().unwrap() = hangs;
+        self.1.notify_all();
     }
 
     fn wait(&self) {
-        let hangs = self.0.0.lock().unwrap();
-        drop(self.0.1.wait_while(hangs, |hangs| *hangs).unwrap());
-        std::thread::sleep(self.1);
+        drop(self.1.wait_while(self.0.lock().unwrap(), |hangs| *hangs).unwrap());
+    }
+}
+
+/// Real files, whose syncs or reads can hang.
+#[derive(Clone, Debug, Default)]
+struct HangingDisk {
+    syncs: Arc<Gate>,
+    sync_takes: Duration,
+    reads: Arc<Gate>,
+    last_read: Arc<Mutex<Option<Instant>>>,
+}
+
+impl HangingDisk {
+    fn wait(&self) {
+        self.syncs.wait();
+        std::thread::sleep(self.sync_takes);
+    }
+
+    /// For half a second after a read, the page cache responds.
+    fn read(&self) {
+        let last = *self.last_read.lock().unwrap();
+        if last.is_none_or(|it| it.elapsed() > Duration::from_millis(500)) {
+            self.reads.wait();
+        }
+        *self.last_read.lock().unwrap() = Some(Instant::now());
     }
 
     fn file(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
@@ -45,6 +68,7 @@ impl DiskFile for HangingFile {
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.disk.read();
         self.file.read_at(buf, position)
     }
 
@@ -122,8 +146,11 @@ impl Voter {
 
     /// The leader that this voter knows.
     fn leader(&self) -> Option<usize> {
-        let status: serde_json::Value = serde_json::from_str(&self.get("/status")?.1).ok()?;
-        usize::try_from(status["leader"].as_i64()?).ok()
+        usize::try_from(self.status("leader")?).ok()
+    }
+
+    fn status(&self, field: &str) -> Option<i64> {
+        serde_json::from_str::<serde_json::Value>(&self.get("/status")?.1).ok()?[field].as_i64()
     }
 }
 
@@ -135,7 +162,7 @@ fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
     let voters = voters.join(",");
     let start = |(id, port): (i32, &u16)| {
         let (dir, file) = (home.join(id.to_string()), home.join(format!("{id}.properties")));
-        let (disk, http) = (HangingDisk(Arc::default(), sync_takes), free_port());
+        let (disk, http) = (HangingDisk { sync_takes, ..Default::default() }, free_port());
         let text = format!(
             "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://127.0.0.1:{port}\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n\
@@ -161,7 +188,7 @@ fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
         let known: Vec<usize> = voters.iter().filter_map(Voter::leader).collect();
         (known.len() == 3 && known.iter().all(|it| *it == known[0])).then(|| known[0])
     });
-    voters[old].disk.hang(true);
+    voters[old].disk.syncs.hang(true);
     let others = [(old + 1) % 3, (old + 2) % 3];
     let new = wait_for("another one leads", || {
         assert_eq!(voters[old].get("/livez").map(|it| it.0), Some(200));
@@ -183,7 +210,7 @@ fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
     let cluster = admin.describe_cluster(CONTROLLERS).expect("it responds");
     assert_eq!(cluster.error_code, 0, "{cluster:?}");
     wait_for("the new leader is ready", || (voters[new].get("/readyz")?.0 == 200).then_some(()));
-    voters[old].disk.hang(false);
+    voters[old].disk.syncs.hang(false);
     wait_for("it follows the new leader", || {
         (voters[old].leader() == Some(new) && voters[old].get("/readyz")?.0 == 200).then_some(())
     });
@@ -196,4 +223,24 @@ fn voters_with_slow_disks_elect_a_leader() {
     let voters = start(home.path(), Duration::from_millis(300));
     let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|(code, _)| code == 200);
     wait_for("a controller is ready", || voters.iter().any(is_ready).then_some(()));
+}
+
+#[test]
+fn quorum_commits_while_all_reads_hang() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start(home.path(), Duration::ZERO);
+    let await_verdicts = |text: &str| {
+        for id in 0..3 {
+            let ask = || voters[voters[0].leader()?].get(&format!("/safe-to-stop?node={id}"));
+            wait_until(text, ask, |it| it.as_ref().is_some_and(|it| it.1.contains(text)));
+        }
+    };
+    await_verdicts("yes");
+    voters.iter().for_each(|it| it.disk.reads.hang(true));
+    await_verdicts("hang, or are very slow");
+    let committed = || voters[0].status("high_watermark");
+    let before = wait_for("it knows what is committed", committed);
+    wait_for("the idle leader commits records", || committed().filter(|it| *it > before + 3));
+    voters.iter().for_each(|it| it.disk.reads.hang(false));
+    await_verdicts("yes");
 }

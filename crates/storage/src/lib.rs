@@ -46,7 +46,9 @@ pub use format::{
     DirRole, FormatSpec, FormattedDir, InitialVoters, check_format, check_log_has_properties,
     format, format_around_log,
 };
-pub use log::{Appended, BYTES_PER_SYNC_MAX, LogConfig, LogReader, LogWriter, SAVED_SUFFIX};
+pub use log::{
+    Appended, BYTES_PER_SYNC_MAX, LogConfig, LogReader, LogWriter, ReadAhead, SAVED_SUFFIX,
+};
 pub use mem_disk::MemDisk;
 pub use meta_properties::{META_PROPERTIES, MetaProperties};
 #[cfg(feature = "mutants")]

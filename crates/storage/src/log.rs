@@ -6,9 +6,11 @@
 
 mod damaged_files;
 mod foreign_files;
+mod read_ahead;
 mod removed_files;
 mod truncated;
 
+pub use read_ahead::ReadAhead;
 pub use removed_files::SAVED_SUFFIX;
 pub(crate) use removed_files::check_nothing_saved;
 

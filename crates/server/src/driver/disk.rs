@@ -6,6 +6,7 @@ use super::clock::wall_ms;
 use super::file_check::FileCheck;
 use super::marks::MarkThread;
 use super::queue::{CoreQueue, FailIfPanicking};
+use super::read_ahead::ReadAheadThread;
 use super::votes::wait_in_steps;
 use crate::telemetry::{Telemetry, since_start};
 use quorate_base::{CommittedMark, OffsetAndEpoch};
@@ -76,12 +77,13 @@ impl DiskThread {
     ) -> std::io::Result<(DiskThread, JoinHandle<()>)> {
         let (jobs, queue) = channel();
         let mut marks = MarkThread::start(committed, telemetry.clone())?;
+        let reads = ReadAheadThread::start(log.read_ahead())?;
         let handle = DiskThread { jobs, generation: Arc::default(), telemetry: telemetry.clone() };
         let thread =
             std::thread::Builder::new().name("quorate-disk".to_owned()).spawn(move || {
                 let _guard = FailIfPanicking { core: core.clone(), thread: "disk" };
                 let _no_waiting = EndOfQueue(&telemetry);
-                run(log, &mut marks, &queue, &core, &telemetry);
+                run(log, reads, &mut marks, &queue, &core, &telemetry);
             })?;
         Ok((handle, thread))
     }
@@ -152,12 +154,13 @@ impl DiskThread {
 
 fn run(
     mut log: LogWriter,
+    reads: ReadAheadThread,
     marks: &mut MarkThread,
     jobs: &Receiver<Job>,
     core: &CoreQueue,
     telemetry: &Telemetry,
 ) {
-    let mut files = FileCheck::new(telemetry);
+    let mut files = FileCheck::new(telemetry, reads);
     let copy = match work(&mut log, &mut files, marks, jobs, core, telemetry) {
         Ok(copy) => match files.now(&mut log) {
             Err(error @ StorageError::FileDamaged { .. }) => {
@@ -227,7 +230,7 @@ fn work(
         let job = match next.take().map_or_else(|| jobs.recv_timeout(files.due_in()), Ok) {
             Ok(job) => job,
             Err(RecvTimeoutError::Timeout) => {
-                files.now(log)?;
+                files.if_due(log)?;
                 continue;
             }
             Err(RecvTimeoutError::Disconnected) => return Ok(None),
@@ -262,9 +265,11 @@ fn work(
             }
             Job::Clean { snapshots, retention, now_ms, in_use, done } => {
                 // Older files must not be deleted for a snapshot that is damaged.
-                files.now(log)?;
-                let retained =
-                    quorate_node_io::apply_retention(log, &snapshots, retention, now_ms, &in_use);
+                let retained = if files.unless_reads_hang(log)? {
+                    quorate_node_io::apply_retention(log, &snapshots, retention, now_ms, &in_use)
+                } else {
+                    RetentionResult::default()
+                };
                 let _ = done.send(retained);
             }
             Job::Damaged(damage) => return Err(damage),

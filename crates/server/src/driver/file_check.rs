@@ -1,5 +1,6 @@
 //! Decides when the disk thread checks that no other program has deleted or damaged its files, and reports the result.
 
+use super::read_ahead::ReadAheadThread;
 use crate::telemetry::Telemetry;
 use nix::libc::EIO;
 use quorate_storage::{LogWriter, StorageError};
@@ -13,12 +14,13 @@ const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(30);
 /// The schedule of [`LogWriter::check_in_place`].
 pub(super) struct FileCheck<'a> {
     telemetry: &'a Telemetry,
+    reads: ReadAheadThread,
     due: Instant,
 }
 
 impl FileCheck<'_> {
-    pub(super) fn new(telemetry: &Telemetry) -> FileCheck<'_> {
-        FileCheck { telemetry, due: Instant::now() + INTERVAL }
+    pub(super) fn new(telemetry: &Telemetry, reads: ReadAheadThread) -> FileCheck<'_> {
+        FileCheck { telemetry, reads, due: Instant::now() + INTERVAL }
     }
 
     pub(super) fn due_in(&self) -> Duration {
@@ -26,7 +28,23 @@ impl FileCheck<'_> {
     }
 
     pub(super) fn if_due(&mut self, log: &mut LogWriter) -> Result<(), StorageError> {
-        if self.due_in().is_zero() { self.now(log) } else { Ok(()) }
+        if self.due_in().is_zero() { self.unless_reads_hang(log).map(drop) } else { Ok(()) }
+    }
+
+    /// Returns whether the files were checked.
+    pub(super) fn unless_reads_hang(&mut self, log: &mut LogWriter) -> Result<bool, StorageError> {
+        if self.reads.files_respond() {
+            return self.now(log).map(|()| true);
+        }
+        if let Some(why) = self.reads.problem()
+            && self.telemetry.missing_file.send_replace(Some(why.clone())).as_ref() != Some(&why)
+        {
+            tracing::warn!(
+                "{why}. This controller still appends to its log, but it neither checks its files nor deletes old ones. Check the disk"
+            );
+        }
+        self.due = Instant::now() + INTERVAL;
+        Ok(false)
     }
 
     /// Returns an error only if the log cannot be used any more.

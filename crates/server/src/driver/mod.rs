@@ -10,6 +10,7 @@ mod marks;
 pub mod meter;
 pub mod pending_writes;
 pub mod queue;
+mod read_ahead;
 pub mod replay;
 pub mod retired;
 pub mod shares;
