@@ -7,6 +7,7 @@
 mod chains;
 pub mod dn;
 mod files;
+mod hang;
 mod issuer;
 mod jks;
 mod jwks;

@@ -1,7 +1,8 @@
 //! Resolves host names. A lookup blocks its thread until DNS responds, and cannot be canceled. So each lookup has its
-//! own thread. There is one per name at a time, and their total number is limited.
+//! own thread. Callers share the lookup of a name, and the number of threads is limited.
 
-use std::collections::HashMap;
+use crate::hang::Hang;
+use std::collections::hash_map::{Entry, HashMap};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -15,6 +16,8 @@ pub const PATIENCE: Duration = Duration::from_secs(1);
 const KNOWN_MAX: usize = 256;
 /// Maximum number of lookups for all blocking callers of a process.
 const RUNNING_MAX: usize = 64;
+/// A lookup that takes longer may never return, so it is repeated. The C library usually gives up earlier.
+const REPEATED_AFTER: Duration = Duration::from_secs(60);
 
 /// The result of a lookup. It contains the error as text, because several callers may wait for the same lookup.
 pub type Found = Result<Vec<IpAddr>, (io::ErrorKind, String)>;
@@ -38,8 +41,18 @@ pub struct LookUps<O> {
 
 #[derive(Default)]
 struct State<O> {
-    running: HashMap<String, O>,
+    running: HashMap<String, Running<O>>,
+    /// With those whose lookup was repeated.
+    threads: usize,
+    last_id: u64,
     known: HashMap<String, Vec<IpAddr>>,
+}
+
+/// A lookup and its repetitions. The first result counts.
+struct Running<O> {
+    id: u64,
+    outcome: O,
+    tries: Hang,
 }
 
 /// Asks the operating system, without a timeout.
@@ -48,7 +61,7 @@ pub fn ask_system(name: &str) -> io::Result<Vec<IpAddr>> {
 }
 
 impl<O: Outcome> LookUps<O> {
-    /// Runs at most `running_max` calls of `look_up` at a time.
+    /// Looks up at most `running_max` names at a time. Repetitions can take as many threads again.
     pub fn new(
         running_max: usize,
         look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
@@ -59,7 +72,7 @@ impl<O: Outcome> LookUps<O> {
 
     /// Joins a running lookup of this name, or starts one. Fails if too many are running.
     pub fn start(self: &Arc<Self>, host: &str) -> io::Result<O> {
-        self.start_in(&mut self.state(), host)
+        self.start_in(&mut self.state(), host, Instant::now())
     }
 
     /// The addresses of the last successful lookup.
@@ -71,9 +84,14 @@ impl<O: Outcome> LookUps<O> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn start_in(self: &Arc<Self>, state: &mut State<O>, host: &str) -> io::Result<O> {
-        if let Some(running) = state.running.get(host) {
-            return Ok(running.clone());
+    fn start_in(self: &Arc<Self>, state: &mut State<O>, host: &str, now: Instant) -> io::Result<O> {
+        let may_repeat = state.threads - state.running.len() < self.running_max;
+        if let Some(running) = state.running.get_mut(host) {
+            if may_repeat && running.tries.try_again(now, REPEATED_AFTER) {
+                self.spawn(host, running.id)?;
+                state.threads += 1;
+            }
+            return Ok(running.outcome.clone());
         }
         if state.running.len() >= self.running_max {
             let why = format!(
@@ -82,22 +100,37 @@ impl<O: Outcome> LookUps<O> {
             );
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, why));
         }
-        let running = O::default();
-        let (shared, name, done) = (self.clone(), host.to_owned(), running.clone());
-        std::thread::Builder::new().name("quorate-names".to_owned()).spawn(move || {
-            let found = (shared.look_up)(&name);
-            let mut state = shared.state();
-            state.running.remove(&name);
-            if let Ok(addresses) = &found
-                && (state.known.len() < KNOWN_MAX || state.known.contains_key(&name))
-            {
-                state.known.insert(name, addresses.clone());
-            }
-            done.publish(found.map_err(|error| (error.kind(), error.to_string())));
-            shared.ended.notify_all();
-        })?;
-        state.running.insert(host.to_owned(), running.clone());
-        Ok(running)
+        state.last_id += 1;
+        let (id, outcome) = (state.last_id, O::default());
+        self.spawn(host, id)?;
+        state.threads += 1;
+        let running = Running { id, outcome: outcome.clone(), tries: Hang::since(now) };
+        state.running.insert(host.to_owned(), running);
+        Ok(outcome)
+    }
+
+    fn spawn(self: &Arc<Self>, host: &str, id: u64) -> io::Result<()> {
+        let (shared, name) = (self.clone(), host.to_owned());
+        let thread = std::thread::Builder::new().name("quorate-names".to_owned());
+        thread.spawn(move || shared.run(name, id)).map(drop)
+    }
+
+    fn run(&self, name: String, id: u64) {
+        let found = (self.look_up)(&name);
+        let mut state = self.state();
+        state.threads -= 1;
+        let (name, running) = match state.running.entry(name) {
+            Entry::Occupied(entry) if entry.get().id == id => entry.remove_entry(),
+            // Another thread was faster, and this result may be very old.
+            _ => return,
+        };
+        if let Ok(addresses) = &found
+            && (state.known.len() < KNOWN_MAX || state.known.contains_key(&name))
+        {
+            state.known.insert(name, addresses.clone());
+        }
+        running.outcome.publish(found.map_err(|error| (error.kind(), error.to_string())));
+        self.ended.notify_all();
     }
 }
 
@@ -166,7 +199,7 @@ impl BlockingResolver {
         };
         let waited = shared.ended.wait_timeout_while(shared.state(), timeout, is_full);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        let running = shared.start_in(&mut state, host)?;
+        let running = shared.start_in(&mut state, host, Instant::now())?;
         let left = timeout.saturating_sub(began.elapsed());
         drop(shared.ended.wait_timeout_while(state, left, |_| running.get().is_none()));
         let silent = || Err((io::ErrorKind::TimedOut, "the name server does not respond".into()));
@@ -251,6 +284,29 @@ pub(crate) mod tests {
         assert_eq!(names.addresses("e:7", LONG, Fallback::None).unwrap(), [(HOME, 7).into()]);
         drop(names.0.ended.wait_timeout_while(names.0.state(), LONG, |it| !it.running.is_empty()));
         assert_eq!(server.asked.load(SeqCst), 3);
+    }
+
+    #[test]
+    fn lookup_that_never_returns_is_repeated() {
+        let calls = AtomicUsize::new(0);
+        let names = BlockingResolver(LookUps::new(2, move |name| {
+            let hangs = name == "never" || calls.fetch_add(1, SeqCst) == 0;
+            if hangs {
+                OnceLock::<()>::new().wait();
+            }
+            Ok(vec![HOME])
+        }));
+        let (shared, now) = (&names.0, Instant::now());
+        let start = |host, hours| {
+            shared.start_in(&mut shared.state(), host, now + Duration::from_hours(hours)).unwrap()
+        };
+        let first = start("once", 0);
+        start("once", 1);
+        assert_eq!(names.addresses("once:1", LONG, Fallback::None).unwrap(), [(HOME, 1).into()]);
+        assert_eq!(first.get(), Some(&Ok(vec![HOME])));
+        (0..100).for_each(|hours| drop(start("never", hours)));
+        assert_eq!(shared.state().threads, 3);
+        assert!(names.addresses("other:1", LONG, Fallback::None).is_ok());
     }
 
     #[test]

@@ -128,13 +128,13 @@ impl Krb5Conf {
 
 /// The files of an `includedir`, without the backups of editors and package managers.
 fn files_in(folder: &str) -> Result<Vec<PathBuf>, String> {
-    let entries = std::fs::read_dir(folder).map_err(|e| format!("cannot read {folder}: {e}"))?;
+    let mut files =
+        crate::files::list(Path::new(folder)).map_err(|e| format!("cannot read {folder}: {e}"))?;
     let counts = |name: &str| {
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
         is_plain || (name.ends_with(".conf") && !name.starts_with('.'))
     };
-    let entries = entries.flatten().filter(|it| it.file_name().to_str().is_some_and(counts));
-    let mut files: Vec<PathBuf> = entries.map(|it| it.path()).filter(|it| it.is_file()).collect();
+    files.retain(|it| it.file_name().and_then(|name| name.to_str()).is_some_and(counts));
     files.sort();
     Ok(files)
 }
