@@ -124,8 +124,6 @@ async fn shake_hands(
 ) -> io::Result<TlsStream<TcpStream>> {
     let crowded = || io::Error::other("too many others wait for a handshake");
     let handshake = async {
-        // The runtime takes a new connection for readable. Only after it has asked the system does it know that the client has left.
-        tokio::task::yield_now().await;
         first_message(&stream, true).await.map_err(|error| io::Error::other(error.to_string()))?;
         let login = logins.begin(who, due).await.ok_or_else(crowded)?;
         // Another thread reads changed stores. A health check waits neither for a disk nor for a free thread.

@@ -162,6 +162,8 @@ impl Logins {
 /// Waits until the first TLS record or Kafka frame has arrived, and reads nothing.
 /// Clients send that message at once, but floods often consist of single bytes.
 pub async fn first_message(stream: &TcpStream, is_tls: bool) -> Result<(), FrameError> {
+    // The runtime takes a new connection for readable. Only after it has asked the system does it know that the client has left.
+    tokio::task::yield_now().await;
     loop {
         if stream.ready(Interest::READABLE).await.map_err(FrameError::Io)?.is_read_closed() {
             return Err(FrameError::Closed { inside: false });
