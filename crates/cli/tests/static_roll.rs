@@ -240,6 +240,9 @@ fn endpoint_knows_the_voter_lists_of_the_followers() {
     let why = "no other voter could be elected";
     let no = wait_until(why, || endpoint(&all, &leader.to_string()), |it| it.1.contains(why));
     assert_eq!(no.0, 503);
+    let status = || quorate(&["status", "-b", &all[0].address]);
+    let shown = wait_until("it shows them", status, |it| it.out.contains(": voters 1, 2, 3, 4, 5"));
+    shown.assert_out(0, "differ in controller.quorum.voters");
 }
 
 /// A quorum works if its user has only ClusterAction. The endpoint must not stop its rolling restart for good.

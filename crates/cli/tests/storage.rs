@@ -320,3 +320,14 @@ fn random_uuids_parse_and_differ() {
     let other: Uuid = quorate(&["storage", "random-uuid"]).out.trim().parse().unwrap();
     assert_ne!(one, other);
 }
+
+#[test]
+fn unlikely_initial_controllers_get_a_warning() {
+    let (one, other) = ("JEXY6aqzQY-32P5TStzaFg", "MvDxzVmcRsaTz33bUuRU6A");
+    let with = |id, second: &str| {
+        format(&Node::dynamic(id), &["--no-probe", "-I", &format!("1@a:1:{one},2@b:1:{second}")])
+    };
+    assert_eq!(with(2, other).err, "");
+    with(3, other).assert_err(0, "does not list this controller (3)");
+    with(2, one).assert_err(0, "controllers 1 and 2 the same directory id");
+}

@@ -66,6 +66,7 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     // The quorum's problems come first, because nothing else can be repaired without the quorum.
     health.problems.extend(of_quorum.into_iter().map(line));
     health.check_voters(observed, &known);
+    health.compare_voter_lists(observed);
     let ready = || known.values().find(|it| it.report.not_ready.is_none());
     match known.get(&observed.leader_id).or_else(ready) {
         Some(current) => health.check_partitions(&current.report),
@@ -261,6 +262,26 @@ impl Health {
             let lines = values.iter().map(|(value, ids)| format!("\n  {}: {value}", list(ids)));
             self.problems.push(format!(
                 "The controllers differ in their {subject}, so a failover changes what is allowed. Make their files alike:{}",
+                lines.collect::<String>()
+            ));
+        }
+    }
+
+    /// A list that lacks its own node has another message: that node is not ready.
+    fn compare_voter_lists(&mut self, observed: &ObservedQuorum) {
+        let mut lists: BTreeMap<Vec<NodeId>, Vec<NodeId>> = BTreeMap::new();
+        for id in observed.voters.keys() {
+            if let Some(mut voters) = observed.configured_voters(*id).filter(|it| it.contains(id)) {
+                voters.sort();
+                lists.entry(voters).or_default().push(*id);
+            }
+        }
+        if lists.len() > 1 {
+            let lines =
+                lists.iter().map(|(it, ids)| format!("\n  {}: voters {}", list(ids), list(it)));
+            self.problems.push(format!(
+                "The controllers differ in controller.quorum.voters, so the next election may fail. Make their files alike, and ask \
+                 `quorate quorum safe-to-stop` before each restart:{}",
                 lines.collect::<String>()
             ));
         }

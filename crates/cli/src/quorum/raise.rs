@@ -96,6 +96,10 @@ fn text(current: MetadataVersion, to: MetadataVersion, bootstrap: &str, is_stati
     if is_static {
         text += &format!("  - {BECOMES_DYNAMIC}\n");
     }
+    if text.contains(Feature::EligibleLeaderReplicas.name()) {
+        text += "First set min.insync.replicas for the whole cluster (kafka-configs.sh --entity-type brokers --entity-default). Otherwise the \
+                 active controller's value overrides that in the brokers' files.\n";
+    }
     text + &format!(
         "To raise it, once you will not go back to an older release: {}\n",
         raise_command(bootstrap, to)
@@ -115,6 +119,7 @@ mod tests {
         assert!(text.contains("\n  - share groups (share.version 1)\n"), "{text}");
         let command =
             "kafka-features.sh --bootstrap-controller h:9093 upgrade --release-version 4.3";
+        assert!(text.contains("First set min.insync.replicas"), "{text}");
         assert!(text.contains(command), "{text}");
         assert!(!text.contains("unregistered"), "{text}");
     }

@@ -19,6 +19,7 @@ use quorate_storage::{
     DirRole, Disk, FileDisk, FormatSpec, FormattedDir, InitialVoters, MetaProperties, check_format,
     format, read_properties,
 };
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -96,8 +97,33 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     }
     if config.is_controller {
         outln!("{}", levels.advice());
+        if let InitialVoters::Explicit(voters) = &spec.initial_voters
+            && done.iter().any(is_new)
+        {
+            question_voters(voters, spec.node_id);
+        }
     }
     Ok(())
+}
+
+/// A quorum can work with these lists, and scripts may rely on that. But they are usually typing errors.
+fn question_voters(voters: &[Voter], own: NodeId) {
+    let repair = "If that is a mistake, empty the new directories and format them again before the first start";
+    if voters.iter().all(|it| it.key.id != own) {
+        eprintln!(
+            "WARNING: --initial-controllers does not list this controller ({own}), so it has no vote until you run `quorate quorum \
+             add-controller`. {repair}"
+        );
+    }
+    let mut owners = BTreeMap::new();
+    for ReplicaKey { id, directory_id } in voters.iter().map(|it| it.key) {
+        if let Some(other) = owners.insert(directory_id, id) {
+            eprintln!(
+                "WARNING: --initial-controllers gives controllers {other} and {id} the same directory id, so it cannot show whose disk a \
+                 log is from. `quorate storage random-uuid` prints a new one. {repair}"
+            );
+        }
+    }
 }
 
 /// The broker of a combined node gets voters and records from the quorum.
