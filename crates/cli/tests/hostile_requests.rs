@@ -30,9 +30,10 @@ fn start(settings: &[&str]) -> (Node, Server) {
     (node, server)
 }
 
+/// Without the pages of the program itself, which are loaded whenever their code first runs.
 fn resident_bytes(server: &Server) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a size");
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("a size");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") * 1024
 }
 
