@@ -340,7 +340,7 @@ fn replacement_checks_the_new_address_before_it_changes_anything() {
     replace(&["--start", "false"]).assert_err(1, "was to start the controller failed");
     let _new = support::running::spawn(node, address);
     support::wait_for("it has caught up", || {
-        replace(&[]).err.contains("The old voter stays").then_some(())
+        replace(&["--timeout-ms", "30000"]).err.contains("The old voter stays").then_some(())
     });
     let quorum =
         quorate_client::Admin::connect(&leader.address).unwrap().describe_quorum().unwrap();

@@ -263,9 +263,12 @@ fn oversized_requests_are_rejected_first() {
 
 /// Each request copied and sorted all existing ACLs: it blocked the leader for 0.4 s, and this test took minutes.
 #[test]
+#[expect(clippy::disallowed_types, reason = "this test measures time")]
 fn acl_creation_cost_ignores_existing_acls() {
     let mut desk = guarded(50_000);
+    let began = std::time::Instant::now();
     for number in 0..2_000 {
+        assert!(began.elapsed().as_secs() < 20, "only {number} requests in 20 s");
         let creation = |user: i32| AclCreation {
             resource_type: 2,
             resource_name: "*".into(),

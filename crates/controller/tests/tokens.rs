@@ -267,10 +267,13 @@ fn cluster_has_a_limited_number_of_tokens() {
 
 /// Each request calculated an HMAC for every token: this test took minutes, and a controller lost its leadership.
 #[test]
+#[expect(clippy::disallowed_types, reason = "this test measures time")]
 fn token_look_up_ignores_other_tokens() {
     let mut desk = desk();
     give(&mut desk, "User:alice", TOKENS_PER_OWNER_MAX, NOW_MS + HOUR_MS);
+    let began = std::time::Instant::now();
     for number in 0_u32..5_000 {
+        assert!(began.elapsed().as_secs() < 20, "only {number} look-ups in 20 s");
         assert_eq!(renew(&mut desk, &number.to_be_bytes(), -1).0, "DELEGATION_TOKEN_NOT_FOUND");
     }
     let hmac = token_hmac("s3cret", "User:alice 4711");

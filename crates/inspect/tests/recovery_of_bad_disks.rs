@@ -327,11 +327,13 @@ fn deleted_folder_is_a_problem_if_records_were_committed() {
     assert!(!found.is_clean() && found.to_text().contains("ends-below-committed"));
 }
 
-/// Node 3 ends before the start of the kept log, so no batch shows that it was part of the first recovery.
+/// Retention has left only snapshots, so no batch shows that the other voters were part of the first recovery.
 #[test]
 fn mistyped_address_is_corrected_with_the_same_directories() {
     let golden = three();
-    write_segment(&golden[2], &read_log(&golden[2])[..5]);
+    for it in &golden {
+        replace_log_with_later_snapshot(&it.dir, look(it).log.voters.expect("dynamic").voters);
+    }
     let moving_to = |host: &str| {
         let change = EndpointChange { id: NodeId(1), name: None, host: host.to_owned(), port: 1 };
         plan(&Request { endpoints: vec![change], ..request(&golden) }).expect("a plan")

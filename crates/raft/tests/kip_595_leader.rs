@@ -339,16 +339,21 @@ fn first_batch_contains_granting_voters() {
 
 /// Each event compared the deadlines of all parked fetches, and this test took minutes.
 #[test]
+#[expect(clippy::disallowed_types, reason = "this test measures time")]
 fn event_cost_ignores_parked_fetches() {
     let mut leader = leading(&[NodeId(1), NodeId(2), NodeId(3)]);
     let client = ReplicaKey { id: NodeId(-1), directory_id: None };
     let fetch = FetchRequest { max_wait_ms: 500, ..fetch_by(client, 5, 11, 5) };
+    let started = std::time::Instant::now();
+    let check_time = || assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
     for _ in 0..50_000 {
         assert_eq!(leader.ask(18, PeerRequest::Fetch(fetch.clone())), vec![], "parked");
+        check_time();
     }
     for _ in 0..50_000 {
         assert_eq!(leader.step(Event::Timeout), vec![]);
         assert!(leader.raft.next_timeout().is_some());
+        check_time();
     }
     leader.ms += 500;
     let responses = leader.step(Event::Timeout);

@@ -162,7 +162,7 @@ fn refused_log_stays_refused_behind_snapshot() {
         let (rpc, _) = one.follow(2, 6);
         let actions = one.respond_to_fetch(rpc, snapshot(50));
         let asked = sent(&actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
-        let actions = one.respond(asked[0].0, described(2, 6, key(2).directory_id));
+        let actions = one.respond(asked[0].0, described_with_known_voters(2, 6));
         assert!(warnings(&actions).contains("does not follow"), "{actions:?}");
         assert_eq!((one.raft.leader(), one.raft.log_end()), (None, at(10, 4)));
     }

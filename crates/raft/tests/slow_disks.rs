@@ -63,3 +63,16 @@ fn repeated_request_does_not_shorten_the_wait_of_a_slow_voter() {
     one.until(Role::Prospective);
     assert!(one.ms - saved_ms > 6_000, "{} ms", one.ms - saved_ms);
 }
+
+/// That candidate may still win with the vote of another slow voter.
+#[test]
+fn slow_voter_does_not_hurry_after_refusing_a_shorter_log() {
+    let (mut one, _) = Setup { state: Some(epoch(4)), ..Setup::default() }.start();
+    let shorter = || Ask { log: at(9, 4), ..vote(2, 5) };
+    assert!(!one.vote(shorter()).0.vote_granted);
+    one.step(Event::ElectionStateSaved { took: Duration::from_secs(3) });
+    let saved_ms = one.ms;
+    assert!(!one.vote(shorter()).0.vote_granted);
+    one.until(Role::Prospective);
+    assert!(one.ms - saved_ms > 6_000, "{} ms", one.ms - saved_ms);
+}

@@ -73,8 +73,12 @@ fn observer_returns_to_epoch_of_snapshot_that_is_being_installed() {
         PartitionSnapshot { current_leader: Default::default(), ..whole_chunk(id, b"abcd") };
     let actions = one.respond_with_chunk(asked[0].0, whole);
     assert!(actions.contains(&Action::InstallSnapshot { id }), "{actions:?}");
+    // While its leader is alive, an observer ignores later epochs.
+    one.says_resigned(2, 5, &[NodeId(3)]);
+    one.step(Event::PeerDown { node: NodeId(2) });
     one.begin(3, 60);
     one.vote(vote(2, 61));
+    assert_eq!((one.raft.role(), one.raft.epoch()), (Role::Unattached, 61));
     for _ in 0..20 {
         one.ms += 1000;
         one.step(Event::Timeout);

@@ -234,6 +234,9 @@ fn the_leader_knows_who_may_stop() {
     // Voter 3 last fetched too long ago. It can stop, but no other voter can.
     leader.node.quorum.voters[2].last_fetch = Some(at(7_000));
     assert_eq!(may_stop(&leader), (vec![false, false, true], 0));
+    // The same holds if the leader's clock was set back by an hour since then.
+    leader.at.wall_ms -= 3_600_000;
+    assert_eq!(may_stop(&leader), (vec![false, false, true], 0));
     // It fetches, but has been behind for a long time.
     leader.node.quorum.voters[2].last_fetch = Some(at(10_000));
     leader.node.quorum.voters[2].log_end = Some(50);

@@ -146,6 +146,7 @@ fn connections_to_the_old_address_of_a_peer_are_closed() {
         new.wait_until("the fetch is parked", || new.parked() + 1 == rpc as usize);
         counts.connections_closed.get() == 1
     });
+    assert!(sender.inbox.take().is_none(), "the connection of a fetch was closed instead");
 }
 
 #[test]

@@ -126,8 +126,10 @@ mod tests {
         disk.send(()).unwrap();
         marks.save(mark(1));
         assert_eq!(saved.try_recv(), Ok(mark(1)));
-        (2..5).for_each(|offset| marks.save(mark(offset)));
-        assert!(saved.try_recv().is_err(), "the disk hangs, and nobody waits for it");
+        for offset in 2..5 {
+            marks.save(mark(offset));
+            assert!(saved.try_recv().is_err(), "the disk hangs, and nobody waits for it");
+        }
         drop(disk);
         let refusing = CommittedMark { refused_epoch: Some(2), ..mark(5) };
         marks.save(refusing.clone());

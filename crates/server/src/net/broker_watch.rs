@@ -328,7 +328,9 @@ mod tests {
         is_silent.store(true, Relaxed);
         drop(listener);
         watch.on_disconnect(broker);
+        let began = std::time::Instant::now();
         let dead = loop {
+            assert!(began.elapsed() < Duration::from_secs(30), "its end is not noticed");
             match inbox.take().map(|it| it.input) {
                 Some(Input::Event(event)) => break event,
                 _ => tokio::task::yield_now().await,
