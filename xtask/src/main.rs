@@ -54,8 +54,7 @@ usage: cargo xtask TASK
   sim [--seeds N] [--start-seed S]
                           the deterministic simulator, two seeds at a time; prints what reproduces
                           the first that fails
-  mutants [FAULT]...      puts fixed faults that the simulator cannot find back into a copy of the sources,
-                          one at a time; a test must find each
+  mutants [FAULT]...      puts fixed faults back into a copy of the sources; a test must find each
   differential corpus | [--kafka RELEASE] [--seed N] [--seeds K] [--ops M] [--only I,J] [--keep-going] [--words]
                           random administration of Kafka's controller and of ours, every answer and
                           record compared; prints the shortest series that shows a difference

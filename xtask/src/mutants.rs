@@ -1,176 +1,133 @@
-//! `cargo xtask mutants`: puts fixed faults back into a copy of the sources, one at a time, and checks that a test finds each.
+//! `cargo xtask mutants`: puts fixed faults back into a copy of the sources, and checks that a test finds each.
 //!
-//! This is for the faults that the simulator cannot find. Each needs a build of its own, so CI only checks that all of them still
-//! fit the sources.
+//! This needs a build of its own, and many failing tests wait for a deadline. So CI only checks that the mutants fit the sources.
+mod list;
+mod switches;
+
 use crate::maven;
-use crate::steps::{cargo, output, run, target_directory};
+use crate::steps::{output, target_directory};
+use crate::test_programs::{self, ALL_FILES, TestProgram};
+use list::{LISTS, Mutant};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-/// The list, relative to the workspace. Its first lines describe its format.
-const LIST: &str = "xtask/mutants.txt";
+/// More than there are cores, because most of the time goes to tests that wait.
+const AT_ONCE: usize = 4;
+/// A test that runs for longer has failed. Some faults are endless waits.
+const TEST_SECONDS_MAX: u64 = 240;
 
-/// A fault, as a change of one file.
-#[derive(Debug, Default)]
-struct Mutant {
-    /// Its row in `docs/conformance/faults.md`.
-    fault: String,
-    /// The test that must fail, as that row names it.
-    test: String,
-    /// Relative to `crates`.
-    file: String,
-    fixed: String,
-    faulty: String,
-}
-
-/// Runs the mutants whose faults contain one of the filters, or all of them.
+/// Runs the mutants whose faults or tests contain one of the filters, or all of them.
 pub fn mutants(filters: &[&str]) -> Result<(), String> {
-    let mut chosen = parse(&read(&crate::workspace_root().join(LIST))?)?;
-    chosen.retain(|it| filters.is_empty() || filters.iter().any(|part| it.fault.contains(part)));
+    let all = list::all()?;
+    let is_chosen = |it: &&Mutant| {
+        let matches = |part: &&str| it.fault.contains(part) || it.test.contains(part);
+        !it.edits.is_empty() && (filters.is_empty() || filters.iter().any(matches))
+    };
+    let chosen: Vec<&Mutant> = all.iter().filter(is_chosen).collect();
     if chosen.is_empty() {
-        return Err(format!("no fault in {LIST} matches {filters:?}"));
+        return Err(format!("no fault in {LISTS} matches {filters:?}"));
     }
-    let copy = Sources::copy()?;
-    for mutant in &chosen {
-        if let Some(failure) = copy.failure_of(&mutant.test)? {
-            return Err(format!("{} fails without a mutant:\n{failure}", mutant.test));
-        }
-    }
-    let mut missed = Vec::new();
-    for mutant in &chosen {
+    let (build, count) = (Build::with(&all)?, chosen.len());
+    let missed = test_programs::in_parallel(chosen, AT_ONCE, |mutant| {
         let start = Instant::now();
-        let failure = copy.with(mutant, || copy.failure_of(&mutant.test))?;
+        let result = build.find(mutant);
         let (fault, seconds) = (&mutant.fault, start.elapsed().as_secs());
-        match failure {
-            Some(failure) => println!("{fault}: found, {seconds} s: {}", reason(&failure)),
-            None => {
-                println!("{fault}: NOT FOUND, {seconds} s");
-                missed.push(fault);
-            }
+        match &result {
+            Ok(failure) => println!("{fault}: found, {seconds} s: {failure}"),
+            Err(why) => println!("{fault}: NOT FOUND, {seconds} s: {} {why}", mutant.test),
         }
-    }
+        result.is_err().then_some(fault)
+    });
+    let missed: Vec<_> = missed.into_iter().flatten().collect();
     if !missed.is_empty() {
-        return Err(format!("the tests of these faults pass with the fault: {missed:?}"));
+        return Err(format!("{} of {count} mutants were not found: {missed:?}", missed.len()));
     }
-    println!("all {} mutants were found", chosen.len());
+    println!("all {count} mutants were found");
     Ok(())
 }
 
-fn parse(list: &str) -> Result<Vec<Mutant>, String> {
-    let mut mutants: Vec<Mutant> = Vec::new();
-    for line in list.lines().filter(|it| !it.is_empty() && !it.starts_with('#')) {
-        let (key, value) = line.split_once(' ').unwrap_or((line, ""));
-        let field = match (key, mutants.last_mut()) {
-            ("fault", _) => {
-                mutants.push(Mutant { fault: value.to_owned(), ..Mutant::default() });
-                continue;
-            }
-            ("test", Some(last)) => &mut last.test,
-            ("file", Some(last)) => &mut last.file,
-            ("-", Some(last)) => &mut last.fixed,
-            ("+", Some(last)) => &mut last.faulty,
-            _ => return Err(format!("{LIST}: cannot read the line {line:?}")),
-        };
-        if !std::mem::replace(field, value.to_owned()).is_empty() {
-            return Err(format!("{LIST}: the line {line:?} is the second one of its kind"));
-        }
-    }
-    Ok(mutants)
-}
-
-impl Mutant {
-    /// The text of its file with the fault.
-    fn apply(&self, source: &str) -> Result<String, String> {
-        match source.matches(&self.fixed).count() {
-            1 => Ok(source.replace(&self.fixed, &self.faulty)),
-            count => Err(format!(
-                "{}: `{}` occurs {count} times in {}, not once. Adapt the mutant in {LIST}",
-                self.fault, self.fixed, self.file
-            )),
-        }
-    }
-}
-
-/// A copy of the workspace, so that an interrupted run leaves no fault in the real one.
-struct Sources {
+/// The tests of a copy of the workspace. The real one never contains a fault.
+struct Build {
     root: PathBuf,
+    programs: Vec<TestProgram>,
 }
 
-impl Sources {
-    /// Writes only the files that differ, so that the builds of the last run still count.
-    fn copy() -> Result<Sources, String> {
+impl Build {
+    /// Writes only the files that differ, so that the build of the last run still counts.
+    fn with(mutants: &[Mutant]) -> Result<Build, String> {
         let (from, root) = (crate::workspace_root(), target_directory()?.join("mutants"));
         let mut list = Command::new("git");
         list.args(["ls-files", "--cached", "--others", "--exclude-standard"]).current_dir(&from);
         for name in output(list)?.lines() {
             // Git also lists files that were deleted since the last commit.
-            let Ok(bytes) = fs::read(from.join(name)) else { continue };
+            let Ok(mut bytes) = fs::read(from.join(name)) else { continue };
+            if let Some(file) = name.strip_prefix("crates/").filter(|it| it.ends_with(".rs")) {
+                bytes = switches::add(file, &String::from_utf8_lossy(&bytes), mutants)?.into();
+            }
             if fs::read(root.join(name)).ok().as_ref() != Some(&bytes) {
                 write(&root.join(name), &bytes)?;
             }
         }
-        Ok(Sources { root })
+        let mut build = test_programs::build_command();
+        build.current_dir(&root).env("CARGO_TARGET_DIR", root.join("target"));
+        build.env_remove("CARGO_BUILD_BUILD_DIR");
+        Ok(Build { root, programs: test_programs::built_by(build)? })
     }
 
-    fn with<T>(
+    /// How the test fails with the mutant. The error says what the test does instead.
+    fn find(&self, mutant: &Mutant) -> Result<String, String> {
+        let (program, name) = self.locate(&mutant.test)?;
+        let failure =
+            self.failure(program, &name, &mutant.fault)?.ok_or("passes with the fault")?;
+        match self.failure(program, &name, "")? {
+            Some(failure) => Err(format!("also fails without the fault: {failure}")),
+            None => Ok(failure),
+        }
+    }
+
+    /// The program and the full name of a test.
+    fn locate(&self, test: &str) -> Result<(&TestProgram, String), String> {
+        let wrong = "is not of the form CRATE/FILE::TEST";
+        let (file, name) = test.split_once("::").ok_or(wrong)?;
+        let (package, file) = file.split_once('/').ok_or(wrong)?;
+        let mut found = Vec::new();
+        for program in self.programs.iter().filter(|it| it.is_in(package)) {
+            let is_named = |it: &String| {
+                let module = it.split("::").next().unwrap_or_default();
+                it.rsplit("::").next() == Some(name)
+                    && (program.name != ALL_FILES || file.starts_with(&format!("tests/{module}")))
+            };
+            found.extend(program.tests()?.into_iter().filter(is_named).map(|it| (program, it)));
+        }
+        let count = found.len();
+        found.pop().filter(|_| count == 1).ok_or_else(|| format!("names {count} tests, not one"))
+    }
+
+    /// Runs a test with a fault. Returns the reason if it fails.
+    fn failure(
         &self,
-        mutant: &Mutant,
-        call: impl FnOnce() -> Result<T, String>,
-    ) -> Result<T, String> {
-        let file = self.root.join("crates").join(&mutant.file);
-        let source = read(&file)?;
-        write(&file, mutant.apply(&source)?.as_bytes())?;
-        let result = call();
-        write(&file, source.as_bytes())?;
-        result
-    }
-
-    /// Builds and runs a test. Returns its output if it fails. A failed build is an error.
-    fn failure_of(&self, test: &str) -> Result<Option<String>, String> {
-        let wrong = || format!("{test:?} is not of the form CRATE/FILE::TEST");
-        let (file, name) = test.split_once("::").ok_or_else(wrong)?;
-        let (package, file) = file.split_once('/').ok_or_else(wrong)?;
-        let mut command = self.cargo(&["test", "--package", &format!("quorate-{package}")]);
-        match file.strip_prefix("tests/").and_then(|it| it.strip_suffix(".rs")) {
-            Some(stem) => {
-                let manifest = read(&self.root.join("crates").join(package).join("Cargo.toml"))?;
-                let is_program = manifest.contains(&format!("name = \"{stem}\""));
-                command.args(["--test", if is_program { stem } else { "main" }])
-            }
-            None => command.arg("--lib"),
-        };
-        if package == "interop" {
-            run(self.cargo(&["build", "--package", "quorate-cli"]))?;
-            command.env("QUORATE_BIN", self.root.join("target/debug/quorate"));
-            command.env("QUORATE_CACHE", maven::cache_dir());
-        }
-        let ended = command.arg(name).output().map_err(|e| format!("cannot start cargo: {e}"))?;
+        program: &TestProgram,
+        name: &str,
+        fault: &str,
+    ) -> Result<Option<String>, String> {
+        let mut command = program.command_within(TEST_SECONDS_MAX);
+        command.args(["--exact", name]).env(switches::VARIABLE, fault);
+        command.env("QUORATE_BIN", self.root.join("target/debug/quorate"));
+        command.env("QUORATE_CACHE", maven::cache_dir());
+        let ended = command.output().map_err(|e| format!("cannot be started: {e}"))?;
         let text = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
-        if text.contains("test result: ok. 1 passed") {
-            Ok(None)
-        } else if text.contains("test result: FAILED. 0 passed; 1 failed") {
-            Ok(Some(text))
-        } else {
-            Err(format!("{test} did not run as exactly one test:\n{text}"))
-        }
-    }
-
-    fn cargo(&self, args: &[&str]) -> Command {
-        let mut command = cargo(args);
-        command.arg("--quiet").current_dir(&self.root);
-        command.env("CARGO_TARGET_DIR", self.root.join("target"));
-        command.env_remove("CARGO_BUILD_BUILD_DIR");
-        command
+        let status = ended.status;
+        Ok((!status.success()).then(|| reason(&text).unwrap_or(format!("it ended with {status}"))))
     }
 }
 
 /// The line of a failed test's output that says why it failed.
-fn reason(output: &str) -> String {
+fn reason(output: &str) -> Option<String> {
     let mut lines = output.lines().skip_while(|it| !it.contains("panicked at")).skip(1);
     let line = lines.next().or_else(|| output.lines().find(|it| it.starts_with("Error: ")));
-    line.unwrap_or_default().chars().take(160).collect()
+    Some(line?.chars().take(160).collect())
 }
 
 fn read(file: &Path) -> Result<String, String> {
@@ -183,30 +140,19 @@ fn write(file: &Path, bytes: &[u8]) -> Result<(), String> {
     written.map_err(|e| format!("cannot write {}: {e}", file.display()))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_mutant_fits_the_sources_and_its_row() {
-        let root = crate::workspace_root();
-        let table = read(&root.join("docs/conformance/faults.md")).unwrap();
-        let mutants = parse(&read(&root.join(LIST)).unwrap()).unwrap();
-        assert!(!mutants.is_empty());
-        for mutant in mutants {
-            let source = read(&root.join("crates").join(&mutant.file)).unwrap();
-            assert_ne!(mutant.apply(&source).unwrap(), source);
-            let row = table.lines().find(|it| it.starts_with(&format!("| {} |", mutant.fault)));
-            let test = format!("`{}`", mutant.test);
-            assert!(row.is_some_and(|it| it.contains(&test)), "no row has {mutant:?}");
+#[test]
+fn every_row_has_a_mutant_that_fits_the_sources() {
+    let root = crate::workspace_root();
+    let table = read(&root.join("docs/conformance/faults.md")).unwrap();
+    let rows = table.lines().filter_map(|it| it.strip_prefix("| ")?.split_once(" | "));
+    let mut rows: std::collections::BTreeMap<_, _> = rows.skip(1).collect();
+    let mutants = list::all().unwrap();
+    for Mutant { fault, test, edits } in &mutants {
+        let row = rows.remove(fault.as_str()).unwrap_or_else(|| panic!("{fault}: no row is left"));
+        assert!(edits.is_empty() || row.contains(&format!("`{test}`")), "{fault}: no {test}");
+        for file in edits.iter().map(|it| &it.file) {
+            switches::add(file, &read(&root.join("crates").join(file)).unwrap(), &mutants).unwrap();
         }
     }
-
-    #[test]
-    fn unclear_mutants_are_errors() {
-        let mutant = &parse("fault a\n- yes\n+ no\n").unwrap()[0];
-        assert_eq!(mutant.apply("say yes").unwrap(), "say no");
-        assert!(mutant.apply("yes, yes").is_err() && mutant.apply("maybe").is_err());
-        assert!(parse("- yes").is_err() && parse("fault a\n- one\n- two").is_err());
-    }
+    assert!(rows.is_empty(), "{LISTS} has no entry for {:?}", rows.keys());
 }

@@ -29,7 +29,17 @@ impl TestProgram {
 
     /// A command that runs it like cargo does.
     pub fn command(&self) -> Command {
-        let mut command = Command::new(&self.path);
+        self.in_its_folder(Command::new(&self.path))
+    }
+
+    /// The same, but the program and the processes that it has started are killed after this time.
+    pub fn command_within(&self, seconds: u64) -> Command {
+        let mut command = Command::new("timeout");
+        command.args(["--signal=KILL", &seconds.to_string()]).arg(&self.path);
+        self.in_its_folder(command)
+    }
+
+    fn in_its_folder(&self, mut command: Command) -> Command {
         command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
         command
     }
@@ -62,12 +72,18 @@ impl TestProgram {
 /// Only the first call starts cargo. A later one would wait for the builds in the background.
 pub fn build() -> Result<Vec<TestProgram>, String> {
     static BUILT: OnceLock<Result<Vec<TestProgram>, String>> = OnceLock::new();
-    BUILT.get_or_init(build_now).clone()
+    BUILT.get_or_init(|| built_by(build_command())).clone()
 }
 
-fn build_now() -> Result<Vec<TestProgram>, String> {
+/// The command that builds all tests.
+pub fn build_command() -> Command {
     let mut build = cargo(&["test", "--quiet", "--no-run", "--workspace", "--tests"]);
     build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
+    build
+}
+
+/// Runs a [`build_command`], and returns its programs.
+pub fn built_by(build: Command) -> Result<Vec<TestProgram>, String> {
     let mut found = Vec::new();
     for line in output(build)?.lines() {
         let message: serde_json::Value =
@@ -134,17 +150,25 @@ pub fn run(jobs: Vec<Job>, at_once: usize, logs: &str) -> Result<(), String> {
 }
 
 fn run_together(jobs: Vec<Job>, at_once: usize, logs: &Path) -> Vec<Ended> {
-    let left = Mutex::new(jobs.into_iter());
-    let next = || left.lock().expect("no runner panics with the jobs").next();
-    let run = |Job { name, command, .. }| {
+    in_parallel(jobs, at_once, |Job { name, command, .. }| {
         let start = Instant::now();
         let result = run_one(command, logs.join(format!("{}.log", name.replace("::", "."))));
         let seconds = start.elapsed().as_secs();
         println!("{:6} {seconds:4} s  {name}", if result.is_ok() { "ok" } else { "FAILED" });
         Ended { name, seconds, result }
-    };
+    })
+}
+
+/// Begins the jobs in this order, `at_once` at a time. Their results have any order.
+pub fn in_parallel<J: Send, R: Send>(
+    jobs: Vec<J>,
+    at_once: usize,
+    run: impl Fn(J) -> R + Sync,
+) -> Vec<R> {
+    let left = Mutex::new(jobs.into_iter());
+    let next = || left.lock().expect("no runner panics with the jobs").next();
     std::thread::scope(|scope| {
-        let runner = |_| scope.spawn(|| std::iter::from_fn(next).map(run).collect::<Vec<_>>());
+        let runner = |_| scope.spawn(|| std::iter::from_fn(next).map(&run).collect::<Vec<_>>());
         let runners: Vec<_> = (0..at_once).map(runner).collect();
         runners.into_iter().flat_map(|it| it.join().expect("no runner panics")).collect()
     })
