@@ -33,6 +33,10 @@ pub enum Incident {
     UncleanElection,
     /// A broker cannot register, or could not register again.
     BrokerRejected,
+    /// A dynamic setting names a key or trust store that this controller does not use.
+    StoreIgnored,
+    /// The last snapshot could not be written, so the log grows.
+    SnapshotFails,
     /// A certificate, a token or the Kerberos principal of this controller expires soon.
     CertificateExpires,
     /// This machine's clock differs from the leader's.
@@ -43,7 +47,7 @@ pub enum Incident {
 
 impl Incident {
     /// All kinds, the most urgent first.
-    pub const ALL: [Incident; 10] = [
+    pub const ALL: [Incident; 12] = [
         Incident::SecondQuorum,
         Incident::NoLeader,
         Incident::DuplicateNode,
@@ -51,6 +55,8 @@ impl Incident {
         Incident::ControllersDenied,
         Incident::UncleanElection,
         Incident::BrokerRejected,
+        Incident::StoreIgnored,
+        Incident::SnapshotFails,
         Incident::CertificateExpires,
         Incident::ClocksDiffer,
         Incident::Election,
@@ -80,6 +86,8 @@ impl Incident {
             Incident::CertificateExpires => {
                 ("certificate_expires", "A certificate or credential expires")
             }
+            Incident::SnapshotFails => ("snapshot_fails", "A snapshot cannot be written"),
+            Incident::StoreIgnored => ("store_ignored", "A key or trust store is not used"),
             Incident::ClocksDiffer => ("clocks_differ", "Clocks differ"),
             Incident::Election => ("election", "Election"),
         }

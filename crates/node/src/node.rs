@@ -171,7 +171,8 @@ impl Node {
                     "cannot write snapshot {id}: {why}. No log is deleted; the next attempt is when the next \
                      snapshot is due"
                 );
-                out.push(Action::Log { level: LogLevel::Error, message });
+                let level = LogLevel::Incident(quorate_base::Incident::SnapshotFails);
+                out.push(Action::Log { level, message });
             }
             Event::SnapshotInstalled {
                 id,
@@ -368,8 +369,8 @@ impl Node {
                 self.on_controller_action(now, action, out);
                 continue;
             }
-            let went_on =
-                self.fatal.is_none() && (self.advance(now, out) || self.note_partitions(now));
+            let went_on = self.fatal.is_none()
+                && (self.advance(now, out) || self.note_partitions(now) || self.note_namesake(now));
             if !went_on {
                 break;
             }
@@ -379,6 +380,18 @@ impl Node {
         }
         self.register_if_wanted(now, out);
         self.publish(begin, out);
+    }
+
+    /// Tells raft whether a running broker has this node's id. True if it did not know yet.
+    fn note_namesake(&mut self, now: Now) -> bool {
+        let config = self.raft.config();
+        let broker = || self.committed().cluster.broker(config.node_id);
+        let runs = config.auto_join && broker().is_some_and(|it| !it.fenced);
+        if self.raft.broker_has_own_id() == runs {
+            return false;
+        }
+        self.step_raft(now, RaftEvent::BrokerWithOwnId { runs });
+        true
     }
 
     /// Tells raft how many partitions there are. True if it did not know yet.

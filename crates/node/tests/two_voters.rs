@@ -464,6 +464,12 @@ fn incomplete_acls_are_not_used() {
             ..Default::default()
         }),
     );
+    let asked = pair.actions.iter().find_map(|action| match action {
+        Action::Send { rpc, request: AnyRequest::DescribeQuorum(_), .. } => Some(*rpc),
+        _ => None,
+    });
+    let result = Ok(AnyResponse::DescribeQuorum(Default::default()));
+    pair.step(Event::PeerAnswered { rpc: asked.expect("it asks for the voters first"), result });
     let rpc = loop {
         let sent = pair.actions.iter().find_map(|action| match action {
             Action::Send { rpc, request: AnyRequest::Fetch(_), .. } => Some(*rpc),
@@ -544,4 +550,21 @@ fn responses_without_records_do_not_pile_up() {
     pair.commit();
     pair.ask(1, quotas(&["b"]));
     assert_eq!(pair.appends(), 1);
+}
+
+#[test]
+fn cluster_without_acls_elects_if_everyone_is_allowed() {
+    let is_refused = |on_disk: &quorate_metadata::Image| {
+        let mut config = two_voters();
+        config.controller.authorizer =
+            Some(AuthorizerConfig { allow_everyone_if_no_acl_found: true, ..Default::default() });
+        config.controller.acls_on_disk = Some(on_disk.clone());
+        let mut pair = Pair::start(config);
+        let token = pair.ask(1, ControllerRequest::Vote(VoteRequest::default()));
+        pair.response(token).unwrap().error_codes().contains(&ErrorCode::UnknownServerError.code())
+    };
+    let mut image = quorate_metadata::Image::empty();
+    assert!(is_refused(&image), "a new disk cannot know whether there are ACLs");
+    image.apply(&quorate_protocol::records::RegisterControllerRecord::default().into()).unwrap();
+    assert!(!is_refused(&image));
 }

@@ -123,6 +123,11 @@ pub enum Event {
         /// Those of all topics.
         count: usize,
     },
+    /// Kafka's broker exits when a controller with its id leads. So this replica does not join the voters by itself while one runs.
+    BrokerWithOwnId {
+        /// Whether the committed metadata has such a broker that is not fenced.
+        runs: bool,
+    },
     /// Leader only: raise the finalized kraft.version (0 to 1). `Action::KraftVersionUpgrade` follows.
     UpgradeKraftVersion {
         /// Comes back with the response.

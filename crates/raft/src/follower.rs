@@ -271,9 +271,6 @@ impl AsFollower<'_> {
         }
         match download {
             Some(download) => {
-                if self.mark.voters.is_empty() && self.request_voters(cx, &to) {
-                    return;
-                }
                 let request = self.snapshot_request(download);
                 self.send(cx, to, Purpose::FetchSnapshot, request);
             }

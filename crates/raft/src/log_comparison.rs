@@ -56,7 +56,7 @@ enum Comparison {
 impl Raft {
     /// Whether this replica has records, or had committed ones. Any record may be committed, even if this replica does
     /// not know it: it acknowledges a record before it learns the leader's high watermark.
-    fn has_records_to_lose(&self) -> bool {
+    pub(crate) fn has_records_to_lose(&self) -> bool {
         self.log.end().offset > 0 || self.ever_committed() > 0
     }
 
@@ -188,6 +188,7 @@ impl AsFollower<'_> {
             && state.download.is_none()
         {
             state.leader_log = LeaderLog::AgreesUntil(until);
+            state.has_named_voters = false;
         }
     }
 

@@ -35,7 +35,7 @@ impl AsFollower<'_> {
             return false;
         }
         let may_join = self.config.auto_join && self.kraft_version() > 0 && !self.was_voter;
-        if !may_join || !join_due || !self.is_caught_up() {
+        if !may_join || !join_due || !self.is_caught_up() || self.broker_has_own_id {
             return false;
         }
         let me = self.config.node_id;

@@ -97,6 +97,7 @@ pub struct Raft {
     /// The metadata holds topics, so this log has priority over that of a quorum that was formatted by mistake.
     pub(crate) has_topics: bool,
     pub(crate) partition_count: usize,
+    pub(crate) broker_has_own_id: bool,
     /// This machine's clock and the leader's.
     pub(crate) clock: crate::clock_difference::ClockDifference,
     /// Used while this replica is the only voter.
@@ -201,6 +202,7 @@ impl Raft {
             slow_disks: crate::slow_disks::SlowDisks::default(),
             has_topics: recovered.has_topics,
             partition_count: 0,
+            broker_has_own_id: false,
             log,
             config,
         };
@@ -271,6 +273,7 @@ impl Raft {
                 self.has_topics |= count > 0;
                 self.partition_count = count;
             }
+            Event::BrokerWithOwnId { runs } => self.broker_has_own_id = runs,
             Event::Timeout => {}
             Event::Shutdown => self.begin_shutdown(&mut cx),
             Event::TransferLeader { to } => self.as_leader().transfer_leader(&mut cx, to),
@@ -506,6 +509,11 @@ impl Raft {
     /// The number in the last [`Event::PartitionsCounted`].
     pub fn partition_count(&self) -> usize {
         self.partition_count
+    }
+
+    /// The value in the last [`Event::BrokerWithOwnId`].
+    pub fn broker_has_own_id(&self) -> bool {
+        self.broker_has_own_id
     }
 
     /// The newest snapshot, except for the bootstrap checkpoint.

@@ -108,6 +108,8 @@ pub(crate) struct Follower {
     pub compare_from_end: bool,
     /// The leader belongs to this replica's quorum (`same_quorum.rs`).
     pub leader_is_known_voter: bool,
+    /// The leader has responded to the question for its voters' directories.
+    pub has_named_voters: bool,
     /// When the leader's log was last recovered, if it was asked (`recovered_quorum.rs`).
     pub last_recovery: Option<Epoch>,
     /// Since when the leader has named too few voters to decide whether it belongs to the same quorum.

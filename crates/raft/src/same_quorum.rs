@@ -244,14 +244,13 @@ impl Raft {
 }
 
 impl AsFollower<'_> {
-    /// Asks the leader of a static quorum for the directories of its voters from time to time. True if a request was
-    /// sent.
+    /// Asks the leader of a static quorum for the directories of its voters: before the first record, and then from time to time.
+    /// Without them, any quorum with the same node ids could continue this log. True if a request was sent.
     pub(crate) fn request_voters(&mut self, cx: &mut Cx, to: &PeerAddress) -> bool {
-        let follows = matches!(
-            &self.role,
-            RoleState::Follower(state) if state.has_fetched && state.leader_log == LeaderLog::Same
-        );
-        if !follows || self.kraft_version() > 0 || cx.now.time < self.request_voters_at {
+        let RoleState::Follower(state) = &self.role else { return false };
+        let is_first = !state.has_named_voters && !self.has_records_to_lose();
+        let is_due = is_first || state.has_fetched && cx.now.time >= self.request_voters_at;
+        if !is_due || state.leader_log != LeaderLog::Same || self.kraft_version() > 0 {
             return false;
         }
         *self.request_voters_at_mut() = cx.now.time + self.config.fetch_timeout / 2;
@@ -266,8 +265,12 @@ impl AsFollower<'_> {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
+        let has_responded = matches!(result, Ok(_) | Err(RpcFailure::UnsupportedVersion));
+        if let Some(state) = self.state_mut() {
+            state.has_named_voters |= has_responded;
+        }
         let Some(partition) = described_partition(&result) else {
-            if result.is_ok() {
+            if has_responded {
                 // The leader may not support this. That must not delay the next fetch.
                 *self.request_voters_at_mut() = cx.now.time + ASK_AGAIN;
                 return;
@@ -288,6 +291,10 @@ impl AsFollower<'_> {
             *self.request_voters_at_mut() = cx.now.time + ASK_AGAIN;
         }
         let before = self.known_directories.clone();
+        if self.mark.voters.is_empty() && !self.has_records_to_lose() {
+            // An empty log belongs to no quorum yet. An earlier leader may have been that of another one.
+            *self.known_directories_mut() = KnownVoters::default();
+        }
         self.known_directories_mut().extend(named.keys());
         if self.known_directories != before && !self.mark.voters.is_empty() {
             self.mark_mut().voters = self.known_voter_keys();

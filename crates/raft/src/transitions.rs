@@ -293,6 +293,7 @@ impl Raft {
             },
             snapshot_offered: false,
             leader_is_known_voter: false,
+            has_named_voters: false,
             last_recovery: None,
             undecided_since: None,
             compare_from_end: false,

@@ -266,8 +266,8 @@ fn description_for_a_controller_lists_no_observers() {
 fn fills_empty_log(setup: Setup, voters: Option<&[i32]>) -> (bool, String) {
     let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: vec![] };
     let (mut one, _) = Setup { log, state: Some(epoch(4)), ..setup }.start();
-    one.ignores_describe = true;
     let (probe, _) = one.follow(2, 5);
+    one.ignores_describe = true;
     let mut named = fetch_answer(PartitionData {
         error_code: ErrorCode::FencedLeaderEpoch.code(),
         current_leader: leader_is(7, 6),
@@ -286,6 +286,7 @@ fn fills_empty_log(setup: Setup, voters: Option<&[i32]>) -> (bool, String) {
         None => response.error_code = ErrorCode::ClusterAuthorizationFailed.code(),
     }
     let rpc = sent_describe(&actions).expect("it asks for the voters");
+    one.ignores_describe = false;
     let actions = one.respond(rpc, PeerResponse::DescribeQuorum(response));
     let fetches = sent_fetch(&actions).is_some() && one.raft.role() == Role::Follower;
     (fetches, warnings(&actions))
@@ -325,23 +326,66 @@ fn refusal_of_other_quorums_leader_does_not_apply_to_own_leader() {
     assert!(taken, "{said}");
 }
 
-/// After a power cut, only these directories tell the quorum of the snapshot from another one with the same node ids.
-#[test]
-fn directories_are_saved_before_the_first_snapshot() {
+/// An observer of voters 2 and 3 with an empty log.
+fn new_observer() -> Replica {
     let log = LogSummary::default();
     let observer = Setup { voters: vec![NodeId(2), NodeId(3)], log, ..Setup::default() };
     let (mut one, _) = Setup { state: Some(epoch(4)), ..observer }.start();
     one.ignores_describe = true;
-    let (rpc, _) = one.follow(2, 6);
+    one
+}
+
+/// Leader 2 names these directories. Returns the fetch that follows.
+fn names(one: &mut Replica, actions: &[Action], named: &[ReplicaKey]) -> RpcId {
+    assert!(sent_fetch(actions).is_none(), "{actions:?}");
+    let rpc = sent_describe(actions).expect("it asks for the voters");
+    sent_fetch(&one.respond(rpc, describes(named))).expect("it fetches").0
+}
+
+fn install_snapshot(one: &mut Replica, fetch: RpcId) {
     let offer = PartitionData {
         snapshot_id: SnapshotId { end_offset: 50, epoch: 6, ..Default::default() },
         current_leader: leader_is(2, 6),
         ..Default::default()
     };
-    let rpc = sent_describe(&one.respond_to_fetch(rpc, offer)).expect("it asks for the voters");
-    let actions = one.respond(rpc, describes(&[on_disk(2, 22), on_disk(3, 33)]));
-    let rpc = sent_chunk_request(&actions).expect("it fetches the snapshot");
+    let rpc =
+        sent_chunk_request(&one.respond_to_fetch(fetch, offer)).expect("it fetches the snapshot");
     let actions = one.respond_with_chunk(rpc, whole_chunk(at(50, 6), b"abc"));
     assert!(actions.iter().any(|it| matches!(it, Action::InstallSnapshot { .. })), "{actions:?}");
+}
+
+/// After a power cut, only these directories tell the quorum of the snapshot from another one with the same node ids.
+#[test]
+fn directories_are_saved_before_the_first_snapshot() {
+    let mut one = new_observer();
+    let actions = one.begin(2, 6).1;
+    let fetch = names(&mut one, &actions, &[on_disk(2, 22), on_disk(3, 33)]);
+    install_snapshot(&mut one, fetch);
     assert!(one.saved_mark.voters.contains(&on_disk(3, 33)), "{:?}", one.saved_mark);
+}
+
+#[test]
+fn directories_are_saved_with_the_first_record() {
+    let mut one = new_observer();
+    let actions = one.begin(2, 6).1;
+    let fetch = names(&mut one, &actions, &[on_disk(2, 22)]);
+    one.respond_to_fetch(
+        fetch,
+        showing(2, 6, encode_data_batch(0, 6, 0, &[Bytes::from_static(b"x")])),
+    );
+    one.synced();
+    assert!(one.saved_mark.voters.contains(&on_disk(2, 22)), "{:?}", one.saved_mark);
+}
+
+/// The name of node 2 leads first to one quorum, and then to another.
+#[test]
+fn empty_log_forgets_the_directories_of_an_earlier_leader() {
+    let mut one = new_observer();
+    let actions = one.begin(2, 6).1;
+    let rpc = names(&mut one, &actions, &[on_disk(2, 620), on_disk(3, 630)]);
+    one.step(Event::Response { rpc, result: Err(RpcFailure::Disconnected) });
+    let actions = one.timeout();
+    let fetch = names(&mut one, &actions, &[on_disk(2, 22), on_disk(3, 33)]);
+    install_snapshot(&mut one, fetch);
+    assert_eq!(one.saved_mark.voters, [key(1), on_disk(2, 22), on_disk(3, 33)]);
 }

@@ -49,13 +49,18 @@ impl World {
     }
 
     /// Nobody can call a voter that has moved before a leader has written its address. If it takes such a voter to elect
-    /// one, the operator lets the former names resolve again. True if that was needed.
+    /// one, the operator lets the former names resolve again. A voter with a new disk does not help: it votes only for the longest
+    /// log. True if that was needed.
     pub fn restore_former_names(&mut self) -> bool {
+        let votes = |voter: &&Voter| {
+            let process = self.hosts[&voter.key.id].process.as_ref();
+            process.is_none_or(|it| !it.node.raft().is_recovering())
+        };
         let reaches_too_few = |id: NodeId| {
             let Some(process) = &self.hosts[&id].process else { return false };
             let voters = process.node.raft().voters();
             let is_current = |it: &&Voter| it.listeners[0].host == self.current_host(it.key.id);
-            voters.iter().filter(is_current).count() < voters.majority()
+            voters.iter().filter(is_current).filter(votes).count() < voters.majority()
         };
         let is_needed = !self.operator.keeps_former_names
             && self.active().is_none()
