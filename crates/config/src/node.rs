@@ -24,9 +24,22 @@ pub(super) fn check_roles(v: &mut Values<'_>) {
     v.wrong_named("process.roles", why);
 }
 
+const JAVA: &str = "expected nothing: Quorate cannot run Java classes. Remove the setting";
+
+/// Refuses every class but Kafka's default one.
+pub(super) fn check_principal_builder(
+    v: &mut Values<'_>,
+    class: Option<&crate::properties::Property>,
+) {
+    let is_default =
+        |name: &str| name.is_empty() || name.ends_with(".DefaultKafkaPrincipalBuilder");
+    if let Some(other) = class.filter(|it| !is_default(it.value.trim())) {
+        v.wrong(other, JAVA);
+    }
+}
+
 /// Stops the start if a setting is not supported, but would weaken the cluster if it were ignored.
 pub(super) fn reject_unsupported_settings(v: &mut Values<'_>) {
-    const JAVA: &str = "expected nothing: Quorate cannot run Java classes. Remove the setting";
     const POLICY: &str = "expected nothing: Quorate cannot run Java classes. Write the same rules as quorate.topic.policy.*, \
                           and remove this setting";
     for name in ["create.topic.policy.class.name", "alter.config.policy.class.name"] {
@@ -37,11 +50,7 @@ pub(super) fn reject_unsupported_settings(v: &mut Values<'_>) {
     if v.present("client.quota.callback.class").is_some() {
         v.wrong_named("client.quota.callback.class", JAVA);
     }
-    if v.present("principal.builder.class")
-        .is_some_and(|p| !p.value.ends_with(".DefaultKafkaPrincipalBuilder"))
-    {
-        v.wrong_named("principal.builder.class", JAVA);
-    }
+    check_principal_builder(v, v.present("principal.builder.class"));
     if v.present("config.providers").is_some() {
         v.wrong_named("config.providers", "expected nothing: values are not resolved by providers");
     }

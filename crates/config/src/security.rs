@@ -118,7 +118,16 @@ pub(super) fn read_listener_with(
 ) -> ListenerSecurity {
     let get = lookup(properties, name);
     let mut problems = Vec::new();
-    let tls = protocol.is_tls().then(|| TlsSettings::read(&get, &mut problems));
+    // With SASL, only the listener's own setting asks for a certificate (KIP-684).
+    let is_ignored = |key: &str| {
+        key == "ssl.client.auth"
+            && protocol.is_sasl()
+            && properties.get(&(prefix(name) + key)).is_none()
+    };
+    let for_tls = |key: &str| get(key).filter(|_| !is_ignored(key));
+    let tls = protocol.is_tls().then(|| TlsSettings::read(&for_tls, &mut problems));
+    let builder = properties.get(&(prefix(name) + "principal.builder.class"));
+    crate::node::check_principal_builder(v, builder);
     if tls.as_ref().is_some_and(|tls| tls.keys.is_none()) {
         problems.push(Unusable::new(
             "ssl.keystore.location",

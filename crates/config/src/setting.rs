@@ -390,7 +390,8 @@ fn is_duration(text: &str) -> bool {
         Some((days, time)) => (days, Some(time)),
         None => (rest, None),
     };
-    let amounts = |text: &str, units: &str| -> Option<usize> {
+    let mut seconds = 0_i64;
+    let mut amounts = |text: &str, units: &str| -> Option<usize> {
         let mut count = 0;
         let mut last_unit = None;
         let mut rest = text;
@@ -404,6 +405,8 @@ fn is_duration(text: &str) -> bool {
             if !is_number || !may_have_part || last_unit.is_some_and(|last| at <= last) {
                 return None;
             }
+            let of_unit = [86_400, 3_600, 60, 1]["DHMS".find(unit)?];
+            seconds = seconds.checked_add(whole.parse::<i64>().ok()?.checked_mul(of_unit)?)?;
             (last_unit, count, rest) = (Some(at), count + 1, &rest[end + 1..]);
         }
         rest.is_empty().then_some(count)

@@ -1,6 +1,7 @@
 //! Valid and invalid contents of `server.properties`, and the messages for them.
 
 use quorate_base::NodeId;
+use quorate_config::connection::ClientAuth;
 use quorate_config::{Properties, Secret, ServerConfig, reference, table};
 use std::time::Duration;
 
@@ -325,4 +326,33 @@ fn balancer_starts_after_program_was_replaced() {
         let program = quorate_config::installed_program(running.into());
         assert_eq!(program.to_str(), Some("/usr/bin/quorate"));
     }
+}
+
+#[test]
+fn prefixes_of_listeners_count_as_in_kafka() {
+    let secured = "listener.security.protocol.map=CONTROLLER:SASL_SSL\nssl.keystore.location=/k\nssl.truststore.location=/t\n\
+        sasl.mechanism.controller.protocol=PLAIN\nsasl.enabled.mechanisms=PLAIN\nlistener.name.controller.plain.sasl.jaas.config=\
+        org.apache.kafka.common.security.plain.PlainLoginModule required username=\"b\" password=\"c\" user_b=\"c\";";
+    for (prefix, expected) in
+        [("", ClientAuth::None), ("listener.name.controller.", ClientAuth::Required)]
+    {
+        let config = load_with(&format!("{secured}\n{prefix}ssl.client.auth=required")).unwrap();
+        assert_eq!(
+            config.security.listeners["CONTROLLER"].tls.as_ref().unwrap().client_auth,
+            expected
+        );
+        assert!(
+            load_with(&format!("{prefix}principal.builder.class=a.B"))
+                .unwrap_err()
+                .contains("Java")
+        );
+    }
+}
+
+#[test]
+fn duration_must_fit_into_javas_seconds() {
+    let setting = table::find_in(table::GROUP, "share.auto.offset.reset").unwrap();
+    let fits = |duration| setting.check(&format!("by_duration:{duration}")).is_ok();
+    assert!(fits("P106751991167300DT15H30M7S"));
+    assert!(!fits("P106751991167300DT15H30M8S") && !fits("P999999999999999D"));
 }

@@ -111,6 +111,7 @@ fn oauth(message: &[u8]) {
     let rules = JwtRules {
         subject_claim: "iss".to_owned(),
         audiences: vec![],
+        allows_any_audience: true,
         issuer: None,
         clock_skew_seconds: 30,
     };
@@ -156,6 +157,7 @@ pub fn key_set(input: &[u8]) {
     let rules = JwtRules {
         subject_claim: "sub".to_owned(),
         audiences: vec![],
+        allows_any_audience: true,
         issuer: None,
         clock_skew_seconds: 0,
     };

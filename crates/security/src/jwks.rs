@@ -78,11 +78,13 @@ impl Key {
     fn parse(value: &Value) -> Option<Key> {
         let text = |name: &str| value.get(name).and_then(Value::as_str);
         let bytes = |name: &str| BASE64_URL_SAFE_NO_PAD.decode(text(name)?).ok();
+        // Issuers in Java may write a leading zero for the sign. `ring` refuses that.
+        let number = |name| Some(bytes(name)?.into_iter().skip_while(|it| *it == 0).collect());
         if text("use").is_some_and(|used_for| used_for != "sig") {
             return None;
         }
         let material = match text("kty")? {
-            "RSA" => Material::Rsa { modulus: bytes("n")?, exponent: bytes("e")? },
+            "RSA" => Material::Rsa { modulus: number("n")?, exponent: number("e")? },
             "EC" => {
                 let (curve, size) = match text("crv")? {
                     "P-256" => (Curve::P256, 32),
@@ -129,4 +131,12 @@ impl Key {
             }
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn leading_zeros_of_a_key_are_dropped() {
+    let key = Key::parse(&serde_json::json!({"kty": "RSA", "n": "AIAA", "e": "AAEAAQ"})).unwrap();
+    let Material::Rsa { modulus, exponent } = key.material else { panic!("{key:?}") };
+    assert_eq!((modulus, exponent), (vec![0x80, 0], vec![1, 0, 1]));
 }

@@ -13,8 +13,10 @@ use thiserror::Error;
 pub struct JwtRules {
     /// The claim with the name of the principal.
     pub subject_claim: String,
-    /// `aud` must contain one of these; empty for any.
+    /// `aud` must contain one of these. If there are none, a token must have no `aud`.
     pub audiences: Vec<String>,
+    /// Without `audiences`, any `aud` is accepted.
+    pub allows_any_audience: bool,
     /// The expected `iss`.
     pub issuer: Option<String>,
     /// How far clocks may differ.
@@ -105,7 +107,8 @@ pub(crate) fn verify(
     {
         return Err(JwtError::Unexpected("issuer"));
     }
-    if !rules.audiences.is_empty() {
+    let names_audience = claims.get("aud").is_some_and(|it| !it.is_null());
+    if !rules.audiences.is_empty() || names_audience && !rules.allows_any_audience {
         let named: Vec<&str> = match claims.get("aud") {
             Some(Value::String(one)) => vec![one],
             Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
@@ -188,6 +191,7 @@ mod tests {
         JwtRules {
             subject_claim: "sub".into(),
             audiences: vec!["kafka".into()],
+            allows_any_audience: false,
             issuer: Some("us".into()),
             clock_skew_seconds: 30,
         }
@@ -228,6 +232,18 @@ mod tests {
         let message = crate::sasl::OauthClient::new(crate::Secret::new(token)).first();
         let mechanism = crate::sasl::Mechanism::OauthBearer;
         assert_eq!(crate::sasl::claimed_name(mechanism, &message, "sub"), None);
+    }
+
+    #[test]
+    fn token_for_another_application_needs_a_setting() {
+        let issuer = Issuer::new();
+        let accepts = |claims, allows_any_audience| {
+            let rules = JwtRules { audiences: vec![], allows_any_audience, ..rules() };
+            verify(&issuer.token(json!({"alg": "ES256"}), claims), &issuer.keys(), &rules, NOW_MS)
+                .is_ok()
+        };
+        assert!(!accepts(claims(), false) && accepts(claims(), true));
+        assert!(accepts(json!({"sub": "alice", "exp": 1_000_100, "iss": "us"}), false));
     }
 
     #[test]

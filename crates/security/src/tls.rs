@@ -9,8 +9,8 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, Connection, DigitallySignedStruct,
     DistinguishedName, Error, RootCertStore, ServerConfig, ServerConnection, SignatureScheme,
@@ -19,7 +19,7 @@ use rustls::{
 use std::cell::RefCell;
 use std::sync::Arc;
 use thiserror::Error as ThisError;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 /// Why TLS cannot be used with these settings.
 #[derive(Debug, ThisError)]
@@ -88,18 +88,19 @@ pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> 
         builder.with_no_client_auth()
     } else {
         let trusted = load_trust(settings.trust.as_ref().ok_or(TlsError::NoTrust)?)?;
-        let roots = roots(&trusted)?;
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider);
-        let verifier = if settings.client_auth == ClientAuth::Requested {
-            verifier.allow_unauthenticated()
-        } else {
-            verifier
-        };
-        let inner = verifier.build().map_err(|error| TlsError::Trust(error.to_string()))?;
-        builder.with_client_cert_verifier(Arc::new(Clients { inner, trusted }))
+        let trust = Trust::new(trusted, |roots| {
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
+            match settings.client_auth {
+                ClientAuth::Requested => verifier.allow_unauthenticated().build(),
+                _ => verifier.build(),
+            }
+        })?;
+        builder.with_client_cert_verifier(Arc::new(Clients { trust }))
     };
     let subject = subject(&keys.chain);
-    let config = builder.with_single_cert(keys.chain, keys.key)?;
+    let mut config = builder.with_single_cert(keys.chain, keys.key)?;
+    // Each resumed session would give the next one, long after the client's certificate has expired.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(Loaded { config: Arc::new(config), not_after_seconds, subject })
 }
 
@@ -107,10 +108,10 @@ pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> 
 pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> {
     let provider = provider(settings)?;
     let trusted = load_trust(settings.trust.as_ref().ok_or(TlsError::NoTrust)?)?;
-    let inner = WebPkiServerVerifier::builder_with_provider(roots(&trusted)?, provider.clone())
-        .build()
-        .map_err(|error| TlsError::Trust(error.to_string()))?;
-    let verifier = Servers { inner, trusted, verifies_names: settings.verifies_names };
+    let trust = Trust::new(trusted, |roots| {
+        WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build()
+    })?;
+    let verifier = Servers { trust, verifies_names: settings.verifies_names };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(settings))?
         .dangerous()
@@ -189,12 +190,49 @@ fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
     versions
 }
 
-fn roots(trusted: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in trusted {
-        roots.add(certificate.clone())?;
+/// The verifiers for a trust store. `webpki` lets each of its roots issue certificates, also the certificate of one user.
+#[derive(Debug)]
+struct Trust<V> {
+    certificates: Vec<CertificateDer<'static>>,
+    /// Its roots are all certificates of the store, so it may verify only those.
+    of_store: V,
+    /// `None` if the store has no authority.
+    of_authorities: Option<V>,
+}
+
+impl<V> Trust<V> {
+    fn new(
+        certificates: Vec<CertificateDer<'static>>,
+        build: impl Fn(Arc<RootCertStore>) -> Result<V, VerifierBuilderError>,
+    ) -> Result<Trust<V>, TlsError> {
+        let (mut all, mut authorities) = (RootCertStore::empty(), RootCertStore::empty());
+        for certificate in &certificates {
+            all.add(certificate.clone())?;
+            if may_issue(certificate) {
+                authorities.add(certificate.clone())?;
+            }
+        }
+        let build =
+            |roots| build(Arc::new(roots)).map_err(|error| TlsError::Trust(error.to_string()));
+        let of_authorities = (!authorities.is_empty()).then(|| build(authorities)).transpose()?;
+        Ok(Trust { certificates, of_store: build(all)?, of_authorities })
     }
-    Ok(Arc::new(roots))
+
+    fn verifier_for(&self, leaf: &CertificateDer<'_>) -> Result<&V, Error> {
+        if self.certificates.iter().any(|it| it.as_ref() == leaf.as_ref()) {
+            return Ok(&self.of_store);
+        }
+        self.of_authorities.as_ref().ok_or(CertificateError::UnknownIssuer.into())
+    }
+}
+
+/// Java's rule for the root of a chain. Certificates before version 3 cannot say whether they are authorities.
+fn may_issue(certificate: &CertificateDer<'_>) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, it)| {
+        let signs =
+            it.key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.key_cert_sign()));
+        it.version() != X509Version::V3 || it.is_ca() && signs
+    })
 }
 
 /// Java accepts every certificate that is in the trust store itself, whether it is an authority or not, unless it has
@@ -208,7 +246,8 @@ fn is_trusted_itself(
     // webpki's name for "the certificate of an authority used as that of an end entity".
     let as_end = matches!(error, Error::InvalidCertificate(CertificateError::Other(other))
         if other.to_string().contains("CaUsedAsEndEntity"));
-    as_end
+    let lacks_issuer = *error == CertificateError::UnknownIssuer.into();
+    (as_end || lacks_issuer)
         && trusted.iter().any(|it| it.as_ref() == leaf.as_ref())
         && X509Certificate::from_der(leaf).is_ok_and(|(_, certificate)| {
             let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
@@ -243,7 +282,7 @@ macro_rules! signatures_as_by_inner {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.inner.verify_tls12_signature(message, certificate, signed)
+            self.trust.of_store.verify_tls12_signature(message, certificate, signed)
         }
 
         fn verify_tls13_signature(
@@ -252,11 +291,11 @@ macro_rules! signatures_as_by_inner {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.inner.verify_tls13_signature(message, certificate, signed)
+            self.trust.of_store.verify_tls13_signature(message, certificate, signed)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.inner.supported_verify_schemes()
+            self.trust.of_store.supported_verify_schemes()
         }
     };
 }
@@ -264,8 +303,7 @@ macro_rules! signatures_as_by_inner {
 /// Verifies the certificates of servers.
 #[derive(Debug)]
 struct Servers {
-    inner: Arc<WebPkiServerVerifier>,
-    trusted: Vec<CertificateDer<'static>>,
+    trust: Trust<Arc<WebPkiServerVerifier>>,
     verifies_names: bool,
 }
 
@@ -278,8 +316,13 @@ impl ServerCertVerifier for Servers {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verdict =
-            self.inner.verify_server_cert(leaf, &searched(intermediates), name, ocsp, now);
+        let verdict = self.trust.verifier_for(leaf)?.verify_server_cert(
+            leaf,
+            &searched(intermediates),
+            name,
+            ocsp,
+            now,
+        );
         let wrong_name = |error: &Error| {
             matches!(
                 error,
@@ -298,7 +341,7 @@ impl ServerCertVerifier for Servers {
                     Err(error)
                 }
             }
-            Err(error) if is_trusted_itself(&error, &self.trusted, leaf, now) => {
+            Err(error) if is_trusted_itself(&error, &self.trust.certificates, leaf, now) => {
                 let named = rustls::server::ParsedCertificate::try_from(leaf)
                     .and_then(|it| rustls::client::verify_server_name(&it, name));
                 match named {
@@ -329,21 +372,20 @@ pub fn naming_refused<T>(part: impl FnOnce() -> T) -> (T, Option<String>) {
 /// Verifies the certificates of clients.
 #[derive(Debug)]
 struct Clients {
-    inner: Arc<dyn ClientCertVerifier>,
-    trusted: Vec<CertificateDer<'static>>,
+    trust: Trust<Arc<dyn ClientCertVerifier>>,
 }
 
 impl ClientCertVerifier for Clients {
     fn offer_client_auth(&self) -> bool {
-        self.inner.offer_client_auth()
+        self.trust.of_store.offer_client_auth()
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.inner.client_auth_mandatory()
+        self.trust.of_store.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.inner.root_hint_subjects()
+        self.trust.of_store.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -352,8 +394,9 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.inner.verify_client_cert(leaf, &searched(intermediates), now) {
-            Err(error) if is_trusted_itself(&error, &self.trusted, leaf, now) => {
+        let verifier = self.trust.verifier_for(leaf);
+        match verifier.and_then(|it| it.verify_client_cert(leaf, &searched(intermediates), now)) {
+            Err(error) if is_trusted_itself(&error, &self.trust.certificates, leaf, now) => {
                 Ok(ClientCertVerified::assertion())
             }
             Err(error) => {

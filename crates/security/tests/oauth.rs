@@ -85,6 +85,7 @@ fn lets_in(keys: &KeySource) -> bool {
     let rules = JwtRules {
         subject_claim: "iss".to_owned(),
         audiences: vec![],
+        allows_any_audience: true,
         issuer: None,
         clock_skew_seconds: 0,
     };

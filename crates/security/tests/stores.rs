@@ -261,3 +261,56 @@ fn handshake_uses_configured_versions_and_ciphers() {
     bare = settings(Some(1), None);
     assert!(tls::server(&bare).err().unwrap().to_string().contains("ssl.truststore.location"));
 }
+
+type Issuer = CertifiedIssuer<'static, KeyPair>;
+
+fn issue(name: &str, is_ca: IsCa, by: Option<&Issuer>) -> Issuer {
+    let (mut params, key) =
+        (CertificateParams::new(["localhost".into()]).unwrap(), KeyPair::generate().unwrap());
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = is_ca;
+    match by {
+        Some(issuer) => CertifiedIssuer::signed_by(params, key, issuer).unwrap(),
+        None => CertifiedIssuer::self_signed(params, key).unwrap(),
+    }
+}
+
+fn node(own: &Issuer, trusted: &[&Issuer]) -> TlsSettings {
+    let key = Some(Secret::new(own.key().serialize_pem()));
+    let certificates = trusted.iter().map(|it| it.pem()).collect();
+    TlsSettings {
+        keys: Some(StoreSource::Inline { certificates: own.pem(), key }),
+        trust: Some(StoreSource::Inline { certificates, key: None }),
+        ..settings(None, None)
+    }
+}
+
+#[test]
+fn trusted_user_cannot_issue_certificates() {
+    let authority = issue("authority", IsCa::Ca(BasicConstraints::Unconstrained), None);
+    for (is_ca, by) in
+        [(IsCa::NoCa, None), (IsCa::ExplicitNoCa, None), (IsCa::NoCa, Some(&authority))]
+    {
+        let alice = issue("alice", is_ca, by);
+        let forged = issue("admin", IsCa::NoCa, Some(&alice));
+        for trusted in [&[&alice][..], &[&alice, &authority]] {
+            let (real, forged) = (node(&alice, trusted), node(&forged, trusted));
+            assert_eq!(handshake(&real, &real, "localhost").unwrap(), "CN=alice");
+            assert!(handshake(&real, &real, "elsewhere").unwrap_err().starts_with("client:"));
+            assert!(handshake(&real, &forged, "localhost").unwrap_err().starts_with("server:"));
+            assert!(handshake(&forged, &real, "localhost").unwrap_err().starts_with("client:"));
+        }
+    }
+}
+
+#[test]
+fn listener_resumes_no_session() {
+    for tls13 in [true, false] {
+        let node = TlsSettings { tls13, ..settings(Some(1), Some(1)) };
+        let (server, mut client) = (tls::server(&node).unwrap(), tls::client(&node).unwrap());
+        std::sync::Arc::make_mut(&mut client.config).resumption = Default::default();
+        for _ in 0..2 {
+            connect(&server, &client, "localhost").expect("a full handshake");
+        }
+    }
+}

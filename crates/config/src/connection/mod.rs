@@ -262,8 +262,10 @@ pub struct OauthSettings {
     pub jwks_url: Option<String>,
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`.
     pub jwks_refresh: Duration,
-    /// `sasl.oauthbearer.expected.audience`; empty for any.
+    /// `sasl.oauthbearer.expected.audience`. If it is empty, a token must name no audience.
     pub audiences: Vec<String>,
+    /// `sasl.oauthbearer.allow.unverified.audience`: without `audiences`, a token may name any.
+    pub allows_any_audience: bool,
     /// `sasl.oauthbearer.expected.issuer`.
     pub issuer: Option<String>,
     /// `sasl.oauthbearer.clock.skew.seconds`.
@@ -331,6 +333,8 @@ impl MechanismSettings {
             jwks_url: text("sasl.oauthbearer.jwks.endpoint.url"),
             jwks_refresh: millis(refresh).unwrap_or_default(),
             audiences: words(&text("sasl.oauthbearer.expected.audience").unwrap_or_default()),
+            allows_any_audience: text("sasl.oauthbearer.allow.unverified.audience")
+                .is_some_and(|it| it.eq_ignore_ascii_case("true")),
             issuer: text("sasl.oauthbearer.expected.issuer"),
             clock_skew_seconds,
             subject_claim: text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub".into()),

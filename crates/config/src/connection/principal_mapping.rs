@@ -141,6 +141,10 @@ pub(super) fn expand(replacement: &str, found: &regex_lite::Captures<'_>, out: &
     while let Some(c) = chars.next() {
         match c {
             '\\' => out.extend(chars.next()),
+            '$' if chars.next_if_eq(&'{').is_some() => {
+                let name: String = chars.by_ref().take_while(|c| *c != '}').collect();
+                out.push_str(found.name(&name).map_or("", |m| m.as_str()));
+            }
             '$' => {
                 let mut group = 0;
                 while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10)) {
@@ -183,6 +187,11 @@ mod tests {
         assert_eq!(name("RULE:^CN=(.*)$/$1/", "OU=x"), None);
         assert_eq!(name("", "CN=x"), Some("CN=x".to_owned()));
         assert_eq!(name("RULE:CN=(a)\\/(b)/$2\\/$1/U", "CN=a/b"), Some("B/A".to_owned()));
+    }
+
+    #[test]
+    fn named_groups_are_replaced() {
+        assert_eq!(name("RULE:CN=(?<user>.*),O=x/${user}!/", "CN=a,O=x"), Some("a!".to_owned()));
     }
 
     #[test]

@@ -199,7 +199,6 @@ pub(super) static BROKERS: &[Setting] = &[
     long("sasl.login.retry.backoff.max.ms").default("10000"),
     long("sasl.login.retry.backoff.ms").default("100"),
     text("sasl.mechanism.inter.broker.protocol").default("GSSAPI").dynamic(),
-    boolean("sasl.oauthbearer.allow.unverified.audience").default("false"),
     boolean("sasl.oauthbearer.allow.unverified.issuer").default("false"),
     text("sasl.oauthbearer.assertion.algorithm").default("RS256"),
     text("sasl.oauthbearer.assertion.claim.aud"),
