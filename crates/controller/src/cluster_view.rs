@@ -74,7 +74,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// True for a registered broker that is neither fenced nor in controlled shutdown: it may be in an
-    /// ISR (KIP-841). A log from Kafka may contain a broker with a negative id, which no record can name as a leader.
+    /// ISR (KIP-841). A log from Kafka may contain a broker with a negative id, which must not be elected: -1 and -2 mean something else.
     pub fn is_active(&self, broker: NodeId) -> bool {
         // A controlled shutdown is in the image from its start, which may be after the time of this view.
         let shuts_down =

@@ -64,7 +64,7 @@ pub use impostor::is_from_controller;
 pub use lockout::{OwnLogin, controllers_are_denied};
 pub use mutation_quota::{MutationLimit, MutationQuotas};
 pub use pace::PARTITIONS_PER_STEP;
-pub use partition_health::{PartitionProblem, ProblemCounts};
+pub use partition_health::{PartitionProblem, ProblemCounts, RequiredInSync};
 pub use permissions::Permissions;
 pub use quorate_base::LogLevel;
 pub use quorate_config::FastFencing;

@@ -133,8 +133,8 @@ pub(crate) fn credential_locks_out(
     is_theirs.then(|| {
         format!(
             "Controllers log in to each other as {user}. With another credential they would refuse each other, and nobody \
-             could take the change back. Create another user, put it into the configuration of all controllers, and restart them \
-             one by one. Then {user} can be changed."
+             could take the change back. Create another user, and switch all controllers to it: see \"Passwords between controllers\" in \
+             docs/guide/secure.md. Then {user} can be changed."
         )
     })
 }
@@ -148,18 +148,14 @@ pub(crate) fn is_call_between_controllers(
 ) -> bool {
     let listed = config.authorizer.iter().flat_map(|it| &it.controllers);
     let known = config.own_login.iter().map(|it| &it.user).chain(listed);
-    // Each controller may have its own user. Only an ACL for it counts here, not `allow.everyone.if.no.acl.found`.
+    // Each controller may have its own user. An empty disk has no ACLs, but that does not allow everyone.
     let has_acl = |on_disk: &Image| {
-        let (user, from, nothing_else) =
-            (&context.principal, context.client_address, AuthorizerConfig::default());
-        authorize(
-            &nothing_else,
-            &on_disk.acls,
-            user,
-            from,
-            Operation::ClusterAction,
-            &Resource::Cluster,
-        )
+        let is_known =
+            on_disk.cluster.controllers().next().is_some() || on_disk.cluster.broker_count() > 0;
+        let nothing_else = AuthorizerConfig::default();
+        let rules = config.authorizer.as_ref().filter(|_| is_known).unwrap_or(&nothing_else);
+        let (user, from) = (&context.principal, context.client_address);
+        authorize(rules, &on_disk.acls, user, from, Operation::ClusterAction, &Resource::Cluster)
     };
     let is_controller =
         || context.principal.is_among(known) || config.acls_on_disk.as_ref().is_some_and(has_acl);

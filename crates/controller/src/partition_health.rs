@@ -1,9 +1,61 @@
 //! Whether a partition has the copies that it should have.
 
-use crate::cluster_view::ClusterView;
 use crate::config::ControllerConfig;
-use quorate_metadata::{Image, Partition};
+use crate::decide::configs::MIN_INSYNC_REPLICAS;
+use quorate_base::{NodeId, Uuid};
+use quorate_metadata::{ConfigResource, Image, Partition, Str};
+use std::collections::BTreeMap;
 use std::fmt;
+
+/// How many replicas a broker needs in sync to accept a producer with acks=all.
+///
+/// Elections use another number ([`crate::cluster_view::TopicElectionConfig`]). As in Kafka, that one ignores the settings of single
+/// brokers, and is limited by the replicas of partition 0.
+pub struct RequiredInSync<'a> {
+    image: &'a Image,
+    in_files: usize,
+    /// The last topic, and its own value.
+    of_topic: Option<(Uuid, Option<usize>)>,
+    of_leaders: BTreeMap<Option<NodeId>, usize>,
+}
+
+impl<'a> RequiredInSync<'a> {
+    /// Assumes that the brokers' files have the `min.insync.replicas` of `config`.
+    pub fn new(image: &'a Image, config: &ControllerConfig) -> RequiredInSync<'a> {
+        let in_files = usize::try_from(config.settings.min_insync_replicas).unwrap_or(0);
+        RequiredInSync { image, in_files, of_topic: None, of_leaders: BTreeMap::new() }
+    }
+
+    /// The number for a partition of this topic, at its present leader.
+    pub fn of(&mut self, topic: Uuid, partition: &Partition) -> usize {
+        let configured = self.of_topic(topic).unwrap_or_else(|| self.of_leader(partition.leader()));
+        configured.min(partition.replicas().len())
+    }
+
+    fn of_topic(&mut self, id: Uuid) -> Option<usize> {
+        if self.of_topic.is_none_or(|(last, _)| last != id) {
+            let resource = ConfigResource::topic(self.image.topics.by_id(id)?.name.clone());
+            self.of_topic =
+                Some((id, number(self.image.configs.value(&resource, MIN_INSYNC_REPLICAS))));
+        }
+        self.of_topic?.1
+    }
+
+    fn of_leader(&mut self, leader: Option<NodeId>) -> usize {
+        let configs = &self.image.configs;
+        *self.of_leaders.entry(leader).or_insert_with(|| {
+            let value = match leader {
+                Some(id) => configs.node_value(id, MIN_INSYNC_REPLICAS),
+                None => configs.value(&ConfigResource::default_broker(), MIN_INSYNC_REPLICAS),
+            };
+            number(value).unwrap_or(self.in_files)
+        })
+    }
+}
+
+fn number(value: Option<&Str>) -> Option<usize> {
+    quorate_config::trimmed(value?).parse().ok()
+}
 
 /// What is wrong with a partition, the worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -61,12 +113,11 @@ pub struct ProblemCounts {
 impl ProblemCounts {
     /// Looks at every partition.
     pub fn count(image: &Image, config: &ControllerConfig) -> ProblemCounts {
-        let view = ClusterView::new(image, config);
+        let mut required = RequiredInSync::new(image, config);
         let mut counts = ProblemCounts::default();
         for topic in image.topics.iter_by_id() {
-            let min_isr = view.topic_rules(topic).min_isr;
             for (_, partition) in image.topics.partitions(topic.id) {
-                counts.add(PartitionProblem::of(partition, min_isr));
+                counts.add(PartitionProblem::of(partition, required.of(topic.id, partition)));
             }
         }
         counts

@@ -543,3 +543,17 @@ fn request_for_many_long_values_is_rejected() {
         ["NONE", "POLICY_VIOLATION"]
     );
 }
+
+#[test]
+fn request_for_many_short_entries_is_rejected() {
+    let list = Vec::from_iter((0..4_000).map(|it| format!("{it}:1"))).join(",");
+    let last_error = |operation| {
+        let change = [("leader.replication.throttled.replicas", operation, Some(list.as_str()))];
+        let resources = (0..30).map(|it| resource(TOPIC, &format!("t{it}"), &change)).collect();
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+        let response =
+            world::World::active(30).ask(ControllerRequest::IncrementalAlterConfigs(request));
+        name(*response.error_codes().last().unwrap())
+    };
+    assert_eq!([APPEND, SET].map(last_error), ["POLICY_VIOLATION", "UNKNOWN_TOPIC_OR_PARTITION"]);
+}

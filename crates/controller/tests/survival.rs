@@ -156,3 +156,35 @@ fn negative_broker_from_kafkas_log_never_leads() {
     world.beat(-5, 1, Wants::Nothing);
     assert_eq!(world.partition("foo").leader(), None);
 }
+
+#[test]
+fn negative_leader_from_kafkas_log_is_replaced_when_it_is_fenced() {
+    let (mut world, topic_id) = (World::new(config(30)), Uuid::from_u128(9));
+    let (replicas, isr) = (vec![-5], vec![-5]);
+    let records = vec![
+        feature_record(Feature::MetadataVersion, 30),
+        RegisterBrokerRecord { broker_id: -5, fenced: false, ..Default::default() }.into(),
+        TopicRecord { name: "foo".into(), topic_id, ..Default::default() }.into(),
+        PartitionRecord {
+            partition_id: 0,
+            topic_id,
+            replicas,
+            isr,
+            leader: -5,
+            ..Default::default()
+        }
+        .into(),
+    ];
+    let (base_offset, end_offset) = (world.end, world.end + records.len() as i64);
+    world.end = end_offset;
+    world.step(Event::Replay { base_offset, end_offset, epoch: 1, append_time_ms: 0, records });
+    assert_eq!(world.partition("foo").leader().map(|it| it.0), Some(-5));
+    world.step(Event::Activated { epoch: 1 });
+    world.commit();
+    for _ in 0..3 {
+        world.wait(SESSION);
+        world.step(Event::Timeout);
+        world.commit();
+    }
+    assert_eq!(world.partition("foo").leader(), None);
+}

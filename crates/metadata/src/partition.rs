@@ -282,7 +282,7 @@ impl Partition {
             adding: NodeId::list(&record.adding_replicas),
             elr: NodeId::list(&record.eligible_leader_replicas.clone().unwrap_or_default()),
             last_known_elr: NodeId::list(&record.last_known_elr.clone().unwrap_or_default()),
-            leader: leader(record.leader)?,
+            leader: leader(record.leader),
             recovery: recovery(record.leader_recovery_state)?,
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
@@ -313,7 +313,7 @@ impl Partition {
         let directories = change.directories.clone().unwrap_or(state.directories);
         state.directories = all_or_migrating(directories, state.replicas.len());
         if change.leader != LEADER_UNCHANGED {
-            state.leader = leader(change.leader)?;
+            state.leader = leader(change.leader);
             state.leader_epoch = next(state.leader_epoch, "leaderEpoch")?;
         }
         if change.leader_recovery_state != RECOVERY_UNCHANGED {
@@ -402,7 +402,7 @@ impl Compact {
         let Some((members, member_ends)) = members else { return Ok(None) };
         let mut after = Compact { members, member_ends, ..self.clone() };
         if change.leader != LEADER_UNCHANGED {
-            let leader = leader(change.leader)?;
+            let leader = leader(change.leader);
             (after.leader, after.has_leader) = (leader.unwrap_or(NodeId(0)), leader.is_some());
             after.leader_epoch = next(self.leader_epoch, "leaderEpoch")?;
         }
@@ -429,7 +429,7 @@ impl Compact {
         let Some((members, member_ends)) = members.filter(|_| is_usual) else { return Ok(None) };
         let mut directories = [Uuid::ZERO; INLINE];
         directories[..count].copy_from_slice(&record.directories);
-        let leader = leader(record.leader)?;
+        let leader = leader(record.leader);
         Ok(Some(Compact {
             leader: leader.unwrap_or(NodeId(0)),
             has_leader: leader.is_some(),
@@ -498,12 +498,9 @@ fn all_or_migrating(directories: Vec<Uuid>, replicas: usize) -> Vec<Uuid> {
     }
 }
 
-fn leader(value: i32) -> Result<Option<NodeId>, ApplyErrorKind> {
-    match value {
-        -1 => Ok(None),
-        0.. => Ok(Some(NodeId(value))),
-        _ => Err(ApplyErrorKind::MeaninglessValue { field: "leader", value: i64::from(value) }),
-    }
+/// Kafka's controllers register brokers with negative ids, and elect them.
+fn leader(value: i32) -> Option<NodeId> {
+    (value != -1).then_some(NodeId(value))
 }
 
 fn recovery(value: i8) -> Result<RecoveryState, ApplyErrorKind> {

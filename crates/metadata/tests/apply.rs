@@ -365,10 +365,6 @@ fn impossible_partition_changes_are_errors() {
         ApplyErrorKind::NoReplicas
     );
     assert_eq!(
-        of(PartitionChangeRecord { leader: -3, ..change(0) }),
-        ApplyErrorKind::MeaninglessValue { field: "leader", value: -3 }
-    );
-    assert_eq!(
         of(PartitionChangeRecord { leader_recovery_state: 2, ..change(0) }),
         ApplyErrorKind::MeaninglessValue { field: "leaderRecoveryState", value: 2 }
     );

@@ -1,14 +1,14 @@
 //! IncrementalAlterConfigs and AlterConfigs (KIP-133, 339, 714, 848).
 
 use crate::decide::config_checks::{self, check};
+use crate::decide::config_lists::{edit_list, fallback, is_list, sorting_cost};
 use crate::decide::config_room::check_room;
 use crate::decide::describe_configs::target;
 use crate::decide::refusal::{ApiError, code_and_text};
 use crate::decide::topic_policy::{check_config, check_policy};
 use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, Operation, RequestContext};
 use quorate_base::NodeId;
-use quorate_config::Setting;
-use quorate_config::table::{CLIENT_METRICS, GROUP, TOPIC, find_in, find_in_kafka};
+use quorate_config::table::{CLIENT_METRICS, GROUP, TOPIC, find_in};
 use quorate_metadata::config_record;
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Str};
 use quorate_protocol::messages::incremental_alter_configs_request::AlterableConfig;
@@ -29,6 +29,12 @@ const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 const MAX_VALUE_LENGTH: usize = 32_767;
 /// The longest string in a record.
 const MAX_NAME_BYTES: usize = MAX_STRING_BYTES;
+
+// The operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
 
 /// The values to set (`Some`) or remove (`None`).
 type Changes = BTreeMap<Str, Option<Str>>;
@@ -133,9 +139,17 @@ enum RequestedChange<'a> {
 pub(crate) const VALUE_BYTES_MAX: usize = 4 << 20;
 
 impl RequestedChange<'_> {
-    /// The bytes of all names and values that have to be read.
+    fn edits_list(&self) -> bool {
+        let edits = |it: &AlterableConfig| matches!(it.config_operation, APPEND | SUBTRACT);
+        matches!(self, RequestedChange::Incremental(configs) if configs.iter().any(edits))
+    }
+
+    /// The bytes of all names and values that have to be read, and more for lists that are sorted.
     fn cost(&self, image: &Image, resource: &ConfigResource) -> usize {
-        let length = |name: &str, value: Option<&str>| name.len() + value.map_or(0, str::len);
+        // The lists of groups are checked for duplicates.
+        let sorts = resource.kind == ConfigResourceKind::Group || self.edits_list();
+        let of_value = |it: &str| it.len() + if sorts { sorting_cost(it) } else { 0 };
+        let length = |name: &str, value: Option<&str>| name.len() + value.map_or(0, of_value);
         let current = image.configs.get(resource).into_iter().flatten();
         let stored: usize = current.map(|(name, value)| length(name, Some(value))).sum();
         let sent: usize = match self {
@@ -201,7 +215,7 @@ fn alter<'a>(
         let outcome = match requested {
             _ if is_too_large => Err(ApiError::new(
                 ErrorCode::PolicyViolation,
-                "The configurations in this request have more than 4 MiB in total. Send several requests.",
+                "The configurations in this request have more than 4 MiB in total, or their lists have too many entries. Send several requests.",
             )),
             RequestedChange::Incremental(configs) => {
                 incremental_changes(draft.image(), &resource, configs)
@@ -313,10 +327,6 @@ fn incremental_changes(
     resource: &ConfigResource,
     configs: &[AlterableConfig],
 ) -> Result<Changes, ApiError> {
-    const SET: i8 = 0;
-    const DELETE: i8 = 1;
-    const APPEND: i8 = 2;
-    const SUBTRACT: i8 = 3;
     // If a name is given twice, the last one counts, and the others are not checked.
     let last: BTreeMap<&KStr, &AlterableConfig> = configs.iter().map(|it| (&it.name, it)).collect();
     let mut changes = Changes::new();
@@ -356,55 +366,6 @@ fn whole_changes(image: &Image, resource: &ConfigResource, named: Changes) -> Ch
     let mut changes: Changes = current.map(|name| (name.clone(), None)).collect();
     changes.extend(named);
     changes
-}
-
-/// Edits a list exactly as Kafka does: spaces belong to entries, and each mention removes one entry only.
-fn edit_list(current: &str, named: &str, append: bool) -> String {
-    let mut list: Vec<&str> = current.split(',').filter(|it| !it.is_empty()).collect();
-    if append {
-        let mut known: BTreeSet<&str> = list.iter().copied().collect();
-        list.extend(split(named).filter(|part| known.insert(part)));
-    } else {
-        // Each mention removes one entry.
-        let mut named_times: BTreeMap<&str, usize> = BTreeMap::new();
-        split(named).for_each(|part| *named_times.entry(part).or_default() += 1);
-        list.retain(|part| match named_times.get_mut(part) {
-            Some(times) if *times > 0 => {
-                *times -= 1;
-                false
-            }
-            _ => true,
-        });
-    }
-    list.join(",")
-}
-
-/// Splits like Java: without empty entries at the end, but an empty string is one empty entry.
-fn split(text: &str) -> impl Iterator<Item = &str> {
-    let kept = text.trim_end_matches(',');
-    let count = if kept.is_empty() && !text.is_empty() { 0 } else { usize::MAX };
-    kept.split(',').take(count)
-}
-
-fn is_list(kind: ConfigResourceKind, name: &str) -> bool {
-    let setting = match kind {
-        ConfigResourceKind::Topic => find_in(TOPIC, name),
-        ConfigResourceKind::Group => find_in(GROUP, name),
-        ConfigResourceKind::Broker => find_in_kafka(name),
-        // Kafka's controller does not treat lists of client metrics as lists.
-        ConfigResourceKind::ClientMetrics | ConfigResourceKind::BrokerLogger => None,
-    };
-    setting.is_some_and(Setting::is_list)
-}
-
-/// The initial value of a list that is not set on the resource: Kafka's own default, whatever the cluster or node has.
-fn fallback(kind: ConfigResourceKind, name: &str) -> Str {
-    let default = match kind {
-        ConfigResourceKind::Topic => find_in(TOPIC, name).and_then(|it| it.default),
-        ConfigResourceKind::Broker => find_in_kafka(name).and_then(|it| it.default),
-        _ => None,
-    };
-    default.map(Str::from).unwrap_or_default()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

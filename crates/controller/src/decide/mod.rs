@@ -9,6 +9,7 @@ pub mod broker_changes;
 pub mod brokers;
 pub(crate) mod catch_up;
 pub mod config_checks;
+mod config_lists;
 mod config_room;
 pub mod configs;
 pub mod controllers;

@@ -20,8 +20,8 @@ pub use potential_leaders::PotentialLeader;
 pub use standing::{Replica, ReplicaAvailability};
 pub use wait::{ReassignmentBlocker, reassignment_blockers};
 
-use crate::ControllerConfig;
 use crate::cluster_view::{ClusterView, TopicElectionConfig};
+use crate::{ControllerConfig, RequiredInSync};
 use quorate_base::NodeId;
 use quorate_metadata::{Partition, Str, Topic};
 
@@ -36,6 +36,8 @@ pub struct Explanation {
     pub partition: Partition,
     /// The topic's settings that affect elections.
     pub rules: TopicElectionConfig,
+    /// How many replicas its leader needs in sync to accept acks=all.
+    pub required_in_sync: usize,
     /// The start of the log. Of earlier events only the result is known. `None` if the log is complete.
     pub begins: Option<LogPosition>,
     /// The events that led to this state.
@@ -68,6 +70,7 @@ pub fn explain(
         index,
         partition: partition.clone(),
         rules,
+        required_in_sync: RequiredInSync::new(image, config).of(topic.id, partition),
         begins: chronicle.begins(),
         past: chronicle.past(topic.id, index),
         replicas: standing::replicas(chronicle, partition),

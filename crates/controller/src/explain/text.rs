@@ -101,8 +101,8 @@ impl Explanation {
     pub fn summary(&self) -> String {
         let mut parts = vec![self.leadership()];
         let isr = self.partition.isr().len();
-        if self.partition.leader().is_some() && isr < self.rules.min_isr {
-            let min = self.rules.min_isr;
+        if self.partition.leader().is_some() && isr < self.required_in_sync {
+            let min = self.required_in_sync;
             parts.push(format!("{isr} in sync where {min} are needed: acks=all is refused"));
         }
         if !self.waits.is_empty() {
@@ -147,7 +147,7 @@ impl Explanation {
         if it.leader().is_some() && !it.has_preferred_leader() {
             lines.push(("preferred", self.why_not_preferred() + self.when_preferred_leads()));
         }
-        let min = self.rules.min_isr;
+        let min = self.required_in_sync;
         let isr = format!("{} of {}", list(it.isr()), list(it.replicas()));
         let isr = format!("{isr}, {}; min.insync.replicas {min}", self.since(&self.past.isr));
         lines.push(("in sync", isr));
