@@ -95,6 +95,7 @@ fn controller_config(
         .filter(|(name, ..)| *name != KRAFT_VERSION.0)
         .map(|(name, min, max)| (Str::from(name), (min, max)))
         .collect();
+    let of_keys = || Some(OwnLogin { user: crate::risks::own_user(config)?, scram: None });
     let mut registered = supported.clone();
     registered.insert(Str::from(KRAFT_VERSION.0), KRAFT_VERSION.1);
     let own_registration = OwnRegistration {
@@ -116,7 +117,7 @@ fn controller_config(
         own_registration,
         supported_features: supported,
         authorizer: config.authorizer.as_ref().map(authorizer_config),
-        own_login: own_login(&config.security.outgoing),
+        own_login: own_login(&config.security.outgoing).or_else(of_keys),
         acls_on_disk: None,
         bootstrap_records,
         bootstrap_source,

@@ -13,7 +13,7 @@ use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
 use quorate_metadata::Image;
 use quorate_security::kerberos::TicketSource;
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
-use quorate_security::stores::{KeyMaterial, load_keys};
+use quorate_security::stores::{KeyMaterial, StoreSource, load_keys};
 use quorate_security::{dn, tls};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,6 +44,8 @@ pub struct Risks {
     /// The hosts of the controllers in the file.
     hosts: Vec<String>,
     login: Arc<ClientSecurity>,
+    /// This node, and the result of [`store_settings`].
+    stores: Option<(NodeId, BTreeMap<String, String>)>,
     /// Only the leader's settings count, so a difference shows only after a failover. `quorate status` compares these.
     pub(crate) shared_settings: BTreeMap<String, String>,
 }
@@ -64,6 +66,7 @@ impl Risks {
             subject_claim: sasl.map(|it| it.oauth.subject_claim.clone()).unwrap_or_default(),
             hosts,
             login,
+            stores: Some((config.node_id, store_settings(config))),
             shared_settings: shared_settings(config),
         }
     }
@@ -91,6 +94,7 @@ impl Risks {
         let all = [
             (Incident::ControllersDenied, self.denied(image).map(|(_, why)| why)),
             (Incident::BrokerRejected, unsupported_level(image)),
+            (Incident::StoreIgnored, self.ignored_store(image)),
             (Incident::CertificateExpires, expires),
             (Incident::CertificateExpires, self.expiring_token(now_ms)),
             (Incident::CertificateExpires, self.expiring_principal(now_ms)),
@@ -109,6 +113,18 @@ impl Risks {
             || self.certificate_user.as_ref()?(&self.login.tls.as_ref()?.subject()?);
         let user = of_certificate().or_else(|| self.user.clone()).or_else(of_token)?;
         controllers_are_denied(authorizer, &user, image).map(|why| (user, why))
+    }
+
+    /// Kafka switches to the stores of a dynamic setting. A client that was removed in that way could log in here.
+    fn ignored_store(&self, image: &Image) -> Option<String> {
+        let (id, in_file) = self.stores.as_ref()?;
+        let (name, _) = in_file.iter().find(|(name, used)| {
+            image.configs.node_value(*id, name).is_some_and(|it| it.trim() != used.trim())
+        })?;
+        Some(format!(
+            "the dynamic setting {name} of node {id} differs from its file. Quorate uses only the stores in the file, so other \
+             certificates may be in use or trusted than you expect. Put that value into the file and restart the node, or delete the dynamic setting"
+        ))
     }
 
     fn expiring_token(&self, now_ms: i64) -> Option<String> {
@@ -176,7 +192,9 @@ impl Risks {
             let found = self.of_process(&state);
             let incidents = &state.telemetry.incidents;
             // Only this task reports these, so it knows when they are over.
-            for kind in [Incident::ControllersDenied, Incident::CertificateExpires] {
+            for kind in
+                [Incident::ControllersDenied, Incident::StoreIgnored, Incident::CertificateExpires]
+            {
                 if found.iter().all(|(it, _)| *it != kind) {
                     incidents.end(kind);
                 }
@@ -211,6 +229,32 @@ pub fn first_certificate_expires(config: &ServerConfig) -> Option<i64> {
     all.filter_map(|it| tls::expires_seconds(&keys(it)?.chain, it)).min()
 }
 
+/// The dynamic settings that could name the stores of the listeners, each with the value that the file gives it.
+fn store_settings(config: &ServerConfig) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    for (listener, security) in &config.security.listeners {
+        let Some(tls) = &security.tls else { continue };
+        for (source, store, inline) in [
+            (&tls.keys, "keystore", "certificate.chain"),
+            (&tls.trust, "truststore", "certificates"),
+        ] {
+            let (path, text) = match source {
+                Some(StoreSource::File { path, .. }) => (path.display().to_string(), String::new()),
+                Some(StoreSource::Inline { certificates, .. }) => {
+                    (String::new(), certificates.clone())
+                }
+                None => Default::default(),
+            };
+            let prefix = format!("listener.name.{}.ssl.{store}", listener.to_lowercase());
+            all.extend([
+                (format!("{prefix}.location"), path),
+                (format!("{prefix}.{inline}"), text),
+            ]);
+        }
+    }
+    all
+}
+
 fn shared_settings(config: &ServerConfig) -> BTreeMap<String, String> {
     let authorizer = config.authorizer.as_ref().map_or("none".to_owned(), |it| {
         let users: BTreeSet<String> =
@@ -231,7 +275,7 @@ fn keys(tls: &TlsSettings) -> Option<KeyMaterial> {
 }
 
 /// The user that a controller with the same file would see. It is not known for tokens.
-fn own_user(config: &ServerConfig) -> Option<Principal> {
+pub(crate) fn own_user(config: &ServerConfig) -> Option<Principal> {
     let outgoing = &config.security.outgoing;
     if let Some(kerberos) = outgoing.sasl.as_ref().and_then(|it| it.kerberos.as_ref()) {
         return TicketSource::user(kerberos).map(|it| Principal::user(&it));
@@ -306,7 +350,7 @@ fn unsupported_level(image: &Image) -> Option<String> {
 mod tests {
     use super::*;
     use quorate_protocol::records::register_broker_record::BrokerFeature;
-    use quorate_protocol::records::{FeatureLevelRecord, RegisterBrokerRecord};
+    use quorate_protocol::records::{ConfigRecord, FeatureLevelRecord, RegisterBrokerRecord};
 
     #[test]
     fn running_broker_with_the_id_of_this_controller_is_found() {
@@ -318,6 +362,28 @@ mod tests {
         }
         let found = [1, 2, 3].map(|id| broker_with_own_id(NodeId(id), &image).is_some());
         assert_eq!(found, [true, false, false]);
+    }
+
+    #[test]
+    fn dynamic_store_that_differs_from_the_file_is_found() {
+        let file = "process.roles=controller\nnode.id=1\nlisteners=C://a:1\ncontroller.listener.names=C\ncontroller.quorum.voters=1@a:1\n\
+                    log.dirs=/d\nlistener.security.protocol.map=C:SSL\nssl.keystore.location=/k\nssl.truststore.location=/t";
+        let properties = quorate_config::Properties::parse(file.as_bytes(), "file").unwrap();
+        let risks = Risks::of(&ServerConfig::from_properties(&properties).unwrap(), Arc::default());
+        for (node, value, count) in [("1", "/t", 0), ("2", "/new", 0), ("1", "/new", 1)] {
+            let (name, value) =
+                ("listener.name.c.ssl.truststore.location".into(), Some(value.into()));
+            let record = ConfigRecord {
+                resource_type: 4,
+                resource_name: node.into(),
+                name,
+                value,
+                ..Default::default()
+            };
+            let mut image = Image::empty();
+            image.apply(&record.into()).unwrap();
+            assert_eq!(risks.find(&image, None, 0).len(), count);
+        }
     }
 
     #[test]

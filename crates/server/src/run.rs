@@ -5,6 +5,7 @@ use crate::balancer::BalancerLauncher;
 use crate::broker::SupervisedBroker;
 use crate::driver::clock::{Clock, wall_ms};
 use crate::driver::core::{self, CoreTools, PublishedImage, exit};
+use crate::driver::deletions::DeletesLater;
 use crate::driver::disk::DiskThread;
 use crate::driver::meter::CoreView;
 use crate::driver::queue::{CoreQueue, QuorumRole, core_queue};
@@ -141,6 +142,7 @@ fn start_and_wait(
         tracing::warn!("ignoring unknown settings: {}", config.unknown.join(", "));
     }
     let mut prng = Prng::new(random::seed()?);
+    let disk = DeletesLater::start(disk)?;
     let dir = open_node_dir(disk, &dir_config(&config), &mut prng, wall_ms())?;
     log_recovery(&dir);
     let cluster_id = dir.meta.cluster_id.clone();

@@ -9,6 +9,7 @@ use quorate_testkit::free_port;
 use quorate_testkit::{http_get, wait_for, wait_until};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
@@ -27,12 +28,14 @@ impl Gate {
     }
 }
 
-/// Real files, whose syncs or reads can hang.
+/// Real files, whose syncs, reads or deletions can hang.
 #[derive(Clone, Debug, Default)]
 struct HangingDisk {
     syncs: Arc<Gate>,
     sync_takes: Duration,
     reads: Arc<Gate>,
+    deletions: Arc<Gate>,
+    refuses_snapshots: Arc<AtomicBool>,
     last_read: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -108,6 +111,11 @@ impl Disk for HangingDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        if path.extension().is_some_and(|it| it == "part")
+            && self.refuses_snapshots.load(Ordering::Relaxed)
+        {
+            return Err(io::ErrorKind::QuotaExceeded.into());
+        }
         FileDisk.create(path).map(|it| self.file(it))
     }
 
@@ -116,6 +124,9 @@ impl Disk for HangingDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        if path.exists() {
+            self.deletions.wait();
+        }
         FileDisk.remove(path)
     }
 
@@ -155,7 +166,7 @@ impl Voter {
 }
 
 /// Starts three voters in this process. They run until it ends.
-fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
+fn start(home: &Path, sync_takes: Duration, settings: &str) -> Vec<Voter> {
     let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let voters: Vec<String> =
         (0..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
@@ -166,7 +177,7 @@ fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
         let text = format!(
             "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://127.0.0.1:{port}\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n\
-             log.dirs={}\nquorate.http.listener=127.0.0.1:{http}\n",
+             log.dirs={}\nquorate.http.listener=127.0.0.1:{http}\n{settings}",
             dir.display()
         );
         std::fs::write(&file, text).expect("a file");
@@ -183,7 +194,7 @@ fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
 #[test]
 fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::ZERO);
+    let voters = start(home.path(), Duration::ZERO, "");
     let old = wait_for("all know a leader", || {
         let known: Vec<usize> = voters.iter().filter_map(Voter::leader).collect();
         (known.len() == 3 && known.iter().all(|it| *it == known[0])).then(|| known[0])
@@ -220,7 +231,7 @@ fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
 #[test]
 fn voters_with_slow_disks_elect_a_leader() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::from_millis(300));
+    let voters = start(home.path(), Duration::from_millis(300), "");
     let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|(code, _)| code == 200);
     wait_for("a controller is ready", || voters.iter().any(is_ready).then_some(()));
 }
@@ -228,7 +239,7 @@ fn voters_with_slow_disks_elect_a_leader() {
 #[test]
 fn quorum_commits_while_all_reads_hang() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::ZERO);
+    let voters = start(home.path(), Duration::ZERO, "");
     let await_verdicts = |text: &str| {
         for id in 0..3 {
             let ask = || voters[voters[0].leader()?].get(&format!("/safe-to-stop?node={id}"));
@@ -243,4 +254,37 @@ fn quorum_commits_while_all_reads_hang() {
     wait_for("the idle leader commits records", || committed().filter(|it| *it > before + 3));
     voters.iter().for_each(|it| it.disk.reads.hang(false));
     await_verdicts("yes");
+}
+
+const MANY_SNAPSHOTS: &str =
+    "metadata.log.max.record.bytes.between.snapshots=1\nmetadata.max.retention.bytes=1";
+
+#[test]
+fn quorum_commits_while_all_deletions_hang() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start(home.path(), Duration::ZERO, MANY_SNAPSHOTS);
+    wait_for("there is a leader", || voters[0].leader());
+    voters.iter().for_each(|it| it.disk.deletions.hang(true));
+    let dir = home.path().join("0/__cluster_metadata-0");
+    let waiting = || {
+        Vec::from_iter(
+            FileDisk.list(&dir).unwrap().into_iter().filter(|it| it.ends_with(".deleted")),
+        )
+    };
+    // Each snapshot needs a commit.
+    let names = wait_for("old snapshots pile up", || Some(waiting()).filter(|it| it.len() >= 4));
+    voters.iter().for_each(|it| it.disk.deletions.hang(false));
+    wait_for("they are deleted", || names.iter().all(|it| !dir.join(it).exists()).then_some(()));
+}
+
+#[test]
+fn snapshot_that_fails_needs_attention_until_one_is_written() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start(home.path(), Duration::ZERO, MANY_SNAPSHOTS);
+    for fails in [true, false] {
+        voters[0].disk.refuses_snapshots.store(fails, Ordering::Relaxed);
+        let line =
+            format!("quorate_incident_active{{kind=\"snapshot_fails\"}} {}", u8::from(fails));
+        wait_for(&line, || voters[0].get("/metrics").filter(|it| it.1.contains(&line)));
+    }
 }

@@ -239,3 +239,11 @@ fn connection_outlives_the_request_that_opened_it() {
     };
     assert!((0..100).any(is_answered));
 }
+
+#[test]
+fn registration_is_not_sent_to_another_cluster() {
+    let (context, mut sender) = (TestEdge::start(limits()), sender());
+    sender.peers = sender.peers.in_cluster("another");
+    sender.send(1, context.address, AnyRequest::ControllerRegistration(Default::default()));
+    sender.expect_failure(1, RpcFailure::Refused);
+}

@@ -3,6 +3,7 @@
 
 pub mod clock;
 pub mod core;
+pub(crate) mod deletions;
 pub mod disk;
 mod file_check;
 pub mod lanes;

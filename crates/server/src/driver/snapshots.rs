@@ -6,7 +6,7 @@ use super::file_check::as_damage;
 use super::queue::{CoreQueue, FailIfPanicking};
 use crate::telemetry::Telemetry;
 use bytes::Bytes;
-use quorate_base::{OffsetAndEpoch, Prng};
+use quorate_base::{Incident, OffsetAndEpoch, Prng};
 use quorate_node::{Event, SnapshotJob};
 use quorate_node_io::{InstallError, LoadedSnapshot, SnapshotManager};
 use quorate_storage::{Retention, Snapshots, StorageError};
@@ -160,6 +160,9 @@ impl Worker {
             match jobs.recv_timeout(RETENTION_INTERVAL) {
                 Ok(Job::Write(job)) => {
                     let written = self.desk.write(&job, (self.wall_ms)());
+                    if matches!(written, Event::SnapshotWritten { .. }) {
+                        self.telemetry.incidents.end(Incident::SnapshotFails);
+                    }
                     self.core.tell(written);
                     drop(job);
                     self.retain();

@@ -1,7 +1,6 @@
 //! Counts the partitions without enough copies, and logs when producers begin to be refused.
 
-use quorate_controller::cluster_view::{ClusterView, ElectionConfigCache};
-use quorate_controller::{ControllerConfig, PartitionProblem, ProblemCounts};
+use quorate_controller::{ControllerConfig, PartitionProblem, ProblemCounts, RequiredInSync};
 use quorate_metadata::{ConfigResourceKind, Image, Partition};
 use std::sync::{Mutex, PoisonError};
 
@@ -33,17 +32,15 @@ impl PartitionProblems {
         let diff = older.diff(newer);
         let is_rule = |kind| matches!(kind, ConfigResourceKind::Topic | ConfigResourceKind::Broker);
         let has_new_rules = diff.configs().any(|it| is_rule(it.key.kind));
-        let (before, after) =
-            (ClusterView::new(older, &self.config), ClusterView::new(newer, &self.config));
-        let (mut before, mut after) =
-            (ElectionConfigCache::new(&before), ElectionConfigCache::new(&after));
+        let [mut before, mut after] =
+            [older, newer].map(|it| RequiredInSync::new(it, &self.config));
         let mut counts = known.unwrap_or_default();
         let (mut names, mut refused) = (Vec::new(), 0);
         for change in diff.partitions() {
             let (topic, index) = change.key;
-            let problem = |rules: &mut ElectionConfigCache<'_>, partition: &Partition| {
+            let problem = |required: &mut RequiredInSync<'_>, partition: &Partition| {
                 // Looking up the topic is most of the work, and a partition without a leader does not need it.
-                let min_isr = partition.leader().map_or(0, |_| rules.rules(topic).min_isr);
+                let min_isr = partition.leader().map_or(0, |_| required.of(topic, partition));
                 PartitionProblem::of(partition, min_isr)
             };
             let old = change.old.and_then(|it| problem(&mut before, it));

@@ -329,6 +329,7 @@ impl Side {
                 let rules = JwtRules {
                     subject_claim: oauth.subject_claim.clone(),
                     audiences: oauth.audiences.clone(),
+                    allows_any_audience: oauth.allows_any_audience,
                     issuer: oauth.issuer.clone(),
                     clock_skew_seconds: oauth.clock_skew_seconds,
                 };

@@ -102,7 +102,10 @@ impl ConnectionQuotas {
         }
         let own = value("max.connections.per.ip.overrides")
             .and_then(|text| parse_overrides(text).0.get(&address).copied());
-        if let Some(per_address) = own.or_else(|| number("max.connections.per.ip")) {
+        let has_own = self.overrides.contains_key(&address);
+        if let Some(per_address) =
+            own.or_else(|| number("max.connections.per.ip").filter(|_| !has_own))
+        {
             limits.per_address = per_address.max(kept);
         }
         limits
@@ -187,6 +190,14 @@ mod tests {
         }
         assert_eq!(all, [(500, 100), (400, 100), (400, 200), (400, 200)]);
         assert_eq!(limits(&quotas, &image, HERE).refuse(600, 0), Some("max.connections"), "room");
+    }
+
+    #[test]
+    fn limit_for_one_address_outlasts_a_dynamic_one_for_all() {
+        let (mut quotas, mut image) = (quotas(1000, 100, 600), Image::empty());
+        quotas.overrides = [(HERE, 500)].into();
+        configured(&mut image, "", "max.connections.per.ip", "200");
+        assert_eq!(limits(&quotas, &image, HERE).per_address, 500);
     }
 
     /// Kafka accepts 0 for both settings. They then apply to all controllers, and after each restart.

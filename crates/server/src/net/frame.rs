@@ -382,6 +382,17 @@ mod tests {
     }
 
     #[test]
+    fn small_frames_that_grow_when_parsed_use_up_the_budget() {
+        let budget = Budget::new(8 << 20);
+        let waiting = Vec::from_iter(
+            (0..800).map_while(|_| budget.count_parsed(220_000, || stranger(1)).ok()),
+        );
+        assert!((1..40).contains(&waiting.len()), "{} requests wait", waiting.len());
+        drop(waiting);
+        assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
     fn frames_come_out_as_they_went_in_however_they_are_cut() {
         run(async {
             let mut wire = Vec::new();

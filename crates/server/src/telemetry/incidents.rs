@@ -21,6 +21,8 @@ fn lasts(kind: Incident) -> Duration {
         Incident::Election => Duration::ZERO,
         // It is reported only once.
         Incident::UncleanElection => Duration::from_secs(3_600),
+        // The next attempt may be hours away. Its success ends the incident.
+        Incident::SnapshotFails => Duration::from_secs(7 * 86_400),
         _ => REPORT_AGAIN * 5 / 2,
     }
 }
@@ -64,7 +66,8 @@ impl Incidents {
         }
         let now = self.clock.now();
         // These describe the same situation with newer figures.
-        let replaces = matches!(kind, Incident::NoLeader | Incident::ClocksDiffer);
+        let replaces =
+            matches!(kind, Incident::NoLeader | Incident::ClocksDiffer | Incident::SnapshotFails);
         self.all.send_modify(|all| {
             let OfKind { count, newest } = all.entry(kind).or_default();
             *count += 1;

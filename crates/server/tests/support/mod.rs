@@ -291,7 +291,11 @@ fn answer(request: quorate_server::driver::queue::Request, rote: &Rote) {
         rote.principals.lock().unwrap().push(request.context.principal.to_string());
     }
     let response = match request.request {
-        ControllerRequest::ApiVersions(_) => AnyResponse::ApiVersions(ApiVersionsResponse {
+        ControllerRequest::ApiVersions(asked) => AnyResponse::ApiVersions(ApiVersionsResponse {
+            error_code: match asked.cluster_id.as_deref() {
+                Some("another") => ErrorCode::RebootstrapRequired.code(),
+                _ => 0,
+            },
             api_keys: controller_listener_apis()
                 .iter()
                 .map(|&(api, min_version, max_version)| ApiVersion {
