@@ -175,6 +175,9 @@ impl Backup {
         );
         let differing =
             self.shadow.compared.iter().filter(|it| it.comparison.differing > 0).count();
+        for it in &self.shadow.damaged {
+            eprintln!("SNAPSHOT {} IS DAMAGED: {}", it.id, it.why);
+        }
         let damaged = self.shadow.damaged.len();
         if differing + damaged > 0 {
             return Err(Failure::failed(format!(

@@ -5,6 +5,7 @@
 mod output;
 
 mod args;
+mod assumptions;
 mod backup;
 mod balance;
 mod combined;

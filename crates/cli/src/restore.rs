@@ -90,6 +90,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let from = parsed.value("from").unwrap_or_default();
     let target = target(parsed)?;
     let backup = Backup::open(Path::new(from))?;
+    for damage in backup.skipped_damage() {
+        outln!(
+            "WARNING: {damage}. Other files of the backup replace that part, but older targets may be lost. Make a new backup in an empty directory.\n"
+        );
+    }
     let attempt = attempt(parsed)?;
     let config = parsed.value("config").map(|file| {
         Ok::<_, Failure>((

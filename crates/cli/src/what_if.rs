@@ -1,20 +1,21 @@
 //! `quorate what-if`: the decisions that a change would lead to, on a copy of the metadata.
 
-mod assumptions;
 mod state;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, option};
+use crate::assumptions::Assumptions;
 use crate::failure::Failure;
-use assumptions::Assumptions;
 use clap::{ArgGroup, Command};
 use quorate_base::NodeId;
 use quorate_controller::ControllerConfig;
 use quorate_metadata::Image;
 use quorate_ops::StopController;
+use quorate_ops::stop_node::brokers_min_insync_replicas;
 use quorate_ops::what_if::{
     Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, decommission, fence,
     memory, upgrade,
 };
+use quorate_protocol::features::Feature;
 use quorate_protocol::releases::BECOMES_DYNAMIC;
 use serde_json::{Value, json};
 use state::State;
@@ -78,13 +79,19 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         "decommission" => true,
         _ => state.with_other_halves(&ids(value)?).iter().any(|id| state.is_broker(*id)),
     };
-    let notes = if stops_brokers { assumed.complete(&state) } else { Vec::new() };
-    let config = assumed.config;
+    let mut notes = Vec::new();
+    if stops_brokers {
+        notes.extend(assumed.complete(&state.image, &state.brokers, || {
+            state.quorum.as_ref().and_then(brokers_min_insync_replicas)
+        }));
+        notes.extend(state.doubts());
+    }
+    let config = assumed.config.clone();
     let limit = if parsed.has("list") { usize::MAX } else { NAMED };
     let answer = match question {
         "stop" => Answer::of_stop(&state, &config, &ids(value)?, limit)?,
         "fence" => Answer::of_fence(&fence(&state.image, &config, &ids(value)?)?, limit),
-        "upgrade" => Answer::of_upgrade(&upgrade(&state.image, &config, &state.voting(), value)?),
+        "upgrade" => try_upgrade(&state, &assumed, value, &mut notes)?,
         "decommission" => {
             let plan = decommission(&state.image, value)?;
             let mut answer = Answer::of_decommission(&plan, limit);
@@ -119,6 +126,34 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         true => Ok(()),
         false => Err(Failure { message: String::new(), exit_code: 1 }),
     }
+}
+
+fn try_upgrade(
+    state: &State,
+    assumed: &Assumptions,
+    release: &str,
+    notes: &mut Vec<String>,
+) -> Result<Answer, Failure> {
+    let mut result = upgrade(&state.image, &assumed.config, &state.voting(), release)?;
+    if result.makes_dynamic {
+        match state.ask_leader(&result) {
+            Some(Ok(())) => result.silent_voters.clear(),
+            Some(Err(why)) => result.refusal = Some(why),
+            None => notes.push("the leader was not asked whether all voters have reported to it. That needs --bootstrap, and the permission to alter the cluster".to_owned()),
+        }
+    }
+    let mut harm = None;
+    if matches!(result.changes.get(Feature::EligibleLeaderReplicas.name()), Some((0, _))) {
+        match assumed.check_one_value(
+            &state.image,
+            &state.brokers,
+            state.leaders_min_insync_replicas(),
+        ) {
+            Ok(note) => notes.extend(note),
+            Err(why) => harm = Some(why),
+        }
+    }
+    Ok(Answer::of_upgrade(&result, harm))
 }
 
 fn estimate_memory(parsed: &Parsed, partitions: &str) -> Result<(), Failure> {
@@ -258,7 +293,7 @@ impl Answer {
         self
     }
 
-    fn of_upgrade(it: &Upgrade) -> Answer {
+    fn of_upgrade(it: &Upgrade, harm: Option<String>) -> Answer {
         let (now, then) = &it.metadata_version;
         let mut text = format!("metadata.version {now} -> {then}\n");
         for (feature, (before, after)) in &it.changes {
@@ -294,10 +329,15 @@ impl Answer {
         if it.one_way {
             text += "afterwards there is no way back: metadata is written that older levels cannot hold\n";
         }
-        if it.is_possible() {
+        if let Some(why) = &harm {
+            text += &format!("DO NOT UPGRADE YET: {why}\n");
+        }
+        let fine = it.is_possible() && harm.is_none();
+        if fine {
             text += "no obstacle found\n";
         }
         let json = json!({
+            "obstacle": harm,
             "metadata_version": { "from": now, "to": then },
             "changes": it.changes.iter().map(|(feature, (from, to))| json!({
                 "feature": feature, "from": from, "to": to,
@@ -311,7 +351,7 @@ impl Answer {
             "silent_voters": it.silent_voters,
             "one_way": it.one_way || it.makes_dynamic,
         });
-        Answer { fine: it.is_possible(), text, json }
+        Answer { fine, text, json }
     }
 
     fn of_decommission(it: &Decommission, limit: usize) -> Answer {

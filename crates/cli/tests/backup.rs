@@ -225,3 +225,15 @@ fn saved_log_without_a_manifest_does_not_become_a_backup() {
     backup(&address, &to).assert_err(3, "give an empty directory");
     assert!(!to.join("mirror.json").exists());
 }
+
+#[test]
+fn restored_directory_is_explained_before_its_first_start() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    let (from, new) = (to.display().to_string(), Node::dynamic(1));
+    quorate(&["restore", "--from", &from, "-c", &new.file(), "--no-probe", "--standalone"])
+        .assert_out(0, "restored into");
+    quorate(&["explain", "--dir", &new.dir().display().to_string(), "partitions"])
+        .assert_out(0, "as of offset 1000000");
+}

@@ -108,3 +108,16 @@ fn what_cannot_be_explained_is_said() {
         assert!(answer.err.contains(why), "{answer:?}");
     }
 }
+
+#[test]
+fn min_insync_replicas_of_the_leader_is_used_and_named() {
+    let leader = crate::support::running::alone(&[
+        "broker.session.timeout.ms=600000",
+        "min.insync.replicas=2",
+    ]);
+    let _brokers = (leader.broker(11, 1), register(&leader.address, 12));
+    leader.create("orders", &[11, 12]);
+    let answer = quorate(&["explain", "-b", &leader.address, "partitions"]);
+    answer.assert_out(0, "below min.insync.replicas");
+    answer.assert_err(0, "note: this assumes min.insync.replicas=2");
+}

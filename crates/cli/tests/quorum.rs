@@ -468,3 +468,64 @@ fn broker_is_not_added_as_a_voter() {
     let added = crate::support::quorate(&[&["quorum", "-b", &server.address()][..], &add].concat());
     added.assert_err(3, "a broker responds at");
 }
+
+#[test]
+fn replacement_does_not_add_the_id_of_another_process() {
+    let leader = support::running::alone(&[]);
+    let (_other, new) = (leader.observer(2), leader.observer(2));
+    let mut admin = quorate_client::Admin::connect(&leader.address).unwrap();
+    support::wait_for("both fetch", || admin.describe_quorum().ok()?.observers.get(1).map(drop));
+    quorate(&["quorum", "replace-controller", "-b", &leader.address, "-c", &new.node.file()])
+        .assert_err(3, "another process fetches with the same id");
+}
+
+#[test]
+fn replacement_takes_no_directory_of_somebody_else() {
+    let leader = support::running::alone(&[]);
+    let (new, other) = (Node::dynamic(2), Node::dynamic(77));
+    quorate(&["storage", "format", "-t", "cluster-B", "-c", &other.file(), "-s"]).assert_out(0, "");
+    std::fs::remove_dir_all(other.dir().join("__cluster_metadata-0")).unwrap();
+    let text = std::fs::read_to_string(new.file()).unwrap();
+    let dirs =
+        format!("metadata.log.dir={}\nlog.dirs={}", new.dir().display(), other.dir().display());
+    std::fs::write(new.file(), format!("{text}\n{dirs}")).unwrap();
+    let replace = || {
+        quorate(&[
+            "quorum",
+            "replace-controller",
+            "-b",
+            &leader.address,
+            "-c",
+            &new.file(),
+            "--dry-run",
+        ])
+    };
+    replace().assert_err(3, "belongs to node 77");
+    let to = new.dir().display().to_string();
+    quorate(&["backup", "-b", &leader.address, "--once", "--to", &to])
+        .assert_out(0, "everything committed");
+    std::fs::write(new.file(), text).unwrap();
+    replace().assert_err(3, "is a backup");
+}
+
+#[test]
+fn controller_with_the_id_of_a_running_broker_does_not_join() {
+    let leader = support::running::alone(&["broker.session.timeout.ms=600000"]);
+    let _broker = leader.broker(11, 1);
+    let joins = |id| {
+        leader.observer_with(
+            id,
+            support::free_ports(1)[0],
+            &["controller.quorum.auto.join.enable=true"],
+        )
+    };
+    let namesake = joins(11);
+    namesake.incident("duplicate_node");
+    // It starts later, so it joins later.
+    let _other = joins(2);
+    let mut admin = quorate_client::Admin::connect(&leader.address).unwrap();
+    let voters = support::wait_for("one has joined", || {
+        Some(admin.describe_quorum().ok()?.current_voters).filter(|it| it.len() > 1)
+    });
+    assert!(voters.iter().all(|it| it.replica_id != 11), "{voters:?}");
+}

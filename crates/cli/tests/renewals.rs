@@ -2,6 +2,11 @@
 
 use crate::support::running::{AUTHORIZER, Running, alone};
 use crate::support::{DEADLINE, http_get, quorate, wait_for};
+use quorate_client::{Connection, Options};
+use quorate_config::security::SecurityConfig;
+use quorate_protocol::messages::CreateAclsRequest;
+use quorate_protocol::messages::create_acls_request::AclCreation;
+use quorate_security::outgoing::ClientSecurity;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
@@ -47,13 +52,17 @@ impl Authority {
     }
 
     fn start_controller(&self) -> Running {
+        self.start_with("super.users=User:CN=controller;User:CN=successor;User:CN=admin")
+    }
+
+    fn start_with(&self, permissions: &str) -> Running {
         self.write("controller.pem", "controller", 2090);
         self.write("admin.pem", "admin", 2090);
         let client = format!("security.protocol=SSL\n{}", self.stores("admin.pem"));
         std::fs::write(self.path("client"), client).unwrap();
         alone(&[
             "listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required",
-            "super.users=User:CN=controller;User:CN=successor;User:CN=admin",
+            permissions,
             AUTHORIZER,
             &self.stores("controller.pem"),
         ])
@@ -102,4 +111,32 @@ fn store_that_needs_new_settings_does_not_prevent_a_restart() {
     let settings = std::fs::read_to_string(it.node.file()).unwrap();
     std::fs::write(it.node.file(), settings.replace("controller.pem", "moved.pem")).unwrap();
     authority.await_status(&it, false);
+}
+
+#[test]
+fn acl_cannot_deny_the_certificate_of_the_leader() {
+    let authority = Authority::new();
+    let it = authority.start_with("super.users=User:CN=admin\nallow.everyone.if.no.acl.found=true");
+    let file = quorate_storage::read_properties(it.node.file().as_ref()).unwrap();
+    let security =
+        ClientSecurity::load(&SecurityConfig::outgoing_of(&file).unwrap()).unwrap().into();
+    let mut connection =
+        Connection::connect(&it.address, Options { security, ..Options::default() }).unwrap();
+    // The first ACL of the cluster denies all other users.
+    let creation = AclCreation {
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        resource_pattern_type: 3,
+        principal: "User:CN=broker".into(),
+        host: "*".into(),
+        operation: 2,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let response = connection
+        .send(&CreateAclsRequest { creations: vec![creation], ..Default::default() }.into());
+    assert!(
+        format!("{response:?}").contains("call each other as User:CN=controller"),
+        "{response:?}"
+    );
 }

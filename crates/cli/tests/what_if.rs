@@ -1,7 +1,8 @@
 //! `quorate what-if` over a running controller with a broker.
 
 use crate::support::running::alone;
-use crate::support::{Node, Server, active_broker, quorate};
+use crate::support::three::{Controller, three_with};
+use crate::support::{Node, Server, active_broker, decides, quorate, wait_for};
 use quorate_client::{Admin, NewTopic};
 
 /// Starts a controller with broker 11, which has the only replica of `orders`. Its session outlasts the test.
@@ -78,4 +79,37 @@ fn min_insync_replicas_may_be_in_a_brokers_file() {
     let answer = quorate(&[&ask[..], &["--config", file.to_str().unwrap()]].concat());
     answer.assert_out(1, "1 partition(s) below min.insync.replicas");
     assert!(!answer.out.contains("note:"), "{answer:?}");
+}
+
+#[test]
+fn upgrade_that_changes_min_insync_replicas_is_an_obstacle() {
+    let leader = alone(&["min.insync.replicas=2"]);
+    let ask = ["what-if", "-b", &leader.address, "--upgrade", "4.3"];
+    wait_for("it has registered", || (quorate(&ask).exit_code == 0).then_some(()));
+    quorate(&ask).assert_out(0, "note: all brokers will get min.insync.replicas=2");
+    let file = leader.node.dir().with_extension("broker");
+    for (value, exit_code, text) in
+        [(3, 1, "min.insync.replicas=3 would get 2"), (2, 0, "no obstacle found")]
+    {
+        std::fs::write(&file, format!("process.roles=broker\ncontroller.listener.names=CONTROLLER\nmin.insync.replicas={value}\n"))
+            .unwrap();
+        quorate(&[&ask[..], &["--config", file.to_str().unwrap()]].concat())
+            .assert_out(exit_code, text);
+    }
+}
+
+/// The voters fetch and have registered, but the leader cannot call their advertised addresses.
+#[test]
+fn leader_decides_whether_a_static_quorum_can_be_upgraded() {
+    let all = three_with(&[], &[]);
+    let start = |it: &Controller| {
+        it.start_with(&[format!("advertised.listeners=CONTROLLER://127.0.0.1:{}", it.id)])
+    };
+    let _servers = Vec::from_iter(all.iter().map(start));
+    let answer = wait_for("all have registered", || {
+        let leader = all.iter().find(|it| decides(&it.address))?;
+        let answer = quorate(&["what-if", "-b", &leader.address, "--upgrade", "4.3"]);
+        (answer.out.contains("kraft.version") && !answer.out.contains("BLOCKED")).then_some(answer)
+    });
+    answer.assert_out(1, "has not reported");
 }

@@ -9,19 +9,23 @@ use quorate_metadata::{LogEvent, LogReplay};
 use quorate_storage::METADATA_DIR;
 use std::path::{Path, PathBuf};
 
-/// The end of the log in a node's directory, according to its last segment. `None` if no log can be read.
+/// The end of the log in a node's directory, according to its last segment, or else its newest snapshot. `None` if no log can be read.
 pub fn log_end(dir: &Path) -> Option<OffsetAndEpoch> {
     let mut findings = Vec::new();
     let dir = metadata_dir(dir);
     let sorted = auxiliary_files::sort(&dir, &files::list(&dir).ok()?, &mut findings);
-    let (_, last) = sorted.segments.last()?;
+    let mut end = newest_snapshot(&sorted.snapshots);
+    let Some((_, last)) = sorted.segments.last() else { return end };
     let mut reader = BatchReader::open(last).ok()?;
-    let mut end = None;
     while let Next::Batch(batch) = reader.next() {
         let (offset, epoch) = (batch.header.end_offset(), batch.header.partition_leader_epoch);
         end = Some(OffsetAndEpoch { offset, epoch });
     }
     end
+}
+
+fn newest_snapshot(all: &[(OffsetAndEpoch, PathBuf)]) -> Option<OffsetAndEpoch> {
+    all.iter().map(|(id, _)| *id).filter(|id| id.offset > 0).max()
 }
 
 fn metadata_dir(dir: &Path) -> PathBuf {
@@ -43,6 +47,8 @@ pub fn read_directory(
     let mut findings = Vec::new();
     let sorted = auxiliary_files::sort(&metadata, &entries, &mut findings);
     let start = sorted.segments.first().map(|(base, _)| *base);
+    // A directory that was just restored has only a snapshot.
+    let start = start.or(newest_snapshot(&sorted.snapshots).map(|it| it.offset));
     let start = start.ok_or_else(|| unusable("it has no log".to_owned()))?;
     let mut replay = LogReplay::default();
     if start > 0 {

@@ -319,7 +319,11 @@ fn controllers_are_restored_to_different_offsets() -> TestResult<()> {
             let options: &[&str] = if index < later { &[] } else { &to };
             site.quorum.quorate(&[&all[..], options].concat())?.ok()?;
         }
-        for id in ALL {
+        for (index, id) in ALL.into_iter().enumerate() {
+            if (later, index) == (2, 2) {
+                // The third one has the longest log. It would need no repair if it were elected.
+                site.await_leader_of(&ALL[..2])?;
+            }
             site.quorum.controller(id).start()?;
         }
         let mut kept = BTreeSet::new();

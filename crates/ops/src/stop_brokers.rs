@@ -2,8 +2,8 @@
 
 use crate::what_if::{TopicPartition, fence};
 use quorate_base::NodeId;
-use quorate_controller::ControllerConfig;
 use quorate_controller::cluster_view::ClusterView;
+use quorate_controller::{ControllerConfig, RequiredInSync};
 use quorate_metadata::{Image, Partition};
 
 /// Fails if a partition would stop working, or would be left with too few replicas in sync when its reassignment completes or is
@@ -25,13 +25,14 @@ pub fn may_stop_brokers(
         let partition = topic.and_then(|topic| image.topics.partition(topic.id, it.partition));
         !partition.is_some_and(|it| is_unavoidable(it, &brokers))
     });
+    let mut required = RequiredInSync::new(image, &config);
     for (topic, index) in image.topics.reassigning() {
         let (Some(partition), Some(topic)) =
             (image.topics.partition(topic, index), image.topics.by_id(topic))
         else {
             continue;
         };
-        let min_isr = view.topic_rules(topic).min_isr;
+        let min_isr = required.of(topic.id, partition);
         // A reassignment completes only when its new replicas are in sync.
         let in_sync = |id: &NodeId| partition.isr().contains(id) || partition.adding().contains(id);
         let is_too_small = |dropped: &[NodeId]| {

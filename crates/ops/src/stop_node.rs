@@ -120,10 +120,18 @@ pub fn may_stop_broker(
     }
 }
 
+/// The highest `min.insync.replicas` of the combined nodes, whose controllers have the files of their brokers. Else the leader's.
+pub fn brokers_min_insync_replicas(observed: &ObservedQuorum) -> Option<i32> {
+    let combined = own_brokers(observed, &observed.reports).into_keys();
+    let highest = combined.filter_map(|id| observed.info(id)?.min_insync_replicas()).max();
+    highest.or_else(|| observed.min_insync_replicas())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::quorum::tests::{quorum, replica};
+    use crate::quorum::{Controller, ControllerInfo, Setting};
     use crate::report::NodeReport;
     use quorate_base::ReplicaKey;
     use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
@@ -142,6 +150,24 @@ mod tests {
             Err("controller 2 says: it hangs".into())
         );
         assert_eq!(others_can_log_in(&reports, NodeId(2)), Ok(()));
+    }
+
+    #[test]
+    fn file_of_a_combined_node_counts_whoever_leads() {
+        let mut observed = quorum(&[]);
+        observed.reports =
+            with(10_002, NodeReport { own_broker: Some(NodeId(2)), ..Default::default() });
+        for (id, value) in [(observed.leader_id, "1"), (NodeId(10_002), "2")] {
+            let setting = Setting { value: Some(value.into()), in_file: true, default: None };
+            let settings = [("min.insync.replicas".into(), setting)].into();
+            let info = Ok(ControllerInfo {
+                program: Program::Quorate,
+                supported: BTreeMap::new(),
+                settings,
+            });
+            observed.controllers.insert(id, Controller { address: String::new(), info });
+        }
+        assert_eq!(brokers_min_insync_replicas(&observed), Some(2));
     }
 
     /// The answer for the node with broker 1. The other combined node has broker 2.

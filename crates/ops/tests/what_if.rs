@@ -216,3 +216,36 @@ fn too_few_brokers_stand_against_a_decommissioning() {
     assert_eq!((plan.unplaceable[0].replication_factor, plan.unplaceable[0].brokers_left), (4, 3));
     assert!(plan.moves.is_empty());
 }
+
+#[test]
+fn required_replicas_depend_on_the_partition_and_its_leader() {
+    let mut world = World::new();
+    world.topic("t", "2", &[&[NodeId(1)], &[1, 2].map(NodeId), &[3, 2].map(NodeId)]);
+    let refused =
+        |world: &World| shown(&fence(&world.0, &config(), &[NodeId(2)]).unwrap().under_min_isr);
+    assert_eq!(refused(&world), ["t-1", "t-2"]);
+    for (resource_type, resource, value) in [(2, "t", None), (4, "3", Some("2".into()))] {
+        let (resource_name, name) = (resource.into(), "min.insync.replicas".into());
+        world.apply(ConfigRecord {
+            resource_type,
+            resource_name,
+            name,
+            value,
+            ..Default::default()
+        });
+    }
+    assert_eq!(refused(&world), ["t-2"]);
+}
+
+#[test]
+fn upgrade_to_the_present_release_raises_the_other_features() {
+    let mut world = World::new();
+    let feature_level = MetadataVersion::from_name("4.3").unwrap().level();
+    world.apply(FeatureLevelRecord {
+        name: "metadata.version".into(),
+        feature_level,
+        ..Default::default()
+    });
+    let found = upgrade(&world.0, &config(), &UpgradeQuorum::default(), "4.3").unwrap();
+    assert_eq!(found.changes.get("transaction.version"), Some(&(0, 2)));
+}

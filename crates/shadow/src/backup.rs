@@ -1,11 +1,12 @@
 //! Reads a backup without changing it.
 
-use crate::mirror::{LOG, mirrored_cluster};
+use crate::backup_damage::{self, Readable};
+use crate::mirror::mirrored_cluster;
 use crate::read_only_disk::ReadOnlyDisk;
-use crate::{ShadowError, storage_at};
-use quorate_base::Offset;
+use crate::{Replica, ShadowError, load_snapshot, storage_at};
+use quorate_base::{Offset, OffsetAndEpoch};
 use quorate_storage::{
-    CommittedStore, Disk, LOCK, LogReader, METADATA_DIR, Snapshots, StorageError, open_log,
+    CommittedStore, Disk, LOCK, LogReader, METADATA_DIR, Snapshots, StorageError,
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +18,9 @@ pub struct Backup {
     reader: LogReader,
     snapshots: Snapshots,
     expected_end: Option<Offset>,
+    skipped: Vec<String>,
+    /// The damage that hides the rest of the log.
+    ends_at_damage: Option<String>,
 }
 
 impl Backup {
@@ -27,7 +31,7 @@ impl Backup {
         let cluster_id = mirrored_cluster(dir)?.ok_or_else(|| {
             not_a_mirror("it has no mirror.json, which `quorate backup` writes first. If this is a copy of a backup, copy it again")
         })?;
-        let disk: Arc<dyn Disk> = Arc::new(ReadOnlyDisk::default());
+        let disk = Arc::new(ReadOnlyDisk::default());
         let _free = disk.lock(&dir.join(LOCK))?;
         let metadata = dir.join(METADATA_DIR);
         if !metadata.is_dir() {
@@ -38,7 +42,6 @@ impl Backup {
         let mark = CommittedStore::new(disk.clone(), dir).load();
         let mark = mark.map_err(|error| damaged(dir, error))?;
         let snapshots = Snapshots::new(disk.clone(), &metadata);
-        let newest = snapshots.newest().map_err(|error| damaged(dir, error))?;
         for id in snapshots.list().map_err(|error| damaged(dir, error))? {
             if let Some(other) = snapshots.cluster_of(id).filter(|it| *it != cluster_id) {
                 let path = snapshots.path(id);
@@ -48,10 +51,39 @@ impl Backup {
                 )));
             }
         }
-        let (log, _) =
-            open_log(&disk, &metadata, LOG, newest, None).map_err(|error| damaged(dir, error))?;
-        let (reader, expected_end) = (log.reader(), mark.map(|mark| mark.end.offset));
-        Ok(Backup { dir: dir.to_owned(), cluster_id, reader, snapshots, expected_end })
+        let expected_end = mark.map(|mark| mark.end.offset);
+        let (reader, skipped, ends_at_damage) =
+            match backup_damage::open(&disk, &metadata, expected_end) {
+                Ok(Readable { log, skipped }) => {
+                    (log, skipped.iter().map(without_advice).collect(), None)
+                }
+                Err(damage) => match backup_damage::before(&damage, &snapshots, &metadata) {
+                    Some(log) => (log, Vec::new(), Some(without_advice(&damage))),
+                    None => return Err(damaged(dir, damage)),
+                },
+            };
+        Ok(Backup {
+            dir: dir.to_owned(),
+            cluster_id,
+            reader,
+            snapshots,
+            expected_end,
+            skipped,
+            ends_at_damage,
+        })
+    }
+
+    /// The damage that costs no record of the newest state. Older states may be lost.
+    pub fn skipped_damage(&self) -> &[String] {
+        &self.skipped
+    }
+
+    /// The state in one of the snapshots.
+    pub(crate) fn load(&self, id: OffsetAndEpoch) -> Result<Replica, ShadowError> {
+        load_snapshot(&self.snapshots, id).map_err(|error| match error {
+            ShadowError::Storage(error) => damaged(&self.dir, error),
+            other => other,
+        })
     }
 
     /// The id of the cluster in the backup.
@@ -73,6 +105,7 @@ impl Backup {
     pub fn check_complete(&self) -> Result<(), ShadowError> {
         let end = self.reader.log_end();
         let why = match self.expected_end {
+            _ if let Some(damage) = &self.ends_at_damage => damage.clone(),
             Some(expected) if end >= expected => return Ok(()),
             Some(expected) => {
                 format!("it had everything before offset {expected}, and now ends at offset {end}")
@@ -83,24 +116,35 @@ impl Backup {
     }
 }
 
-/// Reports damage. The storage error is not used as it is, because its advice applies to a controller's directory.
 fn damaged(dir: &Path, error: StorageError) -> ShadowError {
-    let why = match error {
+    match error {
+        StorageError::Corrupt { .. }
+        | StorageError::Inconsistent { .. }
+        | StorageError::BadFile { .. } => {
+            ShadowError::DamagedBackup { dir: dir.to_owned(), why: without_advice(&error) }
+        }
+        StorageError::Io { path, source, .. } => storage_at(&path, source),
+        other => other.into(),
+    }
+}
+
+/// The advice in a storage error applies to a controller's directory.
+fn without_advice(error: &StorageError) -> String {
+    match error {
         StorageError::Corrupt { file, position, why } => {
             format!("{} is damaged at byte {position}: {why}", file.display())
         }
-        StorageError::Inconsistent { why, .. } => why,
+        StorageError::Inconsistent { why, .. } => why.clone(),
         StorageError::BadFile { file, why } => format!("{}: {why}", file.display()),
-        StorageError::Io { path, source, .. } => return storage_at(&path, source),
-        other => return other.into(),
-    };
-    ShadowError::DamagedBackup { dir: dir.to_owned(), why }
+        other => other.to_string(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_base::{NodeId, OffsetAndEpoch, Prng};
+    use crate::mirror::LOG;
+    use quorate_base::{NodeId, Prng};
     use quorate_storage::{FileDisk, MetaProperties, NodeDirConfig, SnapshotVoters, open_node_dir};
 
     #[test]

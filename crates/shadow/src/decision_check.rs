@@ -155,25 +155,26 @@ impl DecisionChecker {
                 );
             }
             MetadataRecord::RegisterBroker(it) => {
-                let known = image.cluster.broker(NodeId(it.broker_id));
-                if known.is_some_and(|known| known.incarnation_id != it.incarnation_id) {
-                    // The log does not show whether the shutdown was clean, so try both.
-                    let decide: &[Decision] =
-                        &[broker_changes::on_clean_restart, broker_changes::on_unclean_shutdown];
-                    let what = format!("broker {} registered again", it.broker_id);
-                    self.closed(
-                        image,
-                        offset,
-                        "broker registered",
-                        what,
-                        NodeId(it.broker_id),
-                        decide,
-                    );
-                }
+                self.broker_registered(image, offset, NodeId(it.broker_id), it.incarnation_id)
             }
             _ => {}
         }
         self.settle_alone();
+    }
+
+    fn broker_registered(&mut self, image: &Image, offset: Offset, id: NodeId, incarnation: Uuid) {
+        let decisions: &[Decision] = match image.cluster.broker(id) {
+            Some(known) if known.incarnation_id == incarnation => return,
+            // The log does not show whether the shutdown was clean, so try both.
+            Some(_) => &[broker_changes::on_clean_restart, broker_changes::on_unclean_shutdown],
+            None if self.waiting.is_empty() => return,
+            // A broker that was unregistered may still be in an ISR or ELR.
+            None => &[broker_changes::on_unclean_shutdown],
+        };
+        let what = format!("broker {id} registered again");
+        self.closed_by(image, offset, "broker registered", what, id, &|this, image| {
+            decisions.iter().map(|it| this.decide_with(image, id, it)).collect()
+        });
     }
 
     fn broker_changed(
@@ -225,20 +226,21 @@ impl DecisionChecker {
         }
     }
 
+    /// There are no changes if the broker is not registered.
     fn decide(&self, image: &Image, broker: NodeId, decision: Decision) -> Changes {
+        if image.cluster.broker(broker).is_none() {
+            return Changes::new();
+        }
         self.decide_with(image, broker, decision)
     }
 
-    /// The partition changes that a decision leads to. There are none if the broker is not registered.
+    /// The partition changes that a decision leads to.
     fn decide_with(
         &self,
         image: &Image,
         broker: NodeId,
         decision: impl FnOnce(&mut Env<'_>, &mut Draft, NodeId),
     ) -> Changes {
-        if image.cluster.broker(broker).is_none() {
-            return Changes::new();
-        }
         let mut draft = Draft::new(image.clone(), 0);
         let mut env = Env {
             now: Now::default(),

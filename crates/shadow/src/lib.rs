@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod backup;
+mod backup_damage;
 pub mod compare;
 pub mod decision_check;
 mod error;

@@ -19,6 +19,11 @@ impl ReadOnlyDisk {
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// From now on, this file seems to be missing.
+    pub(crate) fn hide(&self, path: &Path) {
+        self.changed().insert(path.to_owned(), None);
+    }
+
     fn put(
         &self,
         path: &Path,
@@ -83,7 +88,7 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.changed().insert(path.to_owned(), None);
+        self.hide(path);
         Ok(())
     }
 

@@ -22,7 +22,7 @@ mod image;
 pub use consequences::Consequences;
 
 use crate::time_target::end_at;
-use crate::{Backup, ClockFault, Replica, ShadowError, load_snapshot};
+use crate::{Backup, ClockFault, Replica, ShadowError};
 use quorate_base::{Attempt, Epoch, NodeId, Offset, OffsetAndEpoch, Prng};
 use quorate_metadata::Image;
 use quorate_protocol::records::UserScramCredentialRecord;
@@ -132,10 +132,11 @@ pub fn find(backup: &Backup, target: Target) -> Result<RestorePoint, ShadowError
         return Err(ShadowError::NotInCopy("the backup is empty".to_owned()));
     }
     let start = |id: Option<&OffsetAndEpoch>| match id {
-        Some(id) => load_snapshot(snapshots, *id),
+        Some(id) => backup.load(*id),
         None if log.log_start() == 0 => Ok(Replica::empty()),
         None => {
-            let from = ids.first().map_or(end, |id| id.offset);
+            let from =
+                ids.iter().map(|id| id.offset).find(|it| *it >= log.log_start()).unwrap_or(end);
             Err(ShadowError::NotInCopy(format!(
                 "the backup goes back to offset {from} only; an older target cannot be restored"
             )))

@@ -136,3 +136,18 @@ fn a_fencing_that_forgot_a_partition_is_named() {
     assert!(it.theirs.is_empty() && it.ours.len() == 1, "{it:?}");
     assert!(it.ours[0].starts_with("t-0: "), "{it:?}");
 }
+
+#[test]
+fn unregistered_broker_leaves_the_eligible_replicas_when_it_returns() {
+    let mut image = cluster(&[(&[1, 3].map(NodeId), &[NodeId(1)])]);
+    let eligible = |ids: &[i32]| PartitionChangeRecord {
+        eligible_leader_replicas: Some(ids.to_vec()),
+        isr: None,
+        ..isr(0, &[])
+    };
+    image.apply(&eligible(&[3]).into()).unwrap();
+    let returns = RegisterBrokerRecord { broker_id: 3, ..Default::default() };
+    let found = decided_again(image, &[vec![eligible(&[]).into(), returns.into()]]);
+    assert_eq!(found.otherwise, []);
+    assert_eq!(Vec::from_iter(found.agreed), [("broker registered", 1)]);
+}

@@ -61,6 +61,7 @@ pub use replaced_log::{REPLACED_DIR, replaced_prefix};
 pub use retention::{
     CleanupResult, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,
 };
+pub use segment::{file_name as segment_file_name, parse_file_name as parse_segment_file_name};
 pub use settings::{read_properties, write_properties};
 pub use snapshot::{
     BOOTSTRAP_SNAPSHOT_ID, SnapshotLimits, SnapshotReceiver, SnapshotVoters, Snapshots,

@@ -58,12 +58,13 @@ pub(crate) enum Tail {
     },
 }
 
-pub(crate) fn file_name(base_offset: Offset) -> String {
+/// The name of the segment that begins at this offset.
+pub fn file_name(base_offset: Offset) -> String {
     format!("{base_offset:020}.log")
 }
 
 /// The base offset in a segment's file name; `None` for other files.
-pub(crate) fn parse_file_name(name: &str) -> Option<Offset> {
+pub fn parse_file_name(name: &str) -> Option<Offset> {
     let digits = name.strip_suffix(".log")?;
     if digits.len() != 20 || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return None;

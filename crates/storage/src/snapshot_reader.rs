@@ -25,7 +25,7 @@ pub struct SnapshotReader {
 
 impl SnapshotReader {
     /// Checks a whole file, from header to footer.
-    pub(crate) fn verify(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+    pub fn verify(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
         let mut reader = SnapshotReader::open(disk, path)?;
         while reader.next_values()?.is_some() {}
         Ok(())

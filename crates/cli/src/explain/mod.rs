@@ -4,15 +4,15 @@ mod show;
 mod source;
 
 use crate::args::{Parsed, bootstrap, command_config, json, option, repeated, timeout, words};
+use crate::assumptions::{Assumptions, NamedBrokers};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::history::sources::check_same_cluster;
-use crate::shadow::arguments::{Bootstrap, rules, wall_ms};
+use crate::shadow::arguments::{Bootstrap, wall_ms};
 use clap::Command;
 use quorate_client::LiveOptions;
-use quorate_controller::PartitionProblem;
-use quorate_controller::cluster_view::ClusterView;
 use quorate_controller::explain::{Explanation, Scope, explain};
+use quorate_controller::{PartitionProblem, RequiredInSync};
 use quorate_metadata::Str;
 use source::{LoadedHistory, Source};
 use std::path::PathBuf;
@@ -45,7 +45,7 @@ pub fn command() -> Command {
             option(
                 "config",
                 "FILE",
-                "Properties of the controllers, for min.insync.replicas and unclean.leader.election.enable",
+                "Properties of a broker or controller, for min.insync.replicas and unclean.leader.election.enable",
             )
             .short('c'),
             command_config(),
@@ -104,9 +104,17 @@ impl Question {
 /// Runs `quorate explain`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let question = Question::of(&parsed.words()).map_err(Failure::usage)?;
-    let config = rules(parsed.value("config"))?;
-    let told = source(parsed)?.read(question.scope())?;
-    let all = explanations(&told, &config, &question)?;
+    let mut assumed = Assumptions::of_file(parsed.value("config"))?;
+    let (source, brokers) = source(parsed)?;
+    let told = source.read(question.scope())?;
+    let note = assumed.complete(told.chronicle.image(), &brokers, || source.min_insync_replicas());
+    let all = explanations(&told, &assumed.config, &question)?;
+    // The value matters only where replicas are missing.
+    let note = note
+        .filter(|_| all.iter().any(|it| it.partition.isr().len() < it.partition.replicas().len()));
+    if let Some(note) = note {
+        eprintln!("note: {note}");
+    }
     if parsed.has("json") {
         outln!("{:#}", show::json(&told, &all));
         return Ok(());
@@ -115,13 +123,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     match &question {
         Question::Partition(..) => all.iter().for_each(|it| out!("{}", show::in_full(it))),
         Question::Topic(_) => out!("{}", show::topic(&all)),
-        Question::Partitions => out!("{}", show::problems(&all, told.chronicle.image(), &config)),
+        Question::Partitions => out!("{}", show::problems(&all)),
         Question::Reassignments => out!("{}", show::reassignments(&all, wall_ms())),
     }
     Ok(())
 }
 
-fn source(parsed: &Parsed) -> Result<Source, Failure> {
+fn source(parsed: &Parsed) -> Result<(Source, NamedBrokers), Failure> {
     let directories: Vec<PathBuf> = parsed.values("dir").map(PathBuf::from).collect();
     let extra = parsed.values("audit").map(PathBuf::from);
     let audits: Vec<PathBuf> = directories.iter().cloned().chain(extra).collect();
@@ -131,11 +139,13 @@ fn source(parsed: &Parsed) -> Result<Source, Failure> {
     let timeout_ms = parsed.value("timeout-ms").unwrap_or("30000").parse();
     let timeout_ms = timeout_ms.map_err(|_| Failure::usage("--timeout-ms takes a number"))?;
     let timeout = Duration::from_millis(timeout_ms);
+    let mut brokers = NamedBrokers::default();
     let live = match Bootstrap::unless(parsed, !directories.is_empty())? {
         Some(bootstrap) => {
             let client = client_options(parsed, &bootstrap.addresses, LiveOptions::client())?;
             let controllers = bootstrap.controllers(&client);
             check_same_cluster(&audits, &controllers, &client, timeout)?;
+            brokers = NamedBrokers::of(&bootstrap, &controllers, &client);
             Some(LiveOptions::anonymous(controllers, client))
         }
         None if directories.is_empty() => {
@@ -147,7 +157,7 @@ fn source(parsed: &Parsed) -> Result<Source, Failure> {
             None
         }
     };
-    Ok(Source { live, directories, audits, timeout })
+    Ok((Source { live, directories, audits, timeout }, brokers))
 }
 
 fn explanations(
@@ -173,12 +183,11 @@ fn explanations(
             Ok(vec![found.ok_or_else(|| Failure::failed(why))?])
         }
         Question::Partitions => {
-            let view = ClusterView::new(told.chronicle.image(), config);
+            let mut required = RequiredInSync::new(told.chronicle.image(), config);
             let mut found = Vec::new();
             for topic in topics.iter_by_id() {
-                let min_isr = view.topic_rules(topic).min_isr;
                 for (index, partition) in topics.partitions(topic.id) {
-                    let problem = PartitionProblem::of(partition, min_isr);
+                    let problem = PartitionProblem::of(partition, required.of(topic.id, partition));
                     found.extend(problem.map(|it| (it, topic, index)));
                 }
             }

@@ -3,10 +3,8 @@
 use super::source::LoadedHistory;
 use crate::table::table;
 use quorate_base::{NodeId, utc_text};
-use quorate_controller::cluster_view::ClusterView;
+use quorate_controller::PartitionProblem;
 use quorate_controller::explain::{Event, Explanation, LogPosition, ReassignmentBlocker};
-use quorate_controller::{ControllerConfig, PartitionProblem};
-use quorate_metadata::Image;
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -29,15 +27,12 @@ pub fn in_full(it: &Explanation) -> String {
 }
 
 /// A line for each partition with a problem.
-pub fn problems(all: &[Explanation], image: &Image, config: &ControllerConfig) -> String {
+pub fn problems(all: &[Explanation]) -> String {
     if all.is_empty() {
         return "all partitions have a leader, and all their replicas are in sync\n".to_owned();
     }
-    let view = ClusterView::new(image, config);
     let row = |it: &Explanation| {
-        let topic = image.topics.by_name(&it.topic);
-        let min_isr = topic.map_or(0, |topic| view.topic_rules(topic).min_isr);
-        let problem = PartitionProblem::of(&it.partition, min_isr);
+        let problem = PartitionProblem::of(&it.partition, it.required_in_sync);
         let offline = it.partition.leader().is_none().then(|| match &it.past.leader {
             Some(event) => format!("{}; since {event}", it.summary()),
             None => it.summary(),
@@ -211,7 +206,7 @@ fn one(it: &Explanation) -> Value {
         "elr": partition.elr(),
         "lastKnownElr": partition.last_known_elr(),
         "replicas": it.replicas.iter().map(replica).collect::<Vec<_>>(),
-        "minInsyncReplicas": it.rules.min_isr,
+        "minInsyncReplicas": it.required_in_sync,
         "uncleanElectionAllowed": it.rules.unclean_election,
         "comesBackWith": it.comebacks.iter().map(comeback).collect::<Vec<_>>(),
         "couldBeForced": it.forced,

@@ -35,6 +35,16 @@ pub struct LoadedHistory {
 }
 
 impl Source {
+    /// The value in the controllers' files. `None` without a running quorum, or if this user may not see it.
+    pub fn min_insync_replicas(&self) -> Option<i32> {
+        let live = self.live.as_ref()?;
+        let quorum =
+            quorate_client::Quorum::new(live.bootstrap.clone(), live.client.clone(), self.timeout);
+        quorate_ops::stop_node::brokers_min_insync_replicas(
+            &crate::quorum::observe::observe(&quorum).ok()?,
+        )
+    }
+
     /// Reads everything there is.
     pub fn read(&self, scope: Scope) -> Result<LoadedHistory, Failure> {
         let end = OffsetAndEpoch::default();

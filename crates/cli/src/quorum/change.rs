@@ -169,7 +169,7 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
 }
 
 /// The checks that no leader makes, or only Quorate's.
-fn check_addition(
+pub fn check_addition(
     quorum: &Quorum,
     observed: &ObservedQuorum,
     voter: &NewVoter,

@@ -1,8 +1,9 @@
 //! Whether all nodes accept a higher `metadata.version`, and what that would add.
 
 use quorate_base::NodeId;
-use quorate_client::{CONTROLLERS, ClientError, DescribedQuorum};
-use quorate_protocol::features::{Feature, MetadataVersion};
+use quorate_client::{CONTROLLERS, DescribedQuorum};
+use quorate_ops::names::printable;
+use quorate_protocol::features::{Feature, MetadataVersion, default_level};
 use quorate_protocol::messages::update_features_request::FeatureUpdateKey;
 use quorate_protocol::messages::{DescribeClusterRequest, UpdateFeaturesRequest};
 use quorate_protocol::releases::{BECOMES_DYNAMIC, raise_command};
@@ -39,7 +40,9 @@ pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> 
     // Tries one release after another. Usually the first one is refused, so one request is enough.
     let mut next = MetadataVersion::from_level(current.newest_of_release().level() + 1);
     while let Some(newest) = next.map(MetadataVersion::newest_of_release) {
-        if newest.level() > supported || !matches!(accepts(described, newest), Ok(true)) {
+        if newest.level() > supported
+            || validate(described, [(name, newest.level())]) != Some(Ok(()))
+        {
             break;
         }
         accepted = Some(newest);
@@ -49,7 +52,7 @@ pub fn hint(described: &mut DescribedQuorum, bootstrap: &str) -> Option<String> 
 }
 
 /// DescribeCluster returns this to any user who may describe the cluster, which this command needs anyway.
-fn may_alter(described: &mut DescribedQuorum) -> bool {
+pub fn may_alter(described: &mut DescribedQuorum) -> bool {
     let request = AnyRequest::DescribeCluster(DescribeClusterRequest {
         include_cluster_authorized_operations: true,
         endpoint_type: CONTROLLERS,
@@ -64,24 +67,34 @@ fn may_alter(described: &mut DescribedQuorum) -> bool {
     }
 }
 
-fn accepts(described: &mut DescribedQuorum, version: MetadataVersion) -> Result<bool, ClientError> {
+/// Asks the leader whether it would raise features to these levels, or why not. `None` if it does not respond.
+pub fn validate<'a>(
+    described: &mut DescribedQuorum,
+    levels: impl IntoIterator<Item = (&'a str, i16)>,
+) -> Option<Result<(), String>> {
+    let update = |(name, level): (&str, i16)| FeatureUpdateKey {
+        feature: name.into(),
+        max_version_level: level,
+        upgrade_type: UPGRADE,
+        ..Default::default()
+    };
     let request = AnyRequest::UpdateFeatures(UpdateFeaturesRequest {
         timeout_ms: 10_000,
-        feature_updates: vec![FeatureUpdateKey {
-            feature: Feature::MetadataVersion.name().into(),
-            max_version_level: version.level(),
-            upgrade_type: UPGRADE,
-            ..Default::default()
-        }],
+        feature_updates: levels.into_iter().map(update).collect(),
         validate_only: true,
         ..Default::default()
     });
-    let none = ErrorCode::None.code();
-    Ok(match described.leader.connection().send(&request)? {
-        AnyResponse::UpdateFeatures(answer) => {
-            answer.error_code == none && answer.results.iter().all(|it| it.error_code == none)
+    let AnyResponse::UpdateFeatures(answer) = described.leader.connection().send(&request).ok()?
+    else {
+        return None;
+    };
+    let each = answer.results.into_iter().map(|it| (it.error_code, it.error_message));
+    let mut all = [(answer.error_code, answer.error_message)].into_iter().chain(each);
+    Some(match all.find(|(code, _)| *code != ErrorCode::None.code()) {
+        None => Ok(()),
+        Some((code, why)) => {
+            Err(why.map_or(format!("error {code}"), |it| printable(&it).to_string()))
         }
-        _ => false,
     })
 }
 
@@ -96,7 +109,8 @@ fn text(current: MetadataVersion, to: MetadataVersion, bootstrap: &str, is_stati
     if is_static {
         text += &format!("  - {BECOMES_DYNAMIC}\n");
     }
-    if text.contains(Feature::EligibleLeaderReplicas.name()) {
+    let has_elr = |version| default_level(Feature::EligibleLeaderReplicas, version) > 0;
+    if has_elr(to) && !has_elr(current) {
         text += "First set min.insync.replicas for the whole cluster (kafka-configs.sh --entity-type brokers --entity-default). Otherwise the \
                  active controller's value overrides that in the brokers' files.\n";
     }

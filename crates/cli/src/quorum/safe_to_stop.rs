@@ -9,7 +9,7 @@ use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum};
 use quorate_config::StorageConfig;
 use quorate_controller::ControllerConfig;
-use quorate_ops::stop_node::{may_stop_broker, own_brokers};
+use quorate_ops::stop_node::{brokers_min_insync_replicas, may_stop_broker, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
 use quorate_storage::{
     FileDisk, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
@@ -166,9 +166,8 @@ fn beyond_vote(
     live.catch_up(time).map_err(|why| {
         format!("broker {broker} stops too, and its partitions cannot be read: {why}")
     })?;
-    // The controller of a combined node has the same file as its broker.
     let mut config = ControllerConfig::default();
-    if let Some(least) = observed.min_insync_replicas() {
+    if let Some(least) = brokers_min_insync_replicas(observed) {
         config.settings.min_insync_replicas = least;
     }
     may_stop_broker((live.image(), &config), observed, (id, broker), accept_outage)

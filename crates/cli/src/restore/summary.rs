@@ -34,7 +34,7 @@ pub fn text(restored: &RestoreResult) -> String {
     out += &format!(
         "* brokers {:?} are registered and fenced: each registers with a new epoch when it starts, and is \
          unfenced\n\
-         * a partition has no leader until {waits_for}. If a broker is gone or has a new disk, name it with --stale-brokers\n\
+         * a partition has no leader until {waits_for}, unless unclean elections are enabled. If a broker is gone or has a new disk, name it with --stale-brokers\n\
          * if brokers ran with an earlier restore, they renamed the directories of newer topics to ...-stray. Rename those back \
          before the brokers start, or these topics return empty\n\
          * leader epochs are raised, so consumers and followers see a new leader\n\
@@ -103,6 +103,14 @@ fn warnings(it: &Consequences) -> String {
              accepted records, it may lead, and the others delete what it lacks. Name it with --stale-brokers. If the old quorum still \
              works, stop the brokers and continue the backup first\n",
             it.running_brokers
+        );
+    }
+    if !it.unclean_topics.is_empty() {
+        out += &format!(
+            "WARNING: these topics allow unclean elections. The first broker that starts leads them, even one in --stale-brokers, and \
+             the others DELETE RECORDS that it lacks. To prevent that, start the controllers, and set \
+             unclean.leader.election.enable=false with kafka-configs.sh --bootstrap-controller before you start a broker: {}\n",
+            it.unclean_topics.join(", ")
         );
     }
     if !it.deleting_settings.is_empty() {

@@ -2,18 +2,20 @@
 
 use super::Answer;
 use crate::args::Parsed;
+use crate::assumptions::NamedBrokers;
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::quorum::observe::{ask_each, observe};
+use crate::quorum::observe::observe;
 use crate::quorum::questions::check_stop;
+use crate::quorum::raise::{may_alter, validate};
 use crate::quorum::several::check_one_cluster;
 use crate::shadow::arguments::Bootstrap;
 use quorate_base::{NodeId, OffsetAndEpoch};
-use quorate_client::{Brokers, LiveImage, LiveOptions, Options, Quorum};
+use quorate_client::{LiveImage, LiveOptions, Options, Quorum};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
-use quorate_ops::stop_node::own_brokers;
-use quorate_ops::what_if::{InvalidQuestion, UpgradeQuorum};
+use quorate_ops::stop_node::{doubtful_brokers, own_brokers};
+use quorate_ops::what_if::{InvalidQuestion, Upgrade, UpgradeQuorum};
 use quorate_ops::{ObservedQuorum, stop_controller};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -22,7 +24,7 @@ use std::time::Duration;
 
 /// Timeout for requests to the quorum.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long another controller, or a broker, may take to accept a connection.
+/// How long another controller may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The cluster state that the questions are about.
@@ -33,8 +35,8 @@ pub(super) struct State {
     pub quorum: Option<ObservedQuorum>,
     is_static: bool,
     client: Options,
-    /// The addresses that the user named, if they are those of brokers.
-    brokers: Vec<String>,
+    live: Option<Quorum>,
+    pub brokers: NamedBrokers,
 }
 
 impl State {
@@ -54,8 +56,7 @@ impl State {
         let mut live = LiveImage::new(LiveOptions::anonymous(addresses.clone(), client.clone()));
         live.catch_up(TIMEOUT)?;
         let client = Options { connect_timeout: CONNECT_TIMEOUT, ..client };
-        let named = bootstrap.addresses.iter().filter(|it| !addresses.contains(it));
-        let brokers = named.cloned().collect();
+        let brokers = NamedBrokers::of(bootstrap, &addresses, &client);
         let quorum = Quorum::new(addresses, client.clone(), TIMEOUT);
         let observed = observe(&quorum)?;
         check_one_cluster(&quorum, &observed.cluster_id)?;
@@ -65,6 +66,7 @@ impl State {
             is_static: observed.is_static(),
             quorum: Some(observed),
             client,
+            live: Some(quorum),
             brokers,
         })
     }
@@ -93,17 +95,28 @@ impl State {
             quorum: None,
             is_static,
             client: Options::default(),
-            brokers: Vec::new(),
+            live: None,
+            brokers: NamedBrokers::default(),
         })
     }
 
-    /// The highest `min.insync.replicas` of the running brokers. `None` if none of them could be asked.
-    pub fn brokers_min_insync_replicas(&self) -> Option<i32> {
-        let options = Options { request_timeout: CONNECT_TIMEOUT, ..self.client.clone() };
-        let brokers = Brokers::connect(self.brokers.clone(), options.clone()).ok()?;
-        let asking = Quorum::new(self.brokers.clone(), options, CONNECT_TIMEOUT);
-        let all = ask_each(&asking, brokers.addresses().clone()).into_values();
-        all.filter_map(|it| it.info.ok()?.min_insync_replicas()).max()
+    pub fn leaders_min_insync_replicas(&self) -> Option<i32> {
+        self.quorum.as_ref()?.min_insync_replicas()
+    }
+
+    /// A sentence for each broker that may not work, although the metadata says so.
+    pub fn doubts(&self) -> impl Iterator<Item = String> {
+        let doubtful = self.quorum.iter().flat_map(|it| doubtful_brokers(it, &self.image));
+        doubtful.map(|id| {
+            format!("this assumes that broker {id} works, but it has just ended, started, or stopped fetching")
+        })
+    }
+
+    /// Only the leader knows whether all voters have reported to it. `None` if it could not be asked.
+    pub fn ask_leader(&self, upgrade: &Upgrade) -> Option<Result<(), String>> {
+        let mut described = self.live.as_ref()?.describe().ok()?;
+        let levels = upgrade.changes.iter().map(|(name, (_, level))| (name.as_str(), *level));
+        may_alter(&mut described).then(|| validate(&mut described, levels))?
     }
 
     fn voters(&self) -> impl Iterator<Item = NodeId> {

@@ -2,9 +2,10 @@
 
 use super::{InvalidQuestion, TopicPartition, check_registered, named};
 use quorate_base::{NodeId, Now, Prng};
-use quorate_controller::cluster_view::ClusterView;
 use quorate_controller::decide::broker_changes::on_broker_fenced;
-use quorate_controller::{ControllerConfig, Draft, Env, Heartbeats, RaftView, TokenSecrets};
+use quorate_controller::{
+    ControllerConfig, Draft, Env, Heartbeats, RaftView, RequiredInSync, TokenSecrets,
+};
 use quorate_metadata::{Image, Partition};
 use std::collections::BTreeMap;
 
@@ -71,14 +72,12 @@ pub fn fence(
 
 impl Fence {
     fn tell(&mut self, before: &Image, after: &Image, config: &ControllerConfig) {
-        let (view_before, view_after) =
-            (ClusterView::new(before, config), ClusterView::new(after, config));
+        let mut required = RequiredInSync::new(before, config);
         for topic in before.topics.iter_by_id() {
-            let min_isr = view_before.topic_rules(topic).min_isr;
-            let min_isr_after = view_after.topic_rules(topic).min_isr;
             for (index, old) in before.topics.partitions(topic.id) {
                 let new = after.topics.partition(topic.id, index).unwrap_or(old);
                 let key = (topic.id, index);
+                let [min_isr, min_isr_after] = [old, new].map(|it| required.of(topic.id, it));
                 self.count_leaders(old, new);
                 // The last replica stays in the ISR even if its broker is fenced.
                 let live = |image: &Image, it: &Partition| {

@@ -89,8 +89,10 @@ pub fn upgrade(
         // kafka-features sets each feature to the release's default level. An upgrade never lowers a level.
         let level = default_level(feature, target);
         let known = image.features.level(feature.name());
-        wanted
-            .insert(feature.name(), if target > now { level.max(known) } else { level.min(known) });
+        wanted.insert(
+            feature.name(),
+            if target >= now { level.max(known) } else { level.min(known) },
+        );
     }
     // It is not in the image, so it counts as 0 below.
     let kraft_version = default_level(Feature::KRaftVersion, target);

@@ -2,6 +2,8 @@
 
 use super::image::Restored;
 use quorate_base::NodeId;
+use quorate_controller::ControllerConfig;
+use quorate_controller::cluster_view::ClusterView;
 use quorate_metadata::{
     ConfigResourceKind, Image, ImageDiff, Str, may_delete_records, may_hold_secret,
 };
@@ -25,6 +27,8 @@ pub struct Consequences {
     pub partitions_without_copy: Vec<String>,
     /// Settings that change back, so that brokers may delete records when they start.
     pub deleting_settings: Vec<String>,
+    /// Topics with replicas on several brokers that allow unclean elections. The first broker that starts leads them.
+    pub unclean_topics: Vec<String>,
     /// Other settings of brokers that change back. They may name files or passwords that were replaced.
     pub broker_settings: Vec<String>,
     /// All other settings that change back.
@@ -60,6 +64,7 @@ pub(super) fn of(restored: &Restored, now: &Image) -> Consequences {
         brokers: now.cluster.brokers().map(|it| it.id).collect(),
         running_brokers: now.cluster.brokers().filter(|it| !it.fenced).map(|it| it.id).collect(),
         partitions_without_copy: restored.partitions_without_copy.clone(),
+        unclean_topics: unclean_topics(then),
         ..Consequences::default()
     };
     let mut replaced: BTreeSet<Str> = BTreeSet::new();
@@ -86,6 +91,16 @@ pub(super) fn of(restored: &Restored, now: &Image) -> Consequences {
     add_settings(&mut out, &diff);
     add_access(&mut out, &diff);
     out
+}
+
+fn unclean_topics(image: &Image) -> Vec<String> {
+    let config = ControllerConfig::default();
+    let view = ClusterView::new(image, &config);
+    let unclean = image.topics.iter_by_name().filter(|topic| {
+        view.topic_rules(topic).unclean_election
+            && image.topics.partitions(topic.id).any(|(_, it)| it.replicas().len() > 1)
+    });
+    unclean.map(|it| it.name.to_string()).collect()
 }
 
 fn add_settings(out: &mut Consequences, diff: &ImageDiff<'_>) {

@@ -272,3 +272,13 @@ fn migration_from_zookeeper_stays_finished() {
     let now = state(quorate_metadata::ZkMigration::Finished);
     assert!(!restored(&then, &now, &[]).image.is_migrating());
 }
+
+#[test]
+fn topics_with_unclean_elections_are_named() {
+    for (kind, name) in [(2, "t"), (4, "")] {
+        let unclean =
+            with(&cluster(), [setting(kind, name, "unclean.leader.election.enable", "true")]);
+        assert_eq!(restored(&unclean, &cluster(), &[3]).consequences.unclean_topics, ["t"]);
+        assert_eq!(restored(&cluster(), &unclean, &[3]).consequences.unclean_topics, [""; 0]);
+    }
+}

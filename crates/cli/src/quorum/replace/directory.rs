@@ -6,8 +6,8 @@ use quorate_config::StorageConfig;
 use quorate_inspect::{InspectOptions, Inspection, inspect};
 use quorate_server::driver::clock::wall_ms;
 use quorate_storage::{
-    BOOTSTRAP_CHECKPOINT, COMMITTED, Disk, FileDisk, LOCK, META_PROPERTIES, METADATA_DIR,
-    MetaProperties, StorageError, VOTE, lock_holder,
+    BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, Disk, FileDisk, LOCK, META_PROPERTIES,
+    METADATA_DIR, MetaProperties, StorageError, VOTE, lock_holder,
 };
 use std::fs;
 use std::io;
@@ -64,14 +64,49 @@ fn load(dir: &Path) -> Result<Option<MetaProperties>, Failure> {
     }
 }
 
+/// Refuses a backup, and a directory of another node. A directory of another cluster needs the operator's confirmation.
+pub fn check_owners(
+    config: &StorageConfig,
+    wanted: &str,
+    is_confirmed: bool,
+) -> Result<(), Failure> {
+    for path in &config.log_dirs {
+        let (id, dir) = (config.node_id, path.display());
+        if path.join(COPY_MANIFEST).exists() {
+            return Err(refused(format!(
+                "{dir} is a backup. Give the controller a directory of its own: check log.dirs"
+            )));
+        }
+        let Some(MetaProperties { node_id: owner, cluster_id: found, .. }) = load(path)? else {
+            continue;
+        };
+        if owner != id {
+            return Err(refused(format!(
+                "{dir} belongs to node {owner}, but node.id is {id}; check log.dirs and node.id. Do not edit meta.properties"
+            )));
+        }
+        if found != wanted && !is_confirmed {
+            return Err(refused(format!(
+                "{dir} belongs to cluster {found}, the running quorum to {wanted}. If the directory was \
+                 formatted with a wrong cluster id, add --cluster-id {wanted}: it is then set aside and \
+                 formatted again"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the directory was formatted with another cluster id.
+pub fn of_other_cluster(dir: &Path, cluster_id: &str) -> bool {
+    load(dir).ok().flatten().is_some_and(|it| it.cluster_id != cluster_id)
+}
+
 /// Moves the files that identify the controller out of its directories, and returns their new location. Nothing is
 /// deleted.
 pub fn set_aside(config: &StorageConfig, cluster_id: &str) -> Result<Vec<PathBuf>, Failure> {
     let mut moved = Vec::new();
     for dir in &config.log_dirs {
-        let meta = load(dir)?;
-        let is_foreign = meta.is_some_and(|it| it.cluster_id != cluster_id);
-        if *dir != config.metadata_dir && !is_foreign {
+        if *dir != config.metadata_dir && !of_other_cluster(dir, cluster_id) {
             continue;
         }
         let stays = log_folder_stays(&dir.join(METADATA_DIR))?;

@@ -9,7 +9,8 @@ mod directory;
 mod membership;
 
 use super::change::{
-    ChangeError, NewVoter, add_voter, advertised_listeners, check_address, from_file, remove_voter,
+    ChangeError, NewVoter, add_voter, advertised_listeners, check_addition, check_address,
+    from_file, remove_voter,
 };
 use super::leader::{ANSWER_MS, WAIT_MS, quorum_at};
 use super::observe::of_leader;
@@ -18,7 +19,7 @@ use crate::failure::Failure;
 use crate::peers;
 use crate::shadow::arguments::Bootstrap;
 use crate::storage_tool::format_to_join;
-use directory::{Directories, Owners, refused, set_aside};
+use directory::{Directories, Owners, check_owners, of_other_cluster, refused, set_aside};
 use membership::{check_configuration, check_former_voter};
 use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, Connection, DescribedQuorum, LiveOptions, Options, Quorum};
@@ -136,7 +137,7 @@ fn find(
     config: &StorageConfig,
     local: &Directories,
 ) -> Result<(Quorum, DescribedQuorum), Failure> {
-    let addresses = match Bootstrap::given(args)? {
+    let addresses = match Bootstrap::unless(args, true)? {
         Some(given) => given.addresses,
         None => peers::others(file, config)?.into_iter().map(|it| it.address).collect(),
     };
@@ -211,7 +212,7 @@ fn prepare(
     view: &ObservedQuorum,
     quorum: &Quorum,
 ) -> Result<Option<Preparation>, Failure> {
-    let (id, dir) = (config.node_id, local.metadata.display());
+    let id = config.node_id;
     let format = |why: &str| Ok(Some(Preparation::Format { why: why.to_owned() }));
     if let Some(given) = args.value("cluster-id").filter(|it| *it != view.cluster_id) {
         let found = &view.cluster_id;
@@ -219,23 +220,10 @@ fn prepare(
             "--cluster-id is {given}, but the running quorum belongs to cluster {found}. Check the addresses"
         )));
     }
+    check_owners(config, &view.cluster_id, args.has("cluster-id"))?;
     let Some(meta) = &local.meta else { return format("is not formatted") };
-    if meta.node_id != id {
-        return Err(refused(format!(
-            "{dir} belongs to node {}, but node.id is {id}; check log.dirs and node.id. Do not edit meta.properties",
-            meta.node_id
-        )));
-    }
     if meta.cluster_id != view.cluster_id {
-        let (found, wanted) = (&meta.cluster_id, &view.cluster_id);
-        if args.value("cluster-id") != Some(wanted) {
-            return Err(refused(format!(
-                "{dir} belongs to cluster {found}, the running quorum to {wanted}. If the directory was \
-                 formatted with a wrong cluster id, add --cluster-id {wanted}: it is then set aside and \
-                 formatted again"
-            )));
-        }
-        return format(&format!("belongs to cluster {found}"));
+        return format(&format!("belongs to cluster {}", meta.cluster_id));
     }
     let is_known = |it: &Replica| {
         it.key.id == id && it.key.directory_id.is_some() && it.key.directory_id == meta.directory_id
@@ -400,6 +388,13 @@ fn preview(
                 "move the identity and the metadata log in {dir} aside, if there are any"
             ));
         }
+        for other in config
+            .log_dirs
+            .iter()
+            .filter(|it| **it != config.metadata_dir && of_other_cluster(it, &view.cluster_id))
+        {
+            steps.push(format!("move the identity in {} aside, and format it", other.display()));
+        }
         steps.push(format!("format {dir} for cluster {}", view.cluster_id));
     }
     steps.push(match start {
@@ -436,13 +431,27 @@ fn complete(
 ) -> Result<(), Failure> {
     let id = new.id;
     let key = ReplicaKey { id, directory_id: Some(new.directory_id) };
-    let began = Instant::now();
+    let (began, mut refused_since) = (Instant::now(), None);
     let (mut told, mut last_error) = (None::<Step>, None::<String>);
     loop {
         let mut described = quorum.describe()?;
         let view = of_leader(&mut described);
         let step = next_step(&view, key);
         let is_new = told.as_ref() != Some(&step);
+        if matches!(step, Step::Remove(_) | Step::Add)
+            && let Err(why) = check_addition(quorum, &view, new)
+        {
+            // The other process with this id may be the one that has just been stopped.
+            if refused_since.get_or_insert_with(Instant::now).elapsed() < 2 * view.fetch_timeout() {
+                std::thread::sleep(LOOK_INTERVAL);
+                continue;
+            }
+            return Err(Failure {
+                message: format!("controller {id} was not made a voter: {why}"),
+                exit_code: 3,
+            });
+        }
+        refused_since = None;
         let changed = match &step {
             Step::Done => return Ok(()),
             Step::Start if told.is_none() && !is_started => {

@@ -1,0 +1,140 @@
+//! What `what-if` and `explain` need to know about brokers, but do not find in the metadata.
+
+use crate::failure::Failure;
+use crate::quorum::observe::ask_each;
+use crate::shadow::arguments::{Bootstrap, rules};
+use quorate_client::{Brokers, Options, Quorum};
+use quorate_controller::ControllerConfig;
+use quorate_metadata::{ConfigResource, Image};
+use quorate_storage::read_properties;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+const MIN_ISR: &str = "min.insync.replicas";
+const NAME_A_BROKER: &str = "The brokers' files may have another one: pass such a file with --config, or name a broker with --bootstrap";
+/// How long a broker may take to accept a connection, and to respond.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The addresses that the user named, if they are those of brokers.
+#[derive(Default)]
+pub struct NamedBrokers {
+    addresses: Vec<String>,
+    client: Options,
+}
+
+impl NamedBrokers {
+    /// Those of `bootstrap` that are not among `controllers`.
+    pub fn of(bootstrap: &Bootstrap, controllers: &[String], client: &Options) -> NamedBrokers {
+        let named = bootstrap.addresses.iter().filter(|it| !controllers.contains(it));
+        let client =
+            Options { connect_timeout: TIMEOUT, request_timeout: TIMEOUT, ..client.clone() };
+        NamedBrokers { addresses: named.cloned().collect(), client }
+    }
+
+    /// The values of all running brokers that have no dynamic one. Empty if none of them could be asked.
+    fn min_insync_replicas(&self, image: &Image) -> BTreeSet<i32> {
+        let Ok(brokers) = Brokers::connect(self.addresses.clone(), self.client.clone()) else {
+            return BTreeSet::new();
+        };
+        let mut addresses = brokers.addresses().clone();
+        addresses.retain(|id, _| image.configs.node_value(*id, MIN_ISR).is_none());
+        let asking = Quorum::new(self.addresses.clone(), self.client.clone(), TIMEOUT);
+        let all = ask_each(&asking, addresses).into_values();
+        all.filter_map(|it| it.info.ok()?.min_insync_replicas()).collect()
+    }
+}
+
+/// The settings for topics that have no value in the metadata.
+pub struct Assumptions {
+    pub config: ControllerConfig,
+    /// True if the user's file has given `min.insync.replicas`.
+    is_given: bool,
+}
+
+impl Assumptions {
+    /// From the file of a broker or controller, or else Kafka's defaults.
+    pub fn of_file(file: Option<&str>) -> Result<Assumptions, Failure> {
+        let Some(file) = file else {
+            return Ok(Assumptions { config: ControllerConfig::default(), is_given: false });
+        };
+        let properties = read_properties(Path::new(file))?;
+        let value = |name| properties.get(name).map(|it| it.value.trim());
+        let is_given = value(MIN_ISR).is_some();
+        if value("process.roles") != Some("broker") {
+            return Ok(Assumptions { config: rules(Some(file))?, is_given });
+        }
+        // The controller holds the elections, so nothing else in a broker's file counts.
+        let mut config = ControllerConfig::default();
+        if let Some(text) = value(MIN_ISR) {
+            let least = text.parse().ok().filter(|it| *it >= 1);
+            config.settings.min_insync_replicas = least.ok_or_else(|| {
+                Failure::usage(format!("{file}: {MIN_ISR}={text} is not a number from 1"))
+            })?;
+        }
+        Ok(Assumptions { config, is_given })
+    }
+
+    /// Asks the cluster for what the file lacks. Returns a sentence if the value stays uncertain.
+    pub fn complete(
+        &mut self,
+        image: &Image,
+        brokers: &NamedBrokers,
+        of_controllers: impl FnOnce() -> Option<i32>,
+    ) -> Option<String> {
+        if self.is_given || !needs_default(image) {
+            return None;
+        }
+        // A broker refuses acks=all by the value in its own file.
+        let of_brokers = brokers.min_insync_replicas(image).pop_last();
+        let least = &mut self.config.settings.min_insync_replicas;
+        *least = of_brokers.or_else(of_controllers).unwrap_or(*least);
+        of_brokers.is_none().then(|| {
+            format!(
+                "this assumes {MIN_ISR}={least} for topics without their own value. {NAME_A_BROKER}"
+            )
+        })
+    }
+
+    /// Eligible leader replicas give all brokers the value of the cluster, or else that of the leader (KIP-966). Fails if that
+    /// changes the value of a broker. Returns a sentence if it may.
+    pub fn check_one_value(
+        &self,
+        image: &Image,
+        brokers: &NamedBrokers,
+        of_leader: Option<i32>,
+    ) -> Result<Option<String>, String> {
+        let dynamic =
+            |resource| image.configs.value(&resource, MIN_ISR)?.trim().parse::<i32>().ok();
+        let remedy = "Set the value that you want first: kafka-configs.sh --entity-type brokers --entity-default";
+        let of_cluster = dynamic(ConfigResource::default_broker());
+        let Some(new) = of_cluster.or(of_leader) else {
+            return Ok(Some(format!(
+                "the active controller's {MIN_ISR} will override that of all brokers. {remedy}"
+            )));
+        };
+        let mut values = BTreeSet::new();
+        if of_cluster.is_none() {
+            values = brokers.min_insync_replicas(image);
+            values.extend(self.is_given.then_some(self.config.settings.min_insync_replicas));
+        }
+        let is_known = of_cluster.is_some() || !values.is_empty();
+        values.extend(
+            image.cluster.brokers().filter_map(|it| dynamic(ConfigResource::broker(it.id))),
+        );
+        match values.into_iter().rfind(|it| *it != new) {
+            Some(old) => Err(format!(
+                "brokers with {MIN_ISR}={old} would get {new}. {remedy}. Delete the dynamic values of single brokers"
+            )),
+            None => Ok((!is_known)
+                .then(|| format!("all brokers will get {MIN_ISR}={new}. {NAME_A_BROKER}"))),
+        }
+    }
+}
+
+/// Whether some topic takes `min.insync.replicas` from a node's file.
+fn needs_default(image: &Image) -> bool {
+    let lacks = |resource| image.configs.value(&resource, MIN_ISR).is_none();
+    lacks(ConfigResource::default_broker())
+        && image.topics.iter_by_id().any(|it| lacks(ConfigResource::topic(it.name.clone())))
+}
