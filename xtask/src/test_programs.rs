@@ -32,10 +32,12 @@ impl TestProgram {
         self.in_its_folder(Command::new(&self.path))
     }
 
-    /// The same, but the program and the processes that it has started are killed after this time.
+    /// The same, but the program and the processes that it has started are killed after this time, or when it ends.
     pub fn command_within(&self, seconds: u64) -> Command {
-        let mut command = Command::new("timeout");
-        command.args(["--signal=KILL", &seconds.to_string()]).arg(&self.path);
+        // `timeout` leads a process group of its own. A test that fails may leave processes in it.
+        let script = r#"timeout --signal=KILL "$@" & group=$!; wait $group; code=$?; kill -s KILL -- -$group 2>/dev/null; exit $code"#;
+        let mut command = Command::new("sh");
+        command.args(["-c", script, "sh", &seconds.to_string()]).arg(&self.path);
         self.in_its_folder(command)
     }
 
