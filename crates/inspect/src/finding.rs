@@ -199,6 +199,8 @@ pub enum Kind {
     WrongFirstOffset { found: Offset, name: Offset },
     /// An epoch is lower than the one before.
     EpochGoesDown { from: Epoch, to: Epoch },
+    /// A batch of data has a higher epoch than the batch before it.
+    EpochRisesInData { from: Epoch, to: Epoch },
     /// An epoch is negative.
     NegativeEpoch { epoch: Epoch },
     /// A control record that cannot be read.

@@ -275,6 +275,9 @@ impl Scan<'_> {
         if epoch < 0 {
             return Some(Kind::NegativeEpoch { epoch });
         }
+        if let Some(from) = self.last_epoch.filter(|last| epoch > *last && !batch.is_control()) {
+            return Some(Kind::EpochRisesInData { from, to: epoch });
+        }
         let from = self.last_epoch.filter(|last| epoch < *last)?;
         Some(Kind::EpochGoesDown { from, to: epoch })
     }

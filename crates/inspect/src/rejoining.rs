@@ -115,7 +115,15 @@ impl Rejoining {
 
 /// Whether no controller starts with this finding, even if the log has all committed records.
 fn prevents_start(kind: &Kind) -> bool {
-    matches!(kind, Kind::SegmentGap { .. } | Kind::StartWithoutSnapshot { .. } | Kind::SavedFile)
+    matches!(
+        kind,
+        Kind::SegmentGap { .. }
+            | Kind::StartWithoutSnapshot { .. }
+            | Kind::SavedFile
+            | Kind::BadVote { .. }
+            | Kind::BadQuorumState { .. }
+            | Kind::BadPartitionMetadata { .. }
+    )
 }
 
 /// Whether the directory's own voter set is this node alone: formatted with `--standalone`, or with a static
@@ -143,9 +151,10 @@ fn log_that_its_controller_keeps_is_set_aside() {
     assert!(is_set_aside(true, &|it| it.refused_recovery = Some(3)));
     assert!(is_set_aside(false, &|_| {}), "a static voter");
     assert!(is_set_aside(true, &|it| it.log.end.epoch = 3 + RECOVERY_EPOCH_GAP), "recovered alone");
-    let (place, kind) = (crate::Location::of("log"), Kind::StartWithoutSnapshot { start: 5 });
-    let damage = crate::Finding { place, kind };
-    assert!(is_set_aside(true, &|it| it.findings.push(damage.clone())));
+    for kind in [Kind::StartWithoutSnapshot { start: 5 }, Kind::BadVote { why: String::new() }] {
+        let damage = crate::Finding { place: crate::Location::of("log"), kind };
+        assert!(is_set_aside(true, &|it| it.findings.push(damage.clone())));
+    }
     let voted_in = |epoch| {
         let mut found = Inspection::default();
         found.log.voters = Some(crate::voters::VotersAt { offset: None, voters: Vec::new() });

@@ -218,9 +218,12 @@ const LOG_DAMAGES: &[Damage] = &[
             }
         }
     }),
-    ("epoch-without-leader", WARNING, |c| {
+    ("epoch-rises-in-data", PROBLEM, |c| {
         let value = MetadataRecord::NoOp(Default::default()).encode_framed(0).expect("can be");
         c.append(LOG, &encode_data_batch(END, 3, 1, &[value]));
+    }),
+    ("epoch-without-leader", WARNING, |c| {
+        c.append(LOG, &encode_control_batch(END, 3, 1, &[ControlRecord::KRaftVersion(1)]));
         c.edit("quorum-state", |text| *text = String::from_utf8_lossy(text).replace("Epoch\":2", "Epoch\":3").into_bytes());
     }),
     ("bad-control-record", PROBLEM, |c| {

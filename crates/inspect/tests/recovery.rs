@@ -13,7 +13,8 @@ use quorate_inspect::recover::{
 use quorate_inspect::{InspectOptions, Inspection, inspect, voter_ids};
 use quorate_metadata::Image;
 use quorate_protocol::MetadataRecord;
-use quorate_protocol::batch::encode_data_batch;
+use quorate_protocol::batch::{encode_control_batch, encode_data_batch};
+use quorate_protocol::control::ControlRecord;
 use quorate_protocol::records::{BeginTransactionRecord, TopicRecord};
 use quorate_storage::{
     BOOTSTRAP_SNAPSHOT_ID, CommittedStore, Disk, ElectionState, FileDisk, QuorumStateVersion,
@@ -237,7 +238,15 @@ fn append(golden: &Golden, epochs_later: i32, time_ms: i64) {
     let record =
         TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(7), ..Default::default() };
     let value = MetadataRecord::Topic(record).encode_framed(0).expect("can be written");
-    let batch = encode_data_batch(end.offset, end.epoch + epochs_later, time_ms, &[value]);
+    let elected = ControlRecord::LeaderChange {
+        leader_id: NodeId(1),
+        voters: vec![],
+        granting_voters: vec![],
+    };
+    let batch = match epochs_later {
+        0 => encode_data_batch(end.offset, end.epoch, time_ms, &[value]),
+        _ => encode_control_batch(end.offset, end.epoch + epochs_later, time_ms, &[elected]),
+    };
     let path = golden.dir.join(LOG);
     let mut file = fs::OpenOptions::new().append(true).open(path).expect("is there");
     file.write_all(&batch).expect("can be written");

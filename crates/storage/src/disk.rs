@@ -85,7 +85,7 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, 
     let Some(bytes) = read_file(disk, path)? else { return Ok(None) };
     String::from_utf8(bytes.to_vec()).map(Some).map_err(|_| StorageError::BadFile {
         file: path.to_owned(),
-        why: "it is not UTF-8 text; restore it from a copy".to_owned(),
+        why: "it is not UTF-8 text".to_owned(),
     })
 }
 

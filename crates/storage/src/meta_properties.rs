@@ -26,8 +26,13 @@ impl MetaProperties {
     /// Reads the file in `dir`; `None` if the directory is not formatted.
     pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<MetaProperties>, StorageError> {
         let file = dir.join(META_PROPERTIES);
-        let Some(text) = read_text(disk, &file)? else { return Ok(None) };
-        match Self::parse(&text) {
+        let parsed = match read_text(disk, &file) {
+            Ok(None) => return Ok(None),
+            Ok(Some(text)) => Self::parse(&text),
+            Err(StorageError::BadFile { why, .. }) => Err(Unusable::Damaged(why)),
+            Err(error) => return Err(error),
+        };
+        match parsed {
             Ok(meta) => Ok(Some(meta)),
             Err(Unusable::OtherVersion(why)) => Err(StorageError::BadFile { file, why }),
             Err(Unusable::Damaged(why)) => {

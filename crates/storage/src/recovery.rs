@@ -21,7 +21,7 @@
 //! | the same, but the snapshot is damaged | an interrupted copy | refuse |
 //! | no segment | new directory, or the crash just above | log starts at the newest snapshot |
 //!
-//! "Broken" includes a whole batch with the wrong offset or an epoch that goes back. Kafka truncates at the first
+//! "Broken" includes a whole batch with the wrong offset, or an epoch that goes back or rises without a new leader. Kafka truncates at the first
 //! broken batch wherever it is, and deletes all later segments.
 
 use crate::disk::{Disk, remove_if_there, replace_file};

@@ -166,6 +166,10 @@ impl Segment {
             Some(last) if epoch < last => {
                 Some(format!("a batch of epoch {epoch} follows one of epoch {last}"))
             }
+            // No checksum covers the epoch. With a higher one, a log that is behind would win elections.
+            Some(last) if epoch > last && !header.is_control() => {
+                Some(format!("the epoch rises from {last} to {epoch} without a change of leader"))
+            }
             _ => None,
         }
     }

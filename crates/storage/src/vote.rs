@@ -95,14 +95,18 @@ impl VoteStore {
                 self.vote.display()
             ),
         };
-        let kafka = read_text(self.disk.as_ref(), &self.quorum_state)?
+        let read = |path| match read_text(self.disk.as_ref(), path) {
+            Err(StorageError::BadFile { file, why }) => Err(bad(&file, &why)),
+            other => other,
+        };
+        let kafka = read(&self.quorum_state)?
             .map(|text| {
                 let is_by_quorate = text.contains(WRITTEN_BY);
                 parse_quorum_state(&text).map(|state| QuorumStateFile { state, is_by_quorate })
             })
             .transpose()
             .map_err(|why| bad(&self.quorum_state, &why))?;
-        let text = read_text(self.disk.as_ref(), &self.vote)?;
+        let text = read(&self.vote)?;
         let own =
             text.as_deref().map(parse_vote).transpose().map_err(|why| bad(&self.vote, &why))?;
         if let (Some(node_id), Some(voter)) = (self.node_id, text.as_deref().and_then(vote_owner))

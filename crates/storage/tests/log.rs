@@ -21,7 +21,7 @@ fn batch(offset: i64, epoch: i32, records: usize, salt: u64) -> Bytes {
     let values: Vec<_> = (0..records)
         .map(|_| Bytes::from(vec![prng.next_u64() as u8; prng.below(60) as usize]))
         .collect();
-    encode_data_batch(offset, epoch, 1000 + offset, &values)
+    crate::support::as_control(encode_data_batch(offset, epoch, 1000 + offset, &values))
 }
 
 fn append(log: &mut LogWriter, epoch: i32, records: usize) -> i64 {

@@ -5,6 +5,7 @@ mod support;
 
 mod copies;
 mod files;
+mod flipped_bits;
 mod log;
 mod log_race;
 mod owner;

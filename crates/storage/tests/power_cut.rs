@@ -16,7 +16,7 @@ fn batch(offset: i64, epoch: i32, prng: &mut Prng) -> Bytes {
     let values: Vec<_> = (0..1 + prng.below(3))
         .map(|_| Bytes::from(vec![prng.next_u64() as u8 | 1; 1 + prng.below(size) as usize]))
         .collect();
-    encode_data_batch(offset, epoch, 1000 + offset, &values)
+    crate::support::as_control(encode_data_batch(offset, epoch, 1000 + offset, &values))
 }
 
 /// A node's disk, and what must be on it.

@@ -73,3 +73,12 @@ pub fn open_with(disk: &MemDisk, segment_bytes: u64) -> Result<NodeDir, StorageE
     };
     open_node_dir(Arc::new(disk.clone()), &config, &mut Prng::new(1), 0)
 }
+
+/// The same batch as a control batch. Only those may begin an epoch.
+pub fn as_control(batch: bytes::Bytes) -> bytes::Bytes {
+    let mut bytes = batch.to_vec();
+    bytes[22] |= 0x20;
+    let crc = crc32c::crc32c(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes.into()
+}
