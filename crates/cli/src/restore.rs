@@ -90,9 +90,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let from = parsed.value("from").unwrap_or_default();
     let target = target(parsed)?;
     let backup = Backup::open(Path::new(from))?;
-    for damage in backup.skipped_damage() {
+    if let Some(damage) = backup.damage() {
         outln!(
-            "WARNING: {damage}. Other files of the backup replace that part, but older targets may be lost. Make a new backup in an empty directory.\n"
+            "WARNING: {damage}. The rest of the backup is used. Make a new backup in an empty directory.\n"
         );
     }
     let attempt = attempt(parsed)?;
@@ -109,6 +109,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         None => backup.cluster_id().to_owned(),
     };
     let point = find(&backup, target)?;
+    if backup.check_complete().is_err() {
+        outln!(
+            "WARNING: the end of this backup may be missing. Brokers that it shows as in sync may have fallen behind later.\n"
+        );
+    }
     let corrections = corrections(parsed, attempt, point.newest())?;
     let restored = point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
         Failure::failed("the epoch in the backup is too close to the largest possible one")

@@ -15,12 +15,10 @@ use std::sync::Arc;
 pub struct Backup {
     dir: PathBuf,
     cluster_id: String,
-    reader: LogReader,
+    parts: Vec<LogReader>,
     snapshots: Snapshots,
     expected_end: Option<Offset>,
-    skipped: Vec<String>,
-    /// The damage that hides the rest of the log.
-    ends_at_damage: Option<String>,
+    damage: Option<String>,
 }
 
 impl Backup {
@@ -39,8 +37,7 @@ impl Backup {
                 "it has no __cluster_metadata-0. If this is a copy of a backup, copy it again",
             ));
         }
-        let mark = CommittedStore::new(disk.clone(), dir).load();
-        let mark = mark.map_err(|error| damaged(dir, error))?;
+        let mark = CommittedStore::new(disk.clone(), dir).load().ok().flatten();
         let snapshots = Snapshots::new(disk.clone(), &metadata);
         for id in snapshots.list().map_err(|error| damaged(dir, error))? {
             if let Some(other) = snapshots.cluster_of(id).filter(|it| *it != cluster_id) {
@@ -52,30 +49,20 @@ impl Backup {
             }
         }
         let expected_end = mark.map(|mark| mark.end.offset);
-        let (reader, skipped, ends_at_damage) =
-            match backup_damage::open(&disk, &metadata, expected_end) {
-                Ok(Readable { log, skipped }) => {
-                    (log, skipped.iter().map(without_advice).collect(), None)
-                }
-                Err(damage) => match backup_damage::before(&damage, &snapshots, &metadata) {
-                    Some(log) => (log, Vec::new(), Some(without_advice(&damage))),
-                    None => return Err(damaged(dir, damage)),
-                },
-            };
-        Ok(Backup {
-            dir: dir.to_owned(),
-            cluster_id,
-            reader,
-            snapshots,
-            expected_end,
-            skipped,
-            ends_at_damage,
-        })
+        let Readable { parts, damage } =
+            backup_damage::open(&snapshots, &metadata).map_err(|error| damaged(dir, error))?;
+        let damage = damage.as_ref().map(without_advice);
+        Ok(Backup { dir: dir.to_owned(), cluster_id, parts, snapshots, expected_end, damage })
     }
 
-    /// The damage that costs no record of the newest state. Older states may be lost.
-    pub fn skipped_damage(&self) -> &[String] {
-        &self.skipped
+    /// The first damage in the log or in the newest snapshot. Some states may be lost.
+    pub fn damage(&self) -> Option<&str> {
+        self.damage.as_deref()
+    }
+
+    /// The parts of the log that can be read, the oldest first.
+    pub(crate) fn parts(&self) -> &[LogReader] {
+        &self.parts
     }
 
     /// The state in one of the snapshots.
@@ -91,9 +78,9 @@ impl Backup {
         &self.cluster_id
     }
 
-    /// The log in the backup.
+    /// The log in the backup. If it is damaged, its last part that can be read.
     pub fn reader(&self) -> &LogReader {
-        &self.reader
+        self.parts.last().expect("a backup without a part is not opened")
     }
 
     /// The snapshots in the backup.
@@ -103,14 +90,16 @@ impl Backup {
 
     /// Fails if the end of the backup is missing.
     pub fn check_complete(&self) -> Result<(), ShadowError> {
-        let end = self.reader.log_end();
+        let end = self.reader().log_end();
         let why = match self.expected_end {
-            _ if let Some(damage) = &self.ends_at_damage => damage.clone(),
             Some(expected) if end >= expected => return Ok(()),
             Some(expected) => {
                 format!("it had everything before offset {expected}, and now ends at offset {end}")
             }
-            None => "it has no quorate.committed, which says where it ends".to_owned(),
+            None => {
+                "it has no quorate.committed, or only a damaged one. That file says where it ends"
+                    .to_owned()
+            }
         };
         Err(ShadowError::IncompleteBackup { dir: self.dir.clone(), why, end })
     }

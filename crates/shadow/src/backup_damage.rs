@@ -15,67 +15,63 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The log of a backup, without the parts that are damaged and not needed.
+/// What can be read of a backup's log.
 pub(crate) struct Readable {
-    pub log: LogReader,
-    /// What is wrong with those parts.
-    pub skipped: Vec<StorageError>,
+    /// The parts between the damaged places, the oldest first. Never empty.
+    pub parts: Vec<LogReader>,
+    /// The first damage that was found.
+    pub damage: Option<StorageError>,
 }
 
-/// Opens the log in `dir`, which should reach `end`. Damaged snapshots disappear from `view`. Fails if damage costs the newest state.
-pub(crate) fn open(
-    view: &Arc<ReadOnlyDisk>,
-    dir: &Path,
-    end: Option<Offset>,
-) -> Result<Readable, StorageError> {
-    let snapshots = Snapshots::new(view.clone(), dir);
-    let (mut ids, mut skipped) = (snapshots.list()?, Vec::new());
-    while let Some(path) = ids.last().map(|id| snapshots.path(*id))
-        && let Err(damage) = SnapshotReader::verify(view.as_ref(), &path)
-    {
-        view.hide(&path);
-        skipped.push(damage);
-        ids.pop();
-    }
-    let newest = ids.last().copied();
-    match read(ReadOnlyDisk::default(), dir, newest) {
-        Ok(log) => return Ok(Readable { log, skipped }),
-        Err(damage) => skipped.push(damage),
-    }
-    let read_from = |id: &OffsetAndEpoch| {
-        let log = read(without_start(dir, id.offset).ok()?, dir, newest).ok()?;
-        (log.log_end() >= end?).then_some(log)
+/// Opens the log in `dir`. Fails if no state can be read.
+pub(crate) fn open(snapshots: &Snapshots, dir: &Path) -> Result<Readable, StorageError> {
+    let verify = |id| SnapshotReader::verify(&ReadOnlyDisk::default(), &snapshots.path(id));
+    let newest = snapshots.newest()?;
+    let whole = newest.map_or(Ok(()), verify).and_then(|()| read(Arc::default(), dir, newest));
+    let first = match whole {
+        Ok(log) => return Ok(Readable { parts: vec![log], damage: None }),
+        Err(damage) => damage,
     };
-    // The oldest snapshot after the damage leaves the most targets for a restore.
-    let first = ids.partition_point(|id| read_from(id).is_none());
-    match ids.get(first).and_then(read_from) {
-        Some(log) => Ok(Readable { log, skipped }),
-        None => Err(skipped.swap_remove(0)),
+    let mut parts = Vec::<LogReader>::new();
+    for start in [None].into_iter().chain(snapshots.list()?.into_iter().map(Some)) {
+        let offset = start.map_or(0, |id| id.offset);
+        let is_covered = parts.last().is_some_and(|it| it.log_end() >= offset);
+        if !is_covered && start.is_none_or(|id| verify(id).is_ok()) {
+            parts.extend(read_until_damage(dir, start).filter(|it| it.log_end() > 0));
+        }
     }
+    if parts.is_empty() {
+        return Err(first);
+    }
+    Ok(Readable { parts, damage: Some(first) })
 }
 
-/// The log up to the damage in one of its segments.
-pub(crate) fn before(
-    damage: &StorageError,
-    snapshots: &Snapshots,
-    dir: &Path,
-) -> Option<LogReader> {
-    let StorageError::Corrupt { file, position, .. } = damage else { return None };
-    let (disk, last) =
-        (ReadOnlyDisk::default(), parse_segment_file_name(file.file_name()?.to_str()?)?);
-    disk.open_write(file).and_then(|it| it.set_len(*position)).ok()?;
-    let later = segments(&disk, dir).ok()?.into_iter().filter(|base| *base > last);
-    later.for_each(|base| disk.hide(&dir.join(segment_file_name(base))));
-    read(disk, dir, snapshots.newest().ok()?).ok()
+/// The log from a snapshot, or from offset 0, up to the next damage.
+fn read_until_damage(dir: &Path, start: Option<OffsetAndEpoch>) -> Option<LogReader> {
+    let disk = Arc::new(without_start(dir, start.map_or(0, |id| id.offset)).ok()?);
+    let mut later = segments(&disk, dir).ok()?;
+    loop {
+        let error = match read(disk.clone(), dir, start) {
+            Ok(log) => return Some(log),
+            Err(error) => error,
+        };
+        let last = dir.join(segment_file_name(later.pop()?));
+        match &error {
+            StorageError::Corrupt { file, position, .. } if *file == last => {
+                disk.open_write(file).and_then(|it| it.set_len(*position)).ok()?
+            }
+            _ => disk.hide(&last),
+        }
+    }
 }
 
 fn read(
-    disk: ReadOnlyDisk,
+    disk: Arc<ReadOnlyDisk>,
     dir: &Path,
-    newest: Option<OffsetAndEpoch>,
+    snapshot: Option<OffsetAndEpoch>,
 ) -> Result<LogReader, StorageError> {
-    let disk: Arc<dyn Disk> = Arc::new(disk);
-    Ok(open_log(&disk, dir, LOG, newest, None)?.0.reader())
+    let disk: Arc<dyn Disk> = disk;
+    Ok(open_log(&disk, dir, LOG, snapshot, None)?.0.reader())
 }
 
 fn segments(disk: &ReadOnlyDisk, dir: &Path) -> io::Result<Vec<Offset>> {
@@ -87,7 +83,8 @@ fn without_start(dir: &Path, start: Offset) -> io::Result<ReadOnlyDisk> {
     let (disk, path) = (ReadOnlyDisk::default(), |base| dir.join(segment_file_name(base)));
     let mut earlier = segments(&disk, dir)?;
     earlier.retain(|base| *base <= start);
-    let bytes = Bytes::from(std::fs::read(path(*earlier.last().ok_or(io::ErrorKind::NotFound)?))?);
+    let last = earlier.last().map(|base| std::fs::read(path(*base)));
+    let bytes = Bytes::from(last.transpose()?.unwrap_or_default());
     // The lengths of earlier batches may be damaged too.
     let is_first = |at: &usize| {
         bytes[*at..].starts_with(&start.to_be_bytes())
@@ -139,6 +136,34 @@ mod tests {
     }
 
     #[test]
+    fn offset_restores_what_is_left_after_several_losses() {
+        let home = tempfile::tempdir().unwrap();
+        let files = write_backup(home.path());
+        fs::remove_file(&files[3].0).unwrap();
+        fs::write(home.path().join(COMMITTED), "?").unwrap();
+        let backup = Backup::open(home.path()).unwrap();
+        assert!(find(&backup, Target::Newest).is_err());
+        let left = (1..=9).filter(|it| find(&backup, Target::Offset(*it)).is_ok());
+        assert_eq!(Vec::from_iter(left), [1, 2, 3, 5]);
+    }
+
+    #[test]
+    fn stray_snapshot_does_not_replace_a_backup() {
+        let home = tempfile::tempdir().unwrap();
+        let files = write_backup(home.path());
+        let snapshots = Snapshots::new(Arc::new(FileDisk), &home.path().join(METADATA_DIR));
+        let stray = OffsetAndEpoch { offset: 50, epoch: 1 };
+        snapshots
+            .create(stray, 1, 1, &SnapshotVoters::Static, &mut Prng::new(1))
+            .unwrap()
+            .finish()
+            .unwrap();
+        let error = crate::Mirror::open(home.path(), "own", "backup", 1, 1).err().unwrap();
+        assert!(error.to_string().contains("Move that file away"), "{error}");
+        assert!(files.iter().all(|(path, _)| path.exists()));
+    }
+
+    #[test]
     fn bad_byte_costs_only_records_that_no_other_file_has() {
         let home = tempfile::tempdir().unwrap();
         for (path, base) in write_backup(home.path()) {
@@ -147,10 +172,12 @@ mod tests {
                 fs::remove_file(&path).and_then(|()| fs::write(&path, bytes)).unwrap()
             };
             let batch_bytes = whole.len() / 3;
-            // No checksum covers the epoch of a batch.
-            for at in (0..whole.len())
-                .filter(|at| base.is_none() || !(12..16).contains(&(at % batch_bytes)))
-            {
+            // Nothing precedes the epoch of the first batch of a part.
+            let is_first_epoch = |at: &usize| {
+                let is_first = |base| [0, 2, 5].contains(&(base + (at / batch_bytes) as i64));
+                base.is_some_and(is_first) && (12..16).contains(&(at % batch_bytes))
+            };
+            for at in (0..whole.len()).filter(|at| !is_first_epoch(at)) {
                 let mut bytes = whole.clone();
                 bytes[at] ^= 0x40;
                 replace(&bytes);
@@ -158,8 +185,15 @@ mod tests {
                 let offset = base.map_or(0, |base| base + (at / batch_bytes) as i64);
                 let restores = |target| find(&backup, target).is_ok();
                 assert_eq!(restores(Target::Newest), offset < 5, "byte {at} of {path:?}");
-                let oldest = if base.is_some() && offset < 2 { 2 } else { offset.max(5) };
-                assert!(restores(Target::Offset(oldest)), "byte {at} of {path:?}");
+                for target in 1..=9 {
+                    let has_snapshot = [2, 5].iter().any(|it| (offset + 1..=target).contains(it));
+                    let is_left = base.is_none() || target <= offset || has_snapshot;
+                    assert_eq!(
+                        restores(Target::Offset(target)),
+                        is_left,
+                        "{target}: byte {at} of {path:?}"
+                    );
+                }
                 assert_eq!(fs::read(&path).unwrap(), bytes);
             }
             replace(&whole);

@@ -50,6 +50,27 @@ pub enum Step {
     },
 }
 
+/// Opening a log gives it up for a snapshot that is ahead of it. A backup fetches no such snapshot once it has records.
+fn check_own_snapshot(
+    dir: &Path,
+    snapshots: &Snapshots,
+    id: OffsetAndEpoch,
+    cluster_id: &str,
+    marked: OffsetAndEpoch,
+) -> Result<(), ShadowError> {
+    let view: Arc<dyn Disk> = Arc::new(crate::read_only_disk::ReadOnlyDisk::default());
+    let is_ahead = (id.offset > marked.offset || id.epoch > marked.epoch)
+        && open_log(&view, &dir.join(METADATA_DIR), LOG, Some(id), None)?.1.restarted_at.is_some();
+    if !is_ahead && snapshots.cluster_of(id).is_none_or(|it| it == cluster_id) {
+        return Ok(());
+    }
+    let why = format!(
+        "the snapshot {} does not belong to its log. Move that file away",
+        snapshots.path(id).display()
+    );
+    Err(ShadowError::NotAMirror { dir: dir.to_owned(), why })
+}
+
 /// A directory with a copy that follows a quorum.
 pub struct Mirror {
     dir: PathBuf,
@@ -88,12 +109,15 @@ impl Mirror {
         remove_leftovers(disk.as_ref(), &metadata)?;
         let snapshots = Snapshots::new(disk.clone(), &metadata);
         let newest = snapshots.newest()?;
+        let committed = CommittedStore::new(disk.clone(), dir);
+        // A damaged mark is replaced.
+        let marked = committed.load().ok().flatten().map(|it| it.end).unwrap_or_default();
+        if let Some(id) = newest.filter(|_| purpose == "backup" && marked.offset > 0) {
+            check_own_snapshot(dir, &snapshots, id, cluster_id, marked)?;
+        }
         let (mut log, _) = open_log(&disk, &metadata, LOG, newest, None)?;
         log.remember_identity(dir.join(COPY_MANIFEST))?;
         let reader = log.reader();
-        let committed = CommittedStore::new(disk, dir);
-        // A damaged mark is replaced.
-        let marked = committed.load().ok().flatten().map(|it| it.end).unwrap_or_default();
         let mut mirror = Mirror {
             dir: dir.to_owned(),
             pending: BytesMut::new(),

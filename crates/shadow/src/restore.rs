@@ -26,7 +26,7 @@ use crate::{Backup, ClockFault, Replica, ShadowError};
 use quorate_base::{Attempt, Epoch, NodeId, Offset, OffsetAndEpoch, Prng};
 use quorate_metadata::Image;
 use quorate_protocol::records::UserScramCredentialRecord;
-use quorate_storage::BOOTSTRAP_SNAPSHOT_ID;
+use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader};
 
 /// The point in time to restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -124,57 +124,79 @@ pub fn find(backup: &Backup, target: Target) -> Result<RestorePoint, ShadowError
     if !matches!(target, Target::Offset(offset) if offset <= backup.reader().log_end()) {
         backup.check_complete()?;
     }
-    let (log, snapshots) = (backup.reader(), backup.snapshots());
-    let end = log.log_end();
-    let ids: Vec<OffsetAndEpoch> =
-        snapshots.list()?.into_iter().filter(|id| *id != BOOTSTRAP_SNAPSHOT_ID).collect();
+    let end = backup.reader().log_end();
     if end == 0 {
         return Err(ShadowError::NotInCopy("the backup is empty".to_owned()));
     }
-    let start = |id: Option<&OffsetAndEpoch>| match id {
-        Some(id) => backup.load(*id),
-        None if log.log_start() == 0 => Ok(Replica::empty()),
-        None => {
-            let from =
-                ids.iter().map(|id| id.offset).find(|it| *it >= log.log_start()).unwrap_or(end);
-            Err(ShadowError::NotInCopy(format!(
-                "the backup goes back to offset {from} only; an older target cannot be restored"
-            )))
+    let mut newest = start_before(backup, backup.reader(), end)?;
+    newest.replay(backup.reader(), end, |_, _| ())?;
+    let (target, clock_fault) = match target {
+        Target::Newest => (newest.clone(), None),
+        Target::Offset(offset) if offset > end || offset <= 0 => {
+            return Err(ShadowError::NotInCopy(format!(
+                "offset {offset} is not in the backup, which ends at {end}"
+            )));
         }
-    };
-    let usable = |limit: Offset| {
-        ids.iter().rev().find(move |id| id.offset <= limit && id.offset >= log.log_start())
-    };
-    let mut newest = start(usable(end))?;
-    newest.replay(log, end, |_, _| ())?;
-    let mut clock_fault = None;
-    let target = match target {
-        Target::Newest => newest.clone(),
         Target::Offset(offset) => {
-            if offset > end || offset <= 0 {
-                return Err(ShadowError::NotInCopy(format!(
-                    "offset {offset} is not in the backup, which ends at {end}"
-                )));
-            }
-            let mut replica = start(usable(offset))?;
-            replica.replay_until_offset(log, offset)?;
-            replica
+            let log = backup.parts().iter().find(|it| offset <= it.log_end());
+            (state_at(backup, log.unwrap_or(backup.reader()), offset)?, None)
         }
-        Target::TimeMs(ms) => {
-            let (offset, fault) = end_at(log, ms)?;
-            clock_fault = fault;
-            let mut replica = start(usable(offset))?;
-            replica.replay_until_offset(log, offset)?;
-            // The oldest snapshot may be later than the target.
-            if replica.end().offset == 0
-                || (offset == log.log_start() && replica.timestamp_ms() > ms)
-            {
-                return Err(ShadowError::NotInCopy("nothing in the backup is that old".to_owned()));
-            }
-            replica
-        }
+        Target::TimeMs(ms) => state_at_time(backup, ms)?,
     };
     Ok(RestorePoint { target, newest, clock_fault })
+}
+
+fn state_at_time(backup: &Backup, ms: i64) -> Result<(Replica, Option<ClockFault>), ShadowError> {
+    for log in backup.parts() {
+        let (offset, fault) = end_at(log, ms)?;
+        if offset == log.log_end() && offset < backup.reader().log_end() {
+            // The damaged records that follow may be earlier than the target too.
+            continue;
+        }
+        let replica = state_at(backup, log, offset)?;
+        // The oldest snapshot may be later than the target.
+        if replica.end().offset == 0 || (offset == log.log_start() && replica.timestamp_ms() > ms) {
+            break;
+        }
+        return Ok((replica, fault));
+    }
+    Err(not_in_backup(backup, "nothing in the backup is that old".to_owned()))
+}
+
+fn state_at(backup: &Backup, log: &LogReader, offset: Offset) -> Result<Replica, ShadowError> {
+    let mut replica = start_before(backup, log, offset)?;
+    replica.replay_until_offset(log, offset)?;
+    Ok(replica)
+}
+
+/// The newest whole snapshot from which `log` leads to this offset, or else the empty state.
+fn start_before(backup: &Backup, log: &LogReader, offset: Offset) -> Result<Replica, ShadowError> {
+    let mut ids = backup.snapshots().list()?;
+    ids.retain(|id| *id != BOOTSTRAP_SNAPSHOT_ID && id.offset >= log.log_start());
+    let from = ids.first().map_or(log.log_end(), |id| id.offset);
+    let mut error = not_in_backup(
+        backup,
+        format!("the backup goes back to offset {from} only; an older target cannot be restored"),
+    );
+    for id in ids.into_iter().rev().filter(|id| id.offset <= offset) {
+        match backup.load(id) {
+            Err(damage @ ShadowError::DamagedBackup { .. }) => error = damage,
+            loaded => return loaded,
+        }
+    }
+    if log.log_start() == 0 { Ok(Replica::empty()) } else { Err(error) }
+}
+
+/// `why` is the reason if the log has no gaps.
+fn not_in_backup(backup: &Backup, why: String) -> ShadowError {
+    let parts = backup.parts().iter().map(|it| format!("{} to {}", it.log_start(), it.log_end()));
+    ShadowError::NotInCopy(match parts.len() {
+        1 => why,
+        _ => format!(
+            "the target is not in the parts of the backup that can be read. Use --offset from {}",
+            Vec::from_iter(parts).join(", or ")
+        ),
+    })
 }
 
 impl RestorePoint {
