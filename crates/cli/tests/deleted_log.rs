@@ -156,53 +156,71 @@ fn changes_survive_deletion_before_a_new_segment() {
 
 #[test]
 fn overwritten_byte_in_the_log_is_repaired_when_it_is_read() {
-    overwrite_and_read("log", &[], |address, _| {
-        let Ok(mut admin) = Admin::connect(address) else { return };
-        let Ok(quorum) = admin.describe_quorum() else { return };
-        let partition = FetchPartition {
-            current_leader_epoch: quorum.leader_epoch,
-            last_fetched_epoch: 0,
-            partition_max_bytes: 1 << 20,
-            ..Default::default()
-        };
-        let (topic_id, partitions) = (Uuid::METADATA_TOPIC, vec![partition]);
-        let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
-        let request = FetchRequest { topics, max_bytes: 1 << 20, ..Default::default() };
-        let _ = admin.connection().call(request);
-    });
+    overwrite_and_read("log", &[], |at| at, fetch_log);
+}
+
+#[test]
+fn overwritten_epoch_in_the_log_is_repaired_when_it_is_read() {
+    const FIRST_EPOCH: usize = 15;
+    overwrite_and_read("log", &[], |_| FIRST_EPOCH, fetch_log);
+}
+
+fn fetch_log(address: &str, _file: &str) {
+    let Ok(mut admin) = Admin::connect(address) else { return };
+    let Ok(quorum) = admin.describe_quorum() else { return };
+    let partition = FetchPartition {
+        current_leader_epoch: quorum.leader_epoch,
+        last_fetched_epoch: 0,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let (topic_id, partitions) = (Uuid::METADATA_TOPIC, vec![partition]);
+    let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+    let request = FetchRequest { topics, max_bytes: 1 << 20, ..Default::default() };
+    let _ = admin.connection().call(request);
 }
 
 #[test]
 fn overwritten_byte_in_the_snapshot_is_repaired_when_it_is_read() {
     let settings =
         ["metadata.log.max.record.bytes.between.snapshots=1", "metadata.max.retention.bytes=1"];
-    overwrite_and_read("checkpoint", &settings, |address, name| {
-        let Ok(mut admin) = Admin::connect(address) else { return };
-        let (Ok(quorum), Some(id)) = (admin.describe_quorum(), parse_snapshot_file_name(name))
-        else {
-            return;
-        };
-        let snapshot_id =
-            SnapshotId { end_offset: id.offset, epoch: id.epoch, ..Default::default() };
-        let partition = PartitionSnapshot {
-            current_leader_epoch: quorum.leader_epoch,
-            snapshot_id,
-            ..Default::default()
-        };
-        let topic = TopicSnapshot {
-            name: "__cluster_metadata".into(),
-            partitions: vec![partition],
-            ..Default::default()
-        };
-        // The controller may end before it responds.
-        let _ = admin
-            .connection()
-            .call(FetchSnapshotRequest { topics: vec![topic], ..Default::default() });
-    });
+    overwrite_and_read(
+        "checkpoint",
+        &settings,
+        |at| at,
+        |address, name| {
+            let Ok(mut admin) = Admin::connect(address) else { return };
+            let (Ok(quorum), Some(id)) = (admin.describe_quorum(), parse_snapshot_file_name(name))
+            else {
+                return;
+            };
+            let snapshot_id =
+                SnapshotId { end_offset: id.offset, epoch: id.epoch, ..Default::default() };
+            let partition = PartitionSnapshot {
+                current_leader_epoch: quorum.leader_epoch,
+                snapshot_id,
+                ..Default::default()
+            };
+            let topic = TopicSnapshot {
+                name: "__cluster_metadata".into(),
+                partitions: vec![partition],
+                ..Default::default()
+            };
+            // The controller may end before it responds.
+            let _ = admin
+                .connection()
+                .call(FetchSnapshotRequest { topics: vec![topic], ..Default::default() });
+        },
+    );
 }
 
-/// Damages a record, as a failing disk would. `read` gets the address and the name of the file.
-fn overwrite_and_read(suffix: &str, settings: &[&str], read: impl Fn(&str, &str)) {
+/// Damages a record, as a failing disk would. `position` gets where the record is, and returns where to write. `read` gets the address and the name of the file.
+fn overwrite_and_read(
+    suffix: &str,
+    settings: &[&str],
+    position: fn(usize) -> usize,
+    read: impl Fn(&str, &str),
+) {
     let node = Node::standalone(1);
     let settings = [settings, &["metadata.max.idle.interval.ms=0"]].concat();
     let settings: Vec<String> = settings.into_iter().map(str::to_owned).collect();
@@ -222,7 +240,7 @@ fn overwrite_and_read(suffix: &str, settings: &[&str], read: impl Fn(&str, &str)
             // Otherwise this may be the repaired file.
             && decides(&address)
         {
-            file.write_all_at(b"X", at as u64).expect("written");
+            file.write_all_at(b"X", position(at) as u64).expect("written");
             read(&address, &path.file_name().expect("a name").to_string_lossy());
         }
         (!server.borrow_mut().is_running()).then_some(())

@@ -115,3 +115,35 @@ fn controllers_that_an_acl_allows_elect_after_a_power_cut() {
     let _servers: Vec<Server> = controllers.iter().map(Controller::start).collect();
     controllers.iter().for_each(Controller::await_ready);
 }
+
+#[test]
+fn cluster_without_acls_elects_if_everyone_is_allowed() {
+    let controllers = three_with(
+        &[],
+        &[
+            AUTHORIZER,
+            "allow.everyone.if.no.acl.found=true",
+            "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.controller.protocol=PLAIN",
+        ],
+    );
+    for super_users in ["User:c1;User:c2;User:c3", "User:admin"] {
+        let start = |it: &Controller| {
+            let login = format!(
+                "listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+                 username=\"c{}\" password=\"p\" user_c1=\"p\" user_c2=\"p\" user_c3=\"p\";",
+                it.id
+            );
+            it.start_with(&[login, format!("super.users={super_users}")])
+        };
+        let _servers: Vec<Server> = controllers.iter().map(start).collect();
+        controllers.iter().for_each(Controller::await_ready);
+        let has_metadata = |it: &Controller| {
+            let log =
+                std::fs::read(it.node.dir().join("__cluster_metadata-0/00000000000000000000.log"));
+            log.is_ok_and(|bytes| bytes.windows(10).any(|it| it == b"CONTROLLER"))
+        };
+        wait_for("all have a registration", || controllers.iter().all(has_metadata).then_some(()));
+    }
+}

@@ -73,8 +73,21 @@ impl Access<'_> {
             !self.acls_loaded && lockout::is_call_between_controllers(config, context, request)
         });
         let may = |operation| {
-            let mut images = std::iter::once(image).chain(on_disk);
-            images.any(|it| allowed(config, it, context, operation, &Resource::Cluster))
+            // The image may still be empty. That must not allow everyone.
+            let has_acl = || {
+                let (user, from, only_acls) =
+                    (&context.principal, context.client_address, Default::default());
+                crate::authorize::authorize(
+                    &only_acls,
+                    &image.acls,
+                    user,
+                    from,
+                    operation,
+                    &Resource::Cluster,
+                )
+            };
+            allowed(config, on_disk.unwrap_or(image), context, operation, &Resource::Cluster)
+                || on_disk.is_some() && has_acl()
         };
         let may_act =
             may(operation) || lockout::compares_quorums(request) && may(Operation::ClusterAction);

@@ -35,11 +35,13 @@ pub struct ControllerConfig {
     pub bootstrap_source: Str,
     /// The authorizer. Without one, every operation is allowed.
     pub authorizer: Option<AuthorizerConfig>,
-    /// How the controllers log in to each other; `None` if the user is not known, as with certificates.
+    /// How the controllers log in to each other; `None` if the user is not known, as with tokens.
     pub own_login: Option<OwnLogin>,
     /// Has the ACLs of all records on this node's disk at its start, committed or not. After a power cut, controllers need them
     /// to elect the leader that tells them what is committed.
     pub acls_on_disk: Option<Image>,
+    /// Whether that disk had any metadata. If not, it shows nothing that it has no ACLs.
+    pub disk_had_metadata: bool,
     /// If a decision panics, only its request fails, not the process. Otherwise clients would repeat the request and
     /// stop one controller after the other. False in tests and simulations, which must find such bugs.
     pub survives_panics: bool,
@@ -74,6 +76,7 @@ impl Default for ControllerConfig {
             authorizer: None,
             own_login: None,
             acls_on_disk: None,
+            disk_had_metadata: false,
             survives_panics: false,
         }
     }

@@ -150,10 +150,12 @@ pub(crate) fn is_call_between_controllers(
     let known = config.own_login.iter().map(|it| &it.user).chain(listed);
     // Each controller may have its own user. An empty disk has no ACLs, but that does not allow everyone.
     let has_acl = |on_disk: &Image| {
-        let is_known =
-            on_disk.cluster.controllers().next().is_some() || on_disk.cluster.broker_count() > 0;
         let nothing_else = AuthorizerConfig::default();
-        let rules = config.authorizer.as_ref().filter(|_| is_known).unwrap_or(&nothing_else);
+        let rules = config
+            .authorizer
+            .as_ref()
+            .filter(|_| config.disk_had_metadata)
+            .unwrap_or(&nothing_else);
         let (user, from) = (&context.principal, context.client_address);
         authorize(rules, &on_disk.acls, user, from, Operation::ClusterAction, &Resource::Cluster)
     };

@@ -553,18 +553,30 @@ fn responses_without_records_do_not_pile_up() {
 }
 
 #[test]
-fn cluster_without_acls_elects_if_everyone_is_allowed() {
-    let is_refused = |on_disk: &quorate_metadata::Image| {
+fn image_that_is_still_empty_does_not_allow_everyone() {
+    let error = |on_disk: &quorate_metadata::Image, own_login| {
         let mut config = two_voters();
         config.controller.authorizer =
             Some(AuthorizerConfig { allow_everyone_if_no_acl_found: true, ..Default::default() });
-        config.controller.acls_on_disk = Some(on_disk.clone());
+        (config.controller.acls_on_disk, config.controller.own_login) =
+            (Some(on_disk.clone()), own_login);
         let mut pair = Pair::start(config);
         let token = pair.ask(1, ControllerRequest::Vote(VoteRequest::default()));
-        pair.response(token).unwrap().error_codes().contains(&ErrorCode::UnknownServerError.code())
+        pair.response(token).unwrap().error_codes()[0]
     };
     let mut image = quorate_metadata::Image::empty();
-    assert!(is_refused(&image), "a new disk cannot know whether there are ACLs");
-    image.apply(&quorate_protocol::records::RegisterControllerRecord::default().into()).unwrap();
-    assert!(!is_refused(&image));
+    assert_eq!(error(&image, None), ErrorCode::UnknownServerError.code(), "a new disk");
+    let denied = quorate_protocol::records::AccessControlEntryRecord {
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        pattern_type: 3,
+        principal: "User:*".into(),
+        host: "*".into(),
+        operation: 9,
+        permission_type: 2,
+        ..Default::default()
+    };
+    image.apply(&denied.into()).unwrap();
+    let own = OwnLogin { user: RequestContext::internal(1).principal, scram: None };
+    assert_eq!(error(&image, Some(own)), ErrorCode::ClusterAuthorizationFailed.code());
 }

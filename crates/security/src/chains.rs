@@ -3,6 +3,7 @@
 //! The peer chooses its intermediate certificates, and needs no key for them. `webpki` tries each path through them, and parses
 //! all of them again at each step. Fifty made-up authorities keep it busy for seconds, and nothing can interrupt it.
 
+use crate::tls::may_issue;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
@@ -15,7 +16,7 @@ const PER_SUBJECT_MAX: usize = 2;
 /// The intermediates that the search may use. Leaving one out never makes a chain valid.
 pub(crate) fn searched<'a>(sent: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
     let mut kept: Vec<(Vec<u8>, &CertificateDer<'a>)> = Vec::new();
-    for certificate in sent.iter().take(INTERMEDIATES_MAX) {
+    for certificate in sent.iter().take(INTERMEDIATES_MAX).filter(|it| may_issue(it)) {
         let Ok(parsed) = EndEntityCert::try_from(certificate) else { continue };
         let same_subject = kept.iter().filter(|(subject, _)| subject == parsed.subject());
         if same_subject.count() < PER_SUBJECT_MAX && !kept.iter().any(|it| it.1 == certificate) {

@@ -226,8 +226,8 @@ impl<V> Trust<V> {
     }
 }
 
-/// Java's rule for the root of a chain. Certificates before version 3 cannot say whether they are authorities.
-fn may_issue(certificate: &CertificateDer<'_>) -> bool {
+/// Java's rule for the authorities of a chain. Certificates before version 3 cannot say whether they are authorities.
+pub(crate) fn may_issue(certificate: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, it)| {
         let signs =
             it.key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.key_cert_sign()));
@@ -235,20 +235,22 @@ fn may_issue(certificate: &CertificateDer<'_>) -> bool {
     })
 }
 
+/// A client proves with a signature that it has the key. `webpki` does not check that the key is meant for that.
+fn check_may_sign(leaf: &CertificateDer<'_>) -> Result<(), Error> {
+    let may_sign = X509Certificate::from_der(leaf).is_ok_and(|(_, it)| {
+        it.key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.digital_signature()))
+    });
+    if may_sign { Ok(()) } else { Err(CertificateError::InvalidPurpose.into()) }
+}
+
 /// Java accepts every certificate that is in the trust store itself, whether it is an authority or not, unless it has
 /// expired.
 fn is_trusted_itself(
-    error: &Error,
     trusted: &[CertificateDer<'static>],
     leaf: &CertificateDer<'_>,
     now: UnixTime,
 ) -> bool {
-    // webpki's name for "the certificate of an authority used as that of an end entity".
-    let as_end = matches!(error, Error::InvalidCertificate(CertificateError::Other(other))
-        if other.to_string().contains("CaUsedAsEndEntity"));
-    let lacks_issuer = *error == CertificateError::UnknownIssuer.into();
-    (as_end || lacks_issuer)
-        && trusted.iter().any(|it| it.as_ref() == leaf.as_ref())
+    trusted.iter().any(|it| it.as_ref() == leaf.as_ref())
         && X509Certificate::from_der(leaf).is_ok_and(|(_, certificate)| {
             let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
             let validity = certificate.validity();
@@ -341,7 +343,7 @@ impl ServerCertVerifier for Servers {
                     Err(error)
                 }
             }
-            Err(error) if is_trusted_itself(&error, &self.trust.certificates, leaf, now) => {
+            Err(_) if is_trusted_itself(&self.trust.certificates, leaf, now) => {
                 let named = rustls::server::ParsedCertificate::try_from(leaf)
                     .and_then(|it| rustls::client::verify_server_name(&it, name));
                 match named {
@@ -395,8 +397,10 @@ impl ClientCertVerifier for Clients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verifier = self.trust.verifier_for(leaf);
-        match verifier.and_then(|it| it.verify_client_cert(leaf, &searched(intermediates), now)) {
-            Err(error) if is_trusted_itself(&error, &self.trust.certificates, leaf, now) => {
+        let verdict =
+            verifier.and_then(|it| it.verify_client_cert(leaf, &searched(intermediates), now));
+        match verdict.and_then(|it| check_may_sign(leaf).map(|()| it)) {
+            Err(_) if is_trusted_itself(&self.trust.certificates, leaf, now) => {
                 Ok(ClientCertVerified::assertion())
             }
             Err(error) => {

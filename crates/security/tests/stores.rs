@@ -314,3 +314,33 @@ fn listener_resumes_no_session() {
         }
     }
 }
+
+#[test]
+fn keys_count_only_for_their_usage() {
+    use rcgen::KeyUsagePurpose::{DigitalSignature, KeyCertSign, KeyEncipherment};
+    let authority = || IsCa::Ca(BasicConstraints::Unconstrained);
+    let root = issue("root", authority(), None);
+    let server = node(&issue("server", IsCa::NoCa, Some(&root)), &[&root]);
+    let with_usage = |name: &str, is_ca, usage, by: &Issuer| {
+        let mut params = CertificateParams::new([]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        (params.is_ca, params.key_usages) = (is_ca, vec![usage]);
+        CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), by).unwrap()
+    };
+    for (of_middle, of_user, works) in [
+        (KeyCertSign, DigitalSignature, true),
+        (DigitalSignature, DigitalSignature, false),
+        (KeyCertSign, KeyEncipherment, false),
+    ] {
+        let middle = with_usage("middle", authority(), of_middle, &root);
+        let user = with_usage("user", IsCa::ExplicitNoCa, of_user, &middle);
+        let key = Some(Secret::new(user.key().serialize_pem()));
+        let keys = Some(StoreSource::Inline { certificates: user.pem() + &middle.pem(), key });
+        let client = TlsSettings { keys, ..server.clone() };
+        assert_eq!(
+            handshake(&server, &client, "localhost").is_ok(),
+            works,
+            "{of_middle:?} {of_user:?}"
+        );
+    }
+}

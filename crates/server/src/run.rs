@@ -347,6 +347,7 @@ impl Server {
             LocalCredentials::nothing()
         };
         node_config.controller.acls_on_disk = Some(on_disk.image().clone());
+        node_config.controller.disk_had_metadata = on_disk.is_bootstrapped;
         let token_key = config.controller.delegation_tokens.secret_key.clone();
         let (image_seen, image_watched) = (published_seen.clone(), published_seen.clone());
         let credentials: SharedCredentials =

@@ -35,6 +35,7 @@ struct HangingDisk {
     sync_takes: Duration,
     reads: Arc<Gate>,
     deletions: Arc<Gate>,
+    waiting_deletions: Arc<Mutex<usize>>,
     refuses_snapshots: Arc<AtomicBool>,
     last_read: Arc<Mutex<Option<Instant>>>,
 }
@@ -124,8 +125,10 @@ impl Disk for HangingDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        if path.exists() {
+        if path.to_string_lossy().contains(".checkpoint") {
+            *self.waiting_deletions.lock().unwrap() += 1;
             self.deletions.wait();
+            *self.waiting_deletions.lock().unwrap() -= 1;
         }
         FileDisk.remove(path)
     }
@@ -165,9 +168,13 @@ impl Voter {
     }
 }
 
-/// Starts three voters in this process. They run until it ends.
-fn start(home: &Path, sync_takes: Duration, settings: &str) -> Vec<Voter> {
-    let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
+fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
+    start_with(home, 3, sync_takes, "")
+}
+
+/// Starts voters in this process. They run until it ends.
+fn start_with(home: &Path, count: usize, sync_takes: Duration, settings: &str) -> Vec<Voter> {
+    let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
     let voters: Vec<String> =
         (0..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let voters = voters.join(",");
@@ -194,7 +201,7 @@ fn start(home: &Path, sync_takes: Duration, settings: &str) -> Vec<Voter> {
 #[test]
 fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::ZERO, "");
+    let voters = start(home.path(), Duration::ZERO);
     let old = wait_for("all know a leader", || {
         let known: Vec<usize> = voters.iter().filter_map(Voter::leader).collect();
         (known.len() == 3 && known.iter().all(|it| *it == known[0])).then(|| known[0])
@@ -231,7 +238,7 @@ fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
 #[test]
 fn voters_with_slow_disks_elect_a_leader() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::from_millis(300), "");
+    let voters = start(home.path(), Duration::from_millis(300));
     let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|(code, _)| code == 200);
     wait_for("a controller is ready", || voters.iter().any(is_ready).then_some(()));
 }
@@ -239,7 +246,7 @@ fn voters_with_slow_disks_elect_a_leader() {
 #[test]
 fn quorum_commits_while_all_reads_hang() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::ZERO, "");
+    let voters = start(home.path(), Duration::ZERO);
     let await_verdicts = |text: &str| {
         for id in 0..3 {
             let ask = || voters[voters[0].leader()?].get(&format!("/safe-to-stop?node={id}"));
@@ -256,13 +263,14 @@ fn quorum_commits_while_all_reads_hang() {
     await_verdicts("yes");
 }
 
+/// For one voter. Followers would fetch these snapshots, and so keep them from being deleted.
 const MANY_SNAPSHOTS: &str =
     "metadata.log.max.record.bytes.between.snapshots=1\nmetadata.max.retention.bytes=1";
 
 #[test]
-fn quorum_commits_while_all_deletions_hang() {
+fn quorum_commits_while_deletions_of_snapshots_hang() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::ZERO, MANY_SNAPSHOTS);
+    let voters = start_with(home.path(), 1, Duration::ZERO, MANY_SNAPSHOTS);
     wait_for("there is a leader", || voters[0].leader());
     voters.iter().for_each(|it| it.disk.deletions.hang(true));
     let dir = home.path().join("0/__cluster_metadata-0");
@@ -273,6 +281,11 @@ fn quorum_commits_while_all_deletions_hang() {
     };
     // Each snapshot needs a commit.
     let names = wait_for("old snapshots pile up", || Some(waiting()).filter(|it| it.len() >= 4));
+    wait_until(
+        "the next file is tried",
+        || *voters[0].disk.waiting_deletions.lock().unwrap(),
+        |it| *it > 1,
+    );
     voters.iter().for_each(|it| it.disk.deletions.hang(false));
     wait_for("they are deleted", || names.iter().all(|it| !dir.join(it).exists()).then_some(()));
 }
@@ -280,7 +293,7 @@ fn quorum_commits_while_all_deletions_hang() {
 #[test]
 fn snapshot_that_fails_needs_attention_until_one_is_written() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start(home.path(), Duration::ZERO, MANY_SNAPSHOTS);
+    let voters = start_with(home.path(), 1, Duration::ZERO, MANY_SNAPSHOTS);
     for fails in [true, false] {
         voters[0].disk.refuses_snapshots.store(fails, Ordering::Relaxed);
         let line =

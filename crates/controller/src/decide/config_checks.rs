@@ -47,14 +47,14 @@ pub fn check(
         ConfigResourceKind::Topic => {
             topic_names::validate(name)
                 .map_err(|why| ApiError::new(ErrorCode::InvalidTopicException, why))?;
-            check_values(TOPIC, "topic", after)?;
+            check_values(TOPIC, "topic", before, after)?;
             check_topic(context, before, after)
         }
         ConfigResourceKind::Group if name.is_empty() => {
             invalid_request("Default group resources are not allowed.")
         }
         ConfigResourceKind::Group => {
-            check_values(GROUP, "group", after)?;
+            check_values(GROUP, "group", before, after)?;
             check_group(context, after)
         }
         ConfigResourceKind::ClientMetrics if name.is_empty() => {
@@ -88,11 +88,18 @@ fn check_broker_name(name: &str) -> Result<(), ApiError> {
     }
 }
 
-fn check_values(table: &'static [Setting], what: &str, values: &Values) -> Result<(), ApiError> {
+fn check_values(
+    table: &'static [Setting],
+    what: &str,
+    before: &Values,
+    values: &Values,
+) -> Result<(), ApiError> {
     if let Some(name) = values.keys().find(|name| find_in(table, name).is_none()) {
         return invalid_config(format!("Unknown {what} config name: {name}"));
     }
-    values.iter().try_for_each(|(name, value)| check_value(table, name, value))
+    // Java reads more forms of numbers, such as `0.5d`. A value that Kafka has accepted must not block other changes.
+    let mut new = values.iter().filter(|(name, it)| before.get(*name) != Some(it));
+    new.try_for_each(|(name, value)| check_value(table, name, value))
 }
 
 fn check_value(table: &'static [Setting], name: &str, value: &str) -> Result<(), ApiError> {
@@ -379,4 +386,12 @@ fn may_be_expression(text: &str) -> bool {
         };
     }
     !text.is_empty() && groups == 0 && !in_class
+}
+
+#[cfg(test)]
+#[test]
+fn stored_value_is_not_checked_again() {
+    let stored: Values = [("min.cleanable.dirty.ratio".into(), "0.5d".into())].into();
+    assert!(check_values(TOPIC, "topic", &Values::new(), &stored).is_err());
+    assert!(check_values(TOPIC, "topic", &stored, &stored).is_ok());
 }

@@ -6,11 +6,15 @@ use quorate_storage::{Disk, DiskFile, DiskLock, StorageError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
 /// If the disk thread still has the file open when it is deleted, that thread frees the blocks.
 const DELAY: Duration = Duration::from_millis(500);
+/// The next deletion waits for this long.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Each deletion that hangs keeps a thread.
+const HANGING_MAX: usize = 16;
 
 /// A disk whose large files are deleted in the background.
 #[derive(Debug)]
@@ -25,20 +29,44 @@ impl DeletesLater {
         let (files, queue) = channel();
         let outer = Arc::new(DeletesLater { disk: disk.clone(), files });
         std::thread::Builder::new().name("quorate-delete".to_owned()).spawn(move || {
+            let mut hanging = Vec::new();
             for (path, since) in queue {
                 std::thread::sleep(DELAY.saturating_sub(since.elapsed()));
-                if let Err(error) = disk.remove(&path)
-                    && error.kind() != io::ErrorKind::NotFound
-                {
-                    tracing::warn!(
-                        "cannot delete {}: {error}. The next start tries again",
-                        path.display()
-                    );
+                hanging.retain(|it: &Receiver<()>| it.try_recv() == Err(TryRecvError::Empty));
+                if hanging.len() >= HANGING_MAX {
+                    warn(&path, &"earlier deletions hang");
+                } else {
+                    hanging.extend(delete(disk.clone(), &path));
                 }
             }
         })?;
         Ok(outer)
     }
+}
+
+/// If the deletion takes too long, returns a channel that closes when it ends.
+fn delete(disk: Arc<dyn Disk>, path: &Path) -> Option<Receiver<()>> {
+    let ((running, ended), file) = (channel(), path.to_owned());
+    let thread = std::thread::Builder::new().spawn(move || {
+        if let Err(error) = disk.remove(&file)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            warn(&file, &error);
+        }
+        drop(running);
+    });
+    thread.inspect_err(|error| warn(path, error)).ok()?;
+    (ended.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout)).then(|| {
+        warn(path, &"the disk does not respond");
+        ended
+    })
+}
+
+fn warn(path: &Path, why: &dyn std::fmt::Display) {
+    tracing::warn!(
+        "cannot delete {}: {why}. The file is not needed; the next start tries again",
+        path.display()
+    );
 }
 
 impl Disk for DeletesLater {

@@ -5,7 +5,7 @@ use super::file_check::{as_damage, damage};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 pub use quorate_node_io::LogSource;
-use quorate_protocol::batch::batches;
+use quorate_protocol::batch::{Batch, batches};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader, Snapshots};
 use std::io;
 
@@ -32,12 +32,22 @@ impl DiskSource {
 
 impl LogSource for DiskSource {
     fn read_log(&self, from: Offset, end: Offset, max_bytes: u32) -> io::Result<Bytes> {
+        let before = self.log.epochs();
         let read = quorate_node_io::read_log(&self.log, from, end, max_bytes);
         let bytes = read.inspect_err(|error| self.note_failure(error))?;
-        if batches(bytes.clone()).all(|it| it.is_ok_and(|batch| batch.is_valid_crc())) {
+        // No checksum covers the epoch. The log may have changed during the read.
+        let has_epoch = |batch: &Batch| {
+            let (offset, epoch) = (batch.base_offset(), batch.header.partition_leader_epoch);
+            before.epoch_at(offset).is_none_or(|it| it == epoch) || self.log.epochs() != before
+        };
+        if batches(bytes.clone())
+            .all(|it| it.is_ok_and(|batch| batch.is_valid_crc() && has_epoch(&batch)))
+        {
             return Ok(bytes);
         }
-        let why = format!("a batch of the log after offset {from} does not match its checksum");
+        let why = format!(
+            "a batch of the log after offset {from} does not match its checksum or its epoch"
+        );
         let segments = self.snapshots.path(BOOTSTRAP_SNAPSHOT_ID).with_file_name("*.log");
         self.disk.report_damage(damage(segments, &why));
         Err(io::Error::other(why))

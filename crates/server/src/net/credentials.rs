@@ -28,12 +28,14 @@ pub struct ImageCredentials {
 pub struct LocalCredentials {
     image: Image,
     end: Offset,
+    /// False for a disk that has not received the first records of its cluster.
+    pub is_bootstrapped: bool,
 }
 
 impl LocalCredentials {
     /// No credentials.
     pub fn nothing() -> LocalCredentials {
-        LocalCredentials { image: Image::empty(), end: 0 }
+        LocalCredentials { image: Image::empty(), end: 0, is_bootstrapped: false }
     }
 
     /// An image with nothing but these.
@@ -89,7 +91,7 @@ impl LocalCredentials {
         if !is_bootstrapped {
             bootstrap.iter().for_each(|record| keep(&mut kept, record));
         }
-        Ok(LocalCredentials { image: kept, end: end.max(1) })
+        Ok(LocalCredentials { image: kept, end: end.max(1), is_bootstrapped })
     }
 }
 
