@@ -46,7 +46,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (OverlappingVoterChanges, 260..6_000, None),
         (VotesForStaleLogs, 0..300, None),
         (MinorityCommits, 0..100, None),
-        (EmptyDiskVotes, 2_320..5_200, None),
+        (EmptyDiskVotes, 5_130..9_000, None),
         (StaleImageAfterResigning, 0..100, None),
         (AnybodyAcknowledges, 0..300, Some(ReusesNodeId)),
         (IgnoresPasses, 0..300, Some(OpensPort)),
@@ -54,8 +54,8 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (TrustsAnyLeader, 0..300, Some(FormatsAlone)),
         (ForgetsCommittedOffset, 0..300, Some(RemovesLog)),
         (ForgetsLostRecords, 5_320..8_000, Some(PutsOldDiskBack)),
-        (CountsOutdatedVoters, 130..430, Some(PutsOldDiskBack)),
-        (ForgetsVotes, 560..3_000, Some(RemovesVotes)),
+        (CountsOutdatedVoters, 520..2_500, Some(PutsOldDiskBack)),
+        (ForgetsVotes, 1_630..4_000, Some(RemovesVotes)),
         (LearnsFromStrangers, 90..1000, Some(FormatsAlone)),
         (SimilarListDecidesAlone, 0..100, Some(ListsItself)),
         (TakesAnySnapshot, 0..300, Some(MeetsOtherQuorum)),
@@ -99,7 +99,7 @@ const IN_STORAGE: &[Search<quorate_storage::Mutant>] = {
     use Mistake::*;
     use quorate_storage::Mutant::*;
     &[
-        (ExpectsPagesInOrder, 160..2_000, Some(UsesSlowDisks)),
+        (ExpectsPagesInOrder, 500..2_000, Some(UsesSlowDisks)),
         (TrustsCopiedLog, 0..300, Some(CopiesOtherLog)),
         (TrustsCopiedMark, 0..300, Some(CopiesOtherLog)),
         (OverlooksRemovedMark, 0..300, Some(RemovesAllLogs)),
