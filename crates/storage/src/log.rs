@@ -458,7 +458,7 @@ fn read_batches(
         position: span.start,
         why: format!("no batch after this position holds offset {}", offsets.start),
     };
-    let (mut first, mut at) = (None, 0);
+    let (mut first, mut at, mut due) = (None, 0, None);
     while span.start + (at as u64) < span.end {
         let header = match BatchHeader::parse(buf.get(at..).unwrap_or_default()) {
             Ok(header) => header,
@@ -470,6 +470,16 @@ fn read_batches(
             }
             Err(error) => return Err(corrupt(at, error.kind)),
         };
+        // No checksum covers the base offset.
+        if due.map_or(header.base_offset > offsets.start, |due| header.base_offset != due) {
+            let why = format!("a batch with offset {} is out of place", header.base_offset);
+            return Err(StorageError::Corrupt {
+                file: path.to_owned(),
+                position: span.start + at as u64,
+                why,
+            });
+        }
+        due = Some(header.end_offset());
         if header.end_offset() <= offsets.start {
             at += header.size();
             if at as u64 > INDEX_INTERVAL_BYTES {

@@ -82,15 +82,15 @@ pub fn clean_unless_read(
     now_ms: i64,
     in_use: &[OffsetAndEpoch],
 ) -> Result<CleanupResult, StorageError> {
-    let mut ids = snapshots.list()?;
-    ids.retain(|id| !log.is_stray(*id));
+    let ids = snapshots.list()?;
     let mut bytes = log.reader().size_bytes();
     for id in &ids {
         bytes += snapshots.size_bytes(*id)?;
     }
     let mut keep_from = None;
-    for pair in ids.windows(2) {
-        let (old, next) = (pair[0], pair[1]);
+    // This opens each snapshot that it reaches, while appends wait.
+    let mut own = ids.into_iter().filter(|id| !log.is_stray(*id)).peekable();
+    while let (Some(old), Some(&next)) = (own.next(), own.peek()) {
         if next.offset > high_watermark {
             break;
         }

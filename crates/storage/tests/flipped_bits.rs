@@ -42,3 +42,24 @@ fn bytes_that_are_no_text_get_the_advice_for_damage() {
         assert!(error.contains(advice), "{error}");
     }
 }
+
+#[test]
+fn read_notices_each_bit_of_a_base_offset() {
+    let batch = |offset| encode_data_batch(offset, 5, 0, &[bytes::Bytes::from_static(b"x")]);
+    for (offset, bit) in (0..3).flat_map(|offset| (0..64).map(move |bit| (offset, bit))) {
+        let disk = formatted_disk();
+        let mut dir = open_with(&disk, 1 << 20).unwrap();
+        dir.log.append(&[0, 1, 2].map(batch).concat().into(), 0).unwrap();
+        flip(
+            &disk,
+            "__cluster_metadata-0/00000000000000000000.log",
+            offset * batch(0).len() + bit / 8,
+            bit % 8,
+        );
+        let read = dir.reader.read_until(offset as i64, 3, 1 << 20);
+        assert!(
+            matches!(read, Err(quorate_storage::StorageError::Corrupt { .. })),
+            "{offset} {bit}: {read:?}"
+        );
+    }
+}

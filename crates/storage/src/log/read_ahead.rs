@@ -32,7 +32,7 @@ impl ReadAhead {
         &self.dir
     }
 
-    /// Reads the small files, and the start of each segment and snapshot. Errors are left to the writer.
+    /// Reads the small files, and the start of each segment and of the oldest and newest snapshots. Errors are left to the writer.
     pub fn run(&self) {
         let (disk, dir) = (self.disk.as_ref(), &self.dir);
         for base_offset in segments_in(disk, dir).unwrap_or_default() {
@@ -40,8 +40,10 @@ impl ReadAhead {
             let _ = file.and_then(|it| read_at(it.as_ref(), 0, HEADER_LEN));
         }
         let snapshots = Snapshots::new(self.disk.clone(), dir);
-        for id in snapshots.list().unwrap_or_default() {
-            let _ = snapshots.open(id);
+        // Retention usually stops at the second one. A week has 168.
+        let all = snapshots.list().unwrap_or_default();
+        for id in all.iter().take(2).chain(all.last()) {
+            let _ = snapshots.open(*id);
         }
         let _ = check_partition_metadata(disk, dir);
         if let Some(path) = &self.meta_properties {
