@@ -5,8 +5,8 @@
 use crate::driver::meter::CoreView;
 use crate::http::state::HttpState;
 use crate::node_config::{authorizer_config, own_login};
-use crate::telemetry::REPORT_AGAIN;
-use quorate_base::{Incident, NodeId, utc_text};
+use crate::telemetry::{DiskJobs, REPORT_AGAIN};
+use quorate_base::{Incident, NodeId, Time, utc_text};
 use quorate_config::ServerConfig;
 use quorate_config::connection::{ClientAuth, Protocol, TlsSettings};
 use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
@@ -164,6 +164,8 @@ impl Risks {
         let (telemetry, image) = (&state.telemetry, state.image());
         let mut found =
             self.find(&image, telemetry.certificates.first_ends_seconds(), state.now().wall_ms);
+        let snapshot = hanging_snapshot(&telemetry.snapshot_writes, state.now().time);
+        found.extend(snapshot.map(|it| (Incident::SnapshotFails, it)));
         let Some(view) = state.view() else { return found };
         found.extend(self.not_renewed(&view).map(|it| (Incident::LoginRefused, it)));
         let namesake =
@@ -253,6 +255,12 @@ fn store_settings(config: &ServerConfig) -> BTreeMap<String, String> {
         }
     }
     all
+}
+
+fn hanging_snapshot(writes: &DiskJobs, now: Time) -> Option<String> {
+    (writes.longest(now) > Duration::from_secs(60)).then(|| {
+        "a snapshot has taken more than a minute. Until it is written, no old file is deleted. Check the disk".to_owned()
+    })
 }
 
 fn shared_settings(config: &ServerConfig) -> BTreeMap<String, String> {
@@ -384,6 +392,16 @@ mod tests {
             image.apply(&record.into()).unwrap();
             assert_eq!(risks.find(&image, None, 0).len(), count);
         }
+    }
+
+    #[test]
+    fn snapshot_that_hangs_is_found() {
+        let writes = DiskJobs::default();
+        let found = || {
+            [30_000, 90_000].map(|ms| hanging_snapshot(&writes, Time::from_millis(ms)).is_some())
+        };
+        assert_eq!(writes.run(Time::ZERO, found), [false, true]);
+        assert_eq!(found(), [false, false]);
     }
 
     #[test]

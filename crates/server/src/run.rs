@@ -365,8 +365,12 @@ impl Server {
         let NodeDir { log, reader, snapshots, votes, committed_store, lock, .. } = dir;
         let (disk, disk_thread) =
             DiskThread::start(log, committed_store, queue.clone(), telemetry.clone())?;
-        let source: Arc<dyn LogSource> =
-            Arc::new(DiskSource::new(reader.clone(), snapshots.clone(), disk.clone()));
+        let source: Arc<dyn LogSource> = Arc::new(DiskSource::new(
+            reader.clone(),
+            snapshots.clone(),
+            disk.clone(),
+            telemetry.clone(),
+        ));
         let (snapshots, snapshots_thread) = SnapshotThread::start(SnapshotTools {
             snapshots,
             disk: disk.clone(),

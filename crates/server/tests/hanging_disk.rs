@@ -3,7 +3,12 @@
 
 use quorate_base::{NodeId, Prng};
 use quorate_client::{Admin, CONTROLLERS};
+use quorate_protocol::messages::FetchSnapshotRequest;
+use quorate_protocol::messages::fetch_snapshot_request::{
+    PartitionSnapshot, SnapshotId, TopicSnapshot,
+};
 use quorate_server::run::run_on;
+use quorate_storage::parse_snapshot_file_name;
 use quorate_storage::{Disk, DiskFile, DiskLock, FileDisk, FormatSpec, StorageError, format};
 use quorate_testkit::free_port;
 use quorate_testkit::{http_get, wait_for, wait_until};
@@ -34,6 +39,9 @@ struct HangingDisk {
     syncs: Arc<Gate>,
     sync_takes: Duration,
     reads: Arc<Gate>,
+    read_takes: Arc<Mutex<Duration>>,
+    /// Only reads from the second byte of a file, as a test may fetch them.
+    deep_reads: Arc<Gate>,
     deletions: Arc<Gate>,
     waiting_deletions: Arc<Mutex<usize>>,
     refuses_snapshots: Arc<AtomicBool>,
@@ -48,6 +56,8 @@ impl HangingDisk {
 
     /// For half a second after a read, the page cache responds.
     fn read(&self) {
+        let takes = *self.read_takes.lock().unwrap();
+        std::thread::sleep(takes);
         let last = *self.last_read.lock().unwrap();
         if last.is_none_or(|it| it.elapsed() > Duration::from_millis(500)) {
             self.reads.wait();
@@ -73,6 +83,9 @@ impl DiskFile for HangingFile {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.disk.read();
+        if position == 1 {
+            self.disk.deep_reads.wait();
+        }
         self.file.read_at(buf, position)
     }
 
@@ -299,5 +312,65 @@ fn snapshot_that_fails_needs_attention_until_one_is_written() {
         let line =
             format!("quorate_incident_active{{kind=\"snapshot_fails\"}} {}", u8::from(fails));
         wait_for(&line, || voters[0].get("/metrics").filter(|it| it.1.contains(&line)));
+    }
+}
+
+#[test]
+fn leader_that_cannot_read_hands_over() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start_with(
+        home.path(),
+        3,
+        Duration::ZERO,
+        "metadata.log.max.record.bytes.between.snapshots=1",
+    );
+    voters.iter().for_each(|it| it.disk.deep_reads.hang(true));
+    let fetch = || {
+        let leader = voters[0].leader()?;
+        let names =
+            FileDisk.list(&home.path().join(format!("{leader}/__cluster_metadata-0"))).ok()?;
+        let id =
+            names.iter().filter_map(|it| parse_snapshot_file_name(it)).find(|it| it.offset > 0)?;
+        let mut admin = Admin::connect(&format!("127.0.0.1:{}", voters[leader].port)).ok()?;
+        let partitions = vec![PartitionSnapshot {
+            current_leader_epoch: admin.describe_quorum().ok()?.leader_epoch,
+            snapshot_id: SnapshotId {
+                end_offset: id.offset,
+                epoch: id.epoch,
+                ..Default::default()
+            },
+            position: 1,
+            ..Default::default()
+        }];
+        let topics = vec![TopicSnapshot {
+            name: "__cluster_metadata".into(),
+            partitions,
+            ..Default::default()
+        }];
+        Some(std::thread::spawn(move || {
+            drop(admin.connection().call(FetchSnapshotRequest { topics, ..Default::default() }))
+        }))
+    };
+    let mut fetching = None::<std::thread::JoinHandle<()>>;
+    let has_resigned =
+        |it: &Voter| it.get("/status").is_some_and(|it| it.1.contains("because its disk hangs"));
+    let old = wait_for("the leader resigns", || {
+        fetching = fetching.take().filter(|it| !it.is_finished()).or_else(fetch);
+        voters.iter().position(has_resigned)
+    });
+    wait_for("another one leads", || voters[0].leader().filter(|it| *it != old));
+}
+
+#[test]
+fn files_are_checked_on_a_disk_with_slow_reads() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start_with(home.path(), 1, Duration::ZERO, "");
+    wait_for("it leads", || voters[0].leader());
+    *voters[0].disk.read_takes.lock().unwrap() = Duration::from_millis(300);
+    let file = home.path().join("0/meta.properties");
+    // A check may have begun before the disk became slow.
+    for _ in 0..2 {
+        std::fs::remove_file(&file).unwrap();
+        wait_for("it is written again", || file.exists().then_some(()));
     }
 }

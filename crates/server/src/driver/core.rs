@@ -2,7 +2,7 @@
 
 use super::clock::Clock;
 use super::disk::DiskThread;
-use super::meter::{CoreView, DISK_HANGS, Meter, VIEW_INTERVAL};
+use super::meter::{CoreView, Meter, VIEW_INTERVAL};
 use super::pending_writes::PendingWrites;
 use super::queue::{CoreInbox, DiskRead, Failure, Input, QuorumRole, Reply};
 use super::replay::ReplayThread;
@@ -163,11 +163,8 @@ impl Core {
             self.tools.retired.take_back(woke);
             let now = self.tools.clock.time_at(woke);
             self.meter.loop_started(now, &self.node);
-            if self.meter.disk_hangs(now, &self.node) {
-                tracing::warn!(
-                    "the disk has not synced the log for {} s: another controller takes over the leadership",
-                    DISK_HANGS.as_secs()
-                );
+            if let Some(why) = self.meter.disk_hangs(now, &self.node) {
+                tracing::warn!("{why}: another controller takes over the leadership");
                 self.tools
                     .telemetry
                     .incidents

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
+/// Segments, snapshots, and what Kafka keeps next to a segment.
+const SUFFIXES: [&str; 6] = ["log", "checkpoint", "index", "timeindex", "txnindex", "snapshot"];
 /// If the disk thread still has the file open when it is deleted, that thread frees the blocks.
 const DELAY: Duration = Duration::from_millis(500);
 /// The next deletion waits for this long.
@@ -71,7 +73,7 @@ fn warn(path: &Path, why: &dyn std::fmt::Display) {
 
 impl Disk for DeletesLater {
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let is_large = path.extension().is_some_and(|it| it == "log" || it == "checkpoint");
+        let is_large = path.extension().is_some_and(|it| SUFFIXES.iter().any(|known| it == *known));
         let renamed = path.with_added_extension("deleted");
         // A full disk may have no room for the longer name.
         if !is_large || self.disk.rename(path, &renamed).is_err() {

@@ -10,6 +10,7 @@ use quorate_protocol::ApiKey;
 use quorate_raft::ReplicaStatus;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -109,20 +110,31 @@ impl Meter {
         }
     }
 
-    /// Whether this node is the leader, its disk hangs, and the other voters have a majority without it. Returns true
+    /// What is wrong with the disk, if this node is the leader and another one would have a majority. Returns that
     /// at most once per [`DISK_HANGS`].
-    pub fn disk_hangs(&mut self, now: Time, node: &Node) -> bool {
+    pub fn disk_hangs(&mut self, now: Time, node: &Node) -> Option<String> {
+        /// An active leader needs reads only for replicas that are behind, and the next leader may fare no better.
+        const PAUSE_IF_ACTIVE: Duration = Duration::from_secs(60);
         let hangs = self.unsynced.front().is_some_and(|(_, since)| now.since(*since) > DISK_HANGS);
-        let again = self.gave_up.is_none_or(|at| now.since(at) > DISK_HANGS);
-        if !hangs || !again || !node.raft().is_leader() {
-            return false;
+        let cannot_read = self.telemetry.has_read_failed.swap(false, Relaxed)
+            || self.telemetry.reads.longest(now) > DISK_HANGS;
+        let pause = if !hangs && node.is_active() { PAUSE_IF_ACTIVE } else { DISK_HANGS };
+        let again = self.gave_up.is_none_or(|at| now.since(at) > pause);
+        if !(hangs || cannot_read) || !again || !node.raft().is_leader() {
+            return None;
         }
         self.gave_up = Some(now);
         let quorum = node.quorum_view().quorum;
         let reachable = |it: &&ReplicaStatus| {
             it.last_fetch.is_some_and(|at| now.since(at.time) <= quorum.fetch_timeout)
         };
-        quorum.voters.iter().filter(reachable).count() > quorum.voters.len() / 2
+        let others = quorum.voters.iter().filter(reachable).count();
+        // A node that cannot read still votes and appends. The voter that waits for its read looks silent.
+        let has_majority = others > 0 && others + usize::from(!hangs) > quorum.voters.len() / 2;
+        has_majority.then(|| match hangs {
+            true => format!("the disk has not synced the log for {} s", DISK_HANGS.as_secs()),
+            false => "reads of the log or of a snapshot hang or fail".to_owned(),
+        })
     }
 
     /// Call this in every iteration of the core thread, even if there is nothing to do.

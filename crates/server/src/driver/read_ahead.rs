@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 /// Appends wait for this long, once for each read that hangs.
 const PATIENCE: Duration = Duration::from_millis(250);
+/// A disk whose reads are always late, but do end, is checked this often.
+const SLOW_INTERVAL: Duration = Duration::from_secs(3);
 /// A busy machine causes shorter delays.
 const REPORTED_AFTER: Duration = Duration::from_secs(5);
 
@@ -32,12 +34,15 @@ impl ReadAheadThread {
         Ok(ReadAheadThread { dir, start, done, late_since: None })
     }
 
-    /// Whether the files have just been read quickly. Does not wait while an earlier read hangs.
+    /// Whether the files have just been read. Does not wait while an earlier read hangs.
     pub(super) fn files_respond(&mut self) -> bool {
         if self.late_since.is_some() && self.done.try_recv() == Err(TryRecvError::Empty) {
             return false;
         }
         let since = self.late_since.take().unwrap_or_else(Instant::now);
+        if since.elapsed() >= SLOW_INTERVAL {
+            return true;
+        }
         let _ = self.start.send(());
         let is_late = self.done.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout);
         self.late_since = is_late.then_some(since);

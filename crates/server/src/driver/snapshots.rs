@@ -159,7 +159,9 @@ impl Worker {
         loop {
             match jobs.recv_timeout(RETENTION_INTERVAL) {
                 Ok(Job::Write(job)) => {
-                    let written = self.desk.write(&job, (self.wall_ms)());
+                    let write = || self.desk.write(&job, (self.wall_ms)());
+                    let written =
+                        self.telemetry.snapshot_writes.run(self.telemetry.clock.time(), write);
                     if matches!(written, Event::SnapshotWritten { .. }) {
                         self.telemetry.incidents.end(Incident::SnapshotFails);
                     }

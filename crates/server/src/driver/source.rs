@@ -2,39 +2,54 @@
 
 use super::disk::DiskThread;
 use super::file_check::{as_damage, damage};
+use crate::telemetry::Telemetry;
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 pub use quorate_node_io::LogSource;
 use quorate_protocol::batch::{Batch, batches};
-use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader, Snapshots};
+use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, LogReader, Snapshots, StorageError};
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The log and snapshots of the metadata directory.
 pub struct DiskSource {
     log: LogReader,
     snapshots: Snapshots,
     disk: DiskThread,
+    telemetry: Arc<Telemetry>,
 }
 
 impl DiskSource {
     /// Reads concurrently with the disk thread.
-    pub fn new(log: LogReader, snapshots: Snapshots, disk: DiskThread) -> DiskSource {
-        DiskSource { log, snapshots, disk }
+    pub fn new(
+        log: LogReader,
+        snapshots: Snapshots,
+        disk: DiskThread,
+        telemetry: Arc<Telemetry>,
+    ) -> DiskSource {
+        DiskSource { log, snapshots, disk, telemetry }
     }
 
     /// A leader that only returned the error would keep every follower from catching up.
-    fn note_failure(&self, error: &io::Error) {
-        if let Some(damage) = error.get_ref().and_then(|it| as_damage(it.downcast_ref()?)) {
+    fn watch<T>(&self, read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let result = self.telemetry.reads.run(self.telemetry.clock.time(), read);
+        let error = result.as_ref().err().and_then(|it| it.get_ref()?.downcast_ref());
+        if let Some(damage) = error.and_then(as_damage) {
             self.disk.report_damage(damage);
+        } else if let Some(StorageError::Io { doing: "read", source, .. }) = error
+            && source.raw_os_error().is_some()
+        {
+            self.telemetry.has_read_failed.store(true, Relaxed);
         }
+        result
     }
 }
 
 impl LogSource for DiskSource {
     fn read_log(&self, from: Offset, end: Offset, max_bytes: u32) -> io::Result<Bytes> {
         let before = self.log.epochs();
-        let read = quorate_node_io::read_log(&self.log, from, end, max_bytes);
-        let bytes = read.inspect_err(|error| self.note_failure(error))?;
+        let bytes = self.watch(|| quorate_node_io::read_log(&self.log, from, end, max_bytes))?;
         // No checksum covers the epoch. The log may have changed during the read.
         let has_epoch = |batch: &Batch| {
             let (offset, epoch) = (batch.base_offset(), batch.header.partition_leader_epoch);
@@ -59,8 +74,7 @@ impl LogSource for DiskSource {
         position: u64,
         max_bytes: u32,
     ) -> io::Result<Option<(Bytes, u64)>> {
-        quorate_node_io::read_snapshot(&self.snapshots, id, position, max_bytes)
-            .inspect_err(|error| self.note_failure(error))
+        self.watch(|| quorate_node_io::read_snapshot(&self.snapshots, id, position, max_bytes))
     }
 
     fn generation(&self) -> u64 {

@@ -1,11 +1,13 @@
 //! Counters and timers of this process. Each number belongs to the thread that measures it. The core thread uses only
 //! atomics.
 
+mod disk_jobs;
 mod histogram;
 mod incidents;
 mod queues;
 mod requests;
 
+pub use disk_jobs::DiskJobs;
 pub use histogram::{Distribution, Histogram, Recent};
 pub use incidents::{Incidents, REPORT_AGAIN};
 pub use queues::{QueueLevel, Queues};
@@ -72,6 +74,12 @@ pub struct Telemetry {
     pub core: CoreStats,
     /// Time of an append and sync, measured by the disk thread.
     pub fsync: Histogram,
+    /// Reads of the log and of snapshots, for this node and for others.
+    pub reads: DiskJobs,
+    /// The disk has failed such a read since the core thread last looked.
+    pub has_read_failed: AtomicBool,
+    /// The snapshot that is being written.
+    pub snapshot_writes: DiskJobs,
     /// Why the next start would lack a file of the metadata directory.
     pub missing_file: tokio::sync::watch::Sender<Option<String>>,
     /// Why the committed offset or a vote cannot be saved.
@@ -115,6 +123,9 @@ impl Telemetry {
             clock,
             core: CoreStats::default(),
             fsync: Histogram::default(),
+            reads: DiskJobs::default(),
+            has_read_failed: AtomicBool::new(false),
+            snapshot_writes: DiskJobs::default(),
             missing_file: tokio::sync::watch::Sender::default(),
             unwritable: tokio::sync::watch::Sender::default(),
             saving_since: tokio::sync::watch::Sender::default(),
