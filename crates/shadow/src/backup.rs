@@ -1,7 +1,7 @@
 //! Reads a backup without changing it.
 
 use crate::backup_damage::{self, Readable};
-use crate::mirror::mirrored_cluster;
+use crate::mirror::{check_own_snapshot, mirrored_cluster};
 use crate::read_only_disk::ReadOnlyDisk;
 use crate::{Replica, ShadowError, load_snapshot, storage_at};
 use quorate_base::{Offset, OffsetAndEpoch};
@@ -47,6 +47,11 @@ impl Backup {
                     path.display()
                 )));
             }
+        }
+        if let (Some(id), Some(mark)) =
+            (snapshots.newest()?, mark.as_ref().filter(|it| it.end.offset > 0))
+        {
+            check_own_snapshot(dir, &snapshots, id, &cluster_id, mark.end)?;
         }
         let expected_end = mark.map(|mark| mark.end.offset);
         let Readable { parts, damage } =

@@ -160,6 +160,7 @@ mod tests {
             .unwrap();
         let error = crate::Mirror::open(home.path(), "own", "backup", 1, 1).err().unwrap();
         assert!(error.to_string().contains("Move that file away"), "{error}");
+        assert_eq!(Backup::open(home.path()).err().unwrap().to_string(), error.to_string());
         assert!(files.iter().all(|(path, _)| path.exists()));
     }
 

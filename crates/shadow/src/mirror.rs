@@ -51,7 +51,7 @@ pub enum Step {
 }
 
 /// Opening a log gives it up for a snapshot that is ahead of it. A backup fetches no such snapshot once it has records.
-fn check_own_snapshot(
+pub(crate) fn check_own_snapshot(
     dir: &Path,
     snapshots: &Snapshots,
     id: OffsetAndEpoch,
@@ -60,7 +60,8 @@ fn check_own_snapshot(
 ) -> Result<(), ShadowError> {
     let view: Arc<dyn Disk> = Arc::new(crate::read_only_disk::ReadOnlyDisk::default());
     let is_ahead = (id.offset > marked.offset || id.epoch > marked.epoch)
-        && open_log(&view, &dir.join(METADATA_DIR), LOG, Some(id), None)?.1.restarted_at.is_some();
+        && open_log(&view, &dir.join(METADATA_DIR), LOG, Some(id), None)
+            .is_ok_and(|it| it.1.restarted_at.is_some());
     if !is_ahead && snapshots.cluster_of(id).is_none_or(|it| it == cluster_id) {
         return Ok(());
     }
