@@ -95,6 +95,14 @@ impl Raft {
         places
     }
 
+    /// Whether no other voter responds, and the configuration has more addresses. The voters may have changed. Only an
+    /// unattached replica calls those addresses, so it needs time between two pre-votes.
+    pub(crate) fn only_bootstrap_servers_are_left(&self) -> bool {
+        let (voters, servers): (Vec<_>, Vec<_>) =
+            self.discovery_addresses().into_iter().partition(|it| it.node.is_some());
+        !servers.is_empty() && voters.iter().all(|it| self.peers.is_silent(it))
+    }
+
     /// Whether a controller that this replica knows has this address.
     pub(crate) fn is_known_address(&self, host: &str, port: u16) -> bool {
         self.discovery_addresses().iter().any(|it| (it.host.as_str(), it.port) == (host, port))

@@ -535,12 +535,18 @@ impl Raft {
                     }
                     None => {
                         let deadline = election.deadline;
+                        let asks_servers =
+                            deadline <= cx.now.time && self.only_bootstrap_servers_are_left();
                         self.become_unattached(cx, epoch, None);
                         let pause = self.config.retry_backoff * (2 << self.failed_elections.min(6));
                         let pause = pause.min(self.config.election_backoff_max);
                         let at = cx.now.time + self.jitter(pause);
+                        let at = match asks_servers {
+                            true => cx.now.time + self.config.election_timeout,
+                            false => at.min(deadline.max(cx.now.time)),
+                        };
                         if let RoleState::Unattached(state) = &mut self.role {
-                            state.election_deadline = at.min(deadline.max(cx.now.time));
+                            state.election_deadline = at;
                         }
                     }
                 }

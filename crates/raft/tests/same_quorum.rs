@@ -389,3 +389,23 @@ fn empty_log_forgets_the_directories_of_an_earlier_leader() {
     install_snapshot(&mut one, fetch);
     assert_eq!(one.saved_mark.voters, [key(1), on_disk(2, 22), on_disk(3, 33)]);
 }
+
+#[test]
+fn former_leader_asks_its_bootstrap_servers_if_its_voters_are_gone() {
+    let state = Some(ElectionState { leader: Some(NodeId(1)), ..epoch(4) });
+    let (mut one, mut actions) =
+        Setup { state, bootstrap_servers: vec![("new".into(), 9093)], ..Setup::default() }.start();
+    loop {
+        assert!(one.ms < 20_000, "it only calls its former voters");
+        match actions.pop() {
+            Some(Action::Send { to, request: PeerRequest::Fetch(_), .. }) if to.host == "new" => {
+                break;
+            }
+            Some(Action::Send { rpc, .. }) => {
+                actions.extend(one.step(Event::Response { rpc, result: Err(RpcFailure::Refused) }))
+            }
+            Some(_) => {}
+            None => actions = one.timeout(),
+        }
+    }
+}
