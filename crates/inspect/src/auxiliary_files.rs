@@ -5,11 +5,12 @@ use crate::files::{self, Entry, EntryKind};
 use crate::finding::{Finding, Kind, Location};
 use crate::log::LogState;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch, Uuid};
-use quorate_storage::{QUORUM_STATE, REPLACED_DIR, SAVED_SUFFIX, parse_snapshot_file_name};
+use quorate_storage::{
+    PARTITION_METADATA, QUORUM_STATE, REPLACED_DIR, SAVED_SUFFIX, parse_snapshot_file_name,
+};
 use std::io;
 use std::path::{Path, PathBuf};
 
-const PARTITION_METADATA: &str = "partition.metadata";
 const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// Suffixes of files that an interrupted change leaves.
 const LEFT_OVERS: [&str; 6] = [".deleted", ".part", ".tmp", ".cleaned", ".swap", ".swap.part"];

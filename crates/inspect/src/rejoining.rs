@@ -1,8 +1,10 @@
 //! Decides whether a controller keeps the log in its directory when it becomes a voter again.
 
+use crate::Finding;
 use crate::finding::Kind;
 use crate::{Inspection, Relation, voter_ids};
 use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_MARGIN, ReplicaKey};
+use quorate_storage::{BOOTSTRAP_CHECKPOINT, PARTITION_METADATA, QUORUM_STATE, VOTE};
 
 /// A controller that will become a voter again, and the quorum that it joins.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +44,7 @@ impl Rejoining {
                 newest.id
             )));
         }
-        if let Some(finding) = found.findings.iter().find(|it| prevents_start(&it.kind)) {
+        if let Some(finding) = found.findings.iter().find(|it| prevents_start(it, found)) {
             return Ok(Some(format!("is damaged: {}", finding.kind.text().what)));
         }
         if found.log_end().epoch.saturating_sub(self.leader_epoch) >= RECOVERY_EPOCH_GAP {
@@ -114,16 +116,26 @@ impl Rejoining {
 }
 
 /// Whether no controller starts with this finding, even if the log has all committed records.
-fn prevents_start(kind: &Kind) -> bool {
-    matches!(
-        kind,
-        Kind::SegmentGap { .. }
-            | Kind::StartWithoutSnapshot { .. }
-            | Kind::SavedFile
-            | Kind::BadVote { .. }
-            | Kind::BadQuorumState { .. }
-            | Kind::BadPartitionMetadata { .. }
-    )
+fn prevents_start(finding: &Finding, found: &Inspection) -> bool {
+    let Finding { place, kind } = finding;
+    let is_in = |name| place.path.ends_with(name) && kind.text().severity.is_problem();
+    let needs_bootstrap = found.log.snapshots.iter().all(|it| it.id.offset == 0);
+    let is_unreadable_vote =
+        matches!(kind, Kind::Unreadable { .. }) && (is_in(VOTE) || is_in(QUORUM_STATE));
+    is_unreadable_vote
+        || is_in(PARTITION_METADATA)
+        || needs_bootstrap && is_in(BOOTSTRAP_CHECKPOINT)
+        || matches!(
+            kind,
+            Kind::SegmentGap { .. }
+                | Kind::StartWithoutSnapshot { .. }
+                | Kind::SavedFile
+                | Kind::BadVote { .. }
+                | Kind::BadQuorumState { .. }
+                | Kind::EmptyQuorumState
+                | Kind::SegmentOverlap { .. }
+                | Kind::StartAboveSnapshot { .. }
+        )
 }
 
 /// Whether the directory's own voter set is this node alone: formatted with `--standalone`, or with a static

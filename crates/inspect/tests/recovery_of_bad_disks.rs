@@ -4,14 +4,14 @@ use crate::golden::Golden;
 use bytes::Bytes;
 use quorate_base::{Attempt, CommittedMark, NodeId, OffsetAndEpoch, Prng, RECOVERY_EPOCH_MARGIN};
 use quorate_inspect::recover::{EndpointChange, NewVoters, Refusal, Request, execute, plan};
-use quorate_inspect::{InspectOptions, Inspection, inspect};
+use quorate_inspect::{InspectOptions, Inspection, Rejoining, Relation, inspect};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::{Batch, batches, encode_control_batch, encode_data_batch};
 use quorate_protocol::control::ControlRecord;
 use quorate_protocol::records::RegisterControllerRecord;
 use quorate_storage::{
-    CommittedStore, ElectionState, FileDisk, QuorumStateVersion, SnapshotVoters, Snapshots,
-    VoteStore,
+    CommittedStore, ElectionState, FileDisk, NodeDirConfig, QuorumStateVersion, SnapshotVoters,
+    Snapshots, VoteStore, open_node_dir,
 };
 use std::fs;
 use std::sync::Arc;
@@ -342,4 +342,46 @@ fn mistyped_address_is_corrected_with_the_same_directories() {
     execute(&first, None, "T", 1000).expect("can be written");
     let second = moving_to("right");
     assert_eq!((second.refusals, second.may_lose), (vec![], vec![]));
+}
+
+#[test]
+fn log_without_its_start_is_neither_kept_nor_counted() {
+    for broken in 0..2 {
+        let golden = three();
+        let log = read_log(&golden[1 - broken]);
+        fs::remove_file(golden[broken].dir.join(LOG)).unwrap();
+        write_segment(&golden[broken], &log[3..]);
+        let found = plan(&request(&golden[..2])).expect("a plan");
+        assert_eq!(found.source().directory, golden[1 - broken].root);
+        assert_eq!(found.refusals, [Refusal::DataLossNotAccepted { here: 1, needed: 2 }]);
+    }
+}
+
+/// The server's own start is the oracle.
+#[test]
+fn directory_on_which_no_controller_starts_is_set_aside() {
+    let names = [
+        "quorate.vote",
+        "bootstrap.checkpoint",
+        "__cluster_metadata-0/quorum-state",
+        "__cluster_metadata-0/partition.metadata",
+    ];
+    let contents: [&[u8]; 4] =
+        [b"", b"\x80", b"?", b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAg"];
+    let mut refused = 0;
+    for (name, content) in names.into_iter().flat_map(|name| contents.map(|it| (name, it))) {
+        let [golden, ..] = three();
+        fs::write(golden.root.join(name), content).unwrap();
+        let node = Rejoining { id: NodeId(1), is_known: true, leader: None, leader_epoch: 100 };
+        let why =
+            node.why_set_aside(&look(&golden), || Ok::<_, ()>(Relation::Incomparable)).unwrap();
+        let (root, log) = (golden.root.clone(), Default::default());
+        let config =
+            NodeDirConfig { root, other_roots: vec![], node_id: NodeId(1), cluster_id: None, log };
+        if let Err(error) = open_node_dir(Arc::new(FileDisk), &config, &mut Prng::new(1), 0) {
+            assert!(why.is_some_and(|it| it.starts_with("is damaged")), "{error}");
+            refused += 1;
+        }
+    }
+    assert!(refused >= 10, "{refused}");
 }

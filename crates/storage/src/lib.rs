@@ -56,7 +56,10 @@ pub use mutant::{MUTANT, Mutant};
 pub use node_dir::{
     COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories, open_node_dir,
 };
-pub use recovery::{LogRecovery, TornTail, open_log, remove_leftovers};
+pub use recovery::{
+    LogRecovery, PARTITION_METADATA, TornTail, ensure_partition_metadata, open_log,
+    remove_leftovers,
+};
 pub use replaced_log::{REPLACED_DIR, replaced_prefix};
 pub use retention::{
     CleanupResult, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,

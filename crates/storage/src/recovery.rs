@@ -40,7 +40,8 @@ use std::sync::Arc;
 /// Suffixes of temporary files that an interrupted change of Kafka or Quorate leaves behind.
 const LEFTOVER_SUFFIXES: [&str; 4] = [".part", ".deleted", ".tmp", ".cleaned"];
 
-const PARTITION_METADATA: &str = "partition.metadata";
+/// Kafka's file with the id of the log's topic.
+pub const PARTITION_METADATA: &str = "partition.metadata";
 
 /// What had to be repaired when the log was opened.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -199,7 +200,7 @@ pub fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError>
 }
 
 /// Writes Kafka's `partition.metadata` if it is missing or empty. Returns an error if it belongs to another topic.
-pub(crate) fn ensure_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+pub fn ensure_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
     if check_partition_metadata(disk, dir)? {
         return Ok(());
     }

@@ -20,8 +20,6 @@ use std::sync::Arc;
 
 /// The new directory until it is complete. After the exchange, the old one until it is deleted.
 const UNFINISHED: &str = "__cluster_metadata-0.recovering";
-/// The file that names the log's topic.
-const PARTITION_METADATA: &str = "partition.metadata";
 
 /// A metadata directory that is not in use yet.
 pub(super) struct NewLog {
@@ -94,12 +92,11 @@ impl NewLog {
             at("copy", &it.path, copy(&it.path, &to, it.skipped_bytes..it.whole_bytes))?;
         }
         let snapshots = kept_snapshots(kept).into_iter().map(|(_, path)| path);
-        let topic = plan.target().directory.join(METADATA_DIR).join(PARTITION_METADATA);
-        for from in snapshots.chain(topic.is_file().then_some(topic)) {
+        for from in snapshots {
             let to = self.dir.join(from.file_name().unwrap_or_default());
             at("copy", &from, copy(&from, &to, WHOLE))?;
         }
-        Ok(())
+        Ok(quorate_storage::ensure_partition_metadata(&quorate_storage::FileDisk, &self.dir)?)
     }
 
     /// Writes a snapshot at the new end. It is for brokers with a snapshot from the lost part, because Kafka's brokers

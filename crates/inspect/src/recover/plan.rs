@@ -230,7 +230,8 @@ pub fn plan(request: &Request) -> Result<Plan, PlanError> {
 
 /// Makes the plan from the inspected directories, without reading files again.
 fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, PlanError> {
-    candidates.sort_by_key(|it| std::cmp::Reverse(it.inspection.log_end()));
+    let rank = |it: &Candidate| (it.inspection.log_end(), it.inspection.log.image.is_some());
+    candidates.sort_by_key(|it| std::cmp::Reverse(rank(it)));
     let best = &candidates[0].inspection;
     let old_voters = old_voters(best);
     for it in &mut candidates {
@@ -238,8 +239,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
     }
     let target = pick_target(request, &candidates)?;
     // If the target's log is as good as the best one, use it. Then no log has to be copied.
-    let source = match candidates[target].inspection.log_end() == candidates[0].inspection.log_end()
-    {
+    let source = match rank(&candidates[target]) == rank(&candidates[0]) {
         true => target,
         false => 0,
     };
@@ -517,6 +517,7 @@ fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
 pub(super) fn is_whole(it: &Candidate) -> bool {
     if it.is_empty()
         || it.had.is_some()
+        || it.inspection.log.image.is_none()
         || it.inspection.log_end().offset < it.inspection.committed_end()
     {
         return false;
