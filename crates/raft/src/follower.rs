@@ -429,7 +429,7 @@ impl AsFollower<'_> {
         let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);
         if diverging.epoch >= 0 || diverging.end_offset >= 0 {
             let at = OffsetAndEpoch { offset: diverging.end_offset, epoch: diverging.epoch };
-            return self.truncate_to_divergence(cx, at).map(|()| true);
+            return self.truncate_to_divergence(cx, at, partition.log_start_offset).map(|()| true);
         }
         if snapshot.epoch >= 0 || snapshot.end_offset >= 0 {
             let id = OffsetAndEpoch { offset: snapshot.end_offset, epoch: snapshot.epoch };
@@ -463,11 +463,16 @@ impl AsFollower<'_> {
         &mut self,
         cx: &mut Cx,
         remote: OffsetAndEpoch,
+        leader_start: Offset,
     ) -> Result<(), String> {
         if remote.offset < 0 || remote.epoch < 0 {
             return Err(format!("it names {remote} as the point where the logs diverge"));
         }
-        let point = self.log.truncation_point(remote);
+        let mut point = self.log.truncation_point(remote);
+        if remote.offset == leader_start {
+            // The leader cannot see before the start of its log. The epoch may have ended earlier there.
+            point = self.log.round_down_to_batch(point);
+        }
         // Everything before the start of this log is committed.
         let agrees_until = if remote.offset < self.log.start() { remote.offset } else { point };
         if agrees_until < self.committed_floor() {

@@ -29,6 +29,7 @@ mod log_comparison;
 mod lone_voter;
 mod lost_disk;
 mod lost_disk_responses;
+mod lost_files;
 mod missing_vote;
 mod new_quorum_with_old_id;
 mod old_copy_alone;

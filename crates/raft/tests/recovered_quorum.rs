@@ -3,7 +3,7 @@
 
 use crate::replica::*;
 use quorate_base::RECOVERY_EPOCH_MARGIN;
-use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
+use quorate_protocol::messages::fetch_response::{EpochEndOffset, PartitionData, SnapshotId};
 use quorate_raft::{BatchId, Role};
 
 /// The tagged field of `recovered_quorum.rs`.
@@ -44,19 +44,27 @@ fn describe_by_leader(one: &mut Replica, actions: &[Action], told: Option<i32>) 
 
 /// Node 1 finds node 2 as the leader, which has only a snapshot of what node 1 lacks.
 fn follow_with_snapshot(one: &mut Replica, told: Option<i32>) -> Vec<Action> {
+    follow_and_fetch(one, told, offer())
+}
+
+fn offer() -> PartitionData {
+    let snapshot_id = SnapshotId { end_offset: 50, epoch: LATER, ..Default::default() };
+    PartitionData { snapshot_id, ..from(NodeId(2), LATER) }
+}
+
+/// The leader lacks the batch to compare, and then sends `response`.
+fn follow_and_fetch(one: &mut Replica, told: Option<i32>, response: PartitionData) -> Vec<Action> {
     let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, LATER)));
     let actions = describe_by_leader(one, &actions, told);
     let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
-    let snapshot_id = SnapshotId { end_offset: 50, epoch: LATER, ..Default::default() };
-    let offered = PartitionData { snapshot_id, ..from(NodeId(2), LATER) };
-    let actions = one.respond_to_fetch(rpc, offered.clone());
+    let actions = one.respond_to_fetch(rpc, offer());
     if one.raft.leader().is_none() {
         return actions;
     }
     let asked = sent(&actions, |r| matches!(r, PeerRequest::DescribeQuorum(_)).then_some(()));
     let actions = one.respond(asked[0].0, described_with_known_voters(2, LATER));
     let (rpc, _) = sent_fetch(&actions).expect("it follows");
-    one.respond_to_fetch(rpc, offered)
+    one.respond_to_fetch(rpc, response)
 }
 
 fn downloads(actions: &[Action]) -> bool {
@@ -209,5 +217,27 @@ fn voter_with_deleted_log_recognizes_its_restored_quorum() {
         one.vote(Ask { log: at(offset, 4), ..pre_vote(3, 4) });
         let (response, _) = one.vote(Ask { log: at(offset, 4), ..pre_vote(2, 4) });
         assert_eq!(response.vote_granted, is_granted, "{offset}");
+    }
+}
+
+/// The leader's log begins at 9, after a jump of its epoch. The last batch of this log has the offsets 7 to 9.
+#[test]
+fn batch_across_the_start_of_the_leaders_log_is_truncated() {
+    for (committed, log_start_offset, expected) in
+        [(at(7, 2), 9, Some(7)), (at(7, 2), 8, None), (at(10, 4), 9, None)]
+    {
+        let setup = Setup {
+            dynamic: true,
+            state: Some(epoch(4)),
+            committed: Some(committed),
+            last_batches: vec![id_of(&last_batch())],
+            ..Setup::default()
+        };
+        let mut one = setup.start().0;
+        one.ignores_describe = true;
+        let diverging_epoch = EpochEndOffset { epoch: 4, end_offset: 9, ..Default::default() };
+        let response =
+            PartitionData { diverging_epoch, log_start_offset, ..from(NodeId(2), LATER) };
+        assert_eq!(truncated(&follow_and_fetch(&mut one, Some(0), response)), expected);
     }
 }
