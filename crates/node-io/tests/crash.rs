@@ -4,7 +4,8 @@ use bytes::Bytes;
 use quorate_base::{NodeId, Now, OffsetAndEpoch, Prng, Time, Uuid};
 use quorate_node::LogAppend;
 use quorate_node_io::{append, recover, sync};
-use quorate_protocol::batch::encode_data_batch;
+use quorate_protocol::batch::{encode_control_batch, encode_data_batch};
+use quorate_protocol::control::ControlRecord;
 use quorate_raft::{Config, Raft};
 use quorate_storage::{
     BOOTSTRAP_SNAPSHOT_ID, Disk, ElectionState, FormatSpec, LogConfig, MemDisk, NodeDir,
@@ -43,6 +44,17 @@ fn write(dir: &mut NodeDir, epoch: i32, records: usize) -> OffsetAndEpoch {
     append(&mut dir.log, &batch).expect("there is room")
 }
 
+/// A data batch that raises the epoch would count as damage.
+fn begin_epoch(dir: &mut NodeDir, epoch: i32) -> OffsetAndEpoch {
+    let (leader_id, base_offset) = (NodeId(1), dir.log.log_end());
+    let (voters, granting_voters) = (vec![leader_id], vec![leader_id]);
+    let record = ControlRecord::LeaderChange { leader_id, voters, granting_voters };
+    let bytes = encode_control_batch(base_offset, epoch, NOW_MS, &[record]);
+    let end_offset = base_offset + 1;
+    let batch = LogAppend { base_offset, end_offset, epoch, append_time_ms: NOW_MS, bytes };
+    append(&mut dir.log, &batch).expect("there is room")
+}
+
 fn start_raft(dir: &NodeDir) {
     let recovered = recover(dir).expect("readable");
     let mut config = Config::new(NodeId(1), Uuid::from_u128(1), CLUSTER);
@@ -58,7 +70,7 @@ fn node_restarts_after_crash_during_snapshot_installation() {
     let disk = formatted();
     let mut dir = open(&disk).expect("just formatted");
     write(&mut dir, 3, 49);
-    let end = write(&mut dir, 4, 1);
+    let end = begin_epoch(&mut dir, 4);
     sync(&mut dir.log, end).expect("a healthy disk");
     let id = OffsetAndEpoch { offset: 80, epoch: 3 };
     let voters = SnapshotVoters::Static;
@@ -132,4 +144,16 @@ fn first_voters_are_needed_only_without_a_snapshot() {
     writer.and_then(|writer| writer.finish()).expect("there is room");
     drop(dir);
     assert_eq!(recover(&open(&disk).expect("it opens")).expect("readable").image_id, id);
+}
+
+#[test]
+fn start_finishes_the_deletion_of_an_old_copy() {
+    let disk = formatted();
+    let paths = ["quorate.truncated.5-1.log.deleted", "quorate.truncated.9-2.log", "other.deleted"]
+        .map(|name| std::path::Path::new("/data").join(name));
+    for path in &paths {
+        disk.create(path).expect("there is room");
+    }
+    open(&disk).expect("it starts");
+    assert_eq!(paths.map(|it| disk.len(&it).expect("readable").is_some()), [false, true, true]);
 }

@@ -8,6 +8,7 @@ mod crowds;
 mod deploy;
 mod handshakes;
 mod hanging_disk;
+mod health;
 mod http;
 mod listener;
 mod peers;

@@ -47,7 +47,8 @@ pub use format::{
     format, format_around_log,
 };
 pub use log::{
-    Appended, BYTES_PER_SYNC_MAX, LogConfig, LogReader, LogWriter, ReadAhead, SAVED_SUFFIX,
+    Appended, BYTES_PER_SYNC_MAX, COMPANION_SUFFIXES, LogConfig, LogReader, LogWriter, ReadAhead,
+    SAVED_SUFFIX,
 };
 pub use mem_disk::MemDisk;
 pub use meta_properties::{META_PROPERTIES, MetaProperties};
@@ -58,7 +59,7 @@ pub use node_dir::{
 };
 pub use recovery::{
     LogRecovery, PARTITION_METADATA, TornTail, ensure_partition_metadata, open_log,
-    remove_leftovers,
+    remove_leftovers, segments_in,
 };
 pub use replaced_log::{REPLACED_DIR, replaced_prefix};
 pub use retention::{

@@ -28,7 +28,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 /// Kafka's file of epochs and their first offsets. Kafka rebuilds it if it is missing.
 const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// Files that Kafka keeps for each segment. They are deleted with it.
-const COMPANION_SUFFIXES: [&str; 4] = ["index", "timeindex", "txnindex", "snapshot"];
+pub const COMPANION_SUFFIXES: [&str; 4] = ["index", "timeindex", "txnindex", "snapshot"];
 /// Kafka's index stores offsets relative to the segment's base in 32 bits.
 const MAX_OFFSETS_PER_SEGMENT: i64 = i32::MAX as i64;
 

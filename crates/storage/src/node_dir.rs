@@ -8,7 +8,9 @@ use crate::format::{check_log_has_properties, check_owner};
 use crate::log::{LogConfig, LogReader, LogWriter, check_nothing_saved};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::mutant::mutated;
-use crate::recovery::{LogRecovery, ensure_partition_metadata, open_log, remove_leftovers};
+use crate::recovery::{
+    LogRecovery, ensure_partition_metadata, open_log, remove_deleted_copies, remove_leftovers,
+};
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VoteStore};
 use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey, Uuid};
@@ -108,6 +110,7 @@ pub fn open_node_dir(
     let mut election = saved_election.unwrap_or_default();
     ensure_partition_metadata(disk.as_ref(), &dir)?;
     remove_leftovers(disk.as_ref(), &dir)?;
+    remove_deleted_copies(disk.as_ref(), root)?;
 
     let snapshots = Snapshots::new(disk.clone(), &dir).of_cluster(&meta.cluster_id)?;
     let newest_snapshot = snapshots.newest()?;

@@ -183,7 +183,7 @@ fn is_part_of(id: OffsetAndEpoch, log: Range<Offset>, epochs: &EpochCache) -> bo
 }
 
 /// Base offsets of the segments in `dir`, ascending.
-pub(crate) fn segments_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<Offset>, StorageError> {
+pub fn segments_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<Offset>, StorageError> {
     let names = disk.list(dir).at("list", dir)?;
     // The names have twenty digits, so they sort like the offsets.
     Ok(names.iter().filter_map(|name| parse_file_name(name)).collect())
@@ -194,6 +194,16 @@ pub fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError>
     for name in disk.list(dir).at("list", dir)? {
         if LEFTOVER_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
             remove_if_there(disk, &dir.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes old copies of the log whose deletion was interrupted. Other files in `root` may belong to anybody.
+pub(crate) fn remove_deleted_copies(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
+    for name in disk.list(root).at("list", root)? {
+        if name.starts_with("quorate.") && name.ends_with(".deleted") {
+            remove_if_there(disk, &root.join(name))?;
         }
     }
     Ok(())

@@ -2,15 +2,13 @@
 //!
 //! The file first gets Kafka's suffix for deleted files. If the process ends, the next start of either program removes it.
 
-use quorate_storage::{Disk, DiskFile, DiskLock, StorageError};
+use quorate_storage::{COMPANION_SUFFIXES, Disk, DiskFile, DiskLock, StorageError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
-/// Segments, snapshots, and what Kafka keeps next to a segment.
-const SUFFIXES: [&str; 6] = ["log", "checkpoint", "index", "timeindex", "txnindex", "snapshot"];
 /// If the disk thread still has the file open when it is deleted, that thread frees the blocks.
 const DELAY: Duration = Duration::from_millis(500);
 /// The next deletion waits for this long.
@@ -73,7 +71,8 @@ fn warn(path: &Path, why: &dyn std::fmt::Display) {
 
 impl Disk for DeletesLater {
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let is_large = path.extension().is_some_and(|it| SUFFIXES.iter().any(|known| it == *known));
+        let mut suffixes = ["log", "checkpoint"].into_iter().chain(COMPANION_SUFFIXES);
+        let is_large = path.extension().is_some_and(|it| suffixes.any(|known| it == known));
         let renamed = path.with_added_extension("deleted");
         // A full disk may have no room for the longer name.
         if !is_large || self.disk.rename(path, &renamed).is_err() {

@@ -10,8 +10,9 @@ use quorate_base::{Incident, OffsetAndEpoch, Prng};
 use quorate_node::{Event, SnapshotJob};
 use quorate_node_io::{InstallError, LoadedSnapshot, SnapshotManager};
 use quorate_storage::{Retention, Snapshots, StorageError};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -42,10 +43,14 @@ enum Job {
     Close,
 }
 
+/// The snapshots with a [`Job::Read`] in the queue. One is enough for each, however long the thread hangs.
+type QueuedReads = Arc<Mutex<BTreeSet<OffsetAndEpoch>>>;
+
 /// A handle to the snapshot thread; cheap to clone.
 #[derive(Clone)]
 pub struct SnapshotThread {
     jobs: Sender<Job>,
+    reads: QueuedReads,
     telemetry: Arc<Telemetry>,
 }
 
@@ -74,7 +79,9 @@ impl SnapshotThread {
         let guard = FailIfPanicking { core: tools.core.clone(), thread: "snapshot" };
         let SnapshotTools { snapshots, disk, core, retention, wall_ms, prng, telemetry } = tools;
         let desk = SnapshotManager::new(snapshots, prng, wall_ms());
+        let reads = QueuedReads::default();
         let worker = Worker {
+            reads: reads.clone(),
             desk,
             disk,
             core,
@@ -88,7 +95,7 @@ impl SnapshotThread {
                 let _guard = guard;
                 worker.run(&queue);
             })?;
-        Ok((SnapshotThread { jobs, telemetry }, thread))
+        Ok((SnapshotThread { jobs, reads, telemetry }, thread))
     }
 
     /// Writes a snapshot. `Event::SnapshotWritten` or `SnapshotFailed` follows.
@@ -122,7 +129,9 @@ impl SnapshotThread {
 
     /// A follower fetches a part of this snapshot, and will need the rest.
     pub fn reading(&self, id: OffsetAndEpoch) {
-        self.send(Job::Read { id });
+        if self.reads.lock().unwrap_or_else(PoisonError::into_inner).insert(id) {
+            self.send(Job::Read { id });
+        }
     }
 
     /// Ends the thread after all queued jobs.
@@ -137,6 +146,7 @@ impl SnapshotThread {
 }
 
 struct Worker {
+    reads: QueuedReads,
     desk: SnapshotManager,
     disk: DiskThread,
     core: CoreQueue,
@@ -184,6 +194,7 @@ impl Worker {
                 }
                 Err(RecvTimeoutError::Timeout) => self.retain(),
                 Ok(Job::Read { id }) => {
+                    self.reads.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
                     if let Some(damage) = self.verify_if_due(id).err().as_ref().and_then(as_damage)
                     {
                         self.disk.report_damage(damage);
@@ -254,4 +265,15 @@ impl Worker {
             self.core.tell(event);
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn readers_do_not_fill_the_queue_of_a_thread_that_hangs() {
+    let ((jobs, queue), telemetry) = (channel(), Telemetry::new(super::clock::Clock::start()));
+    let thread = SnapshotThread { jobs, reads: QueuedReads::default(), telemetry };
+    for offset in [5, 5, 9, 5, 9] {
+        thread.reading(OffsetAndEpoch { offset, epoch: 1 });
+    }
+    assert_eq!(queue.try_iter().count(), 2);
 }
