@@ -8,8 +8,8 @@ use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 use quorate_protocol::batch::Batch;
 use quorate_storage::{
-    Disk, LogReader, SnapshotReader, Snapshots, StorageError, open_log, parse_segment_file_name,
-    segment_file_name,
+    Disk, LogReader, SnapshotReader, Snapshots, StorageError, open_log, segment_file_name,
+    segments_in,
 };
 use std::io;
 use std::path::Path;
@@ -30,6 +30,7 @@ pub(crate) fn open(snapshots: &Snapshots, dir: &Path) -> Result<Readable, Storag
     let whole = newest.map_or(Ok(()), verify).and_then(|()| read(Arc::default(), dir, newest));
     let first = match whole {
         Ok(log) => return Ok(Readable { parts: vec![log], damage: None }),
+        Err(error) if !is_damage(&error) => return Err(error),
         Err(damage) => damage,
     };
     let mut parts = Vec::<LogReader>::new();
@@ -46,10 +47,15 @@ pub(crate) fn open(snapshots: &Snapshots, dir: &Path) -> Result<Readable, Storag
     Ok(Readable { parts, damage: Some(first) })
 }
 
+/// Nothing is lost if this user only lacks a permission.
+pub(crate) fn is_damage(error: &StorageError) -> bool {
+    !matches!(error, StorageError::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
+}
+
 /// The log from a snapshot, or from offset 0, up to the next damage.
 fn read_until_damage(dir: &Path, start: Option<OffsetAndEpoch>) -> Option<LogReader> {
     let disk = Arc::new(without_start(dir, start.map_or(0, |id| id.offset)).ok()?);
-    let mut later = segments(&disk, dir).ok()?;
+    let mut later = segments_in(disk.as_ref(), dir).ok()?;
     loop {
         let error = match read(disk.clone(), dir, start) {
             Ok(log) => return Some(log),
@@ -74,14 +80,10 @@ fn read(
     Ok(open_log(&disk, dir, LOG, snapshot, None)?.0.reader())
 }
 
-fn segments(disk: &ReadOnlyDisk, dir: &Path) -> io::Result<Vec<Offset>> {
-    Ok(disk.list(dir)?.iter().filter_map(|it| parse_segment_file_name(it)).collect())
-}
-
 /// A view in which the log begins at `start`.
 fn without_start(dir: &Path, start: Offset) -> io::Result<ReadOnlyDisk> {
     let (disk, path) = (ReadOnlyDisk::default(), |base| dir.join(segment_file_name(base)));
-    let mut earlier = segments(&disk, dir)?;
+    let mut earlier = segments_in(&disk, dir).map_err(io::Error::other)?;
     earlier.retain(|base| *base <= start);
     let last = earlier.last().map(|base| std::fs::read(path(*base)));
     let bytes = Bytes::from(last.transpose()?.unwrap_or_default());
@@ -162,6 +164,9 @@ mod tests {
         assert!(error.to_string().contains("Move that file away"), "{error}");
         assert_eq!(Backup::open(home.path()).err().unwrap().to_string(), error.to_string());
         assert!(files.iter().all(|(path, _)| path.exists()));
+
+        fs::write(&files[3].0, "damaged").unwrap();
+        assert_eq!(Backup::open(home.path()).err().unwrap().to_string(), error.to_string());
     }
 
     #[test]

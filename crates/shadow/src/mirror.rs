@@ -7,6 +7,7 @@
 //! The directory contains `mirror.json`, `quorate.committed` and `__cluster_metadata-0`. It has no `meta.properties`,
 //! so that no controller can start on it by mistake.
 
+use crate::backup_damage::is_damage;
 use crate::{ShadowError, storage_at};
 use bytes::{Bytes, BytesMut};
 use quorate_base::{Offset, OffsetAndEpoch, Prng};
@@ -51,6 +52,7 @@ pub enum Step {
 }
 
 /// Opening a log gives it up for a snapshot that is ahead of it. A backup fetches no such snapshot once it has records.
+/// If the log is damaged, the mark alone shows where it ended.
 pub(crate) fn check_own_snapshot(
     dir: &Path,
     snapshots: &Snapshots,
@@ -61,7 +63,7 @@ pub(crate) fn check_own_snapshot(
     let view: Arc<dyn Disk> = Arc::new(crate::read_only_disk::ReadOnlyDisk::default());
     let is_ahead = (id.offset > marked.offset || id.epoch > marked.epoch)
         && open_log(&view, &dir.join(METADATA_DIR), LOG, Some(id), None)
-            .is_ok_and(|it| it.1.restarted_at.is_some());
+            .map_or_else(|error| is_damage(&error), |it| it.1.restarted_at.is_some());
     if !is_ahead && snapshots.cluster_of(id).is_none_or(|it| it == cluster_id) {
         return Ok(());
     }
@@ -221,6 +223,8 @@ impl Mirror {
         source: &mut LiveLog,
         id: OffsetAndEpoch,
     ) -> Result<bool, ShadowError> {
+        // Otherwise the snapshot could look like a stray one after a crash.
+        self.mark_committed()?;
         let mut receiver = self.snapshots.receive(id, &mut self.prng)?;
         let is_whole = source.fetch_snapshot(id, &mut |piece| -> Result<(), ShadowError> {
             self.fetched_bytes += piece.len() as u64;
