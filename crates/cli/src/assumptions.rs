@@ -50,19 +50,26 @@ pub struct Assumptions {
     pub config: ControllerConfig,
     /// True if the user's file has given `min.insync.replicas`.
     is_given: bool,
+    /// True if that file belongs to a node without a broker.
+    is_of_controller: bool,
 }
 
 impl Assumptions {
     /// From the file of a broker or controller, or else Kafka's defaults.
     pub fn of_file(file: Option<&str>) -> Result<Assumptions, Failure> {
         let Some(file) = file else {
-            return Ok(Assumptions { config: ControllerConfig::default(), is_given: false });
+            return Ok(Assumptions {
+                config: ControllerConfig::default(),
+                is_given: false,
+                is_of_controller: false,
+            });
         };
         let properties = read_properties(Path::new(file))?;
         let value = |name| properties.get(name).map(|it| it.value.trim());
         let is_given = value(MIN_ISR).is_some();
+        let is_of_controller = value("process.roles") == Some("controller");
         if value("process.roles") != Some("broker") {
-            return Ok(Assumptions { config: rules(Some(file))?, is_given });
+            return Ok(Assumptions { config: rules(Some(file))?, is_given, is_of_controller });
         }
         // The controller holds the elections, so nothing else in a broker's file counts.
         let mut config = ControllerConfig::default();
@@ -72,7 +79,7 @@ impl Assumptions {
                 Failure::usage(format!("{file}: {MIN_ISR}={text} is not a number from 1"))
             })?;
         }
-        Ok(Assumptions { config, is_given })
+        Ok(Assumptions { config, is_given, is_of_controller })
     }
 
     /// Asks the cluster for what the file lacks. Returns a sentence if the value stays uncertain.
@@ -116,7 +123,8 @@ impl Assumptions {
         let mut values = BTreeSet::new();
         if of_cluster.is_none() {
             values = brokers.min_insync_replicas(image);
-            values.extend(self.is_given.then_some(self.config.settings.min_insync_replicas));
+            let is_of_broker = self.is_given && !self.is_of_controller;
+            values.extend(is_of_broker.then_some(self.config.settings.min_insync_replicas));
         }
         let is_known = of_cluster.is_some() || !values.is_empty();
         values.extend(
@@ -137,4 +145,16 @@ fn needs_default(image: &Image) -> bool {
     let lacks = |resource| image.configs.value(&resource, MIN_ISR).is_none();
     lacks(ConfigResource::default_broker())
         && image.topics.iter_by_id().any(|it| lacks(ConfigResource::topic(it.name.clone())))
+}
+
+#[cfg(test)]
+#[test]
+fn file_of_a_controller_says_nothing_about_brokers() {
+    let note = |is_of_controller| {
+        let config = ControllerConfig::default();
+        let assumed = Assumptions { config, is_given: true, is_of_controller };
+        assumed.check_one_value(&Image::default(), &NamedBrokers::default(), Some(1)).unwrap()
+    };
+    assert_eq!(note(false), None);
+    assert!(note(true).is_some_and(|it| it.contains("may have another one")));
 }

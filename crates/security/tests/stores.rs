@@ -115,7 +115,10 @@ fn damaged_store_never_panics() {
 
 /// The client's name from its certificate, as the server sees it.
 fn handshake(server: &TlsSettings, client: &TlsSettings, host: &str) -> Result<String, String> {
-    let server = tls::server(server).map_err(|e| e.to_string())?;
+    let mut server = tls::server(server).map_err(|e| e.to_string())?;
+    // Kafka's servers offer to resume a session.
+    std::sync::Arc::make_mut(&mut server.config).session_storage =
+        rustls::server::ServerSessionMemoryCache::new(32);
     let client = tls::client(client).map_err(|e| e.to_string())?;
     connect(&server, &client, host)?;
     connect(&server, &client, host)

@@ -37,6 +37,7 @@ pub fn add(file: &str, source: &str, mutants: &[Mutant]) -> Result<String, Strin
 }
 
 fn switch(fixed: &str, copies: &BTreeMap<&str, String>) -> String {
+    // The edits of a mutant leave names unused (issue 15).
     let arm = |(fault, body)| format!("#[allow(unused)] {fault:?} => {{\n{body}}}\n");
     format!(
         "static CHOSEN_FAULT: std::sync::OnceLock<String> = std::sync::OnceLock::new();\n\

@@ -1,5 +1,6 @@
 //! UpdateFeatures: raises and lowers finalized feature levels (KIP-584, 778, 853, 966, 1022).
 
+use super::configs::MIN_INSYNC_REPLICAS;
 use crate::{Draft, Env, RequestContext};
 use quorate_base::NodeId;
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Str};
@@ -15,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const FIRST_WITHOUT_RESULTS: i16 = 2;
 /// From this version on the request names the type of update instead of "downgrade allowed".
 const FIRST_WITH_UPGRADE_TYPE: i16 = 1;
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The result of UpdateFeatures, in addition to records.
 pub struct FeatureUpdate {
