@@ -70,7 +70,10 @@ macro_rules! epoch_request_handler {
                         leader_epoch: leader.epoch,
                         unknown_tags: match error {
                             Some(_) => UnknownTags::default(),
-                            None => acknowledge_pass(&partition.unknown_tags),
+                            None => self.add_receiving(
+                                cx.now.time,
+                                acknowledge_pass(&partition.unknown_tags),
+                            ),
                         },
                     }],
                     ..Default::default()

@@ -136,6 +136,7 @@ impl AsLeader<'_> {
         let Some(progress) = state.voters.get_mut(&id) else { return };
         let directory = progress.proving.take();
         let claim = directory.and_then(|it| progress.claims.remove(&it));
+        self.note_receiving(cx.now.time, id, response);
         if self.passes_mut().accepted(id, response) {
             // Its next fetch shows the pass. The claim may be another process's.
             return self.wake_without_pass(cx, id);

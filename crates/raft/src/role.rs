@@ -112,6 +112,8 @@ pub(crate) struct Follower {
     pub has_named_voters: bool,
     /// When the leader's log was last recovered, if it was asked (`recovered_quorum.rs`).
     pub last_recovery: Option<Epoch>,
+    /// Until then, a response of the leader counts as arriving (`slow_links.rs`).
+    pub receives_until: Time,
     /// Since when the leader has named too few voters to decide whether it belongs to the same quorum.
     pub undecided_since: Option<Time>,
     pub download: Option<Download>,

@@ -1,12 +1,21 @@
 //! Large batches on slow networks. A batch cannot be split, and a follower sends no fetch while it receives one. If that took
 //! longer than the timeouts, the leader would be replaced, and the client would send the same request to the next one.
+//!
+//! The leader calls each voter that does not fetch, and a Quorate voter responds that it is still receiving. For Kafka's voters, the leader
+//! estimates the time from the size of its own last batches.
 
 use crate::RpcId;
 use crate::handler::{AsFollower, AsLeader};
+use crate::raft::Raft;
 use crate::role::RoleState;
+use bytes::Bytes;
 use quorate_base::{NodeId, Offset, Time};
+use quorate_protocol::UnknownTags;
 use std::collections::VecDeque;
 use std::time::Duration;
+
+/// In the response to BeginQuorumEpoch, without content: a response of this leader is arriving.
+const RECEIVING: u32 = 20_488;
 
 /// Smaller batches need no more time than any other response to a fetch.
 const LARGE_BATCH_BYTES: usize = 1024 * 1024;
@@ -39,6 +48,17 @@ impl LargeBatches {
     }
 }
 
+impl Raft {
+    /// Adds to the tagged fields of an accepted BeginQuorumEpoch. They are empty if the leader is Kafka's.
+    pub(crate) fn add_receiving(&self, now: Time, mut tags: UnknownTags) -> UnknownTags {
+        let is_receiving = matches!(&self.role, RoleState::Follower(it) if now < it.receives_until);
+        if is_receiving && !tags.is_empty() {
+            tags.insert(RECEIVING, Bytes::new());
+        }
+        tags
+    }
+}
+
 impl AsFollower<'_> {
     /// A peer whose response is arriving is alive.
     pub(crate) fn response_is_arriving(&mut self, now: Time, rpc: RpcId) {
@@ -49,6 +69,7 @@ impl AsFollower<'_> {
         let sender = call.to.node;
         if let Some(state) = self.state_mut().filter(|it| sender == Some(it.leader)) {
             state.fetch_deadline = state.fetch_deadline.max(deadline);
+            state.receives_until = deadline;
         }
     }
 }
@@ -58,7 +79,16 @@ impl AsLeader<'_> {
     pub(crate) fn allow_time_for_response(&mut self, now: Time, voter: NodeId, extra: Duration) {
         let until = now + self.config.fetch_timeout + extra;
         if let Some(progress) = self.state_mut().and_then(|it| it.voters.get_mut(&voter)) {
-            progress.receives_until = until;
+            progress.receives_until = progress.receives_until.max(until);
+        }
+    }
+
+    /// A voter has accepted BeginQuorumEpoch at its own address. This acknowledges no record.
+    pub(crate) fn note_receiving(&mut self, now: Time, voter: NodeId, response: &UnknownTags) {
+        if response.iter().any(|(tag, _)| tag == RECEIVING) {
+            // The next call shares the busy link.
+            let extra = self.config.fetch_timeout;
+            self.allow_time_for_response(now, voter, extra);
         }
     }
 

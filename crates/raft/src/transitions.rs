@@ -295,6 +295,7 @@ impl Raft {
             leader_is_known_voter: false,
             has_named_voters: false,
             last_recovery: None,
+            receives_until: cx.now.time,
             undecided_since: None,
             compare_from_end: false,
             download: None,

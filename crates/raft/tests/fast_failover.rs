@@ -266,3 +266,40 @@ fn voter_with_longer_log_lets_a_candidate_finish() {
     one.until(Role::Prospective);
     assert!((500..1_000).contains(&(one.ms - asked)), "{} ms", one.ms - asked);
 }
+
+/// The leader does not know the size of a batch that an earlier leader wrote, nor who fetches one to compare it.
+#[test]
+fn voter_that_still_receives_keeps_its_leader_in_office() {
+    let (mut follower, fetch) = following();
+    let mut leader = replica(epoch(4));
+    let mut actions = leader.lead();
+    let start = leader.ms;
+    while leader.raft.is_leader() && leader.ms < start + 60_000 {
+        for (rpc, id, request) in sent(&actions, |it| match it {
+            PeerRequest::BeginQuorumEpoch(it) => Some(it.clone()),
+            _ => None,
+        }) {
+            if id != NodeId(2) {
+                continue;
+            }
+            if leader.ms < start + 20_000 {
+                follower.step(Event::ResponseArriving { rpc: fetch });
+            } else {
+                follower = following().0;
+            }
+            // Both replicas of this test are node 1, so only the tagged fields are passed on.
+            let mut call = begin_request(2, 5);
+            call.topics[0].partitions[0].unknown_tags =
+                request.topics[0].partitions[0].unknown_tags.clone();
+            let response = answered(&follower.ask(1, PeerRequest::BeginQuorumEpoch(call)));
+            let AnyResponse::BeginQuorumEpoch(mut response) = response else {
+                panic!("{response:?}")
+            };
+            response.topics[0].partitions[0].leader_id = 1;
+            leader.respond(rpc, PeerResponse::BeginQuorumEpoch(response));
+        }
+        actions = leader.timeout();
+    }
+    assert!((20_000..26_000).contains(&(leader.ms - start)), "{} ms", leader.ms - start);
+    assert_eq!(leader.raft.high_watermark(), None);
+}
