@@ -78,7 +78,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if plan.may_lose.is_empty() {
         parsed.refuse(
             &["stale-brokers"],
-            "if nothing is lost: the log knows which brokers are in sync",
+            "if nothing is lost: the log knows which brokers are in sync. For old copies of disks, or right after a recovery, add --ignore-majority",
         )?;
     }
     let probed = ask(parsed, &plan, &request)?;
@@ -292,6 +292,12 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                  restore, leave out {recovered} and the nodes that followed it. To keep it, leave out {left_behind}",
                 recovered = recovered.display(),
                 left_behind = left_behind.display()
+            )),
+            Refusal::MajorityAvailable { here, of } if !plan.may_lose.is_empty() => out.push(format!(
+                "- these directories hold {} of {of} voters ({here:?}), which can elect a leader. But they may lack committed \
+                 changes, see above, and another recovery of them would not bring those back. If you have just recovered them, \
+                 follow \"To go back\" in docs/guide/recover.md, and recover with all directories",
+                here.len()
             )),
             Refusal::MajorityAvailable { here, of } => {
                 out.push(format!(

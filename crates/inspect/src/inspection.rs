@@ -195,6 +195,11 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
             findings.push(Finding { place: Location::of(committed.path()), kind });
         }
     }
+    let unfinished = crate::recover::unfinished(&root);
+    if unfinished.is_dir() {
+        findings
+            .push(Finding { place: Location::of(&unfinished), kind: Kind::InterruptedRecovery });
+    }
     let bootstrap = root.join(BOOTSTRAP_CHECKPOINT);
     if bootstrap.is_file() {
         let id = OffsetAndEpoch::default();

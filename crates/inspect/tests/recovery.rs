@@ -602,11 +602,13 @@ fn recovered_log_is_not_kept_for_voters_that_refused_it() {
     all[1..].iter().for_each(|it| mark_all_committed(it, Some(mistaken.epoch + 1)));
     assert_eq!(left_behind(&plan(&request(&all)).expect("a plan")), [&all[1].root, &all[2].root]);
 
-    // The recovery that undoes it is interrupted before the last mark, and run again.
+    // The recovery that undoes it is interrupted before it changes the last directory, and run again.
     let later =
         Request { attempt: Attempt::from_number(ATTEMPT.number() + 60), ..request(&all[1..]) };
     run(&plan(&later).expect("a plan"));
-    mark_all_committed(all[2], Some(mistaken.epoch + 1));
+    let unchanged = Golden::new(KILLED[2]);
+    mark_all_committed(&unchanged, Some(mistaken.epoch + 1));
+    let later = Request { attempt: later.attempt, ..request(&[all[1], &unchanged]) };
     assert_eq!(plan(&later).expect("a plan").refusals, []);
 }
 

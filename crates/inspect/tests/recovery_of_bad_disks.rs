@@ -385,3 +385,70 @@ fn directory_on_which_no_controller_starts_is_set_aside() {
     }
     assert!(refused >= 10, "{refused}");
 }
+
+fn with_new_address(directories: &[Golden]) -> Request {
+    let moved = EndpointChange { id: NodeId(1), name: None, host: "new".into(), port: 9093 };
+    Request { endpoints: vec![moved], ..request(directories) }
+}
+
+/// So any majority of them may start first.
+#[test]
+fn each_voter_that_stays_gets_the_recovered_log() {
+    let golden = three();
+    let found = plan(&with_new_address(&golden)).expect("a plan");
+    execute(&found, None, "T", 1000).expect("can be written");
+    let end = look(&golden[0]).log_end();
+    assert_eq!(end.epoch, found.epoch);
+    for after in golden.iter().map(look) {
+        assert!(after.is_clean() && after.log_end() == end, "{}", after.to_text());
+    }
+}
+
+#[test]
+fn old_copies_at_new_addresses_get_raised_numbers() {
+    let golden = three();
+    for ignore_majority in [false, true] {
+        let found = plan(&Request { ignore_majority, ..with_new_address(&golden) });
+        assert_eq!(found.expect("a plan").raise().is_some(), ignore_majority);
+    }
+}
+
+#[test]
+fn node_without_a_vote_shows_that_the_voters_disks_are_old() {
+    let golden = three();
+    let path = golden[2].root.join("meta.properties");
+    let text = fs::read_to_string(&path).expect("readable").replace("node.id=3", "node.id=9");
+    let text = text.replace("directory.id", "#");
+    fs::write(path, text).expect("can be written");
+    golden[..2].iter().for_each(|it| write_segment(it, &read_log(it)[..5]));
+    assert_eq!(plan(&request(&golden)).expect("a plan").may_lose, [""; 0], "perhaps uncommitted");
+    let end = look(&golden[2]).log_end();
+    CommittedStore::new(Arc::new(FileDisk), &golden[2].root).save(end).expect("can be written");
+    let found = plan(&request(&golden)).expect("a plan");
+    assert_eq!((found.refusals, found.end), (vec![], end));
+    assert!(found.may_lose[0].contains("are old copies"));
+}
+
+#[test]
+fn linked_log_stays_on_its_disk_and_private() {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+    let golden = three();
+    let (link, real) = (&golden[0].dir, golden[1].root.join("fast"));
+    fs::rename(link, &real).and_then(|()| symlink(&real, link)).expect("can be moved");
+    fs::set_permissions(&real, fs::Permissions::from_mode(0o700)).expect("its owner may");
+    let found = plan(&request(&golden[..1])).expect("a plan");
+    assert!(execute(&found, Some(&real.join("copy")), "T", 1000).is_err());
+    let done = execute(&found, None, "T", 1000).expect("can be written");
+    assert!(link.is_symlink());
+    assert_eq!(look(&golden[0]).log_end().epoch, found.epoch);
+    for dir in [&real, &done.backups[0]] {
+        assert_eq!(fs::metadata(dir).expect("it exists").permissions().mode() & 0o77, 0, "{dir:?}");
+    }
+}
+
+#[test]
+fn interrupted_recovery_is_reported() {
+    let golden = three();
+    fs::create_dir(golden[0].dir.with_added_extension("recovering")).expect("there is room");
+    assert!(look(&golden[0]).to_text().contains("a recovery has not finished"));
+}

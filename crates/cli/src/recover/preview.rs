@@ -112,7 +112,7 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
         plan.target().directory.display()
     )?;
     for it in plan.others() {
-        writeln!(out, "  the same in {}, which is not changed otherwise", it.directory.display())?;
+        writeln!(out, "  the same in {}, which gets the new log too", it.directory.display())?;
     }
     for it in plan.removed() {
         let dir = it.directory.display();

@@ -1,6 +1,7 @@
 //! Copies a node's metadata before anything is changed.
 
 use super::execute::ExecuteError;
+use super::new_log::real_log_dir;
 use super::plan::{Candidate, Plan};
 use quorate_storage::{COMMITTED, METADATA_DIR, REPLACED_DIR, VOTE};
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ use sha2::{Digest, Sha256};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
 /// All bytes of a file.
@@ -38,12 +39,14 @@ pub(super) fn back_up(
     let fail = ExecuteError::io;
     fs::create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
     let real = fs::canonicalize(&parent).map_err(|e| fail("open", &parent, e))?;
-    if real.iter().any(|name| name == METADATA_DIR) {
+    let is_in_log = plan.candidates.iter().any(|it| real.starts_with(real_log_dir(&it.directory)));
+    if is_in_log || real.iter().any(|name| name == METADATA_DIR) {
         let why = format!("the recovery replaces {METADATA_DIR}; name another --backup-dir");
         return Err(fail("keep a copy in", &parent, io::Error::other(why)));
     }
     // Never write into an existing copy, because it belongs to an earlier recovery.
-    fs::create_dir(&to).map_err(|e| fail("create", &to, e))?;
+    // The log has credentials, and the parent may be open to everybody.
+    fs::DirBuilder::new().mode(0o700).create(&to).map_err(|e| fail("create", &to, e))?;
     fs::create_dir(to.join(METADATA_DIR)).map_err(|e| fail("create", &to, e))?;
     let mut files = Vec::new();
     let mut one = |from: PathBuf, name: String| -> Result<(), ExecuteError> {

@@ -6,7 +6,7 @@ use super::bump::raise;
 use super::directories::read;
 use super::new_log::NewLog;
 use super::owner::Owner;
-use super::plan::{Candidate, NewVoters, Plan, is_whole};
+use super::plan::{NewVoters, Plan, is_whole};
 use crate::finding::Kind;
 use bytes::Bytes;
 use quorate_base::{CommittedMark, Epoch, Offset, OffsetAndEpoch};
@@ -17,7 +17,6 @@ use quorate_storage::{
     COMMITTED, CommittedStore, Disk, ElectionState, FileDisk, LOCK, METADATA_DIR,
     QuorumStateVersion, StorageError, VOTE, VoteStore,
 };
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -101,30 +100,28 @@ pub fn execute(
         }
     }
     let mut done = RecoveryResult { backups: Vec::new(), written: Vec::new() };
-    let others: Vec<&Candidate> = plan.others().collect();
     for it in std::iter::once(plan.target()).chain(plan.other_voters()) {
         let copy = back_up(it, plan, backup_dir, stamp)?;
         Owner::of(&it.directory)?.take(&copy)?;
         done.backups.push(copy);
     }
-    let target = &plan.target().directory;
-    let new = NewLog::write(&disk, plan, &Continuation::new(plan, now_ms), now_ms)
-        .map_err(|error| error.with_backup(&done.backups[0]))?;
+    // Each voter gets the new log. With their old ones, the others could elect a leader before the target starts.
+    let (after, mut logs) = (Continuation::new(plan, now_ms), Vec::new());
+    for it in std::iter::once(plan.target()).chain(plan.others()) {
+        let new = NewLog::write(&disk, &it.directory, plan, &after, now_ms);
+        logs.push((it, new.map_err(|error| error.with_backup(&done.backups[0]))?));
+    }
     // Save the votes first. From here on, none of these voters votes in an epoch below the new one.
-    save_vote(&disk, target, new.dir(), plan, false)?;
-    for it in &others {
-        // The marks that show a voter's lost records are replaced below. It still must not vote before it has caught up.
-        save_vote(&disk, &it.directory, &it.directory.join(METADATA_DIR), plan, !is_whole(it))?;
+    for (it, new) in &logs {
+        // The marks that show a voter's lost records are replaced below, and the command may end before its log is.
+        let is_other = it.directory != plan.target().directory;
+        save_vote(&disk, &it.directory, new.dir(), plan, is_other && !is_whole(it))?;
     }
-    prepare_mark(&disk, plan)?;
-    new.put_in_place().map_err(|error| error.with_backup(&done.backups[0]))?;
-    // The kept log counts as committed from now on, and nothing after it. The other voters need no such offset: their
-    // logs were compared in the plan, and the leader sends a snapshot to every node from before the recovery.
-    mark_committed(&disk, target, plan.end, plan.epoch)?;
-    for it in &others {
-        mark_committed(&disk, &it.directory, OffsetAndEpoch::default(), plan.epoch)?;
-    }
-    for it in std::iter::once(plan.target()).chain(others) {
+    for (it, new) in logs {
+        prepare_mark(&disk, &it.directory, plan)?;
+        new.put_in_place().map_err(|error| error.with_backup(&done.backups[0]))?;
+        // The kept log counts as committed from now on, and nothing after it.
+        mark_committed(&disk, &it.directory, plan.end, plan.epoch)?;
         done.written.extend([METADATA_DIR, VOTE, COMMITTED].map(|name| it.directory.join(name)));
     }
     // Last: if the recovery is interrupted before its end, the old voters must still be able to elect a leader.
@@ -155,14 +152,13 @@ fn save_vote(
         NewVoters::Dynamic { .. } => (QuorumStateVersion::V1, Vec::new()),
     };
     let state = ElectionState { epoch: plan.epoch, voters, recovering, ..ElectionState::default() };
-    fs::create_dir_all(dir).map_err(|error| ExecuteError::io("create", dir, error))?;
     VoteStore::new(disk.clone(), root, dir).save(&state, version)?;
     Ok(())
 }
 
 /// Saves a mark that is right for the old log and for the new one, because the command may be interrupted on either side of their exchange.
-fn prepare_mark(disk: &Arc<dyn Disk>, plan: &Plan) -> Result<(), ExecuteError> {
-    let store = CommittedStore::new(disk.clone(), &plan.target().directory);
+fn prepare_mark(disk: &Arc<dyn Disk>, root: &Path, plan: &Plan) -> Result<(), ExecuteError> {
+    let store = CommittedStore::new(disk.clone(), root);
     // With a higher offset, the new log would look as if its end were lost. A damaged mark is replaced.
     let old = store.load().ok().flatten().filter(|it| it.end.offset <= plan.end.offset);
     // Without this field, the next start takes the last epoch of the log that it finds.

@@ -24,5 +24,6 @@ mod probe;
 
 pub use bump::{CounterBumps, LEADER_EPOCH_MARGIN, PRODUCER_ID_MARGIN};
 pub use execute::{ExecuteError, RecoveryResult, execute};
+pub(crate) use new_log::unfinished;
 pub use plan::{Candidate, EndpointChange, NewVoters, Plan, PlanError, Refusal, Request, plan};
 pub use probe::{Answer, ProbeResult, probe};

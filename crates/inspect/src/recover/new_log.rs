@@ -3,7 +3,8 @@
 use super::backup::{WHOLE, copy};
 use super::execute::{Continuation, ExecuteError};
 use super::owner::Owner;
-use super::plan::{NewVoters, Plan, kept_snapshots};
+use super::plan::{NewVoters, Plan};
+use crate::{Inspection, Kind};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch, Prng};
 use quorate_metadata::Image;
@@ -19,7 +20,32 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The new directory until it is complete. After the exchange, the old one until it is deleted.
-const UNFINISHED: &str = "__cluster_metadata-0.recovering";
+pub(crate) fn unfinished(root: &Path) -> PathBuf {
+    real_log_dir(root).with_added_extension("recovering")
+}
+
+/// `__cluster_metadata-0` may be a link to another disk, where the log must stay.
+pub(super) fn real_log_dir(root: &Path) -> PathBuf {
+    let dir = root.join(METADATA_DIR);
+    fs::canonicalize(&dir).unwrap_or(dir)
+}
+
+/// The snapshots that belong to the kept log.
+fn kept_snapshots(kept: &Inspection) -> Vec<(OffsetAndEpoch, PathBuf)> {
+    let log = &kept.log;
+    let contradicts = |path: &Path| {
+        kept.findings.iter().any(|it| {
+            let other =
+                matches!(it.kind, Kind::SnapshotOtherHistory { .. } | Kind::SnapshotTwice { .. });
+            other && it.place.path == path
+        })
+    };
+    let snapshots = log.snapshots.iter().filter(|it| {
+        let fits = it.id.offset >= log.start || it.id == BOOTSTRAP_SNAPSHOT_ID;
+        it.is_whole && fits && it.id.offset <= log.end.offset && !contradicts(&it.path)
+    });
+    snapshots.map(|it| (it.id, it.path.clone())).collect()
+}
 
 /// A metadata directory that is not in use yet.
 pub(super) struct NewLog {
@@ -31,14 +57,17 @@ impl NewLog {
     /// Writes and syncs the directory: the kept part of the source's log, and what follows it.
     pub fn write(
         disk: &Arc<dyn Disk>,
+        root: &Path,
         plan: &Plan,
         after: &Continuation,
         now_ms: i64,
     ) -> Result<NewLog, ExecuteError> {
-        let root = plan.target().directory.clone();
-        let new = NewLog { dir: root.join(UNFINISHED), root };
+        let new = NewLog { dir: unfinished(root), root: root.to_owned() };
         new.remove()?;
         at("create", &new.dir, fs::create_dir(&new.dir))?;
+        if let Ok(old) = fs::metadata(root.join(METADATA_DIR)) {
+            at("protect", &new.dir, fs::set_permissions(&new.dir, old.permissions()))?;
+        }
         new.copy_kept(plan)?;
         let path = new.segment(plan.end.offset);
         let write = || {
@@ -64,9 +93,10 @@ impl NewLog {
     pub fn put_in_place(self) -> Result<(), ExecuteError> {
         Owner::of(&self.root)?.take(&self.dir)?;
         at("sync", &self.dir, sync(&self.dir))?;
-        let old = self.root.join(METADATA_DIR);
+        let old = real_log_dir(&self.root);
         at("replace", &old, exchange(&self.dir, &old))?;
-        at("sync", &self.root, sync(&self.root))?;
+        let parent = old.parent().unwrap_or(&self.root);
+        at("sync", parent, sync(parent))?;
         self.remove()
     }
 

@@ -2,7 +2,7 @@
 
 use super::bump::CounterBumps;
 use super::directories::read_all;
-use super::other_logs::compare;
+use super::other_logs::{compare, why_outdated};
 use crate::finding::{Kind, Severity};
 use crate::inspection::Inspection;
 use crate::vote::same_replica;
@@ -11,9 +11,8 @@ use quorate_base::{
     ReplicaKey,
 };
 use quorate_protocol::control::{Voter, VoterEndpoint};
-use quorate_storage::BOOTSTRAP_SNAPSHOT_ID;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// A new address of a voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -199,7 +198,7 @@ impl Plan {
         image.map(|it| CounterBumps::of(&it.image, self.attempt))
     }
 
-    /// The directories of the other voters that stay. Their votes are raised to the new epoch too.
+    /// The directories of the other voters that stay. They get the new log and epoch too.
     pub fn others(&self) -> impl Iterator<Item = &Candidate> {
         self.other_voters().filter(|it| self.stays(it))
     }
@@ -483,11 +482,13 @@ fn judge(request: &Request, plan: &mut Plan) {
     let needed = plan.old_voters.len() / 2 + 1;
     let has_majority = here.len() >= needed;
     let need_only_start = has_majority && request.endpoints.is_empty() && plan.undoes.is_none();
-    if need_only_start && !request.ignore_majority {
+    let outdated = why_outdated(plan).filter(|_| has_majority);
+    if need_only_start && !request.ignore_majority && outdated.is_none() {
         let (here, of) = (here.iter().copied().collect(), plan.old_voters.len());
         plan.refusals.push(Refusal::MajorityAvailable { here, of });
     }
-    if need_only_start && request.ignore_majority {
+    plan.may_lose.extend(outdated);
+    if has_majority && request.ignore_majority {
         plan.may_lose.push(
             "if one of these directories is an older copy of the voter's disk: every change since that copy was made"
                 .to_owned(),
@@ -575,21 +576,4 @@ fn losses(plan: &Plan, here: &BTreeSet<NodeId>) -> Vec<String> {
             .to_owned(),
     );
     out
-}
-
-/// The snapshots that belong to the kept log.
-pub(crate) fn kept_snapshots(kept: &Inspection) -> Vec<(OffsetAndEpoch, PathBuf)> {
-    let log = &kept.log;
-    let contradicts = |path: &Path| {
-        kept.findings.iter().any(|it| {
-            let other =
-                matches!(it.kind, Kind::SnapshotOtherHistory { .. } | Kind::SnapshotTwice { .. });
-            other && it.place.path == path
-        })
-    };
-    let snapshots = log.snapshots.iter().filter(|it| {
-        let fits = it.id.offset >= log.start || it.id == BOOTSTRAP_SNAPSHOT_ID;
-        it.is_whole && fits && it.id.offset <= log.end.offset && !contradicts(&it.path)
-    });
-    snapshots.map(|it| (it.id, it.path.clone())).collect()
 }
