@@ -376,6 +376,12 @@ impl Answer {
                 some(partitions, limit)
             );
         }
+        if !it.offline.is_empty() {
+            let (count, names) = (it.offline.len(), some(&it.offline, limit));
+            text += &format!(
+                "BLOCKED: {count} partition(s) cannot move until they have a leader{names}\n"
+            );
+        }
         for blocked in it.unplaceable.iter().take(limit) {
             text += &format!(
                 "BLOCKED: {} has {} replicas, and {} broker(s) are left for them\n",
@@ -393,6 +399,7 @@ impl Answer {
                 "brokers_left": it.brokers_left,
             })).collect::<Vec<_>>(),
             "only_in_sync_there": names(&it.only_in_sync_there),
+            "offline": names(&it.offline),
             "being_reassigned": names(&it.being_reassigned),
             "fewer_racks": names(&fewer_racks),
             "incoming": it.incoming,

@@ -249,3 +249,21 @@ fn upgrade_to_the_present_release_raises_the_other_features() {
     let found = upgrade(&world.0, &config(), &UpgradeQuorum::default(), "4.3").unwrap();
     assert_eq!(found.changes.get("transaction.version"), Some(&(0, 2)));
 }
+
+#[test]
+fn partition_without_a_leader_stands_against_a_decommissioning() {
+    let mut world = World::new();
+    world.topic("t", "1", &[&[1, 2].map(NodeId)]);
+    world.apply(quorate_protocol::records::PartitionChangeRecord {
+        topic_id: Uuid::from_u128(5000),
+        partition_id: 0,
+        leader: -1,
+        isr: Some(vec![]),
+        eligible_leader_replicas: Some(vec![1]),
+        ..Default::default()
+    });
+    for (broker, only_there) in [("1", 1), ("2", 0)] {
+        let plan = decommission(&world.0, broker).expect("asked well");
+        assert_eq!((plan.only_in_sync_there.len(), plan.is_possible()), (only_there, false));
+    }
+}

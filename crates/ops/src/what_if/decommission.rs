@@ -40,8 +40,10 @@ pub struct Decommission {
     pub moves: Vec<Move>,
     /// Partitions that block the change.
     pub unplaceable: Vec<UnplaceablePartition>,
-    /// Partitions whose whole ISR is on these brokers. They must be moved while these brokers run.
+    /// Partitions whose whole ISR, or else ELR, is on these brokers. They must be moved while these brokers run.
     pub only_in_sync_there: Vec<TopicPartition>,
+    /// Partitions without a leader, from which a new replica could copy.
+    pub offline: Vec<TopicPartition>,
     /// Partitions that are being reassigned already; a new reassignment would replace that one.
     pub being_reassigned: Vec<TopicPartition>,
     /// The number of leaders on each broker to remove.
@@ -51,9 +53,9 @@ pub struct Decommission {
 }
 
 impl Decommission {
-    /// True if every replica has somewhere to go.
+    /// True if every replica has somewhere to go, and can be copied now.
     pub fn is_possible(&self) -> bool {
-        self.unplaceable.is_empty()
+        self.unplaceable.is_empty() && self.offline.is_empty()
     }
 }
 
@@ -119,8 +121,12 @@ struct Plan<'a> {
 impl<'a> Plan<'a> {
     fn partition(&mut self, name: TopicPartition, partition: &Partition) {
         let goes = |id: &NodeId| self.result.brokers.contains(id);
-        if partition.isr().iter().all(goes) {
+        let complete = [partition.isr(), partition.elr(), partition.last_known_elr()];
+        if complete.iter().find(|it| !it.is_empty()).is_some_and(|it| it.iter().all(goes)) {
             self.result.only_in_sync_there.push(name.clone());
+        }
+        if partition.leader().is_none() {
+            self.result.offline.push(name.clone());
         }
         if partition.is_reassigning() {
             self.result.being_reassigned.push(name.clone());

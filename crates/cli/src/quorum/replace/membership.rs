@@ -6,6 +6,7 @@ use crate::quorum::leader::ANSWER_MS;
 use quorate_base::NodeId;
 use quorate_client::{LiveOptions, Quorum};
 use quorate_config::StorageConfig;
+use quorate_metadata::Image;
 use quorate_ops::{ObservedQuorum, keeps_vote};
 use std::path::Path;
 use std::time::Duration;
@@ -40,6 +41,22 @@ pub(super) fn check_configuration(
     keeps_vote(view, id, &shown.to_string(), config).map_err(refused)
 }
 
+/// Of two quorums that never met, the one with a leader need not be the one that the brokers have used.
+fn check_has_less(id: NodeId, own: &Image, quorum: &Image) -> Result<(), String> {
+    let size = |it: &Image| (it.topics.topic_count(), it.cluster.brokers().count());
+    let (own, quorum) = (size(own), size(quorum));
+    if own <= quorum {
+        return Ok(());
+    }
+    Err(format!(
+        "node {id} has never joined this quorum. Its own log has {} topic(s) and {} broker(s), but the quorum has only {} and {}. \
+         If its leader was formatted with --standalone by mistake, stop that one, start the other controllers, and replace it \
+         instead. If the quorum is right, move this directory away, format it with --no-initial-controllers, start the node, and \
+         run quorate quorum add-controller",
+        own.0, own.1, quorum.0, quorum.1
+    ))
+}
+
 /// A node that is not a voter may be one whose replacement was interrupted after the old voter was removed. Or it was formatted as
 /// a quorum of its own from the start, and its directory `is_set_aside` now.
 pub(super) fn check_former_voter(
@@ -61,6 +78,9 @@ pub(super) fn check_former_voter(
     }
     let is_for_cluster = local.meta.as_ref().is_some_and(|it| it.cluster_id == view.cluster_id);
     if is_set_aside && is_for_cluster && live.image().cluster.broker(id).is_none() {
+        if let Some(own) = local.log.as_ref().and_then(|it| it.log.image.as_ref()) {
+            check_has_less(id, &own.image, live.image()).map_err(refused)?;
+        }
         outln!(
             "Controller {id} has never joined this quorum, but it was formatted for this cluster."
         );
@@ -72,4 +92,14 @@ pub(super) fn check_former_voter(
          controller: quorate storage format --no-initial-controllers, start it, then quorate quorum \
          add-controller"
     )))
+}
+
+#[cfg(test)]
+#[test]
+fn used_log_is_not_given_up_for_an_empty_quorum() {
+    let (empty, mut used) = (Image::empty(), Image::empty());
+    used.apply(&quorate_protocol::records::RegisterBrokerRecord::default().into()).unwrap();
+    let allows = |own, quorum| check_has_less(NodeId(2), own, quorum).is_ok();
+    assert!(!allows(&used, &empty));
+    assert!(allows(&empty, &used) && allows(&empty, &empty));
 }
