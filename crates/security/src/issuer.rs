@@ -5,6 +5,8 @@ use crate::settings::{OauthSettings, TlsSettings};
 use crate::stores::{KeyMaterial, load_keys, load_trust};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::sign::CertifiedKey;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
@@ -15,7 +17,7 @@ const RESPONSE_MAX_BYTES: u64 = 1 << 20;
 
 /// The document at a URL. It needs DNS, because a failure tells `safe-to-stop` that a new process would get no keys.
 pub(crate) fn get(url: &str, settings: &OauthSettings) -> Result<Vec<u8>, String> {
-    body(agent(settings, Fallback::None)?.get(url).call())
+    call(url, settings, Fallback::None, |agent| agent.get(url).call())
 }
 
 /// The client-credentials grant of RFC 6749, section 4.4. Returns the token and its lifetime.
@@ -27,28 +29,49 @@ pub(crate) fn request_token(
     let (id, secret) = client.ok_or("the client's id and secret are missing")?;
     let mut form = vec![("grant_type", "client_credentials")];
     form.extend(settings.scope.as_deref().map(|scope| ("scope", scope)));
-    let agent = agent(settings, Fallback::LastKnown)?;
     let login = format!("{id}:{}", secret.reveal());
     // Kafka uses HTTP Basic. Some issuers take the secret only in the form (section 2.3.1).
     let basic = format!("Basic {}", BASE64_STANDARD.encode(login));
-    let response = match agent.post(url).header("Authorization", basic).send_form(form.clone()) {
+    let send = |agent: ureq::Agent| match agent
+        .post(url)
+        .header("Authorization", basic)
+        .send_form(form.clone())
+    {
         Err(ureq::Error::StatusCode(400 | 401)) => {
             form.extend([("client_id", id.as_str()), ("client_secret", secret.reveal())]);
             agent.post(url).send_form(form)
         }
         response => response,
     };
+    let response = call(url, settings, Fallback::LastKnown, send)?;
     let value: serde_json::Value =
-        serde_json::from_slice(&body(response)?).map_err(|error| error.to_string())?;
+        serde_json::from_slice(&response).map_err(|error| error.to_string())?;
     let token = value.get("access_token").and_then(serde_json::Value::as_str);
     let token = token.ok_or("there is no access_token in the response")?;
     let seconds = value.get("expires_in").and_then(serde_json::Value::as_u64);
     Ok((token.to_owned(), seconds.map(Duration::from_secs)))
 }
 
-fn body(
-    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+type Response = Result<ureq::http::Response<ureq::Body>, ureq::Error>;
+
+/// The body of a response. After a failure, the next call goes to another address of the issuer.
+fn call(
+    url: &str,
+    settings: &OauthSettings,
+    fallback: Fallback,
+    send: impl FnOnce(ureq::Agent) -> Response,
 ) -> Result<Vec<u8>, String> {
+    // The URLs come from the configuration, so there are few.
+    static FAILURES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
+    let all = || FAILURES.lock().unwrap_or_else(PoisonError::into_inner);
+    let failures = all().get(url).copied().unwrap_or(0);
+    body(send(agent(settings, fallback, failures)?)).inspect_err(|_| {
+        // Calls that fail together count once, or they could skip the address that works.
+        all().insert(url.to_owned(), failures + 1);
+    })
+}
+
+fn body(response: Response) -> Result<Vec<u8>, String> {
     let read = |it: ureq::http::Response<ureq::Body>| {
         it.into_body().into_with_config().limit(RESPONSE_MAX_BYTES).read_to_vec()
     };
@@ -66,11 +89,19 @@ pub(crate) fn check_stores(settings: &TlsSettings) -> Result<(), String> {
 }
 
 /// Reads the stores for each call, so that they can be renewed.
-fn agent(settings: &OauthSettings, fallback: Fallback) -> Result<ureq::Agent, String> {
+fn agent(
+    settings: &OauthSettings,
+    fallback: Fallback,
+    failures: usize,
+) -> Result<ureq::Agent, String> {
     let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();
     let tls = tls.map_err(|error| error.to_string())?.unwrap_or_default();
     let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT));
-    Ok(BlockingResolver::of_process().http_agent(config.tls_config(tls).build(), fallback))
+    Ok(BlockingResolver::of_process().http_agent(
+        config.tls_config(tls).build(),
+        fallback,
+        failures,
+    ))
 }
 
 fn tls_config(settings: &TlsSettings) -> Result<TlsConfig, Box<dyn std::error::Error>> {

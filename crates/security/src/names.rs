@@ -186,8 +186,14 @@ impl BlockingResolver {
     }
 
     /// An HTTP client that uses this resolver. The library's own one abandons a thread for each lookup that hangs.
-    pub fn http_agent(&self, config: ureq::config::Config, fallback: Fallback) -> ureq::Agent {
-        let resolver = HttpResolver { names: self.clone(), fallback };
+    /// It begins with a later address for each of the caller's `failures`: the library tries another one only if it cannot connect.
+    pub fn http_agent(
+        &self,
+        config: ureq::config::Config,
+        fallback: Fallback,
+        failures: usize,
+    ) -> ureq::Agent {
+        let resolver = HttpResolver { names: self.clone(), fallback, failures };
         ureq::Agent::with_parts(config, DefaultConnector::default(), resolver)
     }
 
@@ -214,6 +220,7 @@ impl BlockingResolver {
 struct HttpResolver {
     names: BlockingResolver,
     fallback: Fallback,
+    failures: usize,
 }
 
 impl fmt::Debug for HttpResolver {
@@ -233,7 +240,10 @@ impl ureq::unversioned::resolver::Resolver for HttpResolver {
         let address = parts.and_then(|(scheme, host)| DefaultResolver::host_and_port(scheme, host));
         let address = address.ok_or(ureq::Error::HostNotFound)?;
         let mut all = self.empty();
-        for found in self.names.addresses(&address, *timeout.after, self.fallback)? {
+        let mut addresses = self.names.addresses(&address, *timeout.after, self.fallback)?;
+        let first = self.failures % addresses.len();
+        addresses.rotate_left(first);
+        for found in addresses {
             // The list has a fixed size.
             let _ = all.try_push(found);
         }
@@ -319,12 +329,32 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn failed_http_request_is_repeated_at_the_next_address() {
+        use ureq::unversioned::resolver::Resolver;
+        let other = IpAddr::from([127, 0, 0, 2]);
+        let names = BlockingResolver(LookUps::new(1, move |_| Ok(vec![HOME, other])));
+        let first = |failures| {
+            let resolver =
+                HttpResolver { names: names.clone(), fallback: Fallback::None, failures };
+            let timeout = NextTimeout {
+                after: LONG.into(),
+                reason: ureq::Timeout::Resolve,
+                per_read: None,
+                per_write: None,
+            };
+            let uri = "http://issuer.test/".parse().unwrap();
+            resolver.resolve(&uri, &Default::default(), timeout).unwrap()[0].ip()
+        };
+        assert_eq!([0, 1, 2].map(first), [HOME, other, HOME]);
+    }
+
+    #[test]
     fn http_requests_share_a_lookup_that_hangs() {
         let (server, names) = name_server(8);
         let _silence = server.silence.write();
         for _ in 0..3 {
             let config = ureq::Agent::config_builder().timeout_resolve(Some(SHORT)).proxy(None);
-            let agent = names.http_agent(config.build(), Fallback::None);
+            let agent = names.http_agent(config.build(), Fallback::None, 0);
             let error = agent.get("https://issuer.test/keys").call().unwrap_err();
             assert!(error.to_string().contains("the name server does not respond"), "{error}");
         }

@@ -154,7 +154,7 @@ fn exported_cpu(host: &str, port: u16) -> Option<f64> {
     let config = ureq::Agent::config_builder();
     // One deadline for the whole page. Otherwise a slow exporter would keep a thread for each measurement.
     let config = config.timeout_global(Some(READING)).proxy(None).max_redirects(0).build();
-    let agent = BlockingResolver::of_process().http_agent(config, Fallback::None);
+    let agent = BlockingResolver::of_process().http_agent(config, Fallback::None, 0);
     let request = agent.get(format!("http://{host}:{port}/metrics"));
     let (body, mut page) = (request.call().ok()?.into_body(), Vec::new());
     body.into_reader().take(PAGE_MAX_BYTES).read_to_end(&mut page).ok()?;
