@@ -9,6 +9,7 @@ use quorate_config::{Properties, ServerConfig, StorageConfig, ZK_MIGRATION_FLAG}
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_security::outgoing::ClientSecurity;
 use quorate_server::broker::is_program;
+use quorate_server::logging;
 use quorate_server::run::read_settings;
 use quorate_storage::{LOCK, METADATA_DIR, lock_holder};
 use quorate_zookeeper_io::Access;
@@ -33,15 +34,24 @@ pub fn command() -> Command {
 
 /// Runs `quorate server`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
+    check_and_run(parsed).map_err(|failure| {
+        if !failure.message.is_empty() {
+            logging::print(failure.to_string());
+        }
+        Failure { message: String::new(), ..failure }
+    })
+}
+
+fn check_and_run(parsed: &Parsed) -> Result<(), Failure> {
     let mut overrides: Vec<String> = parsed.values("override").map(str::to_owned).collect();
     let name = &parsed.words()[0];
     let file = Path::new(name);
     let mut properties = read_settings(file, &overrides)?;
     if let Some(without) = without_leftover_flag(&properties) {
-        eprintln!(
+        logging::print(format!(
             "WARNING: {name} has {ZK_MIGRATION_FLAG}=true without usable settings for it. The metadata log shows no \
              migration from ZooKeeper, so this node ignores the setting. Remove it"
-        );
+        ));
         properties = without;
         overrides.push(flag_off());
     }

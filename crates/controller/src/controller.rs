@@ -571,7 +571,8 @@ impl Controller {
     fn draft(&self, step: &Step<'_>) -> Draft {
         let limit = self.config.max_records_per_batch;
         let mut draft = Draft::resume(self.timeline.latest().clone(), step.next_offset, limit);
-        draft.pace = Pace::new(self.config.partitions_per_step, self.backlog.leaving());
+        let partitions = draft.image().topics.count_within_weight(self.config.partitions_per_step);
+        draft.pace = Pace::new(partitions, self.backlog.leaving());
         draft
     }
 }

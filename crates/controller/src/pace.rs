@@ -8,6 +8,7 @@
 //! | up to one batch | when its turn comes, so that thousands of them do not delay other requests | as a whole, like Kafka |
 //! | more | in turns with other such events | in steps, with other decisions in between |
 //!
+//! All three are smaller while there are partitions with very many replicas (`Partition::weight`).
 //! `docs/decisions/0014-decisions-in-steps.md` explains why the steps are safe.
 
 use crate::leaving::{Departure, Leaving};

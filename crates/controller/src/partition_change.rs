@@ -372,7 +372,7 @@ impl<'a> PartitionChange<'a> {
 }
 
 fn contains_all(all: &[NodeId], of: &[NodeId]) -> bool {
-    of.iter().all(|it| all.contains(it))
+    all == of || of.iter().all(|it| all.contains(it))
 }
 
 /// The members of both lists without duplicates, in the order of Kafka's hash set, so that both controllers write the

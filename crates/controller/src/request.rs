@@ -54,6 +54,8 @@ pub struct EnvelopeSender {
     pub address: IpAddr,
     /// The node id that it names as its client id, as Kafka's brokers do. Anybody can name any id.
     pub node_id: Option<NodeId>,
+    /// It could forward requests when this one arrived. Only [`RequestContext::charged_to`] uses this; the decision checks again.
+    pub is_believed: bool,
 }
 
 /// Everything about a request except for its content.
@@ -82,6 +84,14 @@ pub struct RequestContext {
 }
 
 impl RequestContext {
+    /// Whose share of queues and memory the request takes. Anybody can name any client in an Envelope.
+    pub fn charged_to(&self) -> (&Principal, IpAddr) {
+        match &self.envelope_sender {
+            Some(sender) if !sender.is_believed => (&sender.principal, sender.address),
+            _ => (&self.principal, self.client_address),
+        }
+    }
+
     /// A context for internal requests and tests.
     pub fn internal(api_version: i16) -> RequestContext {
         RequestContext {

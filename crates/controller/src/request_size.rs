@@ -3,6 +3,8 @@
 
 use crate::apis::cluster_operation;
 use crate::{MAX_RECORDS_PER_USER_OP, Operation};
+use quorate_base::Uuid;
+use quorate_metadata::{Image, Partition};
 use quorate_protocol::ControllerRequest;
 use quorate_protocol::batch::MAX_BATCH_BYTES;
 
@@ -19,6 +21,12 @@ const BYTES_MAX: usize = MAX_BATCH_BYTES;
 /// not in the response, so brokers send them again. Kafka's brokers assign 2,250 partitions at a time to directories. They
 /// change the ISR of all their partitions at once, but Kafka's controller cannot write more than 10,000 records.
 pub(crate) const REPORTED_MAX: usize = MAX_RECORDS_PER_USER_OP;
+
+/// Takes a reported partition's weight from what is `left` of [`REPORTED_MAX`]. `None` if nothing was left.
+pub(crate) fn charge(left: &mut usize, image: &Image, topic: Uuid, index: i32) -> Option<()> {
+    let weight = image.topics.partition(topic, index).map_or(1, Partition::weight);
+    (*left > 0).then(|| *left = left.saturating_sub(weight))
+}
 
 /// Why the request is too large, if it is. Brokers and controllers have no such limit: they report on all their
 /// partitions.

@@ -613,6 +613,7 @@ fn only_cluster_action_may_forward_requests() {
         principal: Principal::user("root"),
         forwarded: true,
         envelope_sender: Some(EnvelopeSender {
+            is_believed: true,
             principal: Principal::user(sender),
             address: "10.0.0.9".parse().expect("an address"),
             node_id: None,
@@ -650,6 +651,7 @@ fn only_named_principals_may_act_as_controllers() {
     // A broker chooses the principal in its envelopes.
     let wrapped = RequestContext {
         envelope_sender: Some(EnvelopeSender {
+            is_believed: true,
             principal: Principal::user("broker"),
             address: "10.0.0.9".parse().expect("an address"),
             node_id: None,

@@ -32,4 +32,5 @@ mod survival;
 mod tokens;
 mod topic_policy;
 mod topics;
+mod wide_partitions;
 mod zk_migration;

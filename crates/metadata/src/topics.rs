@@ -6,6 +6,7 @@
 //! reused, and are used in this module only. Nothing outside depends on them except for the order of the index iterators.
 
 mod walk;
+mod weights;
 
 pub use walk::{Found, Position};
 
@@ -18,6 +19,7 @@ use quorate_protocol::records::{
     ClearElrRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 use quorate_protocol::{KStr, MetadataRecord};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -65,6 +67,8 @@ pub struct Topics {
     /// Partitions with an eligible leader that is no longer a replica. A reassignment that removes the replica does not
     /// change the ELR.
     with_stray_elr: PSet<Key>,
+    /// Number of partitions with each [`Partition::weight`] above 1.
+    heavy: PMap<Reverse<usize>, usize>,
     elections: Elections,
 }
 
@@ -231,7 +235,9 @@ impl Topics {
         self.changed_last = None;
         // The partitions of a topic follow each other, so they are removed together, also from the indices.
         let mut holders: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut weights = Vec::new();
         for (_, partition) in self.numbered(topic.number) {
+            weights.extend(Some(partition.weight()).filter(|it| *it > 1));
             for broker in brokers(Some(partition)) {
                 holders.entry(broker).or_default();
             }
@@ -239,6 +245,7 @@ impl Topics {
                 *holders.entry(leader).or_default() += 1;
             }
         }
+        weights.into_iter().for_each(|it| self.reweigh(it, 0));
         let key = |partition| Key { topic: topic.number, partition };
         let (first, last) = (key(0), key(i32::MAX));
         self.partitions.remove_range(&first, &last);
@@ -345,8 +352,7 @@ impl Topics {
         self.index(key, old.as_ref(), &new);
     }
 
-    /// Updates the indices from `old` to `new`.
-    fn index(&mut self, key: Key, old: Option<&Partition>, new: &Partition) {
+    fn index_brokers(&mut self, key: Key, old: Option<&Partition>, new: &Partition) {
         let is_held_by = |it: Option<&Partition>, broker| it.is_some_and(|it| is_held(it, broker));
         for broker in brokers(old).filter(|broker| !is_held(new, *broker)) {
             let Some(set) = self.on_broker.get_mut(&broker) else {
@@ -359,6 +365,17 @@ impl Topics {
         }
         for broker in brokers(Some(new)).filter(|broker| !is_held_by(old, *broker)) {
             self.on_broker.get_or_insert_with(broker, PSet::new).set(key, true);
+        }
+    }
+
+    /// Updates the indices from `old` to `new`.
+    fn index(&mut self, key: Key, old: Option<&Partition>, new: &Partition) {
+        let is_on_same_brokers = |old: &Partition| {
+            old.replicas() == new.replicas() && !has_strays(old) && !has_strays(new)
+        };
+        if !old.is_some_and(is_on_same_brokers) {
+            self.index_brokers(key, old, new);
+            self.reweigh(old.map_or(0, Partition::weight), new.weight());
         }
         let leaders = (old.and_then(holding_leader), holding_leader(new));
         if leaders.0 != leaders.1 {
@@ -475,10 +492,21 @@ fn holding_leader(partition: &Partition) -> Option<NodeId> {
     partition.leader().filter(|it| is_held(partition, *it))
 }
 
+/// Whether a member of the ISR has no replica.
+fn has_strays(partition: &Partition) -> bool {
+    if partition.weight() == 1 {
+        return partition.isr().iter().any(|it| !partition.is_on(*it));
+    }
+    let mut replicas = partition.replicas().to_vec();
+    replicas.sort_unstable();
+    partition.isr().iter().any(|it| replicas.binary_search(it).is_err())
+}
+
 /// The brokers for which [`is_held`] is true.
 fn brokers(partition: Option<&Partition>) -> impl Iterator<Item = NodeId> {
     partition.into_iter().flat_map(|it| {
-        let strays = it.isr().iter().filter(|id| !it.is_on(**id));
+        let isr = if has_strays(it) { it.isr() } else { &[] };
+        let strays = isr.iter().filter(|id| !it.is_on(**id));
         it.replicas().iter().chain(strays).copied()
     })
 }

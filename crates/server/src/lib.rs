@@ -19,6 +19,7 @@ mod renewals;
 pub mod risks;
 pub mod run;
 mod runtimes;
+mod signals;
 pub mod survey;
 pub mod telemetry;
 mod zk_migration;

@@ -66,6 +66,19 @@ pub fn finish() {
     }
 }
 
+/// Writes a line to standard error before the log starts or after it ends. A reader that hangs does not stop the caller.
+pub fn print(line: String) {
+    print_to(io::stderr(), line);
+}
+
+fn print_to(mut to: impl Write + Send + 'static, line: String) {
+    let (done, written) = sync_channel(1);
+    let write = move || done.send(writeln!(to, "{line}"));
+    if std::thread::Builder::new().spawn(write).is_ok() {
+        let _ = written.recv_timeout(LAST_LINES);
+    }
+}
+
 /// How many lines wait, and the limit.
 pub fn queue_level() -> (usize, usize) {
     (LINES.get().map_or(0, |it| it.counts.waiting.load(Relaxed)), LINES_MAX)
@@ -174,5 +187,15 @@ mod tests {
         let all: String = written.try_iter().collect();
         assert!(all.starts_with("0\n"), "{all}");
         assert!(all.contains("lines of this log were dropped"), "{all}");
+    }
+
+    #[test]
+    fn full_pipe_does_not_keep_a_failed_start_from_ending() {
+        let ((_unread, pipe), (done, ended)) = (io::pipe().unwrap(), sync_channel(1));
+        std::thread::spawn(move || {
+            print_to(pipe, "x".repeat(1 << 21));
+            done.send(())
+        });
+        assert_eq!(ended.recv_timeout(LAST_LINES + Duration::from_secs(20)), Ok(()));
     }
 }

@@ -30,6 +30,7 @@ use crate::observations::{ObservationsFile, ObservationsWriter};
 use crate::renewals::{self, SettingsFile};
 use crate::risks::Risks;
 use crate::runtimes::Runtimes;
+use crate::signals::shut_down_on_signal;
 use crate::telemetry::Telemetry;
 use crate::zk_migration::{self, NodeAccess};
 use crate::{logging, random};
@@ -37,7 +38,6 @@ use quorate_base::{NodeId, Prng};
 use quorate_config::address::Listener;
 use quorate_config::{ConfigError, Properties, ServerConfig, combined};
 use quorate_metadata::Image;
-use quorate_node::Event;
 use quorate_node_io::VoteFiles;
 use quorate_storage::{
     Disk, FileDisk, LogConfig, METADATA_DIR, NodeDir, NodeDirConfig, Retention, StorageError,
@@ -49,7 +49,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thiserror::Error;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 /// How long open connections can finish after the node has ended.
@@ -57,8 +56,6 @@ const LAST_ANSWERS: Duration = Duration::from_millis(200);
 
 /// How long the process waits for the disk when it exits.
 const LAST_WRITES: Duration = Duration::from_secs(30);
-/// How long the core thread can take to end after a second stop signal.
-const LAST_CHANCE: Duration = Duration::from_secs(2);
 
 /// Why a server did not start.
 #[derive(Debug, Error)]
@@ -115,7 +112,7 @@ fn finish(ended: Result<i32, StartError>) -> i32 {
     match ended {
         Ok(exit_code) => exit_code,
         Err(error) => {
-            eprintln!("{error}");
+            logging::print(error.to_string());
             error.exit_code()
         }
     }
@@ -472,18 +469,19 @@ impl Server {
     ) -> i32 {
         let runtime = &runtimes.listeners;
         let telemetry = self.context.telemetry.clone();
-        runtime.spawn(shut_down_on_signal(self.queue.clone(), telemetry, broker));
+        runtimes.signals.spawn(shut_down_on_signal(self.queue.clone(), telemetry, broker));
         runtime.spawn(print_when_ready(self.views, node_id, self.listeners));
         for bound in bound {
             runtime.spawn(accept::accept(self.context.clone(), bound));
         }
         drop((self.context, self.queue));
         let ended = self.core.join();
-        runtimes.end(LAST_ANSWERS);
+        let signals = runtimes.end(LAST_ANSWERS);
         self.audit.close();
         self.observations.finish();
         let synced = join_in_time(self.disk);
         let written = join_in_time(self.snapshots);
+        signals.shutdown_background();
         drop(self.lock);
         let (Some(synced), Some(written)) = (synced, written) else {
             tracing::error!("stopped while the disk does not complete what was written to it");
@@ -512,53 +510,6 @@ fn join_in_time(thread: JoinHandle<()>) -> Option<std::thread::Result<()>> {
         std::thread::sleep(Duration::from_millis(5));
     }
     Some(thread.join())
-}
-
-/// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A second signal ends the process
-/// within seconds.
-async fn shut_down_on_signal(
-    core: CoreQueue,
-    telemetry: Arc<Telemetry>,
-    broker: Option<SupervisedBroker>,
-) {
-    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
-    let [Ok(mut term), Ok(mut int), Ok(mut hup)] = kinds.map(signal) else {
-        tracing::error!(
-            "cannot install signal handlers: a stop signal will kill this process without a clean \
-             shutdown"
-        );
-        return;
-    };
-    for times in 0.. {
-        tokio::select! {
-            _ = term.recv() => {}
-            _ = int.recv() => {}
-            _ = hup.recv() => {}
-        }
-        if times == 0 {
-            tracing::info!("received a stop signal, shutting down (a leader resigns first)");
-            telemetry.stop();
-            let (core, broker) = (core.clone(), broker.clone());
-            tokio::spawn(async move {
-                if let Some(broker) = broker {
-                    broker.stop().await;
-                }
-                core.tell(Event::Shutdown);
-            });
-        } else {
-            if let Some(broker) = &broker {
-                let _ = tokio::time::timeout(LAST_CHANCE, broker.kill()).await;
-            }
-            core.fail("received a second stop signal during shutdown".to_owned(), exit::FAILED);
-            // The core thread does not react while it waits for a disk that hangs.
-            std::thread::spawn(|| {
-                std::thread::sleep(LAST_CHANCE);
-                tracing::error!("stopping at once: the core thread did not end");
-                logging::finish();
-                std::process::exit(exit::FAILED);
-            });
-        }
-    }
 }
 
 /// Prints the one line on standard output, once this node is the leader or has fetched from it. A node that should be

@@ -23,6 +23,8 @@ pub struct Runtimes {
     pub peers: Runtime,
     /// Connections for health, status and metrics.
     pub http: Runtime,
+    /// Stop signals, which matter until the last write has ended.
+    pub signals: Runtime,
 }
 
 impl Runtimes {
@@ -40,13 +42,16 @@ impl Runtimes {
             listeners: start("quorate-net", LISTENER_THREADS, LISTENER_BLOCKING_THREADS)?,
             peers: start("quorate-peers", 1, PEER_BLOCKING_THREADS)?,
             http: start("quorate-http", 1, HTTP_BLOCKING_THREADS)?,
+            signals: start("quorate-signals", 1, 2)?,
         })
     }
 
     /// Gives open client connections `last_responses` to finish, and ends. Never waits for a thread that hangs.
-    pub fn end(self, last_responses: Duration) {
+    /// Returns the runtime for signals, which still runs.
+    pub fn end(self, last_responses: Duration) -> Runtime {
         self.listeners.shutdown_timeout(last_responses);
         self.peers.shutdown_background();
         self.http.shutdown_background();
+        self.signals
     }
 }

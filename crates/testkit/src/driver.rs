@@ -229,6 +229,7 @@ impl Driver {
         request: impl Into<AnyRequest>,
     ) -> RequestId {
         let sender = EnvelopeSender {
+            is_believed: true,
             principal: self.principal.clone(),
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             node_id: NodeId::known(broker),

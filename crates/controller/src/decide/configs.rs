@@ -210,7 +210,9 @@ fn alter<'a>(
         // The first one may be larger, or its values could never be removed.
         let is_first = bytes == 0;
         let names = requested.name_bytes(draft.image(), &resource);
-        bytes += names + requested.cost(draft.image(), &resource);
+        if bytes <= VALUE_BYTES_MAX {
+            bytes += names + requested.cost(draft.image(), &resource);
+        }
         let is_too_large = if is_first { names } else { bytes } > VALUE_BYTES_MAX;
         let outcome = match requested {
             _ if is_too_large => Err(ApiError::new(
@@ -433,7 +435,12 @@ fn write(
     Ok(touches_min_isr)
 }
 
+/// The limit for a default of all topics, which responses repeat for each one. That includes `min.insync.replicas`, which is read
+/// for each partition. Only padding makes such a value longer.
+const REPEATED_VALUE_BYTES_MAX: usize = 128;
+
 fn check_length(name: &str, value: Option<&str>) -> Result<(), ApiError> {
+    let is_repeated = || TOPIC.iter().flat_map(|it| it.synonyms).any(|(it, _)| *it == name);
     let why = match value {
         Some(value) if value.encode_utf16().count() > MAX_VALUE_LENGTH => format!(
             "The configuration value cannot be added because it exceeds the maximum value size \
@@ -441,6 +448,9 @@ fn check_length(name: &str, value: Option<&str>) -> Result<(), ApiError> {
         ),
         Some(value) if value.len() > MAX_NAME_BYTES => {
             format!("The value of {name} has more than {MAX_NAME_BYTES} bytes.")
+        }
+        Some(value) if value.len() > REPEATED_VALUE_BYTES_MAX && is_repeated() => {
+            format!("The value of {name} has more than {REPEATED_VALUE_BYTES_MAX} bytes.")
         }
         _ if name.len() > MAX_NAME_BYTES => {
             format!("A configuration's name may have {MAX_NAME_BYTES} bytes.")

@@ -3,7 +3,7 @@
 use crate::cluster_view::{ClusterView, ElectionConfigCache, directory_is_online, push_all};
 use crate::decide::broker_changes;
 use crate::partition_change::PartitionChange;
-use crate::request_size::REPORTED_MAX;
+use crate::request_size::{REPORTED_MAX, charge};
 use crate::{Draft, Env, RequestContext};
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::Image;
@@ -78,8 +78,11 @@ fn check_all(
             }
             left -= 1;
             let mut partitions = Vec::new();
-            for partition in topic.partitions.iter().take(left) {
+            for partition in &topic.partitions {
                 let partition_index = partition.partition_index;
+                if charge(&mut left, image, topic.topic_id, partition_index).is_none() {
+                    break;
+                }
                 let outcome = check(image, broker, topic.topic_id, partition_index);
                 if outcome == ErrorCode::None {
                     chosen.push(((topic.topic_id, partition_index), requested.id));
@@ -91,7 +94,6 @@ fn check_all(
                     ..Default::default()
                 });
             }
-            left -= partitions.len();
             let topic_id = topic.topic_id;
             topics.push(TopicData { topic_id, partitions, ..Default::default() });
         }

@@ -2,7 +2,7 @@
 
 use crate::cluster_view::ClusterView;
 use crate::partition_change::{Election, PartitionChange};
-use crate::request_size::REPORTED_MAX;
+use crate::request_size::{REPORTED_MAX, charge};
 use crate::{Draft, Env, RequestContext};
 use quorate_base::NodeId;
 use quorate_metadata::{Partition, RecoveryState, Topic};
@@ -47,22 +47,21 @@ pub fn alter_partition(
         let partitions: Vec<PartitionData> = requested
             .partitions
             .iter()
-            .take(left)
-            .map(|partition| {
+            .map_while(|partition| {
+                charge(&mut left, draft.image(), requested.topic_id, partition.partition_index)?;
                 let outcome = match &topic {
                     None => Err(ErrorCode::UnknownTopicId),
                     Some(topic) => {
                         alter(env, draft, context, NodeId(request.broker_id), topic, partition)
                     }
                 };
-                outcome.unwrap_or_else(|error| PartitionData {
+                Some(outcome.unwrap_or_else(|error| PartitionData {
                     partition_index: partition.partition_index,
                     error_code: error.code(),
                     ..Default::default()
-                })
+                }))
             })
             .collect();
-        left -= partitions.len();
         topics.push(TopicData { topic_id: requested.topic_id, partitions, ..Default::default() });
     }
     AlterPartitionResponse { topics, ..Default::default() }

@@ -105,7 +105,7 @@ fn one_users_changes_push_no_others_out_of_the_files() {
 fn addresses_in_refused_envelopes_hide_no_other_denial() {
     let desk = desk();
     let (principal, address) = (Principal::user("eve"), [10, 0, 0, 1].into());
-    let sender = EnvelopeSender { principal, address, node_id: None };
+    let sender = EnvelopeSender { is_believed: true, principal, address, node_id: None };
     for n in 0..300u32 {
         let (client_address, envelope_sender) = (n.to_be_bytes().into(), Some(sender.clone()));
         let context = RequestContext { client_address, envelope_sender, ..alice() };

@@ -49,6 +49,7 @@ impl Desk {
             client_id: Some("admin".into()),
             forwarded: true,
             envelope_sender: Some(EnvelopeSender {
+                is_believed: true,
                 principal: Principal::user("broker-1"),
                 address: "10.0.0.2".parse().unwrap(),
                 node_id: None,

@@ -37,7 +37,8 @@ impl Client {
     }
 
     pub(super) fn of(context: &RequestContext) -> Client {
-        Client::new(&context.principal, context.client_address)
+        let (principal, address) = context.charged_to();
+        Client::new(principal, address)
     }
 }
 
@@ -232,6 +233,25 @@ mod tests {
         assert_eq!(next(&inbox), Some(("User:controller".to_owned(), ApiKey::Vote)));
         let two = [next(&inbox), next(&inbox)].map(|it| it.expect("both wait").0);
         assert!(two.contains(&"User:bob".to_owned()), "{two:?}");
+    }
+
+    #[test]
+    fn forged_envelope_waits_in_the_queue_of_its_sender() {
+        for (is_believed, expected) in [(true, "User:admin"), (false, "User:sender")] {
+            let (principal, address) = (Principal::user("sender"), [10, 0, 0, 1].into());
+            let sender = quorate_controller::EnvelopeSender {
+                principal,
+                address,
+                node_id: None,
+                is_believed,
+            };
+            let context = RequestContext {
+                principal: Principal::user("admin"),
+                envelope_sender: Some(sender),
+                ..RequestContext::internal(1)
+            };
+            assert_eq!(super::Client::of(&context), super::Client::Principal(expected.into()));
+        }
     }
 
     #[tokio::test]

@@ -475,7 +475,8 @@ impl Connection {
         let memory_max = self.free_for_parsing(bytes);
         let unwrap = || envelope::unwrap(&request, context, memory_max());
         let response = match large.run(&client, bytes, unwrap).await {
-            Ok(inner) => {
+            Ok(mut inner) => {
+                self.context.members.check_sender(&mut inner.context);
                 self.count_parsed(inner.memory)?;
                 let response = self.ask(&inner.frame, inner.context, inner.request).await?;
                 let bytes = bytes.max(listed_bytes(&response));

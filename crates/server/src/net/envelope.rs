@@ -52,6 +52,7 @@ pub fn unwrap(
         listener: outer.listener.clone(),
         forwarded: true,
         envelope_sender: Some(EnvelopeSender {
+            is_believed: false,
             principal: outer.principal.clone(),
             address: outer.client_address,
             node_id: outer.client_id.as_deref().and_then(|id| id.parse().ok()),

@@ -43,13 +43,15 @@ pub struct Members {
     brokers: watch::Receiver<Addresses>,
     /// The authorizer's settings and the ACLs; `None` without an authorizer.
     rights: Option<(AuthorizerConfig, watch::Receiver<PublishedImage>)>,
+    /// The same settings with `allow.everyone.if.no.acl.found`.
+    authorizer: Option<AuthorizerConfig>,
 }
 
 impl Members {
     /// A fixed set of voters, without DNS or brokers.
     pub fn fixed(voters: Addresses) -> Members {
         let brokers = watch::channel(Addresses::new()).1;
-        Members { voters: watch::channel(voters).1, brokers, rights: None }
+        Members { voters: watch::channel(voters).1, brokers, rights: None, authorizer: None }
     }
 
     /// Follows the published voters and brokers, and resolves their addresses on the current runtime.
@@ -61,7 +63,7 @@ impl Members {
         authorizer: Option<AuthorizerConfig>,
         peer_names: Resolver,
     ) -> Members {
-        let rights = authorizer.map(|config| {
+        let rights = authorizer.clone().map(|config| {
             // A permission that every client has does not identify a cluster member.
             let config = AuthorizerConfig { allow_everyone_if_no_acl_found: false, ..config };
             (config, published.clone())
@@ -71,7 +73,7 @@ impl Members {
         let voters = look_up_always(peer_names, views, voter_hosts);
         let brokers =
             look_up_always(Resolver::new(LOOK_UPS_MAX), published, |it, _| broker_hosts(it));
-        Members { voters, brokers, rights }
+        Members { voters, brokers, rights, authorizer }
     }
 
     /// The addresses of all voters and brokers.
@@ -107,7 +109,7 @@ impl Members {
 
     /// Who the memory of a response is counted for. Only fetches of voters use the memory reserved for the quorum.
     pub fn reader(&self, request: &ControllerRequest, context: &RequestContext) -> Holder {
-        let (address, principal) = (context.client_address, &context.principal);
+        let (principal, address) = context.charged_to();
         let named = match request {
             ControllerRequest::Fetch(it) => Some(fetching_replica(it)),
             ControllerRequest::FetchSnapshot(it) => Some(NodeId(it.replica_id)),
@@ -127,6 +129,23 @@ impl Members {
             true => holder,
             false => Holder { trust: holder.trust.min(Trust::Known), ..holder },
         }
+    }
+
+    /// Notes whether the sender of an Envelope may forward requests.
+    pub fn check_sender(&self, context: &mut RequestContext) {
+        let Some(sender) = &mut context.envelope_sender else { return };
+        let rules = self.authorizer.as_ref().zip(self.rights.as_ref());
+        sender.is_believed = rules.is_none_or(|(config, (_, published))| {
+            let (acls, operation) = (&published.borrow().image.acls, Operation::ClusterAction);
+            authorize(
+                config,
+                acls,
+                &sender.principal,
+                sender.address,
+                operation,
+                &Resource::Cluster,
+            )
+        });
     }
 
     fn acts_for_cluster(&self, principal: &Principal, address: IpAddr) -> bool {
@@ -324,6 +343,7 @@ mod tests {
         let everybody =
             AuthorizerConfig { allow_everyone_if_no_acl_found: true, ..Default::default() };
         let members = Members {
+            authorizer: Some(everybody.clone()),
             rights: Some((everybody, published)),
             ..Members::fixed([(NodeId(2), [VOTER].into())].into())
         };
@@ -331,6 +351,19 @@ mod tests {
         assert_eq!([user("controller"), user("alice")], [Trust::Quorum, Trust::Known]);
         let fetches = |name| members.reader(&fetch(NodeId(2)), &from(ELSEWHERE, name)).trust;
         assert_eq!([fetches("controller"), fetches("alice")], [Trust::Quorum, Trust::Known]);
+        for (name, charged) in [("controller", "admin"), ("alice", "alice")] {
+            let (principal, address) = (Principal::user(name), ELSEWHERE);
+            let sender = quorate_controller::EnvelopeSender {
+                principal,
+                address,
+                node_id: None,
+                is_believed: false,
+            };
+            let mut context =
+                RequestContext { envelope_sender: Some(sender), ..from(VOTER, "admin") };
+            members.check_sender(&mut context);
+            assert_eq!(*context.charged_to().0, Principal::user(charged));
+        }
         assert_eq!(members.holder(ELSEWHERE, None).trust, Trust::Stranger);
     }
 

@@ -20,6 +20,7 @@ pub mod peer;
 mod pipelines;
 pub mod questions;
 pub mod rate_limited_log;
+mod read_turns;
 mod reads;
 pub mod resolver;
 pub mod responses;

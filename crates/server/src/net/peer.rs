@@ -506,7 +506,8 @@ impl Shared {
 
     /// Tries each current address of the host name.
     async fn dial(&self, to: &PeerAddress, name: &str) -> io::Result<(TcpStream, SocketAddr)> {
-        let mut addresses = self.names.addresses(&to.host, to.port).await?;
+        let names = self.names.clone().within(self.options.connect_timeout);
+        let mut addresses = names.addresses(&to.host, to.port).await?;
         self.order.sort(name, &mut addresses);
         let (stream, reached) = dial(addresses).await?;
         self.order.note(name, reached, false);

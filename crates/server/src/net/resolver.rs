@@ -4,12 +4,14 @@ use quorate_security::names::{Found, LookUps, Outcome, PATIENCE, ask_system};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// Resolves host names. Cheap to clone.
 #[derive(Clone)]
 pub struct Resolver {
     shared: Arc<LookUps<Watched>>,
+    patience: Duration,
 }
 
 #[derive(Clone, Default)]
@@ -32,13 +34,18 @@ impl Resolver {
         running_max: usize,
         look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
     ) -> Resolver {
-        Resolver { shared: LookUps::new(running_max, look_up) }
+        Resolver { shared: LookUps::new(running_max, look_up), patience: PATIENCE }
+    }
+
+    /// For callers that give up after `timeout`, and still need time to connect to a known address.
+    pub fn within(self, timeout: Duration) -> Resolver {
+        Resolver { patience: self.patience.min(timeout / 4), ..self }
     }
 
     /// The addresses of a host, to connect to it. If the lookup hangs or fails, returns those of the last successful
     /// lookup. So controllers that have been connected before need no DNS to elect a leader.
     pub async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let found = match tokio::time::timeout(PATIENCE, self.fresh(host)).await {
+        let found = match tokio::time::timeout(self.patience, self.fresh(host)).await {
             Ok(Ok(found)) => found,
             // With `myhostname` after `dns` in nsswitch.conf, a name server that is down looks like an unknown name.
             Ok(Err(error)) => self.known(host).ok_or(error)?,
@@ -73,7 +80,6 @@ impl Resolver {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-    use std::time::Duration;
 
     const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
@@ -134,6 +140,16 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(resolver.addresses("two", 1).await.unwrap(), [SocketAddr::new(HOME, 1)]);
         }
+    }
+
+    #[tokio::test]
+    async fn known_peers_are_reached_within_a_short_timeout() {
+        let ((silent, _, resolver), limit) = (name_server(), Duration::from_millis(400));
+        let resolver = resolver.within(limit);
+        let known = resolver.addresses("two", 1).await.unwrap();
+        silent.store(true, SeqCst);
+        let found = tokio::time::timeout(limit, resolver.addresses("two", 1)).await;
+        assert_eq!(found.unwrap().unwrap(), known);
     }
 
     #[tokio::test]

@@ -3,6 +3,7 @@
 //! can use.
 
 use super::memory::{Holder, Ledger, Trust};
+use super::read_turns::ReadTurns;
 use crate::driver::queue::Reply;
 use crate::driver::source::LogSource;
 use bytes::Bytes;
@@ -40,6 +41,7 @@ struct Shared {
     freed: Notify,
     voter_reads: Arc<Semaphore>,
     other_reads: Arc<Semaphore>,
+    turns: ReadTurns,
 }
 
 struct State {
@@ -171,6 +173,7 @@ impl ResponseMemory {
             freed: Notify::new(),
             voter_reads: Arc::new(Semaphore::new(VOTER_READS)),
             other_reads: Arc::new(Semaphore::new(OTHER_READS)),
+            turns: ReadTurns::default(),
         };
         ResponseMemory { shared: Arc::new(shared) }
     }
@@ -269,11 +272,16 @@ impl ResponseMemory {
             Trust::Quorum => &self.shared.voter_reads,
             Trust::Known | Trust::Stranger => &self.shared.other_reads,
         };
+        // A voter must not wait behind other readers.
+        let turn = match share.reader.trust {
+            Trust::Quorum => None,
+            Trust::Known | Trust::Stranger => self.shared.turns.wait(&fill).await,
+        };
         let place = places.clone().acquire_owned().await.map_err(io::Error::other)?;
         let source = source.clone();
         let work = tokio::task::spawn_blocking(move || {
             let filled = quorate_node_io::read_into_response(&*source, response, fill);
-            drop(place);
+            drop((place, turn));
             filled.map(|filled| (share, filled))
         });
         work.await.map_err(|error| io::Error::other(format!("a reading task died: {error}")))?
@@ -388,14 +396,15 @@ mod tests {
         let mut response = FetchResponse::default();
         response.responses.push(Default::default());
         response.responses[0].partitions.push(Default::default());
-        let fetch = || Reply {
+        let fetch = |from| Reply {
             response: AnyResponse::Fetch(response.clone()),
-            fill: DiskRead::Log { from: 0, end: 9, max_bytes: MIB as u32, generation: 0 },
+            fill: DiskRead::Log { from, end: 9, max_bytes: MIB as u32, generation: 0 },
             written: None,
             explanation: None,
         };
-        for _ in 0..3 {
-            let reading = memory.complete(&source, address(1), fetch());
+        // The third read of a place waits, and takes no thread.
+        for from in [0, 1, 1, 1, 1] {
+            let reading = memory.complete(&source, address(1), fetch(from));
             assert!(
                 tokio::time::timeout(std::time::Duration::from_millis(20), reading).await.is_err()
             );

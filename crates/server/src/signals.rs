@@ -1,0 +1,61 @@
+//! The signals that stop a server.
+
+use crate::broker::SupervisedBroker;
+use crate::driver::core::exit;
+use crate::driver::queue::CoreQueue;
+use crate::logging;
+use crate::telemetry::Telemetry;
+use quorate_node::Event;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// How long the core thread can take to end after a second stop signal.
+const LAST_CHANCE: Duration = Duration::from_secs(2);
+
+/// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A second signal ends the process
+/// within seconds.
+pub(crate) async fn shut_down_on_signal(
+    core: CoreQueue,
+    telemetry: Arc<Telemetry>,
+    broker: Option<SupervisedBroker>,
+) {
+    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
+    let [Ok(mut term), Ok(mut int), Ok(mut hup)] = kinds.map(signal) else {
+        tracing::error!(
+            "cannot install signal handlers: a stop signal will kill this process without a clean \
+             shutdown"
+        );
+        return;
+    };
+    for times in 0.. {
+        tokio::select! {
+            _ = term.recv() => {}
+            _ = int.recv() => {}
+            _ = hup.recv() => {}
+        }
+        if times == 0 {
+            tracing::info!("received a stop signal, shutting down (a leader resigns first)");
+            telemetry.stop();
+            let (core, broker) = (core.clone(), broker.clone());
+            tokio::spawn(async move {
+                if let Some(broker) = broker {
+                    broker.stop().await;
+                }
+                core.tell(Event::Shutdown);
+            });
+        } else {
+            if let Some(broker) = &broker {
+                let _ = tokio::time::timeout(LAST_CHANCE, broker.kill()).await;
+            }
+            core.fail("received a second stop signal during shutdown".to_owned(), exit::FAILED);
+            // The core thread does not react while it waits for a disk that hangs.
+            std::thread::spawn(|| {
+                std::thread::sleep(LAST_CHANCE);
+                tracing::error!("stopping at once: the shutdown did not end");
+                logging::finish();
+                std::process::exit(exit::FAILED);
+            });
+        }
+    }
+}
