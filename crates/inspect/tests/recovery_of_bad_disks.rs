@@ -64,11 +64,21 @@ fn old_disk_makes_no_majority() {
 #[test]
 fn old_disk_must_catch_up_after_new_addresses() {
     let golden = three_with_old_disk();
-    let moved = EndpointChange { id: NodeId(1), name: None, host: "new".into(), port: 9093 };
-    let found = plan(&Request { endpoints: vec![moved], ..request(&golden) }).expect("a plan");
-    execute(&found, None, "T", 1000).expect("can be written");
+    let found = plan(&with_new_address(&golden)).expect("a plan");
+    // The command ends when it saves the mark of the old disk.
+    let obstacle = golden[1].root.join(quorate_storage::COMMITTED);
+    fs::create_dir(&obstacle).expect("there is room");
+    assert!(execute(&found, None, "T", 1000).is_err());
     let is_recovering = |it: &Golden| look(it).vote.own.expect("written").recovering;
     assert_eq!(golden.each_ref().map(is_recovering), [false, true, false]);
+    let other = found.others().next().expect("a voter stays");
+    assert_eq!(inspect(&InspectOptions::of(&other.directory)).last_recovery, Some(found.epoch));
+
+    fs::remove_dir(&obstacle).expect("it is empty");
+    let again = plan(&with_new_address(&golden)).expect("a plan");
+    assert_eq!(again.refusals, []);
+    execute(&again, None, "U", 1000).expect("can be written");
+    assert_eq!(golden.each_ref().map(is_recovering), [false; 3], "it has the whole log now");
 }
 
 #[test]
@@ -451,4 +461,28 @@ fn interrupted_recovery_is_reported() {
     let golden = three();
     fs::create_dir(golden[0].dir.with_added_extension("recovering")).expect("there is room");
     assert!(look(&golden[0]).to_text().contains("a recovery has not finished"));
+}
+
+#[test]
+fn old_disk_can_stay_a_voter() {
+    let golden = three_with_old_disk();
+    let voters = Some(vec![NodeId(1), NodeId(2)]);
+    let found = plan(&Request { voters, ..request(&golden[..2]) }).expect("a plan");
+    assert_eq!(found.others().count(), 1);
+}
+
+#[test]
+fn no_log_is_given_twice() {
+    let (golden, copies) = (three(), three());
+    let refusal = |more: &[std::path::PathBuf]| {
+        let mut request = with_new_address(&golden);
+        request.directories.extend_from_slice(more);
+        plan(&request).expect_err("refused").to_string()
+    };
+    assert!(refusal(&copies.each_ref().map(|it| it.root.clone())).contains("the same voter"));
+    let done = execute(&plan(&with_new_address(&golden)).expect("a plan"), None, "T", 1000);
+    assert!(refusal(&done.expect("can be written").backups[..1]).contains("an earlier recovery"));
+    fs::remove_dir_all(&golden[1].dir).expect("can be removed");
+    std::os::unix::fs::symlink(&golden[0].dir, &golden[1].dir).expect("there is room");
+    assert!(refusal(&[]).contains("links to the same log"));
 }

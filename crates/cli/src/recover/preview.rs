@@ -210,7 +210,7 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
             plan.target().directory.display()
         )?;
     }
-    for it in plan.others() {
+    for it in plan.others().chain(plan.removed()) {
         writeln!(
             out,
             "  If {} is a copy, put its written files on the disk of node {} before you start it. Without them, it may refuse the leader.",

@@ -12,6 +12,8 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
+/// In the name of each copy, before the time.
+pub(super) const COPY_INFIX: &str = ".before-recover-";
 /// All bytes of a file.
 pub(super) const WHOLE: Range<u64> = 0..u64::MAX;
 /// The files in the directory's root that are copied in addition to the metadata log.
@@ -35,7 +37,7 @@ pub(super) fn back_up(
     let is_shared = backup_dir.is_some() && plan.candidates.len() > 1;
     let place = plan.candidates.iter().position(|other| other.directory == it.directory);
     let number = place.filter(|_| is_shared).map(|it| format!("-{}", it + 1)).unwrap_or_default();
-    let to = parent.join(format!("{name}{number}.before-recover-{stamp}"));
+    let to = parent.join(format!("{name}{number}{COPY_INFIX}{stamp}"));
     let fail = ExecuteError::io;
     fs::create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
     let real = fs::canonicalize(&parent).map_err(|e| fail("open", &parent, e))?;

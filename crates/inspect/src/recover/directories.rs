@@ -1,6 +1,8 @@
 //! Reads the directories that a recovery is given.
 
-use super::plan::{Candidate, PlanError, Request};
+use super::backup::COPY_INFIX;
+use super::new_log::real_log_dir;
+use super::plan::{Candidate, Plan, PlanError, Request};
 use crate::behind_damage;
 use crate::finding::Kind;
 use crate::inspection::{InspectOptions, Inspection, inspect};
@@ -78,6 +80,28 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
             "these directories cannot be used, and may have records that the others lack. Repair each one, or leave it out:\n{useless}"
         ))),
     }
+}
+
+/// Refuses directories that would count twice, and copies that would be changed together with their originals.
+pub(super) fn check_distinct(plan: &Plan) -> Result<(), PlanError> {
+    let is_kept_copy = |it: &Candidate| it.directory.to_string_lossy().contains(COPY_INFIX);
+    let stays = |it: &Candidate| plan.others().any(|other| other.directory == it.directory);
+    for (at, one) in plan.candidates.iter().enumerate() {
+        for two in plan.candidates[at + 1..].iter().filter(|it| it.directory != one.directory) {
+            let why = if real_log_dir(&one.directory) == real_log_dir(&two.directory) {
+                "have links to the same log. Copy each node's own log, not the link (cp -aL)"
+            } else if one.key == two.key && is_kept_copy(one) != is_kept_copy(two) {
+                "belong to the same node, and one is the copy that an earlier recovery has kept. Leave that one out"
+            } else if one.key.id == two.key.id && stays(one) && stays(two) {
+                "belong to the same voter, and both would be changed. Give only the newer one"
+            } else {
+                continue;
+            };
+            let (one, two) = (one.directory.display(), two.directory.display());
+            return Err(PlanError::Wrong(format!("{one} and {two} {why}")));
+        }
+    }
+    Ok(())
 }
 
 /// Inspects a directory, and keeps as much of its log as possible.

@@ -114,14 +114,17 @@ pub fn execute(
     // Save the votes first. From here on, none of these voters votes in an epoch below the new one.
     for (it, new) in &logs {
         // The marks that show a voter's lost records are replaced below, and the command may end before its log is.
-        let is_other = it.directory != plan.target().directory;
-        save_vote(&disk, &it.directory, new.dir(), plan, is_other && !is_whole(it))?;
+        save_vote(&disk, &it.directory, new.dir(), plan, !is_whole(it))?;
+        prepare_mark(&disk, &it.directory, plan)?;
     }
     for (it, new) in logs {
-        prepare_mark(&disk, &it.directory, plan)?;
         new.put_in_place().map_err(|error| error.with_backup(&done.backups[0]))?;
         // The kept log counts as committed from now on, and nothing after it.
         mark_committed(&disk, &it.directory, plan.end, plan.epoch)?;
+        if !is_whole(it) {
+            // Now it has every record of the recovered quorum.
+            save_vote(&disk, &it.directory, &it.directory.join(METADATA_DIR), plan, false)?;
+        }
         done.written.extend([METADATA_DIR, VOTE, COMMITTED].map(|name| it.directory.join(name)));
     }
     // Last: if the recovery is interrupted before its end, the old voters must still be able to elect a leader.
@@ -161,8 +164,10 @@ fn prepare_mark(disk: &Arc<dyn Disk>, root: &Path, plan: &Plan) -> Result<(), Ex
     let store = CommittedStore::new(disk.clone(), root);
     // With a higher offset, the new log would look as if its end were lost. A damaged mark is replaced.
     let old = store.load().ok().flatten().filter(|it| it.end.offset <= plan.end.offset);
-    // Without this field, the next start takes the last epoch of the log that it finds.
-    Ok(store.save(CommittedMark { last_recovery: None, ..old.unwrap_or_default() })?)
+    // Without this field, the next start takes the last epoch of the log that it finds. The other voters get their logs after the
+    // target. Until then, the field shows that this recovery has compared their logs, and has not left them behind.
+    let last_recovery = (root != plan.target().directory).then_some(plan.epoch);
+    Ok(store.save(CommittedMark { last_recovery, ..old.unwrap_or_default() })?)
 }
 
 fn mark_committed(

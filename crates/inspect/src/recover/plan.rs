@@ -1,7 +1,7 @@
 //! Plans a recovery: chooses the log, the voters and the epoch, and lists the reasons against it.
 
 use super::bump::CounterBumps;
-use super::directories::read_all;
+use super::directories::{check_distinct, read_all};
 use super::other_logs::{compare, why_outdated};
 use crate::finding::{Kind, Severity};
 use crate::inspection::Inspection;
@@ -270,14 +270,17 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
             }
         }
     }
-    let has_directory = |id: &&NodeId| here.contains(id) || **id == candidates[target].key.id;
+    let has_directory = |id: &&NodeId| {
+        let gets_log = |it: &Candidate| it.key.id == **id && it.is_voter && !it.is_empty();
+        candidates.iter().any(gets_log) || **id == candidates[target].key.id
+    };
     let ids = new_voters.ids();
     let can_elect = ids.iter().filter(has_directory).count() > ids.len() / 2;
     if !(has_majority && can_elect)
         && let Some(absent) = request.voters.iter().flatten().find(|id| !has_directory(id))
     {
         return Err(PlanError::Wrong(format!(
-            "--voters names node {absent}, but not its directory. If that node has its old log, it will not follow the recovered one, \
+            "--voters names node {absent}, but not its directory, or an empty one. If that node has its old log, it will not follow the recovered one, \
              and there may be no leader. Name its directory too, or recover without it: it can be added again when there is a \
              leader, with `quorate quorum replace-controller`"
         )));
@@ -298,6 +301,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
         new_voters,
         candidates,
     };
+    check_distinct(&plan)?;
     judge(request, &mut plan);
     Ok(plan)
 }
