@@ -74,6 +74,29 @@ fn reports_of_brokers_count_the_replicas() {
 }
 
 #[test]
+fn report_during_a_fencing_changes_only_the_partitions_that_it_gets_results_for() {
+    use alter_partition_request::{PartitionData, TopicData};
+    let (mut world, topic_id, broker_epoch) = with_wide_topic();
+    let fence = BrokerHeartbeatRequest {
+        broker_id: 100,
+        broker_epoch,
+        want_fence: true,
+        ..Default::default()
+    };
+    world.send(fence.into());
+    world.take_records();
+    let partitions = (0..200)
+        .rev()
+        .map(|partition_index| PartitionData { partition_index, ..Default::default() });
+    let topics =
+        vec![TopicData { topic_id, partitions: partitions.collect(), ..Default::default() }];
+    world.send(
+        AlterPartitionRequest { broker_id: 100, broker_epoch, topics, ..Default::default() }.into(),
+    );
+    assert_eq!(world.take_records().len(), 100);
+}
+
+#[test]
 fn values_that_are_read_for_each_topic_cannot_be_padded() {
     use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let mut world = World::active(30);

@@ -68,6 +68,8 @@ pub(crate) struct Progress {
     pub begin_epoch_at: Time,
     /// Until then, a voter may be receiving a large response instead of fetching (`slow_links.rs`).
     pub receives_until: Time,
+    /// When it first said so with this end of its log.
+    pub receives_since: Option<(Time, Option<Offset>)>,
     /// The highest offset that it has acknowledged in this leader's term.
     pub acknowledged: Offset,
     /// When the log last reported that it had fallen back below that.
@@ -90,6 +92,7 @@ impl Progress {
             last_caught_up: None,
             begin_epoch_at: now,
             receives_until: now,
+            receives_since: None,
             acknowledged: 0,
             fell_back: None,
             claims: BTreeMap::new(),

@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// In the response to BeginQuorumEpoch, without content: a response of this leader is arriving.
 const RECEIVING: u32 = 20_488;
+/// How long that counts while the voter's log does not grow. A server gives up a response after 30 s and starts again. By then,
+/// a leader whose own link is too slow must have resigned.
+const RECEIVING_MAX: Duration = Duration::from_secs(20);
 
 /// Smaller batches need no more time than any other response to a fetch.
 const LARGE_BATCH_BYTES: usize = 1024 * 1024;
@@ -85,7 +88,12 @@ impl AsLeader<'_> {
 
     /// A voter has accepted BeginQuorumEpoch at its own address. This acknowledges no record.
     pub(crate) fn note_receiving(&mut self, now: Time, voter: NodeId, response: &UnknownTags) {
-        if response.iter().any(|(tag, _)| tag == RECEIVING) {
+        let progress = self.state_mut().and_then(|it| it.voters.get_mut(&voter));
+        let is_receiving = response.iter().any(|(tag, _)| tag == RECEIVING);
+        let Some(progress) = progress.filter(|_| is_receiving) else { return };
+        progress.receives_since.take_if(|(_, end)| *end != progress.end);
+        let (since, _) = *progress.receives_since.get_or_insert((now, progress.end));
+        if now.since(since) < RECEIVING_MAX {
             // The next call shares the busy link.
             let extra = self.config.fetch_timeout;
             self.allow_time_for_response(now, voter, extra);

@@ -270,6 +270,16 @@ fn voter_with_longer_log_lets_a_candidate_finish() {
 /// The leader does not know the size of a batch that an earlier leader wrote, nor who fetches one to compare it.
 #[test]
 fn voter_that_still_receives_keeps_its_leader_in_office() {
+    assert!((10..16).contains(&seconds_in_office(10)));
+}
+
+#[test]
+fn leader_whose_response_never_arrives_resigns() {
+    assert!((20..28).contains(&seconds_in_office(100)));
+}
+
+/// The only other voter that runs receives one response for this long.
+fn seconds_in_office(receiving_seconds: u64) -> u64 {
     let (mut follower, fetch) = following();
     let mut leader = replica(epoch(4));
     let mut actions = leader.lead();
@@ -282,7 +292,7 @@ fn voter_that_still_receives_keeps_its_leader_in_office() {
             if id != NodeId(2) {
                 continue;
             }
-            if leader.ms < start + 20_000 {
+            if leader.ms < start + receiving_seconds * 1000 {
                 follower.step(Event::ResponseArriving { rpc: fetch });
             } else {
                 follower = following().0;
@@ -300,6 +310,6 @@ fn voter_that_still_receives_keeps_its_leader_in_office() {
         }
         actions = leader.timeout();
     }
-    assert!((20_000..26_000).contains(&(leader.ms - start)), "{} ms", leader.ms - start);
     assert_eq!(leader.raft.high_watermark(), None);
+    (leader.ms - start) / 1000
 }

@@ -203,7 +203,8 @@ pub fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError>
 pub(crate) fn remove_deleted_copies(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
     for name in disk.list(root).at("list", root)? {
         if name.starts_with("quorate.") && name.ends_with(".deleted") {
-            remove_if_there(disk, &root.join(name))?;
+            // Nothing reads the file, so it must not prevent a start.
+            let _ = disk.remove(&root.join(name));
         }
     }
     Ok(())

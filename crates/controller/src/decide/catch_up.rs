@@ -3,7 +3,7 @@
 use crate::cluster_view::{ClusterView, ElectionConfigCache, TopicElectionConfig, push_all};
 use crate::decide::broker_changes::{Known, departure_change, first_leader};
 use crate::leaving::{Departure, Rank};
-use crate::request_size::REPORTED_MAX;
+use crate::request_size::{REPORTED_MAX, charge};
 use crate::{Draft, Env};
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::{Image, Partition};
@@ -94,18 +94,20 @@ pub(crate) fn catch_up_for(
 /// the other requests are refused if they are too large.
 fn named_partitions(image: &Image, request: &ControllerRequest) -> BTreeSet<(Uuid, i32)> {
     let id = |name: &str| image.topics.by_name(name).map_or(Uuid::ZERO, |it| it.id);
+    let mut left = REPORTED_MAX;
+    let is_decided = |it: &(Uuid, i32)| charge(&mut left, image, it.0, it.1).is_some();
     match request {
         ControllerRequest::AlterPartition(it) => {
             let topics = it.topics.iter();
             let all =
                 topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p.partition_index)));
-            all.take(REPORTED_MAX).collect()
+            all.take_while(is_decided).collect()
         }
         ControllerRequest::AssignReplicasToDirs(it) => {
             let topics = it.directories.iter().flat_map(|it| &it.topics);
             let all =
                 topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p.partition_index)));
-            all.take(REPORTED_MAX).collect()
+            all.take_while(is_decided).collect()
         }
         ControllerRequest::AlterPartitionReassignments(it) => {
             let topics = it.topics.iter().map(|it| (id(&it.name), &it.partitions));
