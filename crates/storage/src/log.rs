@@ -269,8 +269,9 @@ impl LogWriter {
         let mut removed = 0;
         // From the start. Each removal is durable before the next one, so a crash leaves no gap.
         while shared.segments.get(1).is_some_and(|next| next.base_offset <= offset) {
-            let segment = shared.segments.remove(0);
-            self.remove_segment(Some(segment))?;
+            // If that fails, the next cleanup must begin with the same file.
+            remove_if_there(self.disk.as_ref(), &shared.segments[0].path)?;
+            self.finish_removal(&shared.segments.remove(0).path)?;
             removed += 1;
         }
         drop(shared);
@@ -342,6 +343,11 @@ impl LogWriter {
 
     fn remove_segment_files(&self, path: &Path) -> Result<(), StorageError> {
         remove_if_there(self.disk.as_ref(), path)?;
+        self.finish_removal(path)
+    }
+
+    /// Removes the files that Kafka kept for a removed segment, and makes all that durable.
+    fn finish_removal(&self, path: &Path) -> Result<(), StorageError> {
         for suffix in COMPANION_SUFFIXES {
             remove_if_there(self.disk.as_ref(), &path.with_extension(suffix))?;
         }
@@ -361,6 +367,11 @@ impl LogWriter {
 }
 
 impl LogReader {
+    /// The number of segments. Each is an open file. Waits while the disk removes one.
+    pub fn segment_count(&self) -> usize {
+        read_lock(&self.shared).segments.len()
+    }
+
     /// First offset of the log.
     pub fn log_start(&self) -> Offset {
         read_lock(&self.shared).log_start

@@ -384,3 +384,18 @@ fn log_without_vote_and_mark_has_to_catch_up() {
         assert!(open(temp.path()).election.recovering, "at the {start} start");
     }
 }
+
+#[test]
+fn failed_deletion_leaves_no_gap() {
+    let home = tempfile::tempdir().expect("created");
+    let mut node = with_three_batches(home.path());
+    let dir = home.path().join(METADATA_DIR);
+    let (first, aside) =
+        (dir.join(quorate_storage::segment_file_name(0)), home.path().join("aside"));
+    // A folder cannot be removed as a file.
+    fs::rename(&first, &aside).and_then(|()| fs::create_dir(&first)).expect("moved");
+    assert!(node.log.advance_start(1).is_err());
+    fs::remove_dir(&first).and_then(|()| fs::rename(&aside, &first)).expect("moved back");
+    node.log.advance_start(2).expect("the disk works again");
+    assert_eq!(quorate_storage::segments_in(&FileDisk, &dir).expect("readable"), [2]);
+}
