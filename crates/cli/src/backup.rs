@@ -8,6 +8,8 @@ use clap::Command;
 use quorate_base::Offset;
 use quorate_client::LiveLog;
 use quorate_shadow::{HistoryRetention, Mirror, Shadow};
+use std::fs;
+use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -31,8 +33,8 @@ pub fn command() -> Command {
             option(
                 "keep",
                 "DURATION",
-                "How far back a restore may go [default: 7d]. Older snapshots and log segments are removed, never the last \
-                 snapshot",
+                "How far back a restore may go [default: the last value for this DIR, or 7d]. Older snapshots and log \
+                 segments are removed, never the last snapshot",
             ),
             option("cluster-id", "ID", "Needed only with controllers older than Kafka 3.7"),
         ])
@@ -53,7 +55,7 @@ const WARN_AGAIN: Duration = Duration::from_secs(60);
 /// Runs `quorate backup`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let dir = parsed.value("to").ok_or_else(|| Failure::usage("argument --to is required"))?;
-    let keep = parsed.value("keep").map(arguments::duration).transpose()?.unwrap_or(KEEP);
+    let keep = parsed.value("keep").map(arguments::duration).transpose()?;
     let run_for = parsed.value("duration").map(arguments::duration).transpose()?;
     let until = run_for.and_then(|it| Instant::now().checked_add(it));
     let stop = arguments::stop_on_signals()?;
@@ -61,6 +63,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let cluster_id = cluster.cluster_id.clone().unwrap_or_default();
     let mirror = Mirror::open(Path::new(dir), &cluster_id, "backup", seed()?, wall_ms())?;
     let cluster = quorums::choose(&mirror, cluster)?;
+    let keep = remember_keep(mirror.dir(), keep)?;
     let mut backup = Backup {
         source: mirror.follow(cluster)?,
         shadow: Shadow::open(mirror, None, HistoryRetention::Duration(keep))?,
@@ -112,6 +115,32 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     Err(Failure::failed(format!(
         "the backup in {dir} ends at {end}, and may lack later changes: {why}"
     )))
+}
+
+/// Saves the value of `--keep`, or returns the saved one. A run by hand must not delete what the regular runs keep.
+fn remember_keep(dir: &Path, given: Option<Duration>) -> Result<Duration, Failure> {
+    let path = dir.join("quorate.keep");
+    let saved = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Some(KEEP),
+        text => text.ok().and_then(|it| arguments::duration(it.trim()).ok()),
+    };
+    let unreadable = || Failure::failed(format!("cannot read {}: add --keep", path.display()));
+    let keep = given.or(saved).ok_or_else(unreadable)?;
+    let save = || {
+        let new = path.with_added_extension("tmp");
+        let mut file = fs::File::create(&new)?;
+        writeln!(file, "{}s", keep.as_secs())?;
+        file.sync_all()?;
+        fs::rename(new, &path)?;
+        fs::File::open(dir)?.sync_all()
+    };
+    // On a full disk, a shorter time must still make room.
+    if saved != Some(keep)
+        && let Err(error) = save()
+    {
+        eprintln!("WARNING: cannot write {}: {error}. Give --keep to each run", path.display());
+    }
+    Ok(keep)
 }
 
 /// A time in which no leader responds.
@@ -186,4 +215,15 @@ impl Backup {
         }
         Ok(())
     }
+}
+
+#[cfg(test)]
+#[test]
+fn run_without_keep_uses_the_last_value() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |given| remember_keep(dir.path(), given).ok();
+    let (week, month) = (Some(KEEP), Some(KEEP * 4));
+    assert_eq!([None, month, None, week, None].map(run), [week, month, month, week, week]);
+    fs::write(dir.path().join("quorate.keep"), "").unwrap();
+    assert_eq!([None, month, None].map(run), [None, month, month]);
 }

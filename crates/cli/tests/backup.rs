@@ -237,3 +237,21 @@ fn restored_directory_is_explained_before_its_first_start() {
     quorate(&["explain", "--dir", &new.dir().display().to_string(), "partitions"])
         .assert_out(0, "as of offset 1000000");
 }
+
+#[test]
+fn own_clock_that_is_ahead_starts_no_segments() {
+    let (node, server) = lone_quorum(1);
+    let own_ms = quorate_server::driver::clock::wall_ms() + 30 * 24 * 3600 * 1000;
+    let to = node.dir().with_file_name("backup");
+    let mut mirror = Mirror::open(&to, "cluster-A", "backup", 1, own_ms).unwrap();
+    let options = LiveOptions::anonymous(vec![server.await_active()], LiveOptions::client());
+    let mut source = mirror.follow(options).unwrap();
+    for _ in 0..2 {
+        let end = mirror.reader().log_end();
+        wait_for("the copy grows", || {
+            mirror.step(&mut source, own_ms).unwrap();
+            (mirror.reader().log_end() > end).then_some(())
+        });
+    }
+    assert_eq!(mirror.reader().segment_count(), 1);
+}

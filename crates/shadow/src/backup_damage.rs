@@ -170,6 +170,25 @@ mod tests {
     }
 
     #[test]
+    fn backup_continues_after_pages_were_written_out_of_order() {
+        let home = tempfile::tempdir().unwrap();
+        let (last, _) = write_backup(home.path()).pop().unwrap();
+        let later = encode_data_batch(10, 1, 1, &[bytes::Bytes::from_static(NO_OP)]);
+        fs::write(&last, [&fs::read(&last).unwrap()[..], &[0; 99], &later].concat()).unwrap();
+        let mirror = crate::Mirror::open(home.path(), "own", "backup", 1, 1).unwrap();
+        assert_eq!(mirror.reader().log_end(), 9);
+    }
+
+    #[test]
+    fn shadow_does_not_take_over_a_backup() {
+        let home = tempfile::tempdir().unwrap();
+        let open = |purpose| crate::Mirror::open(home.path(), "own", purpose, 1, 1).map(drop);
+        open("backup").unwrap();
+        assert!(open("shadow").unwrap_err().to_string().contains("would delete its history"));
+        open("backup").unwrap();
+    }
+
+    #[test]
     fn bad_byte_costs_only_records_that_no_other_file_has() {
         let home = tempfile::tempdir().unwrap();
         for (path, base) in write_backup(home.path()) {

@@ -29,6 +29,9 @@ const PENDING_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The committed offset is saved at most this often.
 const MARK_INTERVAL_MS: u64 = 1000;
 
+/// The purpose of a copy whose history must be kept.
+const BACKUP: &str = "backup";
+
 /// The result of one step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
@@ -114,11 +117,14 @@ impl Mirror {
         let newest = snapshots.newest()?;
         let committed = CommittedStore::new(disk.clone(), dir);
         // A damaged mark is replaced.
-        let marked = committed.load().ok().flatten().map(|it| it.end).unwrap_or_default();
-        if let Some(id) = newest.filter(|_| purpose == "backup" && marked.offset > 0) {
+        let mark = committed.load().ok().flatten();
+        let marked = mark.as_ref().map(|it| it.end).unwrap_or_default();
+        if let Some(id) = newest.filter(|_| purpose == BACKUP && marked.offset > 0) {
             check_own_snapshot(dir, &snapshots, id, cluster_id, marked)?;
         }
-        let (mut log, _) = open_log(&disk, &metadata, LOG, newest, None)?;
+        // A lost end is fetched again, even below the mark. Only the mark shows that a hole comes from a power cut.
+        let (mut log, _) = open_log(&disk, &metadata, LOG, newest, None)
+            .or_else(|_| open_log(&disk, &metadata, LOG, newest, mark.as_ref()))?;
         log.remember_identity(dir.join(COPY_MANIFEST))?;
         let reader = log.reader();
         let mut mirror = Mirror {
@@ -208,7 +214,7 @@ impl Mirror {
             }
         }
         self.high_watermark = source.high_watermark();
-        let step = self.commit(now_ms)?;
+        let step = self.commit()?;
         if now_ms.saturating_sub(self.marked.0).unsigned_abs() >= MARK_INTERVAL_MS {
             self.marked.0 = now_ms;
             self.mark_committed()?;
@@ -289,20 +295,22 @@ impl Mirror {
     }
 
     /// Writes the waiting batches that are now committed.
-    fn commit(&mut self, now_ms: i64) -> Result<Step, ShadowError> {
+    fn commit(&mut self) -> Result<Step, ShadowError> {
         let high_watermark = self.high_watermark.unwrap_or(0);
-        let mut len = 0;
+        let (mut len, mut written_ms) = (0, 0);
         while let Ok(header) = BatchHeader::parse(&self.pending[len..]) {
             if header.end_offset() > high_watermark {
                 break;
             }
             len += header.size();
+            // The age of a segment counts by the leader's clock.
+            written_ms = header.max_timestamp;
         }
         if len == 0 {
             return Ok(Step::Idle);
         }
         let from = self.reader.log_end();
-        self.log.append(&self.pending.split_to(len).freeze(), now_ms)?;
+        self.log.append(&self.pending.split_to(len).freeze(), written_ms)?;
         let to = self.log.sync()?;
         Ok(Step::Appended { from, to })
     }
@@ -386,7 +394,11 @@ fn adopt(
 ) -> Result<(), ShadowError> {
     let refused = |why: String| ShadowError::NotAMirror { dir: dir.to_owned(), why };
     if let Some(known) = mirrored_cluster(dir)? {
+        let is_backup = manifest(dir)?.is_some_and(|it| it["purpose"] == BACKUP);
         return match known == cluster_id {
+            true if is_backup && purpose != BACKUP => Err(refused(format!(
+                "it is a backup, and `quorate {purpose}` would delete its history; give another directory"
+            ))),
             true => Ok(()),
             false => Err(refused(format!(
                 "it is a copy of cluster {known}, and {cluster_id} answers; give another directory"
@@ -419,19 +431,22 @@ fn adopt(
     disk.sync_dir(dir).map_err(|source| storage_at(dir, source))
 }
 
+/// The content of `mirror.json`, if there is that file. Null if it is damaged.
+fn manifest(dir: &Path) -> Result<Option<serde_json::Value>, ShadowError> {
+    let path = dir.join(COPY_MANIFEST);
+    match std::fs::read_to_string(&path) {
+        Ok(text) => Ok(Some(serde_json::from_str(&text).unwrap_or_default())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(storage_at(&path, source)),
+    }
+}
+
 /// The cluster of a copy. `None` if the directory is not a copy.
 pub fn mirrored_cluster(dir: &Path) -> Result<Option<String>, ShadowError> {
-    let path = dir.join(COPY_MANIFEST);
-    let text = match std::fs::read_to_string(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(storage_at(&path, source)),
-    };
-    let parsed: Option<serde_json::Value> = serde_json::from_str(&text).ok();
-    let known = parsed.as_ref().and_then(|it| it["cluster_id"].as_str());
+    let Some(manifest) = manifest(dir)? else { return Ok(None) };
     let unreadable = || ShadowError::NotAMirror {
         dir: dir.to_owned(),
         why: format!("{COPY_MANIFEST} names no cluster_id"),
     };
-    known.map(|it| Some(it.to_owned())).ok_or_else(unreadable)
+    manifest["cluster_id"].as_str().map(|it| Some(it.to_owned())).ok_or_else(unreadable)
 }
