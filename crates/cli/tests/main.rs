@@ -14,6 +14,7 @@ mod documents;
 mod dump;
 mod explain;
 mod first_day;
+mod first_start;
 mod fsck;
 mod going_back;
 mod history;

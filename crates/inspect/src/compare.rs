@@ -118,6 +118,9 @@ impl Source {
                 let problems = found.findings.iter().filter(|it| it.severity().is_problem());
                 let problems: Vec<String> =
                     problems.map(|it| format!("{} ({})", it.kind.text().what, it.place)).collect();
+                if offset.is_none() && found.is_image_cut_short() {
+                    return Err(unusable(problems.join("; ")));
+                }
                 let start = found.log.start;
                 found.log.image.ok_or_else(|| match offset.filter(|it| *it < start) {
                     Some(wanted) => CompareError::OutOfReach {

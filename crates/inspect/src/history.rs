@@ -36,7 +36,7 @@ fn metadata_dir(dir: &Path) -> PathBuf {
 }
 
 /// Reports the log of a node's directory, which may be in use. Starts at the first record or at the oldest usable
-/// snapshot. If an incomplete batch ends the log early, returns the reason.
+/// snapshot. If a gap or an incomplete batch ends the log early, returns the reason.
 pub fn read_directory(
     dir: &Path,
     report: &mut dyn FnMut(LogEvent),
@@ -70,6 +70,13 @@ pub fn read_directory(
         loop {
             let broken = match reader.next() {
                 Next::Batch(batch) => {
+                    let (due, found) = (replay.applied().offset, batch.base_offset());
+                    if found > due {
+                        let file = path.display();
+                        return Ok(Some(format!(
+                            "offsets {due} to {found} are missing before {file}"
+                        )));
+                    }
                     let applied = replay.apply(&batch, Offset::MAX, Some(&mut events));
                     events.drain(..).for_each(&mut *report);
                     applied.map_err(|error| unusable(error.to_string()))?;

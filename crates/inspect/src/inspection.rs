@@ -139,6 +139,15 @@ impl Inspection {
         self.committed.map_or(snapshot, |it| it.offset.max(snapshot))
     }
 
+    /// Whether damage or a missing file keeps the image from reaching the end of what this node had.
+    pub fn is_image_cut_short(&self) -> bool {
+        let starts = self.log.segments.iter().map(|it| it.base_offset);
+        let end = starts.fold(self.log_end().offset.max(self.committed_end()), Offset::max);
+        let is_short = self.log.image.as_ref().is_some_and(|it| it.at.offset < end);
+        (is_short || self.log.damaged.is_some())
+            && self.findings.iter().any(|it| it.severity().is_problem())
+    }
+
     /// Whether `quorate.committed` was deleted or damaged. Quorate saves it before its first vote.
     fn has_lost_mark(&self) -> bool {
         self.committed.is_none() && self.vote.own.as_ref().is_some_and(|vote| vote.epoch > 0)

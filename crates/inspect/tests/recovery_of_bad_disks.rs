@@ -349,7 +349,12 @@ fn mistyped_address_is_corrected_with_the_same_directories() {
         plan(&Request { endpoints: vec![change], ..request(&golden) }).expect("a plan")
     };
     let first = moving_to("mistyped");
-    execute(&first, None, "T", 1000).expect("can be written");
+    let done = execute(&first, None, "T", 1000).expect("can be written");
+    // One voter did not get its log, because the command was interrupted.
+    let unfinished =
+        first.others().next().expect("a voter stays").directory.join("__cluster_metadata-0");
+    fs::remove_dir_all(&unfinished).expect("can be removed");
+    fs::rename(done.backups[1].join("__cluster_metadata-0"), unfinished).expect("can be moved");
     let second = moving_to("right");
     assert_eq!((second.refusals, second.may_lose), (vec![], vec![]));
 }
@@ -485,4 +490,18 @@ fn no_log_is_given_twice() {
     fs::remove_dir_all(&golden[1].dir).expect("can be removed");
     std::os::unix::fs::symlink(&golden[0].dir, &golden[1].dir).expect("there is room");
     assert!(refusal(&[]).contains("links to the same log"));
+}
+
+#[test]
+fn history_and_diff_report_a_missing_segment() {
+    let [golden, ..] = three();
+    let log = read_log(&golden);
+    write_segment(&golden, &log[..5]);
+    write_segment(&golden, &log[7..]);
+    let damage =
+        quorate_inspect::history::read_directory(&golden.root, &mut drop).expect("it begins well");
+    assert!(damage.is_some_and(|it| it.contains("are missing")));
+    let source = quorate_inspect::Source::Directory(golden.root.clone());
+    assert!(source.load(None, Default::default()).is_err());
+    assert!(source.load(Some(log[5].base_offset()), Default::default()).is_ok());
 }

@@ -279,7 +279,7 @@ fn old_log_is_copied_to_a_new_disk() -> TestResult<()> {
     for id in [wrong, other] {
         site.quorum.controller(id).start()?;
     }
-    site.await_log(wrong, "will not vote until")?;
+    site.await_log(wrong, "this voter has a new disk")?;
     site.quorum.controller(leader).start()?;
     site.change(&ALL, 1)?;
     site.await_all_changes(&ALL)?;

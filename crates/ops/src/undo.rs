@@ -4,7 +4,8 @@ use crate::changes::{different, quota_key};
 use crate::names::{self, printable};
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::{
-    ConfigResource, ConfigResourceKind, Image, Partition, StandardAcl, Str, may_delete_records,
+    ConfigResource, ConfigResourceKind, Image, Partition, ScramMechanism, StandardAcl, Str,
+    may_delete_records,
 };
 use quorate_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use quorate_protocol::messages::alter_partition_reassignments_request::{
@@ -122,6 +123,14 @@ impl Plan {
                 AnyRequest::CreateAcls(CreateAclsRequest { creations, ..Default::default() })
             })
         };
+        // A request may name each user only once.
+        let delete_credentials = |mechanism: ScramMechanism| {
+            let mut deletions = self.credentials.clone();
+            deletions.retain(|it| it.mechanism == mechanism as i8);
+            let request = AlterUserScramCredentialsRequest { deletions, ..Default::default() };
+            (!request.deletions.is_empty())
+                .then_some(AnyRequest::AlterUserScramCredentials(request))
+        };
         let all = [
             (!topics.is_empty()).then(|| {
                 AnyRequest::AlterPartitionReassignments(AlterPartitionReassignmentsRequest {
@@ -144,12 +153,8 @@ impl Plan {
                     ..Default::default()
                 })
             }),
-            (!self.credentials.is_empty()).then(|| {
-                AnyRequest::AlterUserScramCredentials(AlterUserScramCredentialsRequest {
-                    deletions: self.credentials.clone(),
-                    ..Default::default()
-                })
-            }),
+            delete_credentials(ScramMechanism::Sha256),
+            delete_credentials(ScramMechanism::Sha512),
             create(denying),
             (!self.acls_to_delete.is_empty()).then(|| {
                 let filters = self.acls_to_delete.clone();
@@ -511,4 +516,20 @@ fn acl_name(acl: &StandardAcl) -> String {
         acl.resource_name,
         names::acl_pattern(acl.pattern_type)
     )
+}
+
+#[cfg(test)]
+#[test]
+fn credentials_of_one_user_are_deleted_in_two_requests() {
+    let deletion = |mechanism| ScramCredentialDeletion {
+        name: "alice".into(),
+        mechanism,
+        ..Default::default()
+    };
+    let plan = Plan { credentials: vec![deletion(1), deletion(2)], ..Plan::default() };
+    let deleted = plan.requests().into_iter().map(|it| match it {
+        AnyRequest::AlterUserScramCredentials(it) => it.deletions,
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(Vec::from_iter(deleted), [[deletion(1)], [deletion(2)]]);
 }

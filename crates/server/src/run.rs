@@ -420,6 +420,7 @@ impl Server {
             &config.network,
             config.node_id,
             image_seen.clone(),
+            telemetry.segments.clone(),
         );
         let members = {
             let _runtime = runtimes.listeners.enter();

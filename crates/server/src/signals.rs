@@ -20,8 +20,9 @@ pub(crate) async fn shut_down_on_signal(
     telemetry: Arc<Telemetry>,
     broker: Option<SupervisedBroker>,
 ) {
-    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
-    let [Ok(mut term), Ok(mut int), Ok(mut hup)] = kinds.map(signal) else {
+    let kinds = [SignalKind::terminate(), SignalKind::interrupt()];
+    let mut hup = if is_hangup_ignored() { None } else { signal(SignalKind::hangup()).ok() };
+    let [Ok(mut term), Ok(mut int)] = kinds.map(signal) else {
         tracing::error!(
             "cannot install signal handlers: a stop signal will kill this process without a clean \
              shutdown"
@@ -32,7 +33,7 @@ pub(crate) async fn shut_down_on_signal(
         tokio::select! {
             _ = term.recv() => {}
             _ = int.recv() => {}
-            _ = hup.recv() => {}
+            Some(()) = async { hup.as_mut()?.recv().await } => {}
         }
         if times == 0 {
             tracing::info!("received a stop signal, shutting down (a leader resigns first)");
@@ -58,4 +59,12 @@ pub(crate) async fn shut_down_on_signal(
             });
         }
     }
+}
+
+/// `nohup` starts a process that way, and a handler would undo it.
+fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|it| it.strip_prefix("SigIgn:"));
+    // SIGHUP has the lowest bit.
+    ignored.and_then(|it| u64::from_str_radix(it.trim(), 16).ok()).is_some_and(|it| it & 1 == 1)
 }

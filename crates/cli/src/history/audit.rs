@@ -5,7 +5,7 @@ use quorate_ops::history::Audit;
 use quorate_server::audit::file::audit_files;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
@@ -14,8 +14,8 @@ use std::path::PathBuf;
 pub struct Audits {
     places: Vec<PathBuf>,
     gathered: Option<Gathered>,
-    /// By device and inode, because files are renamed when they are closed.
-    read: BTreeMap<(u64, u64), u64>,
+    /// By device and inode, because files are renamed when they are closed. And by first line, because inodes are used again.
+    read: BTreeMap<(u64, u64, Vec<u8>), u64>,
     /// What was read.
     pub audit: Audit,
 }
@@ -52,7 +52,12 @@ impl Audits {
     fn read_file(&mut self, path: &PathBuf) -> io::Result<()> {
         let mut file = File::open(path)?;
         let metadata = file.metadata()?;
-        let key = (metadata.dev(), metadata.ino());
+        let mut first_line = Vec::new();
+        BufReader::new(&file).read_until(b'\n', &mut first_line)?;
+        if !first_line.ends_with(b"\n") {
+            return Ok(());
+        }
+        let key = (metadata.dev(), metadata.ino(), first_line);
         let from = self.read.get(&key).copied().unwrap_or(0);
         if metadata.len() <= from {
             return Ok(());
@@ -93,5 +98,9 @@ mod tests {
         assert_eq!((audits.audit.take_others().len(), audits.audit.unreadable), (2, 1));
         audits.read_on().unwrap();
         assert_eq!(audits.audit.take_others().len(), 0);
+        // A new file gets the inode of a deleted one.
+        std::fs::write(&current, denied.replace("123Z", "456Z")).unwrap();
+        audits.read_on().unwrap();
+        assert_eq!(audits.audit.take_others().len(), 1);
     }
 }

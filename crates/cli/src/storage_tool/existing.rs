@@ -35,7 +35,11 @@ pub fn check(
             all.iter().map(|it| it.key).find(|key| key.id == config.node_id)
         }
     };
-    let begins_alone = matches!(voters, InitialVoters::Standalone { .. });
+    let begins_alone = match voters {
+        InitialVoters::None => false,
+        InitialVoters::Standalone { .. } => true,
+        InitialVoters::Explicit(all) => all.len() == 1,
+    };
     let others = peers::others(file, config)?;
     let client = Options { client_id: "quorate-format".to_owned(), ..Options::default() };
     let asked: Vec<String> = others.iter().map(|it| it.address.clone()).collect();

@@ -73,15 +73,14 @@ impl State {
 
     fn of_directory(dir: &Path) -> Result<State, Failure> {
         let found = inspect(&InspectOptions::of(dir));
-        let end = found.log_end().offset.max(found.committed_end());
+        let is_cut_short = found.is_image_cut_short();
         let Some(loaded) = found.log.image else {
             return Err(Failure::failed(format!(
                 "no metadata can be read from {}; `quorate fsck` says why",
                 dir.display()
             )));
         };
-        let ends_early = found.log.damaged.is_some() || loaded.at.offset < end;
-        if ends_early && found.findings.iter().any(|it| it.severity().is_problem()) {
+        if is_cut_short {
             return Err(Failure::failed(format!(
                 "the log in {} can be read only up to {}, so the answer would ignore later changes; `quorate fsck` says why",
                 dir.display(),

@@ -197,6 +197,14 @@ impl Node {
         self.spawn(settings).await_line(self.id)
     }
 
+    /// Starts a server as `nohup quorate server` does.
+    pub fn start_with_nohup(&self, id: i32) -> Server {
+        let mut command = Command::new("nohup");
+        command.arg(binary().get_program()).args(self.server_args());
+        let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        Server { child: child.expect("nohup runs"), ready: String::new() }.await_line(id)
+    }
+
     /// Starts a server that may never print its ready line.
     pub fn spawn(&self, settings: &[String]) -> Server {
         let overrides = settings.iter().flat_map(|it| ["--override".to_owned(), it.clone()]);

@@ -227,6 +227,7 @@ fn work(
 ) -> Result<Option<Box<MemoryCopy>>, StorageError> {
     let mut next = None;
     loop {
+        telemetry.segments.store(log.reader().segment_count() as u64, Ordering::Relaxed);
         let job = match next.take().map_or_else(|| jobs.recv_timeout(files.due_in()), Ok) {
             Ok(job) => job,
             Err(RecvTimeoutError::Timeout) => {

@@ -8,9 +8,11 @@ use quorate_config::NetworkConfig;
 use quorate_config::address::parse_overrides;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::watch;
 
-/// Open files that are not client connections: log, snapshots, audit, outgoing connections, HTTP.
+/// Open files that are not client connections or segments: snapshots, audit, outgoing connections, HTTP.
 const OTHER_FILES: u64 = 256;
 
 /// Each connection needs up to 18 KB, and many systems allow a million open files per process. The largest clusters
@@ -31,8 +33,8 @@ pub struct ConnectionQuotas {
     total: usize,
     per_address: usize,
     overrides: BTreeMap<IpAddr, usize>,
-    /// The upper limit, whatever is configured.
-    max_by_open_files: usize,
+    /// The limit of open files, and the number of the log's segments, which all stay open.
+    files: Option<(u64, Arc<AtomicU64>)>,
     configured: Option<(NodeId, watch::Receiver<PublishedImage>)>,
 }
 
@@ -64,7 +66,7 @@ impl ConnectionQuotas {
             total: limits.max_connections,
             per_address: limits.max_connections_per_ip,
             overrides: limits.max_connections_per_ip_overrides.clone(),
-            max_by_open_files: usize::MAX,
+            files: None,
             configured: None,
         }
     }
@@ -75,10 +77,11 @@ impl ConnectionQuotas {
         limits: &NetworkConfig,
         node: NodeId,
         published: watch::Receiver<PublishedImage>,
+        segments: Arc<AtomicU64>,
     ) -> ConnectionQuotas {
         let configured = Some((node, published));
         ConnectionQuotas {
-            max_by_open_files: max_by_open_files(files_max()),
+            files: Some((files_max(), segments)),
             configured,
             ..ConnectionQuotas::fixed(limits)
         }
@@ -88,7 +91,8 @@ impl ConnectionQuotas {
     /// all controllers at once and after restarts, so no client could undo it.
     pub fn limits(&self, address: IpAddr) -> Limits {
         let in_file = self.overrides.get(&address).copied().unwrap_or(self.per_address);
-        let (total, room) = (self.total, self.max_by_open_files);
+        let left = self.files.as_ref().map(|(all, used)| all.saturating_sub(used.load(Relaxed)));
+        let (total, room) = (self.total, left.map_or(usize::MAX, max_by_open_files));
         let mut limits = Limits { total, per_address: in_file, max_by_open_files: room, kept: 0 };
         let Some((node, published)) = &self.configured else { return limits };
         let published = published.borrow();
@@ -142,6 +146,13 @@ mod tests {
         assert_eq!(room, [CONNECTIONS_MAX, 768, 150, 2]);
     }
 
+    #[test]
+    fn segments_leave_fewer_files_for_connections() {
+        let files = Some((1024, Arc::new(AtomicU64::new(168))));
+        let limits = ConnectionQuotas { files, ..quotas(9999, 9999, 0) }.limits(HERE);
+        assert_eq!([599, 600].map(|open| limits.refuse(open, 0).is_some()), [false, true]);
+    }
+
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     fn configured(image: &mut Image, node: &str, name: &str, value: &str) {
@@ -160,7 +171,7 @@ mod tests {
             total,
             per_address,
             overrides: BTreeMap::new(),
-            max_by_open_files: room,
+            files: Some((room as u64 + OTHER_FILES, Arc::default())),
             configured: None,
         }
     }

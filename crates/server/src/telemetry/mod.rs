@@ -74,6 +74,8 @@ pub struct Telemetry {
     pub core: CoreStats,
     /// Time of an append and sync, measured by the disk thread.
     pub fsync: Histogram,
+    /// The number of the log's segments, set by the disk thread.
+    pub segments: Arc<AtomicU64>,
     /// Reads of the log and of snapshots, for this node and for others.
     pub reads: DiskJobs,
     /// The disk has failed such a read since the core thread last looked.
@@ -123,6 +125,7 @@ impl Telemetry {
             clock,
             core: CoreStats::default(),
             fsync: Histogram::default(),
+            segments: Arc::default(),
             reads: DiskJobs::default(),
             has_read_failed: AtomicBool::new(false),
             snapshot_writes: DiskJobs::default(),

@@ -1,0 +1,31 @@
+//! A controller that is formatted and started by hand.
+
+use crate::support::{Node, free_ports, quorate, wait_for};
+
+#[test]
+fn server_under_nohup_outlives_its_terminal() {
+    let node = Node::standalone(1);
+    let server = node.start_with_nohup(1);
+    server.await_active();
+    server.signal("HUP");
+    server.await_active();
+    server.signal("TERM");
+    let (exit_code, log) = server.end();
+    assert_eq!(exit_code, Some(0), "{log}");
+}
+
+#[test]
+fn list_of_one_voter_is_refused_like_standalone() {
+    let ports = free_ports(2);
+    let address = format!("127.0.0.1:{}", ports[0]);
+    let other = Node::voter(3, &format!("3@{address},2@127.0.0.1:{}", ports[1])).formatted(&[]);
+    let _without_leader = other.spawn(&[format!("listeners=CONTROLLER://{address}")]);
+    wait_for("it listens", || std::net::TcpStream::connect(&address).ok());
+    let node = Node::dynamic(1);
+    let (file, text) = (node.file(), std::fs::read_to_string(node.file()).unwrap());
+    std::fs::write(&file, format!("{text}\ncontroller.quorum.bootstrap.servers={address}"))
+        .unwrap();
+    let alone = "1@127.0.0.1:9093:MvDxzVmcRsaTz33bUuRU6A";
+    quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-I", alone])
+        .assert_err(3, "would begin a second quorum");
+}
