@@ -17,6 +17,11 @@ pub(crate) fn write(text: Arguments<'_>) {
     }
 }
 
+/// Prints a line to standard error. A failure cannot be reported anywhere.
+pub(crate) fn write_error(line: Arguments<'_>) {
+    let _ = writeln!(io::stderr().lock(), "{line}");
+}
+
 /// The output error, if any. A closed pipe is not an error.
 pub(crate) fn failure() -> Option<&'static io::Error> {
     FAILURE.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
@@ -34,4 +39,9 @@ macro_rules! outln {
 /// `print!` that does not panic.
 macro_rules! out {
     ($($text:tt)*) => { crate::output::write(format_args!($($text)*)) };
+}
+
+/// Takes the place of the standard macro in this crate, because that one panics too.
+macro_rules! eprintln {
+    ($($text:tt)*) => { crate::output::write_error(format_args!($($text)*)) };
 }

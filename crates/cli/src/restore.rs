@@ -6,7 +6,7 @@ mod summary;
 use crate::args::{Parsed, command_config, flag, option, repeated};
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::shadow::arguments::{fresh_uuid, seed, wall_ms};
+use crate::shadow::arguments::{election_rules, fresh_uuid, seed, wall_ms};
 use crate::storage_tool::{initial_voters, scram};
 use crate::{lockout, peers, stale_brokers};
 use clap::Command;
@@ -18,7 +18,9 @@ use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
 use quorate_ops::history::parse_utc;
 use quorate_protocol::control::{Voter, VoterEndpoint};
-use quorate_shadow::restore::{Corrections, CounterMargins, RestoreResult, Target, find};
+use quorate_shadow::restore::{
+    Corrections, CounterMargins, RestoreResult, Target, find, unclean_topics,
+};
 use quorate_shadow::{Backup, ClockFault};
 use quorate_storage::{
     CommittedStore, Disk, ElectionState, FileDisk, FormatSpec, InitialVoters, METADATA_DIR,
@@ -115,15 +117,20 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         );
     }
     let corrections = corrections(parsed, attempt, point.newest())?;
-    let restored = point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
-        Failure::failed("the epoch in the backup is too close to the largest possible one")
-    })?;
+    let mut restored =
+        point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
+            Failure::failed("the epoch in the backup is too close to the largest possible one")
+        })?;
     if matches!(target, Target::TimeMs(_)) && restored.target == restored.backup_end {
         outln!(
             "WARNING: the backup holds nothing after --time, so all of it is restored, and no change is undone. \
              --time is in UTC, and it is now {} there.\n",
             utc_text(wall_ms())
         );
+    }
+    if let Some(file) = parsed.value("config") {
+        restored.consequences.unclean_topics =
+            unclean_topics(&restored.image, &election_rules(file)?);
     }
     out!("{}", summary::text(&restored));
     if let Some(fault) = &restored.clock_fault {

@@ -4,11 +4,13 @@ use crate::support;
 use crate::support::{Answer, Node, Server, quorate, wait_for};
 use quorate_client::{LiveOptions, Quorum};
 use quorate_shadow::{HistoryRetention, Mirror, Shadow};
+use quorate_storage::{FileDisk, METADATA_DIR, Snapshots};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A controller that is a quorum of its own. All of them have the same cluster id.
@@ -254,4 +256,58 @@ fn own_clock_that_is_ahead_starts_no_segments() {
         });
     }
     assert_eq!(mirror.reader().segment_count(), 1);
+}
+
+#[test]
+fn older_snapshot_of_a_new_leader_is_not_copied() {
+    let node = Node::standalone(1);
+    let settings =
+        ["metadata.log.max.record.bytes.between.snapshots=500", "metadata.max.idle.interval.ms=20"];
+    let server = node.start_with(&settings.map(str::to_owned));
+    let snapshots = |dir: &Path| Snapshots::new(Arc::new(FileDisk), &dir.join(METADATA_DIR));
+    let (own, to) = (snapshots(&node.dir()), node.dir().with_file_name("backup"));
+    wait_for("three snapshots", || own.list().ok().filter(|it| it.len() >= 3));
+    backup(&server.address(), &to).assert_out(0, "everything committed");
+    drop(server);
+    let copied = snapshots(&to).list().unwrap();
+    for id in own.list().unwrap().into_iter().filter(|it| *it >= copied[0]) {
+        fs::remove_file(own.path(id)).unwrap();
+    }
+    backup(&node.start().await_active(), &to).assert_out(0, "everything committed");
+    assert_eq!(snapshots(&to).list().unwrap()[0], copied[0]);
+}
+
+#[test]
+fn shadow_does_not_fetch_as_a_voter() {
+    let (node, server) = lone_quorum(1);
+    let (dir, address) =
+        (node.dir().with_file_name("shadow").display().to_string(), server.await_active());
+    quorate(&["shadow", "-b", &address, "--dir", &dir, "--duration", "10s", "--replica-id", "1"])
+        .assert_err(3, "is the id of a voter");
+}
+
+#[test]
+fn full_disk_for_standard_error_causes_no_panic() {
+    let mut command = support::binary();
+    command.args(["backup", "-b", "127.0.0.1:1", "--to", "unused", "--keep", "wrong"]);
+    let status = command.stderr(fs::File::create("/dev/full").unwrap()).status().unwrap();
+    assert_eq!(status.code(), Some(2));
+}
+
+#[test]
+fn restore_heeds_unclean_elections_in_the_controllers_file() {
+    let running = support::running::alone(&[]);
+    let _brokers = [11, 12].map(|id| running.broker(id, 9000));
+    running.create("t", &[11, 12]);
+    let node = Node::dynamic(1);
+    let (file, to) = (node.file(), node.dir().with_file_name("backup"));
+    backup(&running.address, &to).assert_out(0, "everything committed");
+    drop(running);
+    let text = fs::read_to_string(&file).unwrap();
+    for is_unclean in [false, true] {
+        fs::write(&file, format!("{text}\nunclean.leader.election.enable={is_unclean}")).unwrap();
+        let answer =
+            quorate(&["restore", "--from", to.to_str().unwrap(), "--config", &file, "--dry-run"]);
+        assert_eq!(answer.out.contains("allow unclean elections"), is_unclean, "{answer:?}");
+    }
 }

@@ -85,7 +85,7 @@ fn without_start(dir: &Path, start: Offset) -> io::Result<ReadOnlyDisk> {
     let (disk, path) = (ReadOnlyDisk::default(), |base| dir.join(segment_file_name(base)));
     let mut earlier = segments_in(&disk, dir).map_err(io::Error::other)?;
     earlier.retain(|base| *base <= start);
-    let last = earlier.last().map(|base| std::fs::read(path(*base)));
+    let last = earlier.last().map(|base| read_around_errors(&disk, &path(*base)));
     let bytes = Bytes::from(last.transpose()?.unwrap_or_default());
     // The lengths of earlier batches may be damaged too.
     let is_first = |at: &usize| {
@@ -96,6 +96,23 @@ fn without_start(dir: &Path, start: Offset) -> io::Result<ReadOnlyDisk> {
     earlier.into_iter().for_each(|base| disk.hide(&path(base)));
     disk.create(&path(start))?.write_at(&bytes[position..], 0)?;
     Ok(disk)
+}
+
+fn read_around_errors(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    let file = disk.open_read(path)?;
+    Ok(read_pages(file.len()?, |page, at| file.read_at(page, at)))
+}
+
+/// A page that cannot be read has zeros, and so counts as any other damage.
+fn read_pages(len: u64, read: impl Fn(&mut [u8], u64) -> io::Result<usize>) -> Vec<u8> {
+    const PAGE_BYTES: usize = 4096;
+    let mut bytes = vec![0; len as usize];
+    for (page, at) in bytes.chunks_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
+        if read(page, at).is_err() {
+            page.fill(0);
+        }
+    }
+    bytes
 }
 
 #[cfg(test)]
@@ -186,6 +203,15 @@ mod tests {
         open("backup").unwrap();
         assert!(open("shadow").unwrap_err().to_string().contains("would delete its history"));
         open("backup").unwrap();
+    }
+
+    #[test]
+    fn bad_sector_does_not_hide_what_follows() {
+        let bytes = super::read_pages(9000, |page, at| {
+            page.fill(1);
+            if at == 4096 { Err(std::io::Error::other("bad sector")) } else { Ok(page.len()) }
+        });
+        assert_eq!([4095, 4096, 8191, 8192, 8999].map(|at| bytes[at]), [1, 0, 0, 1, 1]);
     }
 
     #[test]

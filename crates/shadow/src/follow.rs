@@ -141,7 +141,8 @@ impl Shadow {
     pub fn check_leader_snapshot(&mut self, source: &mut LiveLog) -> Result<(), ShadowError> {
         if source.is_compared()
             && let Some(id) = source.newest_snapshot()
-            && id.offset <= self.tip.end().offset
+            // A new leader may have an older one. It could not be verified, and so nothing would be deleted any more.
+            && (self.base.end().offset..=self.tip.end().offset).contains(&id.offset)
             && !self.mirror.snapshots().list()?.contains(&id)
         {
             self.mirror.fetch_snapshot(source, id)?;

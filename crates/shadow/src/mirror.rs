@@ -427,7 +427,9 @@ fn adopt(
         file.write_at(text.as_bytes(), 0)?;
         file.sync()
     };
-    write().map_err(|source| storage_at(&path, source))?;
+    // On a full disk, the empty file would make all later runs refuse the directory.
+    let written = write().inspect_err(|_| drop(disk.remove(&path)));
+    written.map_err(|source| storage_at(&path, source))?;
     disk.sync_dir(dir).map_err(|source| storage_at(dir, source))
 }
 

@@ -19,7 +19,7 @@
 mod consequences;
 mod image;
 
-pub use consequences::Consequences;
+pub use consequences::{Consequences, unclean_topics};
 
 use crate::time_target::end_at;
 use crate::{Backup, ClockFault, Replica, ShadowError};

@@ -115,6 +115,24 @@ pub fn replica_id(text: &str) -> Result<NodeId, Failure> {
     id.ok_or_else(|| Failure::usage(format!("--replica-id: {text} is not a node id")))
 }
 
+/// Kafka's leader of a static quorum takes any fetch with a voter's id for that voter's acknowledgement.
+pub fn check_replica_id(cluster: &LiveOptions) -> Result<(), Failure> {
+    let Some(id) = cluster.replica.map(|it| it.id) else { return Ok(()) };
+    let quorum = Quorum::new(cluster.bootstrap.clone(), cluster.client.clone(), ANSWER_TIMEOUT);
+    let described = quorum.describe().map_err(|error| {
+        Failure::failed(format!(
+            "cannot check that no voter has --replica-id {id}: {error}. The option can be left out"
+        ))
+    })?;
+    if described.quorum.current_voters.iter().all(|it| it.replica_id != id.0) {
+        return Ok(());
+    }
+    let message = format!(
+        "refused: --replica-id {id} is the id of a voter. The leader could commit changes that only this copy has. Choose an unused id"
+    );
+    Err(Failure { message, exit_code: 3 })
+}
+
 /// The settings that apply if there is no dynamic configuration: those in a controller's file, or Kafka's defaults.
 pub fn rules(file: Option<&str>) -> Result<ControllerConfig, Failure> {
     match file {
@@ -125,6 +143,15 @@ pub fn rules(file: Option<&str>) -> Result<ControllerConfig, Failure> {
             Ok(ControllerConfig { settings, ..ControllerConfig::default() })
         }
     }
+}
+
+/// Kafka's defaults, except for unclean elections. Unlike [`rules`], this also takes the file of a combined node.
+pub fn election_rules(file: &str) -> Result<ControllerConfig, Failure> {
+    let (properties, mut config) = (read_properties(Path::new(file))?, ControllerConfig::default());
+    let value = properties.get("unclean.leader.election.enable").map(|it| it.value.trim());
+    config.settings.unclean_leader_election =
+        value.is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    Ok(config)
 }
 
 /// A seed from the operating system.

@@ -107,6 +107,7 @@ impl Session {
         let cluster = LiveOptions { replica, ..arguments::cluster(args, until, &stop)? };
         let cluster_id = cluster.cluster_id.clone().unwrap_or_default();
         let addresses = cluster.bootstrap.clone();
+        arguments::check_replica_id(&cluster)?;
         let mirror =
             Mirror::open(Path::new(dir), &cluster_id, "shadow", seed()?, wall_ms())?.may_skip();
         let source = mirror.follow(quorums::choose(&mirror, cluster)?)?;

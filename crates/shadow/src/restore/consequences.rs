@@ -64,7 +64,7 @@ pub(super) fn of(restored: &Restored, now: &Image) -> Consequences {
         brokers: now.cluster.brokers().map(|it| it.id).collect(),
         running_brokers: now.cluster.brokers().filter(|it| !it.fenced).map(|it| it.id).collect(),
         partitions_without_copy: restored.partitions_without_copy.clone(),
-        unclean_topics: unclean_topics(then),
+        unclean_topics: unclean_topics(then, &ControllerConfig::default()),
         ..Consequences::default()
     };
     let mut replaced: BTreeSet<Str> = BTreeSet::new();
@@ -93,9 +93,9 @@ pub(super) fn of(restored: &Restored, now: &Image) -> Consequences {
     out
 }
 
-fn unclean_topics(image: &Image) -> Vec<String> {
-    let config = ControllerConfig::default();
-    let view = ClusterView::new(image, &config);
+/// [`Consequences::unclean_topics`] for controllers with these settings.
+pub fn unclean_topics(image: &Image, config: &ControllerConfig) -> Vec<String> {
+    let view = ClusterView::new(image, config);
     let unclean = image.topics.iter_by_name().filter(|topic| {
         view.topic_rules(topic).unclean_election
             && image.topics.partitions(topic.id).any(|(_, it)| it.replicas().len() > 1)
