@@ -453,6 +453,9 @@ fn linked_log_stays_on_its_disk_and_private() {
     fs::set_permissions(&real, fs::Permissions::from_mode(0o700)).expect("its owner may");
     let found = plan(&request(&golden[..1])).expect("a plan");
     assert!(execute(&found, Some(&real.join("copy")), "T", 1000).is_err());
+    let error = execute(&found, None, "S", 1000).expect_err("that has left a subfolder");
+    assert!(error.to_string().contains("would be deleted with it"), "{error}");
+    fs::remove_dir(real.join("copy")).expect("it is still there");
     let done = execute(&found, None, "T", 1000).expect("can be written");
     assert!(link.is_symlink());
     assert_eq!(look(&golden[0]).log_end().epoch, found.epoch);

@@ -470,7 +470,7 @@ impl Server {
     ) -> i32 {
         let runtime = &runtimes.listeners;
         let telemetry = self.context.telemetry.clone();
-        runtimes.signals.spawn(shut_down_on_signal(self.queue.clone(), telemetry, broker));
+        shut_down_on_signal(&runtimes.signals, self.queue.clone(), telemetry, broker);
         runtime.spawn(print_when_ready(self.views, node_id, self.listeners));
         for bound in bound {
             runtime.spawn(accept::accept(self.context.clone(), bound));

@@ -8,27 +8,39 @@ use crate::telemetry::Telemetry;
 use quorate_node::Event;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// How long the core thread can take to end after a second stop signal.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 
 /// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A second signal ends the process
-/// within seconds.
-pub(crate) async fn shut_down_on_signal(
+/// within seconds. The handlers are installed when this returns, and so before the server says that it is ready.
+pub(crate) fn shut_down_on_signal(
+    runtime: &Runtime,
     core: CoreQueue,
     telemetry: Arc<Telemetry>,
     broker: Option<SupervisedBroker>,
 ) {
+    let _runtime = runtime.enter();
     let kinds = [SignalKind::terminate(), SignalKind::interrupt()];
-    let mut hup = if is_hangup_ignored() { None } else { signal(SignalKind::hangup()).ok() };
-    let [Ok(mut term), Ok(mut int)] = kinds.map(signal) else {
+    let hup = if is_hangup_ignored() { None } else { signal(SignalKind::hangup()).ok() };
+    let [Ok(term), Ok(int)] = kinds.map(signal) else {
         tracing::error!(
             "cannot install signal handlers: a stop signal will kill this process without a clean \
              shutdown"
         );
         return;
     };
+    runtime.spawn(handle((term, int, hup), core, telemetry, broker));
+}
+
+async fn handle(
+    (mut term, mut int, mut hup): (Signal, Signal, Option<Signal>),
+    core: CoreQueue,
+    telemetry: Arc<Telemetry>,
+    broker: Option<SupervisedBroker>,
+) {
     for times in 0.. {
         tokio::select! {
             _ = term.recv() => {}

@@ -15,7 +15,7 @@ use quorate_client::{Comparison, LiveLog, LiveOptions, Step as Fetched};
 use quorate_protocol::batch::BatchHeader;
 use quorate_storage::{
     COPY_MANIFEST, CommittedStore, Disk, DiskLock, FileDisk, LOCK, LogConfig, LogReader, LogWriter,
-    METADATA_DIR, Snapshots, open_log, remove_leftovers,
+    METADATA_DIR, Snapshots, StorageError, open_log, remove_leftovers,
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -123,8 +123,12 @@ impl Mirror {
             check_own_snapshot(dir, &snapshots, id, cluster_id, marked)?;
         }
         // A lost end is fetched again, even below the mark. Only the mark shows that a hole comes from a power cut.
-        let (mut log, _) = open_log(&disk, &metadata, LOG, newest, None)
-            .or_else(|_| open_log(&disk, &metadata, LOG, newest, mark.as_ref()))?;
+        let (mut log, _) = match open_log(&disk, &metadata, LOG, newest, None) {
+            Err(StorageError::Corrupt { .. }) => {
+                open_log(&disk, &metadata, LOG, newest, mark.as_ref())?
+            }
+            opened => opened?,
+        };
         log.remember_identity(dir.join(COPY_MANIFEST))?;
         let reader = log.reader();
         let mut mirror = Mirror {

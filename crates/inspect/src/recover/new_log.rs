@@ -10,7 +10,8 @@ use quorate_base::{Offset, OffsetAndEpoch, Prng};
 use quorate_metadata::Image;
 use quorate_protocol::MetadataRecord;
 use quorate_storage::{
-    BOOTSTRAP_SNAPSHOT_ID, Disk, METADATA_DIR, SnapshotVoters, Snapshots, StorageError,
+    BOOTSTRAP_SNAPSHOT_ID, Disk, METADATA_DIR, REPLACED_DIR, SnapshotVoters, Snapshots,
+    StorageError,
 };
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
@@ -28,6 +29,19 @@ pub(crate) fn unfinished(root: &Path) -> PathBuf {
 pub(super) fn real_log_dir(root: &Path) -> PathBuf {
     let dir = root.join(METADATA_DIR);
     fs::canonicalize(&dir).unwrap_or(dir)
+}
+
+/// A link may lead to a folder that has other uses. Its subfolders would be deleted with the old log, and the copy lacks them.
+fn check_linked_folder(root: &Path) -> Result<(), ExecuteError> {
+    let link = root.join(METADATA_DIR);
+    let mut entries = fs::read_dir(&link).into_iter().flatten().flatten().map(|it| it.path());
+    match entries.find(|it| it.is_dir() && !it.ends_with(REPLACED_DIR)) {
+        Some(other) if link.is_symlink() => {
+            let why = format!("{} would be deleted with it. Move that away", other.display());
+            at("replace", &link, Err(io::Error::other(why)))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The snapshots that belong to the kept log.
@@ -62,6 +76,7 @@ impl NewLog {
         after: &Continuation,
         now_ms: i64,
     ) -> Result<NewLog, ExecuteError> {
+        check_linked_folder(root)?;
         let new = NewLog { dir: unfinished(root), root: root.to_owned() };
         new.remove()?;
         at("create", &new.dir, fs::create_dir(&new.dir))?;
