@@ -6,7 +6,10 @@ use crate::support::{Node, free_ports, quorate, wait_for};
 fn server_under_nohup_outlives_its_terminal() {
     let node = Node::standalone(1);
     let server = node.start_with_nohup(1);
-    server.await_active();
+    // A server that stops can still respond for a moment, so this asks the kernel too.
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    let caught = status.lines().find_map(|it| it.strip_prefix("SigCgt:")).unwrap().trim();
+    assert_eq!(u64::from_str_radix(caught, 16).unwrap() & 0b11, 0b10, "SIGINT, but not SIGHUP");
     server.signal("HUP");
     server.await_active();
     server.signal("TERM");
