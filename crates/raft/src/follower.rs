@@ -270,10 +270,12 @@ impl AsFollower<'_> {
         if resigned || self.installing.is_some() || self.log.persisted() < self.log.end().offset {
             return;
         }
-        let (download, doubtful) = (state.download, state.suspect_at.is_some());
         let Some(to) = self.leader_address(leader) else {
             return;
         };
+        self.call_leader_at(cx, &to);
+        let RoleState::Follower(state) = &self.role else { return };
+        let (download, doubtful) = (state.download, state.suspect_at.is_some());
         if !self.peers.is_ready(&to, now) || self.poll_membership(cx, &to) {
             return;
         }

@@ -143,6 +143,7 @@ impl AsFollower<'_> {
         passes_mut: passes as Passes,
         clock_mut: clock as ClockDifference,
         compared_mut: compared as Option<(NodeId, Epoch)>,
+        called_address_mut: called_address as Option<crate::PeerAddress>,
         refused_logs_mut: refused_logs as BTreeMap<NodeId, Time>,
         refused_in_epoch_mut: refused_in_epoch as Option<crate::lost_by_quorum::Refusal>,
         refused_leader_to_ask_mut: refused_leader_to_ask as Option<RefusedLeader>,

@@ -6,6 +6,7 @@
 
 mod action;
 mod address_check;
+mod called_address;
 mod clock_difference;
 mod committed;
 mod config;

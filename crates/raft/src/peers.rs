@@ -253,6 +253,14 @@ impl Peers {
         self.peers.clear();
     }
 
+    /// The responses from this address no longer count.
+    pub fn forget_calls_to(&mut self, to: &PeerAddress) {
+        self.outstanding.retain(|_, call| call.to != *to);
+        if let Some(peer) = self.peers.get_mut(to) {
+            peer.in_flight = None;
+        }
+    }
+
     /// The oldest outstanding request with this purpose.
     pub fn outstanding(&self, purpose: Purpose) -> Option<(RpcId, &Outstanding)> {
         self.outstanding.iter().find(|(_, o)| o.purpose == purpose).map(|(id, o)| (*id, o))

@@ -83,6 +83,8 @@ pub struct Raft {
     /// The last leader whose log was compared and is the same, and its epoch. A leader never resumes an epoch, but
     /// another quorum may have a leader in the same one.
     pub(crate) compared: Option<(NodeId, Epoch)>,
+    /// Where this replica last called a leader as its follower.
+    pub(crate) called_address: Option<crate::PeerAddress>,
     /// Nodes whose logs were refused, and until when they get no vote.
     pub(crate) refused_logs: BTreeMap<NodeId, Time>,
     /// The leader whose log was refused last.
@@ -192,6 +194,7 @@ impl Raft {
             save_committed_at: now.time,
             request_voters_at: now.time,
             compared: None,
+            called_address: None,
             refused_leader: None,
             refused_logs: BTreeMap::new(),
             refused_in_epoch: None,

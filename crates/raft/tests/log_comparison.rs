@@ -532,3 +532,22 @@ fn node_with_last_copy_says_why_it_has_no_leader() {
     let (_, why) = said.split_once("has known no leader").expect("a report");
     assert!(why.contains("refused to follow the nodes [2]") && why.contains("last copy"), "{why}");
 }
+
+/// Seed 113965 with mistakes: a copy of the leader's directory led in the same epoch, and a follower took records from both.
+#[test]
+fn log_is_compared_again_at_another_address_of_the_leader() {
+    let mut one = restarted(Some(at(10, 4)));
+    let (rpc, _) = one.follow(2, 6);
+    let actions = one.respond_to_fetch(rpc, showing(2, 6, last_batch()));
+    let (parked, _) = sent_fetch(&actions).expect("the next fetch");
+    one.ms += 700;
+    let other = voter(3).listeners[0].host.clone();
+    let actions = one.ask(1, begin_at(2, 6, &other));
+    let (rpc, fetch) = sent_fetch(&actions).expect("a fetch");
+    assert_eq!(calls(&actions), [(rpc, other)]);
+    let offset = fetch.topics[0].partitions[0].fetch_offset;
+    assert_eq!((fetch.replica_state.replica_id, offset), (-1, 7));
+    one.respond_to_fetch(rpc, showing(2, 6, last_batch()));
+    let late = one.respond_to_fetch(parked, showing(2, 6, batch(10, 6, 1, b"of the first")));
+    assert!(!late.iter().any(|it| matches!(it, Action::AppendLog { .. })), "{late:?}");
+}

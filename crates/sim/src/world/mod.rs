@@ -356,8 +356,10 @@ impl World {
             self.trace.line(self.now, &who(id), &format!("{line} {what}"));
             self.hosts.get_mut(&id).expect("it exists").last_line = Some(line);
         }
-        self.hosts.get_mut(&id).expect("it exists").counts |= counts;
         self.execute(id, actions);
+        // A process that died meanwhile may not have saved the end of its recovery.
+        let host = self.hosts.get_mut(&id).expect("it exists");
+        host.counts |= counts && host.process.is_some();
         self.invariants.of(id).acted(id, &self.hosts);
         if self.options.mistakes.contains(&Mistake::AdvertisesWrongly) {
             self.check_addresses(id);

@@ -1,0 +1,32 @@
+//! A follower trusts a leader's log only at the address where it has compared it.
+//!
+//! A leader can have two addresses: one from the voter set, and one that it has reported. Two processes may lead there with the
+//! same id in the same epoch, if one runs on a copy of the other's directory. Their records must not mix in one log.
+
+use crate::handler::AsFollower;
+use crate::log_comparison::LeaderLog;
+use crate::raft::Cx;
+use crate::{Action, PeerAddress};
+
+impl AsFollower<'_> {
+    /// Called before each request to the leader. If the last one went elsewhere, this replica forgets what it learned there.
+    pub(crate) fn call_leader_at(&mut self, cx: &mut Cx, to: &PeerAddress) {
+        if self.called_address.as_ref() == Some(to) {
+            return;
+        }
+        let former = self.called_address_mut().replace(to.clone());
+        let Some(former) = former.filter(|it| it.node == to.node) else { return };
+        self.peers_mut().forget_calls_to(&former);
+        *self.compared_mut() = None;
+        let end = self.log.end().offset;
+        let Some(state) = self.state_mut() else { return };
+        state.leader_log = LeaderLog::AgreesUntil(end);
+        state.snapshot_offered = false;
+        state.leader_is_known_voter = false;
+        state.has_named_voters = false;
+        state.log_matches_leader = false;
+        if let Some(download) = state.download.take() {
+            cx.push(Action::DiscardSnapshot { id: download.id });
+        }
+    }
+}
