@@ -1,5 +1,7 @@
 //! `quorate backup`: keeps a verified copy of a quorum's metadata in another directory.
 
+mod watchdog;
+
 use crate::args::{Parsed, bootstrap, command_config, flag, option};
 use crate::failure::Failure;
 use crate::shadow::arguments::{self, pause, seed, wall_ms};
@@ -8,11 +10,13 @@ use clap::Command;
 use quorate_base::Offset;
 use quorate_client::LiveLog;
 use quorate_shadow::{HistoryRetention, Mirror, Shadow};
+use quorate_storage::{FileDisk, replace_file};
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use watchdog::Watchdog;
 
 /// Describes the command line.
 pub fn command() -> Command {
@@ -61,6 +65,10 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let stop = arguments::stop_on_signals()?;
     let cluster = arguments::cluster(parsed, until, &stop)?;
     let cluster_id = cluster.cluster_id.clone().unwrap_or_default();
+    let signaled = stop.clone();
+    let should_end =
+        move || signaled.load(Ordering::Relaxed) || until.is_some_and(|it| Instant::now() >= it);
+    let watchdog = Watchdog::start(dir.to_owned(), should_end.clone())?;
     let mirror = Mirror::open(Path::new(dir), &cluster_id, "backup", seed()?, wall_ms())?;
     let cluster = quorums::choose(&mirror, cluster)?;
     let keep = remember_keep(mirror.dir(), keep)?;
@@ -72,10 +80,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let (mut looked, mut answered) = (None::<Instant>, Instant::now());
     let mut goal: Option<Offset> = None;
     let mut outage = Outage::default();
-    loop {
-        if stop.load(Ordering::Relaxed) || until.is_some_and(|it| Instant::now() >= it) {
-            break;
-        }
+    while !should_end() {
+        watchdog.note_step();
         match backup.shadow.step(&mut backup.source, wall_ms()) {
             Ok(_) => {
                 answered = Instant::now();
@@ -126,19 +132,12 @@ fn remember_keep(dir: &Path, given: Option<Duration>) -> Result<Duration, Failur
     };
     let unreadable = || Failure::failed(format!("cannot read {}: add --keep", path.display()));
     let keep = given.or(saved).ok_or_else(unreadable)?;
-    let save = || {
-        let new = path.with_added_extension("tmp");
-        let mut file = fs::File::create(&new)?;
-        writeln!(file, "{}s", keep.as_secs())?;
-        file.sync_all()?;
-        fs::rename(new, &path)?;
-        fs::File::open(dir)?.sync_all()
-    };
+    let text = format!("{}s\n", keep.as_secs());
     // On a full disk, a shorter time must still make room.
     if saved != Some(keep)
-        && let Err(error) = save()
+        && let Err(error) = replace_file(&FileDisk, &path, text.as_bytes())
     {
-        eprintln!("WARNING: cannot write {}: {error}. Give --keep to each run", path.display());
+        eprintln!("WARNING: {error}. Give --keep to each run");
     }
     Ok(keep)
 }

@@ -144,6 +144,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         if let Some(why) = parsed.value("config").and_then(|it| locked_out(it, &restored)) {
             outln!("\nWARNING: {why}");
         }
+        if let Some((file, config)) = &config {
+            let checks =
+                [new_voters(parsed, file, config, attempt).err(), check_unformatted(config).err()];
+            for failure in checks.into_iter().flatten() {
+                outln!("\nWithout --dry-run, this command would fail: {}", failure.message);
+            }
+        }
         // A dry run contacts nobody. It only checks that the real run could read this file.
         parsed.has("no-probe");
         parsed.value("command-config").map(|file| read_properties(Path::new(file))).transpose()?;
@@ -158,35 +165,14 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     let (file, config) =
         config.ok_or_else(|| Failure::usage("argument --config/-c is required"))?;
-    check_nobody_is_alive(parsed, Path::new(from), Path::new(file), &cluster_id)?;
-    let voters = match initial_voters(parsed, &config)? {
-        // Its directory's id must be known before the snapshot is written.
-        InitialVoters::Standalone { endpoints } => InitialVoters::Explicit(vec![Voter {
-            key: ReplicaKey { id: config.node_id, directory_id: Some(fresh_uuid()) },
-            endpoints,
-            min_kraft_version: 0,
-            max_kraft_version: KRAFT_VERSION,
-        }]),
-        other => other,
+    let voters = new_voters(parsed, file, &config, attempt);
+    let listed = match &voters {
+        Ok((InitialVoters::Explicit(all), _)) if !parsed.has("standalone") => all.as_slice(),
+        _ => &[],
     };
-    let ids: Vec<NodeId> = match &voters {
-        InitialVoters::Explicit(all) => all.iter().map(|it| it.key.id).collect(),
-        _ => config.static_voters.iter().map(|it| it.id).collect(),
-    };
-    if !ids.contains(&config.node_id) {
-        return Err(Failure::usage(format!(
-            "{file} is for node {}, but the voters of the new quorum are {ids:?}. Restore only voters; nothing was written",
-            config.node_id
-        )));
-    }
-    let is_alone = ids.len() == 1;
-    if !is_alone && !parsed.has("attempt") {
-        return Err(Failure::usage(format!(
-            "the new quorum has several voters, and they follow each other only if they are restored with the same --attempt. On the \
-             first one, add --attempt {}; on the others, use the number of the first one. Nothing was written",
-            attempt.number()
-        )));
-    }
+    // A running quorum matters more than a mistake in the arguments.
+    check_nobody_is_alive(parsed, Path::new(from), Path::new(file), listed, &cluster_id)?;
+    let (voters, is_alone) = voters?;
     if let Some(why) = locked_out(file, &restored) {
         if !is_alone {
             let message = format!("refused, nothing was written: {why}");
@@ -226,6 +212,44 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         running_brokers::warn(&restored.image);
     }
     Ok(())
+}
+
+/// The voters of the new quorum, and whether this controller is the only one.
+fn new_voters(
+    parsed: &Parsed,
+    file: &str,
+    config: &StorageConfig,
+    attempt: Attempt,
+) -> Result<(InitialVoters, bool), Failure> {
+    let voters = match initial_voters(parsed, config)? {
+        // Its directory's id must be known before the snapshot is written.
+        InitialVoters::Standalone { endpoints } => InitialVoters::Explicit(vec![Voter {
+            key: ReplicaKey { id: config.node_id, directory_id: Some(fresh_uuid()) },
+            endpoints,
+            min_kraft_version: 0,
+            max_kraft_version: KRAFT_VERSION,
+        }]),
+        other => other,
+    };
+    let ids: Vec<NodeId> = match &voters {
+        InitialVoters::Explicit(all) => all.iter().map(|it| it.key.id).collect(),
+        _ => config.static_voters.iter().map(|it| it.id).collect(),
+    };
+    if !ids.contains(&config.node_id) {
+        return Err(Failure::usage(format!(
+            "{file} is for node {}, but the voters of the new quorum are {ids:?}. Restore only voters; nothing was written",
+            config.node_id
+        )));
+    }
+    let is_alone = ids.len() == 1;
+    if !is_alone && !parsed.has("attempt") {
+        return Err(Failure::usage(format!(
+            "the new quorum has several voters, and they follow each other only if they are restored with the same --attempt. On the \
+             first one, add --attempt {}; on the others, use the number of the first one. Nothing was written",
+            attempt.number()
+        )));
+    }
+    Ok((voters, is_alone))
 }
 
 fn corrections(parsed: &Parsed, attempt: Attempt, newest: &Image) -> Result<Corrections, Failure> {
@@ -283,13 +307,14 @@ fn check_nobody_is_alive(
     parsed: &Parsed,
     from: &Path,
     file: &Path,
+    new_voters: &[Voter],
     cluster_id: &str,
 ) -> Result<(), Failure> {
     let mut addresses: Vec<(Option<NodeId>, String)> = Vec::new();
     let log = inspect(&InspectOptions::of(from)).log;
     let (known, image) = (&log.voters, log.image.as_ref().filter(|_| log.voters.is_none()));
     let registered = image.into_iter().flat_map(|it| peers::registered(&it.image));
-    let voters = known.iter().flat_map(|it| &it.voters).flat_map(|voter| {
+    let voters = known.iter().flat_map(|it| &it.voters).chain(new_voters).flat_map(|voter| {
         let address = |it: &VoterEndpoint| quorate_client::host_port(&it.host, it.port);
         voter.endpoints.iter().map(move |it| (Some(voter.key.id), address(it)))
     });
@@ -395,14 +420,7 @@ fn write(
     let disk: Arc<dyn Disk> = Arc::new(FileDisk);
     let root = &config.metadata_dir;
     let metadata = root.join(METADATA_DIR);
-    for dir in &config.log_dirs {
-        if MetaProperties::load(disk.as_ref(), dir)?.is_some() {
-            return Err(refused(format!("{} is formatted already", dir.display())));
-        }
-    }
-    if metadata.exists() {
-        return Err(refused(format!("{} is there already", metadata.display())));
-    }
+    check_unformatted(config)?;
     // It gives the directory to the owner of its parent. This command is often run by root, the controller is not.
     disk.create_dir_all(&metadata).map_err(|error| {
         Failure::failed(format!("cannot create {}: {error}", metadata.display()))
@@ -443,6 +461,19 @@ fn write(
         ..FormatSpec::new(cluster_id, config.node_id, root.clone())
     };
     format_around_log(&disk, &spec, wall_ms(), &mut prng)?;
+    Ok(())
+}
+
+fn check_unformatted(config: &StorageConfig) -> Result<(), Failure> {
+    for dir in &config.log_dirs {
+        if MetaProperties::load(&FileDisk, dir)?.is_some() {
+            return Err(refused(format!("{} is formatted already", dir.display())));
+        }
+    }
+    let metadata = config.metadata_dir.join(METADATA_DIR);
+    if metadata.exists() {
+        return Err(refused(format!("{} is there already", metadata.display())));
+    }
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::support;
 use crate::support::{Answer, Node, Server, quorate, wait_for};
-use quorate_client::{LiveOptions, Quorum};
+use quorate_client::{LiveLog, LiveOptions, Quorum};
 use quorate_shadow::{HistoryRetention, Mirror, Shadow};
 use quorate_storage::{FileDisk, METADATA_DIR, Snapshots};
 use std::fs;
@@ -194,9 +194,8 @@ fn restore_refuses_a_quorum_without_this_node_or_a_cluster_id() {
     }
 }
 
-#[test]
-fn leader_whose_clock_is_ahead_deletes_no_history() {
-    let node = Node::standalone(1);
+/// A backup that keeps no history, and whose clock was a month behind while it copied three snapshots.
+fn with_three_snapshots(node: &Node) -> (Server, Shadow, LiveLog) {
     let settings =
         ["metadata.log.max.record.bytes.between.snapshots=500", "metadata.max.idle.interval.ms=20"];
     let server = node.start_with(&settings.map(str::to_owned));
@@ -214,8 +213,31 @@ fn leader_whose_clock_is_ahead_deletes_no_history() {
         shadow.check_leader_snapshot(&mut source).unwrap();
         (shadow.compared.len() >= 3).then_some(())
     });
+    (server, shadow, source)
+}
+
+fn has_all_snapshots(shadow: &Shadow) -> bool {
     let kept = shadow.mirror().snapshots().list().unwrap();
-    assert!(shadow.compared.iter().all(|it| kept.contains(&it.id)), "{kept:?}");
+    shadow.compared.iter().all(|it| kept.contains(&it.id))
+}
+
+#[test]
+fn leader_whose_clock_is_ahead_deletes_no_history() {
+    let node = Node::standalone(1);
+    let (_server, shadow, _) = with_three_snapshots(&node);
+    assert!(has_all_snapshots(&shadow));
+}
+
+#[test]
+fn snapshot_that_differs_from_the_log_does_not_replace_it() {
+    let node = Node::standalone(1);
+    let (_server, mut shadow, mut source) = with_three_snapshots(&node);
+    shadow.step(&mut source, quorate_server::driver::clock::wall_ms()).unwrap();
+    for differing in [1, 0] {
+        shadow.compared.iter_mut().for_each(|it| it.comparison.differing = differing);
+        shadow.compare_fetched().unwrap();
+        assert_eq!(has_all_snapshots(&shadow), differing > 0);
+    }
 }
 
 #[test]
@@ -310,4 +332,51 @@ fn restore_heeds_unclean_elections_in_the_controllers_file() {
             quorate(&["restore", "--from", to.to_str().unwrap(), "--config", &file, "--dry-run"]);
         assert_eq!(answer.out.contains("allow unclean elections"), is_unclean, "{answer:?}");
     }
+}
+
+#[test]
+fn restore_contacts_the_initial_controllers() {
+    let ((old, server), (_moved, running)) = (lone_quorum(1), lone_quorum(2));
+    let to = old.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    let address = running.await_active();
+    drop(server);
+    let list = format!("1@127.0.0.1:1:MvDxzVmcRsaTz33bUuRU6A,2@{address}:JEXY6aqzQY-32P5TStzaFg");
+    let attempt = (quorate_server::driver::clock::wall_ms() / 1000).to_string();
+    let (from, new) = (to.to_str().unwrap(), Node::dynamic(1));
+    let more = ["--initial-controllers", &list, "--attempt", &attempt];
+    quorate(&[&["restore", "--from", from, "-c", &new.file()], &more[..]].concat())
+        .assert_err(3, &format!("{address} leads"));
+}
+
+#[test]
+fn dry_run_of_restore_says_what_the_real_run_refuses() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    let more = ["--dry-run", "--initial-controllers", "2@127.0.0.1:1:JEXY6aqzQY-32P5TStzaFg"];
+    let answer = quorate(
+        &[&["restore", "--from", to.to_str().unwrap(), "-c", &node.file()], &more[..]].concat(),
+    );
+    answer.assert_out(0, "Restore only voters");
+    answer.assert_out(0, "is formatted already");
+}
+
+/// A pipe without a writer hangs like a disk.
+#[test]
+fn backup_whose_disk_hangs_ends_and_says_so() {
+    let (node, server) = lone_quorum(1);
+    let (address, to) = (server.await_active(), node.dir().with_file_name("backup"));
+    backup(&address, &to).assert_out(0, "everything committed");
+    assert!(Command::new("mkfifo").arg(to.join("quorate.keep")).status().unwrap().success());
+    quorate(&[
+        "backup",
+        "--bootstrap",
+        &address,
+        "--to",
+        to.to_str().unwrap(),
+        "--duration",
+        "10s",
+    ])
+    .assert_err(1, "disk may hang");
 }

@@ -220,3 +220,18 @@ fn recovery_needs_trust_in_the_clock(written_ms: i64, day: &str) {
     let done = quorate(&[&line[..], &["--trust-clock"]].concat());
     assert!(done.exit_code == 0 && root.join("quorate.vote").exists(), "{}", text(&done));
 }
+
+#[test]
+fn broker_does_not_become_the_voter() {
+    let running = crate::support::running::alone(&[]);
+    drop(running.broker(11, 9000));
+    let (source, _) = running.stop();
+    for (id, is_refused) in [(11, true), (12, false)] {
+        let target = Node::dynamic(id).formatted(&["--no-initial-controllers"]);
+        let [from, to] = [&source, &target].map(|it| it.dir().display().to_string());
+        let address = format!("{id}=127.0.0.1:1");
+        let answer =
+            quorate(&["recover", &from, "--target", &to, "--set-endpoint", &address, "--no-probe"]);
+        assert_eq!(text(&answer).contains("which is a broker"), is_refused, "{answer:?}");
+    }
+}

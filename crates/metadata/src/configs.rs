@@ -64,7 +64,8 @@ pub fn may_hold_secret(name: &str) -> bool {
 
 /// Whether another value of this setting can make brokers delete records, according to its name.
 pub fn may_delete_records(name: &str) -> bool {
-    name.contains("retention.") || name.starts_with("remote.") || name.ends_with("cleanup.policy")
+    ["retention.", "compaction.lag.", "cleanup.policy"].iter().any(|part| name.contains(part))
+        || name.starts_with("remote.")
 }
 
 /// A resource that has a configuration.
@@ -234,4 +235,11 @@ mod tests {
             }
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn compaction_deletes_records_too() {
+    let names = ["min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", "flush.ms"];
+    assert_eq!(names.map(may_delete_records), [true, true, false]);
 }

@@ -200,7 +200,10 @@ impl Shadow {
         let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         // One clock that is ahead must not delete the history.
         let limit_ms = self.tip.timestamp_ms().min(self.stepped_ms).saturating_sub(age_ms);
-        for id in ids.iter().rev() {
+        // If a snapshot differs from the log, the log may be the only right copy.
+        let differs =
+            |id| self.compared.iter().any(|it| it.id == id && it.comparison.differing > 0);
+        for id in ids.iter().rev().filter(|id| !differs(**id)) {
             let reader = self.mirror.snapshots().open(*id)?;
             if reader.last_contained_log_timestamp_ms() <= limit_ms {
                 return Ok(Some(*id));

@@ -90,11 +90,7 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, 
 }
 
 /// Replaces a file's content durably: readers see the old or the new content, even after a crash.
-pub(crate) fn replace_file(
-    disk: &dyn Disk,
-    path: &Path,
-    content: &[u8],
-) -> Result<(), StorageError> {
+pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> Result<(), StorageError> {
     let temporary = with_suffix(path, ".tmp");
     let file = disk.create(&temporary).at("create", &temporary)?;
     file.write_at(content, 0).at("write", &temporary)?;

@@ -37,7 +37,7 @@ mod vote;
 
 pub use bootstrap::{BOOTSTRAP_CHECKPOINT, BootstrapRecords, load_bootstrap};
 pub use committed::{COMMITTED, CommittedStore, parse_committed};
-pub use disk::{Disk, DiskFile, DiskLock};
+pub use disk::{Disk, DiskFile, DiskLock, replace_file};
 pub use disk_space::DiskSpace;
 pub use epochs::{EpochCache, EpochStart};
 pub use error::StorageError;

@@ -2,7 +2,7 @@
 
 use super::backup::COPY_INFIX;
 use super::new_log::real_log_dir;
-use super::plan::{Candidate, Plan, PlanError, Request};
+use super::plan::{Candidate, Plan, PlanError, Request, old_voters};
 use crate::behind_damage;
 use crate::finding::Kind;
 use crate::inspection::{InspectOptions, Inspection, inspect};
@@ -102,6 +102,23 @@ pub(super) fn check_distinct(plan: &Plan) -> Result<(), PlanError> {
         }
     }
     Ok(())
+}
+
+/// Refuses the directory of a broker as the target. The broker would not start with its own id among the voters.
+pub(super) fn check_is_controller(target: &Candidate, kept: &Inspection) -> Result<(), PlanError> {
+    let id = target.key.id;
+    let is_broker =
+        kept.log.image.iter().map(|it| &it.image.cluster).any(|cluster| {
+            cluster.broker(id).is_some() && cluster.controllers().all(|it| it.id != id)
+        });
+    if !is_broker || old_voters(kept).iter().any(|it| it.id == id) {
+        return Ok(());
+    }
+    Err(PlanError::Wrong(format!(
+        "--target {} belongs to node {id}, which is a broker. Format a directory for a controller with another id, and name that \
+         one with --target. The broker's log can still be the source",
+        target.directory.display()
+    )))
 }
 
 /// Inspects a directory, and keeps as much of its log as possible.

@@ -1,7 +1,7 @@
 //! Plans a recovery: chooses the log, the voters and the epoch, and lists the reasons against it.
 
 use super::bump::CounterBumps;
-use super::directories::{check_distinct, read_all};
+use super::directories::{check_distinct, check_is_controller, read_all};
 use super::other_logs::{compare, why_outdated};
 use crate::finding::{Kind, Severity};
 use crate::inspection::Inspection;
@@ -253,6 +253,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
         (true, true, Some(_)) => here.iter().copied().collect(),
         _ => vec![candidates[target].key.id],
     };
+    check_is_controller(&candidates[target], kept)?;
     let new_voters = pick_voters(request, &candidates[target], kept, stay)?;
     if let NewVoters::Dynamic { voters, .. } = &new_voters {
         for change in &request.endpoints {
