@@ -23,9 +23,7 @@ fn with_wide_topic() -> (World, Uuid, i64) {
     (world, response.topics[0].topic_id, epochs[0])
 }
 
-#[test]
-fn few_wide_partitions_are_changed_in_steps() {
-    let (mut world, topic_id, broker_epoch) = with_wide_topic();
+fn fence(world: &mut World, broker_epoch: i64) {
     let fence = BrokerHeartbeatRequest {
         broker_id: 100,
         broker_epoch,
@@ -33,6 +31,12 @@ fn few_wide_partitions_are_changed_in_steps() {
         ..Default::default()
     };
     world.send(fence.into());
+}
+
+#[test]
+fn few_wide_partitions_are_changed_in_steps() {
+    let (mut world, topic_id, broker_epoch) = with_wide_topic();
+    fence(&mut world, broker_epoch);
     let mut changed = 0;
     while changed < 200 {
         let step = world.take_records().len();
@@ -77,13 +81,7 @@ fn reports_of_brokers_count_the_replicas() {
 fn report_during_a_fencing_changes_only_the_partitions_that_it_gets_results_for() {
     use alter_partition_request::{PartitionData, TopicData};
     let (mut world, topic_id, broker_epoch) = with_wide_topic();
-    let fence = BrokerHeartbeatRequest {
-        broker_id: 100,
-        broker_epoch,
-        want_fence: true,
-        ..Default::default()
-    };
-    world.send(fence.into());
+    fence(&mut world, broker_epoch);
     world.take_records();
     let partitions = (0..200)
         .rev()
@@ -121,5 +119,25 @@ fn values_that_are_read_for_each_topic_cannot_be_padded() {
             };
             assert_eq!(error(response.responses[0].error_code), expected, "{name}");
         }
+    }
+}
+
+#[test]
+fn elections_count_the_replicas() {
+    let (mut world, topic_id, broker_epoch) = with_wide_topic();
+    let topics = &world.controller.committed().topics;
+    let is_led = |it: &i32| topics.partition(topic_id, *it).unwrap().leader() == Some(NodeId(100));
+    let index = (0..200).find(is_led).expect("each broker leads one");
+    fence(&mut world, broker_epoch);
+    for (count, expected) in [(1_000, ErrorCode::None), (1_001, ErrorCode::PolicyViolation)] {
+        let topic = elect_leaders_request::TopicPartitions {
+            topic: "wide".into(),
+            partitions: vec![index; count],
+            ..Default::default()
+        };
+        let request =
+            ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
+        let AnyResponse::ElectLeaders(response) = world.ask(request.into()) else { panic!() };
+        assert_eq!(error(response.error_code), expected);
     }
 }

@@ -187,13 +187,23 @@ fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
 
 /// Starts voters in this process. They run until it ends.
 fn start_with(home: &Path, count: usize, sync_takes: Duration, settings: &str) -> Vec<Voter> {
+    start_on(home, count, settings, |_| HangingDisk { sync_takes, ..Default::default() })
+}
+
+/// `disk_of` gets each voter's formatted directory.
+fn start_on(
+    home: &Path,
+    count: usize,
+    settings: &str,
+    disk_of: impl Fn(&Path) -> HangingDisk,
+) -> Vec<Voter> {
     let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
     let voters: Vec<String> =
         (0..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let voters = voters.join(",");
     let start = |(id, port): (i32, &u16)| {
         let (dir, file) = (home.join(id.to_string()), home.join(format!("{id}.properties")));
-        let (disk, http) = (HangingDisk { sync_takes, ..Default::default() }, free_port());
+        let http = free_port();
         let text = format!(
             "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://127.0.0.1:{port}\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n\
@@ -201,10 +211,11 @@ fn start_with(home: &Path, count: usize, sync_takes: Duration, settings: &str) -
             dir.display()
         );
         std::fs::write(&file, text).expect("a file");
-        let spec = FormatSpec::new("MkU3OEVBNTcwNTJENDM2Qg", NodeId(id), dir);
-        let (fast, shared): (Arc<dyn Disk>, Arc<dyn Disk>) =
-            (Arc::new(FileDisk), Arc::new(disk.clone()));
+        let spec = FormatSpec::new("MkU3OEVBNTcwNTJENDM2Qg", NodeId(id), dir.clone());
+        let fast: Arc<dyn Disk> = Arc::new(FileDisk);
         format(&fast, &spec, 1_800_000_000_000, &mut Prng::new(id as u64)).expect("an empty disk");
+        let disk = disk_of(&dir);
+        let shared = Arc::new(disk.clone());
         std::thread::spawn(move || run_on(shared, &file, &[]));
         Voter { disk, port: *port, http }
     };
@@ -373,4 +384,22 @@ fn files_are_checked_on_a_disk_with_slow_reads() {
         std::fs::remove_file(&file).unwrap();
         wait_for("it is written again", || file.exists().then_some(()));
     }
+}
+
+#[test]
+fn controller_starts_while_deletions_of_leftovers_hang() {
+    let home = tempfile::tempdir().expect("a directory");
+    let names = ["1.checkpoint.deleted", "2.checkpoint.deleted"];
+    let leftovers = names.map(|it| home.path().join("0/__cluster_metadata-0").join(it));
+    let voters = start_on(home.path(), 1, "", |dir| {
+        std::fs::create_dir_all(dir.join("__cluster_metadata-0")).unwrap();
+        leftovers.iter().for_each(|it| std::fs::write(it, "old").unwrap());
+        let disk = HangingDisk::default();
+        disk.deletions.hang(true);
+        disk
+    });
+    wait_for("there is a leader", || voters[0].leader());
+    assert!(leftovers.iter().all(|it| it.exists()));
+    voters[0].disk.deletions.hang(false);
+    wait_for("they are deleted", || leftovers.iter().all(|it| !it.exists()).then_some(()));
 }

@@ -21,6 +21,9 @@ const UNCLEAN: i8 = 1;
 /// leader.
 const NEEDY_MAX: usize = 5 * MAX_RECORDS_PER_USER_OP;
 
+/// The maximum total [`Partition::weight`] of the partitions that need an election in one request.
+const WEIGHT_MAX: usize = 10 * MAX_RECORDS_PER_USER_OP;
+
 /// Elects leaders for the given partitions. If the request names none, it elects them for all partitions that need it,
 /// and the response contains only those.
 ///
@@ -65,6 +68,12 @@ fn elect_named(
     election: Election,
     limit: usize,
 ) -> Result<Vec<ReplicaElectionResult>, ApiError> {
+    let image = draft.image();
+    let named = request.topic_partitions.iter().flatten().flat_map(|requested| {
+        let topic = image.topics.by_name(&requested.topic);
+        requested.partitions.iter().filter_map(move |it| image.topics.partition(topic?.id, *it))
+    });
+    check_weight(named.filter(|it| is_needed(it, election)))?;
     let mut results = Vec::new();
     for requested in request.topic_partitions.iter().flatten() {
         let mut partitions = Vec::with_capacity(requested.partitions.len());
@@ -111,6 +120,7 @@ fn elect_needed(
     }
     let mut by_topic: BTreeMap<&str, Vec<Found<'_>>> = BTreeMap::new();
     needy.for_each(|it| by_topic.entry(it.name).or_default().push(it));
+    check_weight(by_topic.values().flatten().map(|it| it.partition))?;
     let mut results = Vec::with_capacity(topics.topic_count());
     // Kafka also returns topics without any such partition.
     for name in topics.names() {
@@ -132,6 +142,22 @@ fn elect_needed(
         });
     }
     Ok(results)
+}
+
+fn check_weight<'a>(needy: impl Iterator<Item = &'a Partition>) -> Result<(), ApiError> {
+    if needy.map(Partition::weight).sum::<usize>() <= WEIGHT_MAX {
+        return Ok(());
+    }
+    let why =
+        "These partitions have too many replicas for one election. Name them in several requests.";
+    Err(ApiError::new(ErrorCode::PolicyViolation, why))
+}
+
+fn is_needed(partition: &Partition, election: Election) -> bool {
+    match election {
+        Election::Preferred => !partition.has_preferred_leader(),
+        Election::Unclean | Election::Online => partition.leader().is_none(),
+    }
 }
 
 fn push_within(
@@ -169,11 +195,7 @@ fn decide(
     index: i32,
     election: Election,
 ) -> Result<PartitionChangeRecord, ApiError> {
-    let not_needed = match election {
-        Election::Preferred => partition.has_preferred_leader(),
-        Election::Unclean | Election::Online => partition.leader().is_some(),
-    };
-    if not_needed {
+    if !is_needed(partition, election) {
         return Err(ApiError::from_code(ErrorCode::ElectionNotNeeded));
     }
     let rules = view.topic_rules(topic);

@@ -6,6 +6,7 @@ use quorate_storage::{COMPANION_SUFFIXES, Disk, DiskFile, DiskLock, StorageError
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
@@ -21,13 +22,16 @@ const HANGING_MAX: usize = 16;
 pub(crate) struct DeletesLater {
     disk: Arc<dyn Disk>,
     files: Sender<(PathBuf, Instant)>,
+    /// The deletion of a leftover has taken too long, so nobody waits for the others.
+    leftovers_hang: AtomicBool,
 }
 
 impl DeletesLater {
     /// Starts the thread, which ends when the result is dropped.
     pub(crate) fn start(disk: Arc<dyn Disk>) -> io::Result<Arc<dyn Disk>> {
         let (files, queue) = channel();
-        let outer = Arc::new(DeletesLater { disk: disk.clone(), files });
+        let outer =
+            Arc::new(DeletesLater { disk: disk.clone(), files, leftovers_hang: false.into() });
         std::thread::Builder::new().name("quorate-delete".to_owned()).spawn(move || {
             let mut hanging = Vec::new();
             for (path, since) in queue {
@@ -41,6 +45,20 @@ impl DeletesLater {
             }
         })?;
         Ok(outer)
+    }
+
+    /// Waits for the deletion unless it hangs: on a full disk, the start needs the room.
+    fn remove_leftover(&self, path: &Path) {
+        if self.leftovers_hang.load(Relaxed) {
+            self.remove_later(path.to_owned());
+        } else if delete(self.disk.clone(), path).is_some() {
+            self.leftovers_hang.store(true, Relaxed);
+        }
+    }
+
+    fn remove_later(&self, path: PathBuf) {
+        // The thread outlives this sender.
+        let _ = self.files.send((path, Instant::now()));
     }
 }
 
@@ -71,6 +89,10 @@ fn warn(path: &Path, why: &dyn std::fmt::Display) {
 
 impl Disk for DeletesLater {
     fn remove(&self, path: &Path) -> io::Result<()> {
+        if path.extension().is_some_and(|it| it == "deleted" || it == "part") {
+            self.remove_leftover(path);
+            return Ok(());
+        }
         let mut suffixes = ["log", "checkpoint"].into_iter().chain(COMPANION_SUFFIXES);
         let is_large = path.extension().is_some_and(|it| suffixes.any(|known| it == known));
         let renamed = path.with_added_extension("deleted");
@@ -78,8 +100,7 @@ impl Disk for DeletesLater {
         if !is_large || self.disk.rename(path, &renamed).is_err() {
             return self.disk.remove(path);
         }
-        // The thread outlives this sender.
-        let _ = self.files.send((renamed, Instant::now()));
+        self.remove_later(renamed);
         Ok(())
     }
 

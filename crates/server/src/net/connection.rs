@@ -2,6 +2,7 @@
 //! byte.
 
 mod ended;
+mod handshake;
 mod parsed;
 
 pub use ended::CloseReason;
@@ -14,7 +15,7 @@ use super::envelope;
 use super::frame::{FrameError, FrameMemory, FrameReader, write_frame_in_time};
 use super::host_names;
 use super::large::listed_bytes;
-use super::logins::{LOGIN_TIMEOUT, Login, first_message};
+use super::logins::{LOGIN_TIMEOUT, Login};
 use super::memory::Holder;
 use super::responses::Share;
 use crate::audit::PendingEntry;
@@ -22,6 +23,7 @@ use crate::driver::lanes::Client;
 use crate::driver::queue::Reply;
 use crate::telemetry::since_start;
 use bytes::Bytes;
+use handshake::{Begun, Stream, begin};
 use parsed::{ParsedFrame, parse};
 use quorate_base::NodeId;
 use quorate_controller::decide::api_versions::unsupported_api_versions;
@@ -39,11 +41,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
-use tokio_rustls::TlsAcceptor;
 
 /// Serves a connection until it ends. `place` records whether the connection is waiting for a request.
 pub async fn serve(
@@ -83,61 +83,6 @@ pub async fn serve(
     } else {
         tracing::debug!(%from, %listener, %ended, "connection ended");
     }
-}
-
-/// A connection that can send requests or log in.
-struct Begun {
-    stream: Box<dyn Stream>,
-    authentication: Authentication,
-    /// The state of the login, until the client is authenticated.
-    login: Option<Login>,
-}
-
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
-/// Identifies the client, if that is possible without a request.
-async fn begin(
-    context: &Arc<ConnectionContext>,
-    stream: TcpStream,
-    from: SocketAddr,
-    listener: &Str,
-    deadline: Instant,
-) -> Result<Begun, CloseReason> {
-    let gate = context.security.gate(listener);
-    if gate.tls.is_none() && gate.sasl.is_none() {
-        let authentication =
-            Authentication::begin(gate, None).map_err(CloseReason::Authentication)?;
-        return Ok(Begun { stream: Box::new(stream), authentication, login: None });
-    }
-    let arrived = timeout_at(deadline, first_message(&stream, gate.tls.is_some())).await;
-    arrived.map_err(|_| CloseReason::NoRequest)??;
-    let who = context.members.holder(from.ip().to_canonical(), None);
-    let begun = timeout_at(deadline, context.logins.begin(who, deadline)).await;
-    let Ok(Some(login)) = begun else { return Err(CloseReason::Crowded) };
-    // Skips the expensive signature if the client has already disconnected.
-    if stream.ready(Interest::READABLE).await.is_ok_and(|it| it.is_read_closed()) {
-        return Err(FrameError::Closed { inside: false }.into());
-    }
-    let Some(tls) = &gate.tls else {
-        let authentication =
-            Authentication::begin(gate, None).map_err(CloseReason::Authentication)?;
-        return Ok(Begun { stream: Box::new(stream), authentication, login: Some(login) });
-    };
-    let accepting = TlsAcceptor::from(tls.held()).accept(stream);
-    let (accepted, certificate) = tokio::select! {
-        biased;
-        accepted = context.logins.handshake(who, &login, accepting) => {
-            accepted.ok_or(CloseReason::Crowded)?
-        }
-        () = login.expired() => (Err(io::ErrorKind::TimedOut.into()), None),
-    };
-    let stream = accepted.map_err(|error| CloseReason::Tls { error, certificate })?;
-    let shown = stream.get_ref().1.peer_certificates().and_then(|all| all.first());
-    let authentication = Authentication::begin(gate.clone(), shown.map(|it| it.as_ref()))
-        .map_err(CloseReason::Authentication)?;
-    Ok(Begun { stream: Box::new(stream), authentication, login: Some(login) })
 }
 
 async fn handle_connection(
