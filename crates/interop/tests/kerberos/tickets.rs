@@ -241,3 +241,26 @@ fn kdc_that_lacks_the_new_key_is_passed_over() -> TestResult<()> {
     lagging.finish()?;
     kdc.finish()
 }
+
+#[test]
+fn older_keytab_replaces_the_keys_only_if_the_kdc_uses_it() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    let fresh = || ticket(&kdc.settings("alice", "alice"));
+    let install = |name| std::fs::rename(kdc.path(name), kdc.path("used")).map_err(fault);
+    kdc.admin(&format!("ktadd -k used {SERVICE}"))?;
+    let (listener, before) = (Listener::open(&kdc.settings(SERVICE, "used"))?, fresh()?);
+    let state = || listener.0.failure().map_or(Ok(()), Err);
+    install("kafka")?;
+    wait_for("it is reported", DEADLINE, || refused(state(), "from key version 3 to 2"))?;
+    listener.log_in(&before)?;
+
+    kdc.admin(&format!("delprinc {SERVICE}"))?;
+    kdc.add(SERVICE, "again")?;
+    install("again")?;
+    wait_for("the new principal is used", DEADLINE, || {
+        listener.log_in(&*fresh()?)?;
+        state().map_err(fault)
+    })?;
+    refused(listener.log_in(&before), "needs key version 3")?;
+    kdc.finish()
+}

@@ -6,11 +6,12 @@ use super::files::Keytab;
 use super::key::{Encrypted, Key, SUPPORTED, Usage, supported_types};
 use super::messages::{ApRequest, Authenticator, Ticket};
 use super::name::Name;
-use super::{ReplayCache, tokens};
+use super::{ReplayCache, tokens, unix_time};
 use crate::RELOAD_INTERVAL;
 use crate::refreshed::Refreshed;
 use crate::settings::{KerberosRules, KerberosSettings};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 
 /// Tickets that cannot be decrypted cause at most one read of the keytab in this time.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(1);
@@ -20,12 +21,22 @@ const START_PATIENCE: Duration = Duration::from_secs(60);
 /// The principal of a listener, with its keys and rules. A separate thread reloads the keytab.
 pub struct Acceptor {
     principal: Name,
-    keytab: Refreshed<Keytab>,
+    keytab: Refreshed<Arc<Keytab>>,
+    newest: Arc<Mutex<Option<Newest>>>,
     /// Reads `krb5.conf` again, only to learn whether the next start could.
     conf_check: Refreshed<()>,
     rules: KerberosRules,
     default_realm: String,
     skew_seconds: i64,
+}
+
+/// The keytab with the highest key version so far. If the file goes back to a lower one, it is an old copy, or the principal was
+/// created again. Both keytabs are used until a new ticket shows the second.
+#[derive(Clone)]
+struct Newest {
+    keytab: Arc<Keytab>,
+    /// When it was last read, in seconds since 1970.
+    read_at: i64,
 }
 
 impl Acceptor {
@@ -36,8 +47,20 @@ impl Acceptor {
             return Err("GSSAPI needs keyTab and principal in sasl.jaas.config".to_owned());
         };
         let principal = Name::parse(principal, conf.default_realm())?;
-        let owner = principal.clone();
-        let read = move || Ok((Keytab::read(&path, &owner)?, RELOAD_INTERVAL));
+        let newest: Arc<Mutex<Option<Newest>>> = Arc::default();
+        let (owner, known) = (principal.clone(), newest.clone());
+        let read = move || {
+            let keytab = Arc::new(Keytab::read(&path, &owner)?);
+            let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+            if known.as_ref().is_none_or(|it| it.keytab.newest_version() <= keytab.newest_version())
+            {
+                *known = Some(Newest {
+                    keytab: keytab.clone(),
+                    read_at: unix_time(SystemTime::now()).0,
+                });
+            }
+            Ok((keytab, RELOAD_INTERVAL))
+        };
         let keytab = Refreshed::start("the keys of Kerberos", UNKNOWN_KEY_PAUSE, read)?;
         keytab.wait(START_PATIENCE)?;
         let checked = settings.clone();
@@ -49,12 +72,27 @@ impl Acceptor {
             rules: settings.rules.clone(),
             principal,
             keytab,
+            newest,
         })
     }
 
     /// Why the keytab or `krb5.conf` cannot be read now. What was read before is still used.
     pub fn failure(&self) -> Option<String> {
-        self.keytab.failure().or_else(|| self.conf_check.failure())
+        self.keytab.failure().or_else(|| self.conf_check.failure()).or_else(|| {
+            let keytab = self.keytab.current().ok()?;
+            Some(format!(
+                "the keytab of {} went back from key version {} to {}. Both are in use until a restart. Put the newer keytab back, \
+                 unless the principal was created again",
+                self.principal,
+                self.newer_than(&keytab)?.keytab.newest_version(),
+                keytab.newest_version()
+            ))
+        })
+    }
+
+    fn newer_than(&self, keytab: &Keytab) -> Option<Newest> {
+        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        newest.filter(|it| it.keytab.newest_version() > keytab.newest_version())
     }
 
     /// The content of the ticket, if the KDC made it for this principal.
@@ -67,11 +105,20 @@ impl Acceptor {
             ));
         }
         let keytab = self.keytab.current()?;
-        let Some(plain) = keytab.decrypt(Usage::Ticket, &request.ticket) else {
+        let newer = self.newer_than(&keytab);
+        let with_file = keytab.decrypt(Usage::Ticket, &request.ticket);
+        let fits_file = with_file.is_some();
+        let with_newer = || newer.as_ref()?.keytab.decrypt(Usage::Ticket, &request.ticket);
+        let Some(plain) = with_file.or_else(with_newer) else {
             self.keytab.refresh_soon();
             return Err(self.why_no_key_fits(&keytab, &request.ticket));
         };
-        Ticket::decode(&plain).ok_or_else(|| "the content of the ticket is malformed".to_owned())
+        let ticket = Ticket::decode(&plain).ok_or("the content of the ticket is malformed")?;
+        if fits_file && newer.is_some_and(|it| ticket.starts > it.read_at) {
+            // The KDC uses the key in the file, so the other one is revoked.
+            *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
+        Ok(ticket)
     }
 
     fn why_no_key_fits(&self, keytab: &Keytab, ticket: &Encrypted<'_>) -> String {
