@@ -498,6 +498,20 @@ fn migration_can_end_after_its_control_was_lost() {
 }
 
 #[test]
+fn quorum_from_before_a_rollback_does_not_end_the_migration() {
+    let mut world = World::migrating(DUAL_WRITE);
+    (world.zookeeper.controller, world.wants_to_finalize) = (None, true);
+    world.zookeeper.migration = None;
+    let topic = quorate_zookeeper::TopicNode {
+        id: Some(quorate_base::Uuid([9; 16])),
+        partitions: [].into(),
+    };
+    world.zookeeper.topics.insert("late".to_owned(), topic);
+    world.restart_brokers_in_kraft_mode();
+    assert_eq!(world.check(Severity::Note).2, Verdict::Refused);
+}
+
+#[test]
 fn controllers_need_the_settings_that_they_take_over() {
     let mut world = World::new();
     world.set(1, "authorizer.class.name", "kafka.security.authorizer.AclAuthorizer", Some(""));

@@ -89,6 +89,11 @@ impl Brokers {
         self.links.values().filter(|it| it.pause.is_some() && !it.registration.1).count()
     }
 
+    /// Whether any broker runs in ZooKeeper mode.
+    pub(crate) fn has_any(&self) -> bool {
+        !self.links.is_empty()
+    }
+
     /// Closes all connections.
     pub(crate) fn end(self, out: &mut Out<'_>) {
         out.actions.extend(self.links.into_keys().map(|broker| Action::Disconnect { broker }));
@@ -174,6 +179,9 @@ impl Brokers {
                 let advice = match error {
                     Some(ErrorCode::ClusterAuthorizationFailed) => {
                         ". Give the controllers' user the ClusterAction permission on the brokers"
+                    }
+                    Some(ErrorCode::StaleControllerEpoch) => {
+                        ". If ZooKeeper was restored from a backup, restart this broker"
                     }
                     _ if is_own_fault && purpose != Purpose::Creation => {
                         ". If its replicas then stay out of sync, restart it"

@@ -70,26 +70,76 @@ fn signed(mut data: Value, me: NodeId, epoch: Epoch, controller_epoch: i32) -> V
 }
 
 /// Why this controller must neither write to ZooKeeper nor instruct brokers.
+pub(crate) struct Forbidden {
+    pub(crate) why: String,
+    /// Whether the cause may be this controller's own `zookeeper.connect`, or the start of its log.
+    pub(crate) may_work_elsewhere: bool,
+}
+
+/// Decides whether this controller may take control, or keep it.
 pub(crate) fn forbidden(
+    config: &DriverConfig,
+    quorum: &QuorumState,
+    term @ (_, has_claimed): (Epoch, bool),
+    found @ (_, zookeeper): (&Tree, &ClusterState),
+) -> Option<Forbidden> {
+    let own = |why| Forbidden { why, may_work_elsewhere: !has_claimed };
+    let of_all = |why| Forbidden { why, may_work_elsewhere: false };
+    other_cluster(config, zookeeper)
+        .map(|why| Forbidden { why, may_work_elsewhere: true })
+        .or_else(|| without_migration(quorum, zookeeper).map(own))
+        .or_else(|| conflict(config, quorum, term, found).map(of_all))
+        .or_else(|| beyond_comparison(quorum, zookeeper).filter(|_| !has_claimed).map(own))
+}
+
+fn other_cluster(config: &DriverConfig, zookeeper: &ClusterState) -> Option<String> {
+    match &zookeeper.cluster_id {
+        Some(id) if *id == config.cluster_id => None,
+        Some(id) => Some(format!(
+            "ZooKeeper has cluster {id}, but this quorum was formatted for {}. Correct zookeeper.connect, or format the \
+             controllers with the id of the cluster",
+            config.cluster_id
+        )),
+        None => {
+            let text = "ZooKeeper has no Kafka cluster at zookeeper.connect. Copy the setting from a broker, with its chroot";
+            Some(text.to_owned())
+        }
+    }
+}
+
+/// The quorum has copied the metadata, but ZooKeeper shows no trace of that.
+fn without_migration(quorum: &QuorumState, zookeeper: &ClusterState) -> Option<String> {
+    let is_so = quorum.image.zk_migration == Some(ZkMigration::DualWrite)
+        && !zookeeper.versions.contains_key(path::MIGRATION)
+        && zookeeper.controller.is_none_or(|it| it.kraft_epoch.is_none());
+    is_so.then(|| {
+        format!(
+            "ZooKeeper shows no migration. After a rollback, control has returned to the brokers, and the metadata of this \
+             quorum is outdated: stop the controllers, and start no broker in KRaft mode. If you began no rollback, keep their \
+             directories, and check that zookeeper.connect names no copy of ZooKeeper. {WAY_BACK}"
+        )
+    })
+}
+
+fn beyond_comparison(quorum: &QuorumState, zookeeper: &ClusterState) -> Option<String> {
+    let Some(MigrationNode::Copied(progress)) = zookeeper.migration else { return None };
+    quorum.has_forgotten(progress.offset, progress.epoch).then(|| {
+        format!(
+            "ZooKeeper has the metadata up to offset {} of epoch {}, and the log of this controller begins later. Either \
+             ZooKeeper has been behind for long, or the log is an old copy. `quorate migrate-zk check` shows the differences. To \
+             replace the metadata in ZooKeeper by that of this quorum, delete /migration",
+            progress.offset, progress.epoch
+        )
+    })
+}
+
+/// Whether the znodes that decide on control contradict this quorum.
+fn conflict(
     config: &DriverConfig,
     quorum: &QuorumState,
     (epoch, has_claimed): (Epoch, bool),
     (tree, zookeeper): (&Tree, &ClusterState),
 ) -> Option<String> {
-    match &zookeeper.cluster_id {
-        Some(id) if *id == config.cluster_id => {}
-        Some(id) => {
-            return Some(format!(
-                "ZooKeeper has cluster {id}, but this quorum was formatted for {}. Correct zookeeper.connect, or format the \
-                 controllers with the id of the cluster",
-                config.cluster_id
-            ));
-        }
-        None => {
-            let text = "ZooKeeper has no Kafka cluster at zookeeper.connect. Copy the setting from a broker, with its chroot";
-            return Some(text.to_owned());
-        }
-    }
     let control = [path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
     if let Some(it) = zookeeper.unreadable.iter().find(|it| control.contains(&it.path.as_str())) {
         return Some(format!("Kafka cannot have written {}: {}. Repair it", it.path, it.why));
@@ -169,11 +219,11 @@ fn stored_progress(tree: &Tree) -> Option<Value> {
 
 /// The transaction that takes control, or renews it. It fails if anything has changed since `tree` was read.
 ///
-/// [`forbidden`] must have accepted the state.
+/// [`forbidden`] must have accepted the state. `used` is the controller epoch that brokers know from this leader.
 pub(crate) fn claim(
     now: Now,
     me: NodeId,
-    epoch: Epoch,
+    (epoch, used): (Epoch, Option<i32>),
     tree: &Tree,
     zookeeper: &ClusterState,
 ) -> Option<(Claim, Vec<Write>)> {
@@ -183,6 +233,8 @@ pub(crate) fn claim(
     // Kafka's controllers write the epoch of the quorum into partition states. After a rollback, ZooKeeper's controller elects
     // no leader for a partition whose state has a higher number than its own.
     let controller_epoch = if is_mine { number } else { number.max(epoch).checked_add(1)? };
+    // ZooKeeper may have been restored from a backup. Brokers refuse a lower number than they know.
+    let controller_epoch = controller_epoch.max(used.unwrap_or(0));
     let data = controller_epoch.to_string().into_bytes();
     let mut writes =
         vec![Write::Set { path: path::CONTROLLER_EPOCH.to_owned(), data, version: Some(version) }];

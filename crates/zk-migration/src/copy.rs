@@ -116,6 +116,16 @@ pub(crate) fn prepare(
                             authorizer.class.name on all controllers. If the brokers have no authorizer either, delete the ACLs";
                 return Err(text.to_owned());
             }
+            MetadataRecord::Partition(it)
+                if it.leader_epoch.max(it.partition_epoch) > i32::MAX / 2 =>
+            {
+                let topic = image.topics.by_id(it.topic_id).map_or("", |it| it.name.as_str());
+                return Err(format!(
+                    "the epoch of partition {topic}-{} is so high that it could soon get no new leader. Repair its state, or \
+                     create the topic again",
+                    it.partition_id
+                ));
+            }
             MetadataRecord::AccessControlEntry(it) => it.id = Uuid::random(prng),
             MetadataRecord::Config(it)
                 if it.resource_type == ConfigResourceKind::Broker.number()

@@ -8,7 +8,7 @@
 //! Each failure leads back to the pause. After the copy, brokers get updates once the claim has succeeded, even if ZooKeeper fails.
 
 use crate::brokers::Brokers;
-use crate::control::{self, Claim};
+use crate::control::{self, Claim, Forbidden};
 use crate::event::Out;
 use crate::mirror::{self, Mirror};
 use crate::problem::{Problem, some_of};
@@ -149,7 +149,8 @@ impl Driver {
             Stage::Mirror(_) => "compare",
         };
         let failing_brokers = term.brokers.as_ref().map_or(0, Brokers::failing);
-        Status { stage: Some(stage), failing_brokers, ..term.status }
+        let instructs_brokers = term.brokers.as_ref().is_some_and(Brokers::has_any);
+        Status { stage: Some(stage), failing_brokers, instructs_brokers, ..term.status }
     }
 
     /// Handles one event and appends the resulting actions, in order.
@@ -312,9 +313,11 @@ impl Term {
         let znodes = to_znodes(&tree);
         let zookeeper = ClusterState::new(&znodes);
         let (term, found) = ((self.epoch, self.has_claimed), (&tree, &zookeeper));
-        if let Some(why) = control::forbidden(step.config, &self.quorum, term, found) {
+        if let Some(Forbidden { why, may_work_elsewhere }) =
+            control::forbidden(step.config, &self.quorum, term, found)
+        {
             self.leave_brokers(step);
-            if zookeeper.cluster_id.as_ref() != Some(&step.config.cluster_id) {
+            if may_work_elsewhere {
                 self.on_unusable(step);
             }
             let text = format!("does not take control of the cluster in ZooKeeper: {why}");
@@ -373,7 +376,8 @@ impl Term {
     }
 
     fn claim(&mut self, step: &mut Step<'_>, tree: &Tree, zookeeper: &ClusterState) {
-        match control::claim(step.now, step.config.node_id, self.epoch, tree, zookeeper) {
+        let used = self.brokers.as_ref().map(|it| it.controller_epoch);
+        match control::claim(step.now, step.config.node_id, (self.epoch, used), tree, zookeeper) {
             Some((claim, writes)) => {
                 (self.stage, self.has_claimed) = (Stage::Claim(claim), true);
                 self.write(step, writes);
@@ -393,7 +397,7 @@ impl Term {
                     WriteError::Unknown(why) => why,
                     WriteError::Denied { path } => {
                         let text = format!(
-                            "its ACL does not allow this controller to change {path}. {LOG_IN}"
+                            "its ACL or quota does not allow this controller to change {path}. {LOG_IN}"
                         );
                         if matches!(stage, Stage::Mirror(_)) {
                             self.refused.add(step.now.time, path);
@@ -445,7 +449,7 @@ impl Term {
         }
         if let Some(paths) = some_of(&self.refused.paths) {
             let text = format!(
-                "ZooKeeper lacks changes, because its ACLs do not allow this controller to change {paths}. Repair them: this \
+                "ZooKeeper lacks changes, because its ACLs or quotas do not allow this controller to change {paths}. Repair them: this \
                  controller tries again every minute"
             );
             return self.report(step, LogLevel::Warn, text);

@@ -122,7 +122,7 @@ impl Mirror {
         }
     }
 
-    /// The names of the topics whose settings in ZooKeeper are missing or old, until an ACL is repaired.
+    /// The names of the topics whose settings in ZooKeeper are missing or old: they are too large, or an ACL forbids them.
     pub(crate) fn topics_with_refused_settings(&self) -> impl Iterator<Item = &str> {
         self.left_out
             .iter()
@@ -207,8 +207,10 @@ impl Mirror {
                 }
                 (None, _) => self.remove(&path, kind, context),
             };
-            if done.as_ref().is_err_and(|why| why == REFUSED) {
+            if done.is_err() {
                 self.left_out.insert(path.clone());
+            } else {
+                self.left_out.remove(&path);
             }
             skipped.extend(done.err().map(|why| format!("{path} ({why})")));
         }
@@ -246,7 +248,10 @@ impl Mirror {
             self.delete(path, context)?;
         }
         if kind == Kind::BrokerConfig {
-            convert_passwords(&mut data, |it| context.cipher.encrypt(it))?;
+            let has_secret = self.check_secret(path, context.cipher);
+            convert_passwords(&mut data, |it| {
+                has_secret.clone().and_then(|()| context.cipher.encrypt(it))
+            })?;
         }
         let data = data.to_string().into_bytes();
         let bytes = data.len() + path.len() + kind.notification(path).map_or(0, |it| it.2.len());
@@ -269,6 +274,13 @@ impl Mirror {
         self.tree.insert(path, Znode { data, version, is_ephemeral: false });
         self.groups.push_back(group);
         Ok(())
+    }
+
+    /// Fails if the stored passwords have another secret. The broker could not read what this controller encrypts.
+    fn check_secret(&self, path: &str, cipher: &dyn PasswordCipher) -> Result<(), String> {
+        let stored = self.tree.get(path).and_then(|it| serde_json::from_slice(&it.data).ok());
+        convert_passwords(&mut stored.unwrap_or_default(), |it| cipher.decrypt(it))
+            .map_err(|why| format!("its passwords cannot be decrypted: {why}"))
     }
 
     /// Fails if a write of this znode, or the creation of a parent, would repeat an operation that ZooKeeper has refused.

@@ -1,7 +1,10 @@
-//! What the driver shows in metrics.
+//! What the driver shows in metrics, and in `quorate status`.
 
 use quorate_base::{Offset, Time};
 use std::time::Duration;
+
+/// If ZooKeeper lacks a change for longer, it is not only busy.
+const LATE: Duration = Duration::from_secs(10);
 
 /// The state of the driver after its last step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,10 +21,32 @@ pub struct Status {
     pub change_time: Duration,
     /// The running brokers in ZooKeeper mode that get no updates.
     pub failing_brokers: usize,
+    /// Whether this controller sends updates to any broker in ZooKeeper mode.
+    pub instructs_brokers: bool,
 }
 
 impl Status {
     /// The names of the driver's stages, in order.
     pub const STAGES: [&str; 9] =
         ["pause", "survey", "rehearse", "claim", "read", "copy", "release", "compare", "mirror"];
+
+    /// A sentence about what does not work.
+    pub fn problem(&self, now: Time) -> Option<String> {
+        let failing = self.failing_brokers;
+        let late = self
+            .late_by(now)
+            .map(|it| format!("ZooKeeper has lacked changes for {} s", it.as_secs()));
+        late.or_else(|| {
+            (failing > 0).then(|| format!("{failing} broker(s) in ZooKeeper mode get no updates"))
+        })
+    }
+
+    /// Whether brokers get updates that another leader could probably not send, because it would need ZooKeeper first.
+    pub fn is_needed_by_brokers(&self, now: Time) -> bool {
+        self.instructs_brokers && self.late_by(now).is_some()
+    }
+
+    fn late_by(&self, now: Time) -> Option<Duration> {
+        self.behind_since.filter(|it| *it + LATE < now).map(|it| now.since(it))
+    }
 }

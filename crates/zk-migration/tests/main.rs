@@ -3,6 +3,7 @@
 // Shared code.
 mod world;
 
+mod mistakes;
 mod recorded;
 mod scenarios;
 mod search;

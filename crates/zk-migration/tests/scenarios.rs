@@ -14,10 +14,10 @@ use quorate_protocol::records::{
 use quorate_zookeeper::path;
 use std::time::Duration;
 
-const ID: Uuid = Uuid([7; 16]);
-const ORDERS_0: &str = "/brokers/topics/orders/partitions/0/state";
+pub const ID: Uuid = Uuid([7; 16]);
+pub const ORDERS_0: &str = "/brokers/topics/orders/partitions/0/state";
 
-fn copied() -> World {
+pub fn copied() -> World {
     let mut world = World::new(BEFORE);
     world.settle();
     world.assert_in_step();
@@ -28,7 +28,7 @@ fn orders(world: &World) -> Uuid {
     world.image.topics.by_name("orders").unwrap().id
 }
 
-fn move_leader(world: &mut World, leader: i32) {
+pub fn move_leader(world: &mut World, leader: i32) {
     let change = PartitionChangeRecord {
         topic_id: orders(world),
         partition_id: 0,

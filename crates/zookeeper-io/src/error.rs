@@ -33,6 +33,8 @@ pub enum Rejection {
     NotEmpty,
     #[error("its ACL does not allow it for this login")]
     NoAuth,
+    #[error("it exceeds a quota")]
+    QuotaExceeded,
     /// Holds ZooKeeper's error code.
     #[error("error {0}")]
     Other(i32),
@@ -46,6 +48,7 @@ impl Rejection {
             -103 => Rejection::BadVersion,
             -110 => Rejection::NodeExists,
             -111 => Rejection::NotEmpty,
+            -125 => Rejection::QuotaExceeded,
             other => Rejection::Other(other),
         }
     }

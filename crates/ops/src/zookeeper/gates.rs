@@ -66,8 +66,26 @@ pub(super) fn ends_without_zookeeper(it: &Observation<'_>, findings: &mut Findin
         let text = "/controller was deleted, so it has missed changes. All brokers run in KRaft mode, and the end of the \
                     migration loses nothing that the quorum has";
         findings.add(Warning, "ZooKeeper", text);
+        topics_since_rollback(it, findings);
     }
     is_so
+}
+
+/// A rollback deletes `/migration`. If the old quorum is started again later, it lacks the topics from the time between.
+fn topics_since_rollback(it: &Observation<'_>, findings: &mut Findings) {
+    let Some(image) = it.image().filter(|_| it.zookeeper.migration.is_none()) else { return };
+    let topics = it.zookeeper.topics.iter();
+    let unknown = topics.filter(|(_, it)| it.id.is_none_or(|id| image.topics.by_id(id).is_none()));
+    let names: Vec<&String> = unknown.map(|(name, _)| name).collect();
+    if !names.is_empty() {
+        let text = format!(
+            "it lacks the topic(s) {}, which ZooKeeper has, and /migration is gone. So it is probably left from an attempt that was \
+             rolled back. Return the brokers to ZooKeeper mode, and rename the folders that they have marked as stray. If these \
+             topics were deleted on purpose, delete their znodes",
+            listed(&names)
+        );
+        findings.add(Refusal, QUORUM, text);
+    }
 }
 
 /// Such a broker would be rejected if it came back in ZooKeeper mode after the end.

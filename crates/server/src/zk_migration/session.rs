@@ -90,9 +90,11 @@ impl Connection {
         let mut session = self.take_session().map_err(WriteError::Unknown)?;
         let result = match session.write(writes) {
             Ok(()) => Ok(()),
-            Err(Error::Rejected { path, why: Rejection::NoAuth, .. }) => {
-                Err(WriteError::Denied { path })
-            }
+            Err(Error::Rejected {
+                path,
+                why: Rejection::NoAuth | Rejection::QuotaExceeded,
+                ..
+            }) => Err(WriteError::Denied { path }),
             Err(Error::Rejected {
                 path,
                 why:

@@ -71,7 +71,7 @@ pub struct Controller {
 }
 
 pub struct World {
-    now: Now,
+    pub now: Now,
     pub zookeeper: ZooKeeper,
     pub brokers: BTreeMap<NodeId, Broker>,
     pub controllers: Vec<Controller>,

@@ -1,0 +1,117 @@
+//! Old copies, wrong settings and outages during a migration.
+
+use crate::scenarios::{ID, ORDERS_0, copied, move_leader};
+use crate::world::changes::{config, topic};
+use crate::world::zookeeper::BEFORE;
+use crate::world::{BROKERS, Fate, World};
+use quorate_base::NodeId;
+use quorate_zookeeper::path;
+use std::time::Duration;
+
+#[test]
+fn old_copy_changes_nothing_after_its_log_was_shortened() {
+    let mut world = copied();
+    let backup = world.backup();
+    world.commit(topic("new", ID, &BROKERS));
+    world.settle();
+    let before = world.zookeeper.tree.clone();
+    world.restore(backup);
+    world.elect(1);
+    world.end += 100;
+    world.epoch_starts = vec![(world.end - 1, world.epoch)];
+    world.elect(1);
+    world.settle();
+    assert!(world.has_logged("begins later") && world.zookeeper.tree == before);
+}
+
+#[test]
+fn leader_that_has_just_loaded_a_snapshot_takes_control() {
+    let mut world = copied();
+    world.end += 100;
+    world.epoch_starts = vec![(world.end - 1, world.epoch)];
+    world.elect(1);
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn restored_zookeeper_does_not_lower_the_controller_epoch() {
+    let mut world = copied();
+    let backup = world.zookeeper.tree.clone();
+    for leader in [1, 1, 1] {
+        // Each claim raises the number, which is then higher than the epoch of the quorum.
+        let number = world.zookeeper.controller_epoch() + 10;
+        world.zookeeper.put(path::CONTROLLER_EPOCH, &number.to_string());
+        world.elect(leader);
+        world.settle();
+    }
+    world.zookeeper.tree = backup;
+    move_leader(&mut world, 2);
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn outage_of_zookeeper_is_reported() {
+    let mut world = copied();
+    let reports = |world: &World| {
+        let (status, now) = (world.status(), world.now.time);
+        [status.problem(now).is_some(), status.is_needed_by_brokers(now)]
+    };
+    move_leader(&mut world, 2);
+    world.publish(0);
+    assert_eq!(reports(&world), [false; 2]);
+    world.wait(Duration::from_secs(11));
+    assert_eq!(reports(&world), [true; 2]);
+    world.settle();
+    assert_eq!(reports(&world), [false; 2]);
+}
+
+#[test]
+fn leader_with_another_secret_leaves_the_passwords_alone() {
+    const STORED: &str = r#"{"config":{"ssl.key.password":"with another secret"}}"#;
+    let mut world = copied();
+    world.commit(vec![config(4, "2", "ssl.key.password", Some("p"))]);
+    world.settle();
+    world.zookeeper.put("/config/brokers/2", STORED);
+    world.elect(1);
+    world.settle();
+    assert!(world.has_logged("cannot be decrypted"));
+    assert_eq!(world.zookeeper.text("/config/brokers/2"), STORED);
+}
+
+#[test]
+fn leader_at_a_copy_of_zookeeper_hands_over() {
+    let mut world = copied();
+    world.zookeeper.tree = World::new(BEFORE).zookeeper.tree;
+    world.elect(1);
+    for _ in 0..20 {
+        world.serve_zookeeper(1, Fate::Done);
+        world.wait(Duration::from_secs(1));
+    }
+    assert!(world.has_logged("zookeeper.connect") && world.has_logged("hands over to 3002"));
+}
+
+#[test]
+fn topic_waits_until_its_settings_fit_into_zookeeper() {
+    let mut world = copied();
+    let setting = |value| vec![config(2, "new", "retention.ms", Some(value))];
+    let padded = "\u{1}".repeat(200_000);
+    world.commit([topic("new", ID, &BROKERS), setting(&padded)].concat());
+    world.settle();
+    assert!(!world.brokers[&NodeId(1)].logs.contains_key(&("new".into(), 0)));
+    world.commit(setting("-1"));
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn partition_without_epochs_left_is_not_copied() {
+    let mut world = World::new(BEFORE);
+    let mut state: serde_json::Value =
+        serde_json::from_str(&world.zookeeper.text(ORDERS_0)).unwrap();
+    state["leader_epoch"] = i32::MAX.into();
+    world.zookeeper.put(ORDERS_0, &state.to_string());
+    world.settle();
+    assert!(!world.is_copied() && world.has_logged("partition orders-0 is so high"));
+}
