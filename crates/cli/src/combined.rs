@@ -1,5 +1,9 @@
 //! Checks the directories of a combined node, for `server`, `storage format`, `recover` and `split-config`.
 
+mod start;
+
+pub use start::{check_next_start, check_start};
+
 use crate::failure::Failure;
 use quorate_config::combined::{
     CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, controller_id, default_controller_dir,

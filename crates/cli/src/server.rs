@@ -8,7 +8,6 @@ use quorate_config::combined::split;
 use quorate_config::{Properties, ServerConfig, StorageConfig, ZK_MIGRATION_FLAG};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_security::outgoing::ClientSecurity;
-use quorate_server::broker::is_program;
 use quorate_server::logging;
 use quorate_server::run::read_settings;
 use quorate_storage::{LOCK, METADATA_DIR, lock_holder};
@@ -55,20 +54,12 @@ fn check_and_run(parsed: &Parsed) -> Result<(), Failure> {
         properties = without;
         overrides.push(flag_off());
     }
-    if let Some(node) = split(&properties)? {
-        combined::check_if_new(&node)?;
-        if !is_program(&node.command) {
-            return Err(Failure::usage(format!(
-                "{name}: a combined node runs Kafka's broker, but \"{}\" is not a program that this user can run. Set \
-                 quorate.broker.command to the path of Kafka's bin/kafka-server-start.sh, without arguments",
-                node.command.display()
-            )));
-        }
-    } else {
+    let broker_check = split(&properties)?.as_ref().map(combined::check_start).transpose()?;
+    if broker_check.is_none() {
         combined::check_not_a_broker(&properties)?;
     }
     let _lock = lock_log_folder(&properties)?;
-    match quorate_server::run::run(file, &overrides, properties) {
+    match quorate_server::run::run(file, &overrides, properties, broker_check) {
         0 => Ok(()),
         exit_code => Err(Failure { message: String::new(), exit_code }),
     }

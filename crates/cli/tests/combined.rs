@@ -1,5 +1,7 @@
 //! Combined nodes, with a script as the broker.
 
+mod mistakes;
+
 use crate::support::{Answer, Process, decides, free_ports, quorate, wait_for};
 use quorate_base::{NodeId, Uuid};
 use quorate_client::{Admin, NewTopic, Options};

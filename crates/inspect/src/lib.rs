@@ -5,6 +5,7 @@
 mod advice;
 mod auxiliary_files;
 mod behind_damage;
+mod brokers_copy;
 mod compare;
 mod copies;
 mod files;
@@ -20,6 +21,7 @@ mod vote;
 mod voters;
 
 pub use advice::Text;
+pub use brokers_copy::BrokersCopy;
 pub use compare::{CompareError, Difference, Source, differences, load_pair};
 pub use copies::{Relation, compare_logs, compare_with_quorum};
 pub use finding::{BatchFile, Finding, Kind, Location, Severity};

@@ -168,6 +168,9 @@ impl Health {
                 ));
             }
             self.problems.extend(crate::stop_node::cannot_vote(*id, it));
+            let why = it.report.migration_problem.iter();
+            self.problems
+                .extend(why.map(|why| format!("{why}. The log of controller {id} says why")));
             let why = it.report.unusable_file.iter();
             self.problems.extend(
                 why.map(|why| format!("Controller {id} runs, but could not start again: {why}")),

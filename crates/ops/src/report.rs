@@ -138,6 +138,12 @@ pub struct NodeReport {
     pub own_broker: Option<NodeId>,
     /// True if that broker does not run, or was started so recently that the session of the previous process may still last.
     pub is_own_broker_unsettled: bool,
+    /// Whether it has received a stop signal. A combined node still fetches until its broker has ended.
+    pub is_stopping: bool,
+    /// What does not work in the migration from ZooKeeper that it leads.
+    pub migration_problem: Option<String>,
+    /// Whether brokers in ZooKeeper mode depend on this leader: it cannot write to ZooKeeper, which a successor would have to do.
+    pub is_needed_by_zookeeper_brokers: bool,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.

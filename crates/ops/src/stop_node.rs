@@ -25,9 +25,16 @@ pub(crate) fn cannot_vote(id: NodeId, report: &TimedReport) -> Option<String> {
     ))
 }
 
-/// Fails if some of these voters cannot write, and fewer than `needed` are left.
+/// Fails if some of these voters cannot write or are stopping, and fewer than `needed` are left.
 pub fn enough_can_vote(reports: &Reports, voters: &[NodeId], needed: usize) -> Result<(), String> {
-    let reason = |id: &NodeId| cannot_vote(*id, reports.get(id)?.as_ref().ok()?);
+    let reason = |id: &NodeId| {
+        let it = reports.get(id)?.as_ref().ok()?;
+        let stops = it
+            .report
+            .is_stopping
+            .then(|| format!("Controller {id} is stopping. Wait until it is back"));
+        cannot_vote(*id, it).or(stops)
+    };
     let reasons: Vec<String> = voters.iter().filter_map(reason).collect();
     match reasons.first() {
         Some(why) if voters.len() - reasons.len() < needed => Err(why.clone()),
@@ -41,6 +48,17 @@ pub fn can_return(reports: &Reports, id: NodeId) -> Result<(), String> {
     why.map_or(Ok(()), |why| {
         Err(format!("controller {id} could not start again: {why}. Repair that first"))
     })
+}
+
+/// Fails if the brokers in ZooKeeper mode would get no more updates without this controller.
+pub fn migration_can_continue(reports: &Reports, id: NodeId) -> Result<(), String> {
+    match reports.get(&id) {
+        Some(Ok(it)) if it.report.is_needed_by_zookeeper_brokers => Err(format!(
+            "controller {id} cannot write to ZooKeeper, but still updates the brokers in ZooKeeper mode. The next leader needs \
+             ZooKeeper first. Repair ZooKeeper. If only this controller cannot use it, run `quorate quorum transfer-leader`"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// The broker of each combined node, by the id of its controller. If a controller sends no report, its broker is derived from the
@@ -150,6 +168,16 @@ mod tests {
             Err("controller 2 says: it hangs".into())
         );
         assert_eq!(others_can_log_in(&reports, NodeId(2)), Ok(()));
+    }
+
+    #[test]
+    fn leader_stays_while_zookeeper_is_down() {
+        let reports =
+            with(2, NodeReport { is_needed_by_zookeeper_brokers: true, ..Default::default() });
+        assert_eq!(
+            [1, 2].map(|id| migration_can_continue(&reports, NodeId(id)).is_ok()),
+            [true, false]
+        );
     }
 
     #[test]

@@ -106,8 +106,9 @@ impl Raft {
         );
         if self.is_only_voter() {
             let message = format!(
-                "{message}. This node is the only voter of its quorum, so no other node has the missing records. Put the newest copy \
-                 of __cluster_metadata-0 back. To accept the loss, use `quorate recover` on this directory"
+                "{message}. This node is the only voter of its quorum, so no other voter has the missing records. Put the newest copy \
+                 of __cluster_metadata-0 back. Or use `quorate recover` on this directory and those of the brokers, which have \
+                 copies of the log"
             );
             return self.stop(cx, message);
         }

@@ -2,7 +2,7 @@
 
 use crate::audit::Audit;
 use crate::balancer::BalancerLauncher;
-use crate::broker::SupervisedBroker;
+use crate::broker::{BrokerCheck, SupervisedBroker};
 use crate::driver::clock::{Clock, wall_ms};
 use crate::driver::core::{self, CoreTools, PublishedImage, exit};
 use crate::driver::deletions::DeletesLater;
@@ -97,14 +97,19 @@ impl StartError {
 }
 
 /// Runs a server in the foreground until it stops, with the result of [`read_settings`]. Returns the exit code.
-pub fn run(file: &Path, overrides: &[String], properties: Properties) -> i32 {
-    finish(start_and_wait(Arc::new(FileDisk), file, overrides, properties))
+pub fn run(
+    file: &Path,
+    overrides: &[String],
+    properties: Properties,
+    broker_check: Option<BrokerCheck>,
+) -> i32 {
+    finish(start_and_wait(Arc::new(FileDisk), file, overrides, properties, broker_check))
 }
 
 /// Like [`run`], with another disk: for tests with disks that fail.
 pub fn run_on(disk: Arc<dyn Disk>, file: &Path, overrides: &[String]) -> i32 {
     let properties = read_settings(file, overrides).map_err(StartError::from);
-    finish(properties.and_then(|it| start_and_wait(disk, file, overrides, it)))
+    finish(properties.and_then(|it| start_and_wait(disk, file, overrides, it, None)))
 }
 
 fn finish(ended: Result<i32, StartError>) -> i32 {
@@ -130,6 +135,7 @@ fn start_and_wait(
     file: &Path,
     overrides: &[String],
     properties: Properties,
+    broker_check: Option<BrokerCheck>,
 ) -> Result<i32, StartError> {
     let combined = combined::split(&properties)?;
     let own = combined.as_ref().map_or(&properties, |it| &it.controller);
@@ -160,7 +166,15 @@ fn start_and_wait(
             let telemetry = server.context.telemetry.clone();
             let session = config.controller.broker_session_timeout;
             let broker = combined.map(|it| {
-                SupervisedBroker::start(it, cluster_id, session, views, published, telemetry)
+                SupervisedBroker::start(
+                    it,
+                    broker_check,
+                    cluster_id,
+                    session,
+                    views,
+                    published,
+                    telemetry,
+                )
             });
             Ok(server.serve(runtimes, bound, config.node_id, broker.transpose()?))
         }

@@ -136,6 +136,11 @@ fn refused_directories(config: &StorageConfig) -> Option<String> {
     if !config.log_dirs.iter().any(is_own) {
         return None;
     }
+    if let Some(why) =
+        config.combined.as_ref().and_then(|it| crate::combined::check_next_start(it).err())
+    {
+        return Some(why);
+    }
     let directories = NodeDirConfig {
         root: config.metadata_dir.clone(),
         other_roots: config.log_dirs.clone(),

@@ -13,6 +13,7 @@ use process::BrokerFiles;
 use quorate_base::Incident;
 use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM};
 use quorate_storage::{LOCK, META_PROPERTIES, lock_holder};
+use std::cell::RefCell;
 use std::io;
 use std::process::Child;
 use std::sync::Arc;
@@ -29,6 +30,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const STABLE_AFTER: Duration = Duration::from_secs(120);
 /// How long a stopping controller stays for the controlled shutdown of other brokers.
 const OTHER_BROKERS: Duration = Duration::from_secs(10);
+
+/// The pause before a [`BrokerCheck`] that has failed is repeated. It reads whole logs.
+const CHECK_AGAIN: Duration = Duration::from_secs(15);
+
+/// Must pass once before the broker is started. It runs when the controller has caught up, and may block. It returns a warning,
+/// or why the broker must wait.
+pub type BrokerCheck = Box<dyn Fn(&CombinedNode) -> Result<Option<String>, String> + Send>;
 
 /// The wanted state of the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,6 +58,7 @@ impl SupervisedBroker {
     /// Keeps the broker running from now on.
     pub fn start(
         node: CombinedNode,
+        check: Option<BrokerCheck>,
         cluster_id: String,
         session_timeout: Duration,
         views: watch::Receiver<Option<Arc<CoreView>>>,
@@ -69,6 +78,7 @@ impl SupervisedBroker {
         telemetry.supervised_broker.get_or_init(|| broker);
         let supervisor = Supervisor {
             node,
+            check: check.into(),
             cluster_id,
             session_timeout,
             files,
@@ -107,6 +117,8 @@ fn next_pause(last: Duration, ran_for: Duration) -> Duration {
 
 struct Supervisor {
     node: CombinedNode,
+    /// `None` once it has passed.
+    check: RefCell<Option<BrokerCheck>>,
     cluster_id: String,
     session_timeout: Duration,
     files: BrokerFiles,
@@ -128,6 +140,7 @@ impl Supervisor {
                 self.telemetry.is_broker_settled.store(is_settled, Relaxed);
                 !runs
             });
+            self.telemetry.is_broker_settled.store(false, Relaxed);
             match (broker.try_wait(), self.is(Order::Run)) {
                 (Ok(Some(status)), true) => {
                     pause = next_pause(pause, started.elapsed());
@@ -182,10 +195,14 @@ impl Supervisor {
     /// `None` if the node stops first.
     fn start_when_possible(&self) -> Option<Child> {
         let mut reported = (String::new(), Instant::now());
-        let mut broker = None;
+        let (mut broker, mut refusal) = (None, None);
         self.wait(Order::Run, || {
             let checked = self.check_directories().and_then(|()| self.check_quorum());
-            match checked.and_then(|()| self.files.start(&self.node.command)) {
+            let checked = checked.and_then(|()| self.check_once(&mut refusal));
+            if !self.is(Order::Run) {
+                return true;
+            }
+            match checked.and_then(|()| self.files.start(&self.node)) {
                 Ok(started) => broker = Some(started),
                 Err(why) if why == reported.0 && reported.1.elapsed() < REPORT_AGAIN => {}
                 Err(why) => {
@@ -203,6 +220,23 @@ impl Supervisor {
         let (id, file) = (broker.as_ref()?.id(), self.files.properties.display());
         tracing::info!("started the broker as process {id}, with the settings in {file}");
         broker
+    }
+
+    /// Runs the [`BrokerCheck`]. `refusal` is its last result, with the time.
+    fn check_once(&self, refusal: &mut Option<(String, Instant)>) -> Result<(), String> {
+        if let Some((why, _)) = refusal.as_ref().filter(|(_, at)| at.elapsed() < CHECK_AGAIN) {
+            return Err(why.clone());
+        }
+        let mut due = self.check.borrow_mut();
+        let Some(check) = due.as_ref() else { return Ok(()) };
+        if self.views.borrow().as_ref().is_none_or(|it| it.caught_up.is_none()) {
+            return Err(NO_LEADER.to_owned());
+        }
+        let warning =
+            check(&self.node).inspect_err(|why| *refusal = Some((why.clone(), Instant::now())))?;
+        warning.inspect(|it| tracing::warn!("{it}"));
+        *due = None;
+        Ok(())
     }
 
     /// An empty directory says nothing about the quorum that it joins, so this is checked at run time too.
@@ -282,7 +316,8 @@ impl Supervisor {
     }
 }
 
-const NO_LEADER: &str = "this controller knows no leader. Start the other nodes";
+const NO_LEADER: &str =
+    "this controller knows no leader, or has not caught up. Start the other nodes";
 
 #[cfg(test)]
 mod tests {

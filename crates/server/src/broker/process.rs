@@ -76,12 +76,16 @@ impl BrokerFiles {
     }
 
     /// Starts a broker in a process group of its own, so that signals reach all processes that a script starts.
-    pub fn start(&self, program: &Path) -> Result<Child, String> {
+    pub fn start(&self, node: &CombinedNode) -> Result<Child, String> {
+        if !(self.input.exists() && self.properties.exists()) {
+            BrokerFiles::write(node)
+                .map_err(|why| format!("its files were deleted, and cannot be written: {why}"))?;
+        }
         let input = File::open(&self.input);
         let input = input.map_err(|why| format!("{}: {why}", self.input.display()))?;
         let mut command = child::own_program(PARENT)?;
         // Standard output is for the controller's one line.
-        command.arg(program).arg(&self.properties).stdin(input).stdout(io::stderr());
+        command.arg(&node.command).arg(&self.properties).stdin(input).stdout(io::stderr());
         child::spawn(command.process_group(0))
     }
 

@@ -15,6 +15,7 @@ impl HttpState {
         // A borrow in the literal below would last until its end. A second one would then wait behind a writer that waits for it.
         let files = self.files.borrow().clone();
         let last_counted_change = telemetry.audit.last_counted_change.borrow().clone();
+        let migration = telemetry.zk_migration.borrow().unwrap_or_default();
         NodeReport {
             node_id: Some(self.identity.node_id),
             no_vote: view
@@ -48,6 +49,9 @@ impl HttpState {
             own_broker: telemetry.supervised_broker.get().copied(),
             is_own_broker_unsettled: telemetry.supervised_broker.get().is_some()
                 && !telemetry.is_broker_settled.load(std::sync::atomic::Ordering::Relaxed),
+            is_stopping: telemetry.is_stopping(),
+            migration_problem: migration.problem(now.time),
+            is_needed_by_zookeeper_brokers: migration.is_needed_by_brokers(now.time),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
                 .iter()

@@ -7,7 +7,9 @@ use quorate_ops::calls::{FailedCalls, can_elect, electors};
 use quorate_ops::health::TimedReport;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NoReport, NodeReport, Question, field, tagged};
-use quorate_ops::stop_node::{can_return, enough_can_vote, others_can_log_in};
+use quorate_ops::stop_node::{
+    can_return, enough_can_vote, migration_can_continue, others_can_log_in,
+};
 use quorate_ops::{Controller, ObservedQuorum, majority, stop_controller};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use serde::de::DeserializeOwned;
@@ -60,6 +62,7 @@ pub fn check_stop(observed: &ObservedQuorum, client: &Options, id: NodeId) -> Re
     }
     others_can_log_in(&observed.reports, id)?;
     check_rest(observed, client, id, majority(observed.voters.len()))?;
+    migration_can_continue(&observed.reports, id)?;
     can_return(&observed.reports, id)
 }
 

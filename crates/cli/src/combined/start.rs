@@ -1,0 +1,101 @@
+//! The checks at the start of a combined node. What only the broker needs must not keep the controller from its vote.
+
+use super::check_if_new;
+use crate::failure::Failure;
+use quorate_config::combined::CombinedNode;
+use quorate_inspect::BrokersCopy;
+use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
+use quorate_server::driver::clock::wall_ms;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+/// How long a controller waits for the disks of its broker.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Fails if the node must not start. Returns what is left to check before the broker does.
+pub fn check_start(node: &CombinedNode) -> Result<BrokerCheck, Failure> {
+    let ((sender, result), checked) = (channel(), node.clone());
+    // Later, the supervisor reports a command that does not work.
+    let has_run = node.controller_dir.join(BROKER_PROPERTIES).exists();
+    std::thread::Builder::new().spawn(move || {
+        sender.send(check_if_new(&checked).and_then(|()| {
+            match has_run || is_program(&checked.command) {
+                true => Ok(()),
+                false => Err(Failure::usage(no_program(&checked))),
+            }
+        }))
+    })?;
+    let is_checked = result.recv_timeout(PATIENCE).ok().transpose()?.is_some();
+    if !is_checked {
+        quorate_server::logging::print(
+            "WARNING: a disk in log.dirs, or that of quorate.broker.command, is slow or hangs. The controller starts, and the \
+             broker waits for it".to_owned(),
+        );
+    }
+    Ok(Box::new(move |node| {
+        if !is_checked {
+            super::check(node).map_err(|it| it.message)?;
+        }
+        protect_brokers_copy(node)
+    }))
+}
+
+/// Fails if a half of this machine's node would not start again. The node may have another user and `PATH` than the caller.
+pub fn check_next_start(node: &CombinedNode) -> Result<(), String> {
+    if node.command.is_absolute() && matches!(node.command.try_exists(), Ok(false)) {
+        return Err(no_program(node));
+    }
+    check_if_new(node).map_err(|it| it.message)
+}
+
+fn no_program(node: &CombinedNode) -> String {
+    format!(
+        "{}: a combined node runs Kafka's broker, but \"{}\" is not a program that this user can run. Set \
+         quorate.broker.command to the path of Kafka's bin/kafka-server-start.sh, without arguments",
+        node.broker.file(),
+        node.command.display()
+    )
+}
+
+fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
+    const GUIDE: &str = "See \"The broker has newer metadata\" in docs/guide/combined.md";
+    let dir = &node.broker_dirs[0];
+    match BrokersCopy::compare(&node.broker_dirs, &node.controller_dir) {
+        BrokersCopy::NothingMore => Ok(None),
+        BrokersCopy::Committed(proof) => Err(format!(
+            "its metadata log in {} has committed records that the quorum lacks: {proof}. It may be the last copy, and the \
+             broker would delete it. Is {} an old copy, or was it formatted again? {GUIDE}",
+            dir.display(),
+            node.controller_dir.display()
+        )),
+        BrokersCopy::Changes { from, segments } => {
+            let what = format!(
+                "the broker's metadata log has changes from offset {from} on that the quorum lacks"
+            );
+            let prefix = format!("quorate.broker-log.{}.", wall_ms());
+            keep(&segments, dir, &prefix).map_err(|why| {
+                format!("{what}, and they cannot be copied to {}: {why}. {GUIDE}", dir.display())
+            })?;
+            Ok(Some(format!(
+                "{what}. After a crash, they were probably never acknowledged. They are kept in {}*. {GUIDE}",
+                dir.join(prefix).display()
+            )))
+        }
+    }
+}
+
+/// Kafka ignores unknown files in a log directory, but not unknown folders.
+fn keep(segments: &[PathBuf], dir: &Path, prefix: &str) -> io::Result<()> {
+    let copy_of = |it: &PathBuf| {
+        dir.join(format!("{prefix}{}", it.file_name().unwrap_or_default().display()))
+    };
+    let copied = segments.iter().try_for_each(|it| {
+        fs::copy(it, copy_of(it))?;
+        File::open(copy_of(it))?.sync_all()
+    });
+    copied.inspect_err(|_| segments.iter().for_each(|it| drop(fs::remove_file(copy_of(it)))))?;
+    File::open(dir)?.sync_all()
+}

@@ -1,0 +1,133 @@
+//! Wrong directories, deleted files and disks that hang on a combined node.
+
+use super::*;
+use quorate_ops::health::TimedReport;
+use quorate_ops::stop_node::enough_can_vote;
+
+impl Combined {
+    fn shell(&self, script: &str) {
+        let status = Command::new("sh").args(["-ec", script]).current_dir(&self.home).status();
+        assert!(status.unwrap().success(), "{script}");
+    }
+
+    /// Runs the node until `work` is done. The broker then has a copy of the whole log.
+    fn run(&self, work: impl FnOnce()) {
+        let server = self.start();
+        self.await_broker(0);
+        wait_for("the controller decides", || decides(&self.address).then_some(()));
+        work();
+        signal("-TERM", server.0.id());
+        assert_eq!(server.exit_code(), Some(0));
+        self.shell("rm -rf starts data/__cl*; cp -r data-controller/__cl* data");
+    }
+
+    /// The broker's log has the topic `late`, and the controller's directory is a copy from before.
+    fn with_old_directory() -> Combined {
+        let node = Combined::formatted();
+        node.run(|| ());
+        node.run(|| {
+            node.shell(
+                "mkdir old; cd data-controller; cp -r meta.properties quorate.vote __cl* ../old",
+            );
+            let uuid = Uuid::from_u128(1_001);
+            let mut broker =
+                SimulatedBroker::register(&node.address, CLUSTER, 1, uuid, uuid).unwrap();
+            assert!(!broker.heartbeat().unwrap().is_fenced);
+            let topic = NewTopic::assigned("late", vec![vec![1]]);
+            Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
+        });
+        node.shell("rm -r data-controller; mv old data-controller");
+        node
+    }
+}
+
+#[test]
+fn broker_with_the_last_copy_waits_for_a_recovery() {
+    let node = Combined::with_old_directory();
+    node.shell("mkdir more/late-0");
+    let server = node.start();
+    node.await_text("log", "the broker has created partition late-0");
+    drop(server);
+    // The same after a format without the broker's disks.
+    node.shell("rm -r data-controller; mkdir away; mv data more away");
+    says(node.format(&["--standalone"]), 0, "");
+    node.shell("rm -r data more; mv away/* .");
+    let server = node.start();
+    node.await_text("log", "it has another record at offset 0");
+    drop(server);
+    assert_eq!(node.read("starts"), "");
+
+    node.shell("rm -r data-controller");
+    says(node.format(&["--no-initial-controllers", "--ignore-formatted"]), 0, "");
+    let [data, own] = ["data", "data-controller"].map(|it| node.path(it));
+    says(quorate(&["recover", &data, "--target", &own, "--execute", "--accept-loss"]), 0, "");
+    node.run(|| node.shell("grep -rq late data-controller/__cl*"));
+}
+
+#[test]
+fn changes_that_may_be_uncommitted_are_kept_and_stop_no_broker() {
+    let node = Combined::with_old_directory();
+    node.run(|| node.await_text("log", "They are kept in"));
+    node.shell("grep -q late data/quorate.broker-log.*");
+}
+
+#[test]
+fn node_that_waits_for_its_broker_to_stop_is_no_voter_to_count_on() {
+    let node = Combined::formatted();
+    node.script("hold", "");
+    let server = node.start();
+    let (broker, id) = (node.await_broker(0), NodeId(10_001));
+    let verdict = || {
+        let all = reports_at(std::slice::from_ref(&node.address), &Options::default());
+        let report = all.into_values().flatten().next().expect("it responds");
+        enough_can_vote(&[(id, Ok(TimedReport { report, ..Default::default() }))].into(), &[id], 1)
+    };
+    assert_eq!(verdict(), Ok(()));
+    signal("-TERM", server.0.id());
+    node.await_text("terms", &broker.to_string());
+    assert!(verdict().is_err_and(|why| why.contains("is stopping")));
+}
+
+#[test]
+fn controller_starts_while_a_new_disk_of_the_broker_hangs() {
+    let node = Combined::formatted();
+    node.run(|| ());
+    node.shell("mkdir -p spare/__cluster_metadata-0; mkfifo spare/meta.properties");
+    node.configure("log.dirs=~/data,~/more,~/spare");
+    let _server = node.start();
+    wait_for("the controller decides", || decides(&node.address).then_some(()));
+    assert_eq!(node.read("starts"), "");
+}
+
+#[test]
+fn missing_command_is_found_before_a_restart_and_costs_no_voter() {
+    let node = Combined::formatted();
+    node.run(|| {
+        node.configure("quorate.broker.command=~/absent");
+        let file = node.path("node");
+        let answer = quorate(&[
+            "quorum",
+            "safe-to-stop",
+            "10001",
+            "--accept-outage",
+            "--config",
+            &file,
+            "-b",
+            &node.address,
+        ]);
+        says(answer, 3, "Set quorate.broker.command");
+    });
+    let _server = node.start();
+    node.await_text("log", "is started again");
+    wait_for("the controller decides", || decides(&node.address).then_some(()));
+}
+
+#[test]
+fn deleted_files_of_the_broker_are_written_again() {
+    let node = Combined::formatted();
+    let _server = node.start();
+    let broker = node.await_broker(0);
+    node.shell("rm data-controller/quorate.broker.*");
+    signal("-KILL", broker);
+    assert!(runs(node.await_broker(1)));
+}

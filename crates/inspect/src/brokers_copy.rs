@@ -1,0 +1,79 @@
+//! Whether a broker's copy of the metadata log has changes that its quorum has lost. Kafka's broker truncates its copy for any
+//! leader, and sets aside the partitions that the leader does not know.
+
+use crate::{InspectOptions, LogState, Relation, compare_logs, differences, inspect};
+use quorate_base::{Offset, RECOVERY_EPOCH_GAP};
+use std::path::{Path, PathBuf};
+
+/// What a broker would give up if it followed a quorum.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BrokersCopy {
+    /// No change of the metadata, or only what `recover` or `restore` has given up.
+    NothingMore,
+    /// Changes that may have been committed. A broker also fetches uncommitted ones, and does not save which is which.
+    Changes {
+        /// The first offset that the quorum lacks.
+        from: Offset,
+        /// The files that hold them.
+        segments: Vec<PathBuf>,
+    },
+    /// Committed records. The text says what shows that.
+    Committed(String),
+}
+
+impl BrokersCopy {
+    /// Compares the `log.dirs` of a stopped broker with the directory of a controller that has caught up. The first of
+    /// `broker_dirs` has the copy.
+    pub fn compare(broker_dirs: &[PathBuf], controller_dir: &Path) -> BrokersCopy {
+        let Some(first) = broker_dirs.first() else { return BrokersCopy::NothingMore };
+        let copy = inspect(&InspectOptions::of(first)).log;
+        if copy.end.offset == 0 {
+            return BrokersCopy::NothingMore;
+        }
+        let own = inspect(&InspectOptions::of(controller_dir)).log;
+        if own.end.epoch.saturating_sub(copy.end.epoch) >= RECOVERY_EPOCH_GAP {
+            return BrokersCopy::NothingMore;
+        }
+        match compare_logs(&copy, &own) {
+            Relation::Different(at) => {
+                BrokersCopy::Committed(format!("it has another record at {at}"))
+            }
+            Relation::Diverged(from) => judge_end(broker_dirs, &copy, from),
+            _ if copy.end.offset > own.end.offset => judge_end(broker_dirs, &copy, own.end.offset),
+            _ if copy.end.epoch > own.end.epoch => {
+                BrokersCopy::Committed(format!("it has the later epoch {}", copy.end.epoch))
+            }
+            _ => BrokersCopy::NothingMore,
+        }
+    }
+}
+
+/// Judges the records from an offset on. A broker takes snapshots and creates partitions only for committed records.
+fn judge_end(dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
+    if let Some(snapshot) = copy.snapshots.iter().find(|it| it.id.offset > from) {
+        return BrokersCopy::Committed(format!("it has a snapshot at {}", snapshot.id));
+    }
+    let before = inspect(&InspectOptions { stop_at: Some(from), ..InspectOptions::of(&dirs[0]) });
+    if let Some((before, after)) = before.log.image.as_ref().zip(copy.image.as_ref()) {
+        let (before, after) = (&before.image, &after.image);
+        let folders = before.diff(after).partitions().filter(|it| it.old.is_none());
+        let mut folders = folders.filter_map(|it| {
+            let (id, index) = it.key;
+            let name = &after.topics.by_id(id)?.name;
+            // The folder of an earlier topic with this name shows nothing.
+            before
+                .topics
+                .by_name(name)
+                .is_none_or(|it| it.id == id)
+                .then(|| format!("{name}-{index}"))
+        });
+        if let Some(name) = folders.find(|name| dirs.iter().any(|it| it.join(name).is_dir())) {
+            return BrokersCopy::Committed(format!("the broker has created partition {name}"));
+        }
+        if differences(before, after).is_empty() {
+            return BrokersCopy::NothingMore;
+        }
+    }
+    let segments = copy.segments.iter().filter(|it| it.end_offset > from);
+    BrokersCopy::Changes { from, segments: segments.map(|it| it.path.clone()).collect() }
+}
