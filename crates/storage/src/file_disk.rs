@@ -207,8 +207,14 @@ impl Drop for FileLock {
 }
 
 /// The process that holds the lock on a file, as far as the operating system reports it; `None` if the file is unlocked
-/// or missing. Never call this for files that this process may have locked: it releases the lock.
+/// or missing.
 pub fn lock_holder(path: &Path) -> io::Result<Option<String>> {
+    // Closing the file again would release this process's own lock.
+    let is_own =
+        |real| HELD_BY_THIS_PROCESS.lock().unwrap_or_else(PoisonError::into_inner).contains(&real);
+    if fs::canonicalize(path).is_ok_and(is_own) {
+        return Ok(Some("this process".to_owned()));
+    }
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

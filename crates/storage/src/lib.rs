@@ -25,6 +25,7 @@ mod mem_disk;
 mod meta_properties;
 mod mutant;
 mod node_dir;
+mod own_snapshots;
 mod recovery;
 mod replaced_log;
 mod retention;

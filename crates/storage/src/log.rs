@@ -17,6 +17,7 @@ pub(crate) use removed_files::check_nothing_saved;
 use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_file};
 use crate::epochs::EpochCache;
 use crate::error::{At, StorageError};
+use crate::own_snapshots::OwnSnapshots;
 use crate::replaced_log::{keep_file, keep_snapshots};
 use crate::segment::{INDEX_INTERVAL_BYTES, Segment, file_name};
 use bytes::Bytes;
@@ -78,6 +79,7 @@ pub struct LogWriter {
     newest_snapshot: Option<removed_files::OpenSnapshot>,
     /// `meta.properties` with its text, without which no start finds the log.
     meta_properties: Option<(PathBuf, String)>,
+    pub(crate) own_snapshots: OwnSnapshots,
     poisoned: bool,
 }
 
@@ -116,6 +118,7 @@ impl LogWriter {
             shared: Arc::new(RwLock::new(shared)),
             newest_snapshot: None,
             meta_properties: None,
+            own_snapshots: OwnSnapshots::default(),
             poisoned: false,
         };
         writer.write_epoch_checkpoint()?;

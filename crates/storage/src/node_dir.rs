@@ -8,6 +8,7 @@ use crate::format::{check_log_has_properties, check_owner};
 use crate::log::{LogConfig, LogReader, LogWriter, check_nothing_saved};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::mutant::mutated;
+use crate::own_snapshots::OwnSnapshots;
 use crate::recovery::{
     LogRecovery, ensure_partition_metadata, open_log, remove_deleted_copies, remove_leftovers,
 };
@@ -124,6 +125,8 @@ pub fn open_node_dir(
     let (mut log, mut recovery) =
         open_log(&disk, &dir, config.log, newest_snapshot, mark.as_ref())?;
     log.remember_identity(root.join(META_PROPERTIES))?;
+    log.own_snapshots = OwnSnapshots::at_start(snapshots.list()?);
+    let snapshots = snapshots.tracked_by(log.own_snapshots.clone());
     log.keep_newest_snapshot_open()?;
     recovery.damaged_mark = damaged_mark;
     if let Some(copied) = &mark {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::disk::{DiskFile, remove_if_there};
+use crate::own_snapshots::{Origin, OwnSnapshots};
 use crate::snapshot_writer::SnapshotWriter;
 use quorate_protocol::control::Voter;
 
@@ -57,6 +58,7 @@ pub struct Snapshots {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     cluster_id: Option<String>,
+    own: OwnSnapshots,
 }
 
 /// File name of a snapshot.
@@ -77,7 +79,7 @@ pub fn parse_snapshot_file_name(name: &str) -> Option<OffsetAndEpoch> {
 impl Snapshots {
     /// The snapshots in `dir`, which must exist (a `__cluster_metadata-0`).
     pub fn new(disk: Arc<dyn Disk>, dir: &Path) -> Snapshots {
-        Snapshots { disk, dir: dir.to_owned(), cluster_id: None }
+        Snapshots { disk, dir: dir.to_owned(), cluster_id: None, own: OwnSnapshots::default() }
     }
 
     /// New snapshots name this cluster. Returns an error if the newest one names another: nothing else in a static quorum's
@@ -99,6 +101,11 @@ impl Snapshots {
     /// New snapshots name this cluster.
     pub(crate) fn naming(self, cluster_id: Option<String>) -> Snapshots {
         Snapshots { cluster_id, ..self }
+    }
+
+    /// New snapshots are added to `own`.
+    pub(crate) fn tracked_by(self, own: OwnSnapshots) -> Snapshots {
+        Snapshots { own, ..self }
     }
 
     /// The cluster that a snapshot names. Kafka's snapshots name none. A damaged snapshot is reported when it is loaded.
@@ -196,6 +203,7 @@ impl Snapshots {
         for id in &old {
             remove_if_there(self.disk.as_ref(), &self.path(*id))?;
         }
+        self.own.forget_below(offset);
         if !old.is_empty() {
             self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
         }
@@ -204,9 +212,9 @@ impl Snapshots {
 
     fn begin(&self, id: OffsetAndEpoch, prng: &mut Prng) -> Result<PartFile, StorageError> {
         let name = format!("{:020}-{:010}-{}{SUFFIX}.part", id.offset, id.epoch, prng.next_u64());
-        let path = self.dir.join(name);
-        let file = self.disk.create(&path).at("create", &path)?;
-        Ok(PartFile { disk: self.disk.clone(), path, file, named: self.path(id), finished: false })
+        let mut part = PartFile::new(self.disk.clone(), self.dir.join(name), self.path(id))?;
+        part.snapshot = Some((self.own.clone(), id));
+        Ok(part)
     }
 }
 
@@ -218,12 +226,14 @@ pub(crate) struct PartFile {
     file: Arc<dyn DiskFile>,
     named: PathBuf,
     finished: bool,
+    /// The snapshot that it becomes, if it is a new one.
+    snapshot: Option<(OwnSnapshots, OffsetAndEpoch)>,
 }
 
 impl PartFile {
     pub fn new(disk: Arc<dyn Disk>, path: PathBuf, named: PathBuf) -> Result<Self, StorageError> {
         let file = disk.create(&path).at("create", &path)?;
-        Ok(PartFile { disk, path, file, named, finished: false })
+        Ok(PartFile { disk, path, file, named, finished: false, snapshot: None })
     }
 
     pub fn write_at(&self, bytes: &[u8], position: u64) -> Result<(), StorageError> {
@@ -251,9 +261,13 @@ impl PartFile {
     }
 
     fn rename(mut self) -> Result<(), StorageError> {
+        let note = |origin| self.snapshot.iter().for_each(|(own, id)| own.note(*id, origin));
+        note(Origin::Unsynced);
         self.disk.rename(&self.path, &self.named).at("rename", &self.path)?;
         self.finished = true;
-        crate::disk::sync_parent(self.disk.as_ref(), &self.named)
+        crate::disk::sync_parent(self.disk.as_ref(), &self.named)?;
+        note(Origin::Own);
+        Ok(())
     }
 }
 

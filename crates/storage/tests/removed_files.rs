@@ -399,3 +399,18 @@ fn failed_deletion_leaves_no_gap() {
     node.log.advance_start(2).expect("the disk works again");
     assert_eq!(quorate_storage::segments_in(&FileDisk, &dir).expect("readable"), [2]);
 }
+
+#[test]
+fn interrupted_copy_of_a_snapshot_replaces_nothing() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut node = with_snapshot(temp.path());
+    let copy = node.snapshots.path(OffsetAndEpoch { offset: 3, epoch: 1 });
+    fs::write(&copy, "").expect("written");
+    node.log.check_in_place().expect("nothing is missing");
+    let retention = Retention { max_bytes: Some(1), max_ms: None };
+    clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
+    assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("may be incomplete")));
+    drop(node);
+    fs::remove_file(copy).expect("deleted");
+    assert_eq!(open(temp.path()).newest_snapshot, Some(SNAPSHOT));
+}

@@ -3,6 +3,7 @@
 use super::{LogWriter, read_lock};
 use crate::error::StorageError;
 use crate::meta_properties::MetaProperties;
+use crate::own_snapshots::Origin;
 use crate::recovery::{check_partition_metadata, segments_in};
 use crate::segment::file_name;
 use quorate_base::OffsetAndEpoch;
@@ -22,6 +23,7 @@ impl LogWriter {
             .or_else(|| of_other_topic().and_then(bad_file))
             .or_else(|| self.stray_file())
             .or_else(|| self.foreign_snapshot())
+            .or_else(|| self.copied_snapshot())
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {
@@ -38,8 +40,11 @@ impl LogWriter {
         }))
     }
 
-    /// Whether a snapshot belongs to another log or another cluster. It must not take the place of this log's records or snapshots.
+    /// Whether a snapshot is unknown, or of another log or cluster. It must not take the place of this log's records or snapshots.
     pub(crate) fn is_stray(&self, id: OffsetAndEpoch) -> bool {
+        if self.own_snapshots.origin(id) != Origin::Own {
+            return true;
+        }
         let fits = {
             let shared = read_lock(&self.shared);
             id.offset < shared.log_start || shared.has_end_of(id)
@@ -55,6 +60,19 @@ impl LogWriter {
     fn foreign_snapshot(&self) -> Option<String> {
         let error = self.snapshots().of_cluster(&self.cluster_id()?).err()?;
         matches!(error, StorageError::Inconsistent { .. }).then(|| error.to_string())
+    }
+
+    fn copied_snapshot(&self) -> Option<String> {
+        let snapshots = self.snapshots();
+        let id = snapshots
+            .newest()
+            .ok()?
+            .filter(|it| self.own_snapshots.origin(*it) == Origin::Foreign)?;
+        Some(format!(
+            "another program has put {} here, and it may be incomplete. Move it to another directory: a controller fetches the \
+             snapshots that it needs",
+            snapshots.path(id).display()
+        ))
     }
 
     fn stray_file(&self) -> Option<String> {

@@ -40,9 +40,9 @@ impl ReadAhead {
             let _ = file.and_then(|it| read_at(it.as_ref(), 0, HEADER_LEN));
         }
         let snapshots = Snapshots::new(self.disk.clone(), dir);
-        // Retention usually stops at the second one. A week has 168.
+        // Retention usually deletes one, and looks at the next two. A week has 168.
         let all = snapshots.list().unwrap_or_default();
-        for id in all.iter().take(2).chain(all.last()) {
+        for id in all.iter().take(3).chain(all.last()) {
             let _ = snapshots.open(*id);
         }
         let _ = check_partition_metadata(disk, dir);

@@ -112,7 +112,9 @@ impl LogWriter {
 
     /// The snapshots in the log's directory.
     pub fn snapshots(&self) -> Snapshots {
-        Snapshots::new(self.disk.clone(), &self.dir).naming(self.cluster_id())
+        Snapshots::new(self.disk.clone(), &self.dir)
+            .naming(self.cluster_id())
+            .tracked_by(self.own_snapshots.clone())
     }
 
     /// The segments that the next start would read. The oldest ones may be gone if the snapshot has all their records.
