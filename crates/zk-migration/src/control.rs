@@ -123,7 +123,7 @@ fn without_migration(quorum: &QuorumState, zookeeper: &ClusterState) -> Option<S
 
 fn beyond_comparison(quorum: &QuorumState, zookeeper: &ClusterState) -> Option<String> {
     let Some(MigrationNode::Copied(progress)) = zookeeper.migration else { return None };
-    quorum.has_forgotten(progress.offset, progress.epoch).then(|| {
+    quorum.has_forgotten(progress.offset).then(|| {
         format!(
             "ZooKeeper has the metadata up to offset {} of epoch {}, and the log of this controller begins later. Either \
              ZooKeeper has been behind for long, or the log is an old copy. `quorate migrate-zk check` shows the differences. To \

@@ -390,6 +390,9 @@ impl Term {
     }
 
     fn on_written(&mut self, step: &mut Step<'_>, result: Result<(), WriteError>) {
+        if result.is_ok() {
+            self.status.last_write = Some(step.now.time);
+        }
         match (self.take_stage(step), result) {
             (stage, Err(error)) => {
                 let why = match error {

@@ -6,9 +6,6 @@ use quorate_metadata::{Image, ZooKeeperCopy};
 use quorate_zookeeper::Write;
 use std::sync::Arc;
 
-/// How far a log may have grown since a record that it has deleted, if only its epoch shows that it had the record.
-const DELETED_RECENTLY: Offset = 10_000;
-
 /// Connects a result with its action. The driver ignores results that it no longer waits for.
 pub type CallId = u64;
 
@@ -35,13 +32,10 @@ impl QuorumState {
         self.epoch_starts.iter().skip(1).find(|(_, it)| *it == epoch).map(|(start, _)| *start)
     }
 
-    /// Whether the log begins so long after this record that nothing shows whether it had it. Each old copy gets there in time.
-    pub(crate) fn has_forgotten(&self, offset: Offset, epoch: Epoch) -> bool {
-        self.epoch_starts.first().is_some_and(|(start, first)| {
-            let continues = *first == epoch || start - 1 == offset;
-            offset < *start
-                && !(continues && self.offset.saturating_sub(offset) <= DELETED_RECENTLY)
-        })
+    /// Whether there is a gap between this record and the start of the log. Nothing shows then whether the log had it, and each
+    /// old copy gets there in time.
+    pub(crate) fn has_forgotten(&self, offset: Offset) -> bool {
+        self.epoch_starts.first().is_some_and(|(start, _)| offset < start - 1)
     }
 
     /// Whether the log has a record of this epoch at this offset, as far as it remembers. An old copy of the log can elect a

@@ -247,11 +247,10 @@ impl Mirror {
         if kind == Kind::Topic && stored.is_some_and(|it| it["topic_id"] != data["topic_id"]) {
             self.delete(path, context)?;
         }
+        let mut outcome = Ok(());
         if kind == Kind::BrokerConfig {
-            let has_secret = self.check_secret(path, context.cipher);
-            convert_passwords(&mut data, |it| {
-                has_secret.clone().and_then(|()| context.cipher.encrypt(it))
-            })?;
+            convert_passwords(&mut data, |it| context.cipher.encrypt(it))?;
+            outcome = self.keep_foreign_passwords(path, &mut data, context.cipher);
         }
         let data = data.to_string().into_bytes();
         let bytes = data.len() + path.len() + kind.notification(path).map_or(0, |it| it.2.len());
@@ -273,14 +272,31 @@ impl Mirror {
         }
         self.tree.insert(path, Znode { data, version, is_ephemeral: false });
         self.groups.push_back(group);
-        Ok(())
+        outcome
     }
 
-    /// Fails if the stored passwords have another secret. The broker could not read what this controller encrypts.
-    fn check_secret(&self, path: &str, cipher: &dyn PasswordCipher) -> Result<(), String> {
-        let stored = self.tree.get(path).and_then(|it| serde_json::from_slice(&it.data).ok());
-        convert_passwords(&mut stored.unwrap_or_default(), |it| cipher.decrypt(it))
-            .map_err(|why| format!("its passwords cannot be decrypted: {why}"))
+    /// Puts the stored passwords that have another secret into `data`, and names one. The broker may be unable to read what this
+    /// controller encrypts.
+    fn keep_foreign_passwords(
+        &self,
+        path: &str,
+        data: &mut Value,
+        cipher: &dyn PasswordCipher,
+    ) -> Result<(), String> {
+        let old = self.tree.get(path).and_then(|it| serde_json::from_slice::<Value>(&it.data).ok());
+        let (old, mut outcome) = (old.unwrap_or_default(), Ok(()));
+        for (name, value) in passwords(data) {
+            if let Some(stored) = old["config"][name].as_str()
+                && let Err(why) = cipher.decrypt(stored)
+            {
+                *value = stored.into();
+                outcome = Err(format!(
+                    "its {name} stays as it is, because it cannot be decrypted: {why}. If this controller's secret is right, \
+                     delete that setting, and set it again"
+                ));
+            }
+        }
+        outcome
     }
 
     /// Fails if a write of this znode, or the creation of a parent, would repeat an operation that ZooKeeper has refused.
@@ -388,12 +404,16 @@ fn normalized(mut data: Value) -> Value {
     data
 }
 
+fn passwords(data: &mut Value) -> impl Iterator<Item = (&String, &mut Value)> {
+    let settings = data.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
+    settings.filter(|(name, _)| is_password(name))
+}
+
 fn convert_passwords(
     data: &mut Value,
     convert: impl Fn(&str) -> Result<String, String>,
 ) -> Result<(), String> {
-    let settings = data.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
-    for (_, value) in settings.filter(|(name, _)| is_password(name)) {
+    for (_, value) in passwords(data) {
         *value = convert(value.as_str().unwrap_or_default())?.into();
     }
     Ok(())

@@ -23,6 +23,8 @@ pub struct Status {
     pub failing_brokers: usize,
     /// Whether this controller sends updates to any broker in ZooKeeper mode.
     pub instructs_brokers: bool,
+    /// When ZooKeeper last accepted a write of this leader.
+    pub last_write: Option<Time>,
 }
 
 impl Status {
@@ -43,7 +45,9 @@ impl Status {
 
     /// Whether brokers get updates that another leader could probably not send, because it would need ZooKeeper first.
     pub fn is_needed_by_brokers(&self, now: Time) -> bool {
-        self.instructs_brokers && self.late_by(now).is_some()
+        self.instructs_brokers
+            && self.late_by(now).is_some()
+            && self.last_write.is_none_or(|it| it + LATE < now)
     }
 
     fn late_by(&self, now: Time) -> Option<Duration> {

@@ -27,8 +27,7 @@ fn old_copy_changes_nothing_after_its_log_was_shortened() {
 #[test]
 fn leader_that_has_just_loaded_a_snapshot_takes_control() {
     let mut world = copied();
-    world.end += 100;
-    world.epoch_starts = vec![(world.end - 1, world.epoch)];
+    world.epoch_starts.clear();
     world.elect(1);
     world.settle();
     world.assert_in_step();
@@ -65,11 +64,15 @@ fn outage_of_zookeeper_is_reported() {
     assert_eq!(reports(&world), [true; 2]);
     world.settle();
     assert_eq!(reports(&world), [false; 2]);
+    world.zookeeper.protected.insert(ORDERS_0.to_owned());
+    move_leader(&mut world, 1);
+    world.settle();
+    assert_eq!(reports(&world), [true, false], "another leader could take control");
 }
 
 #[test]
 fn leader_with_another_secret_leaves_the_passwords_alone() {
-    const STORED: &str = r#"{"config":{"ssl.key.password":"with another secret"}}"#;
+    const STORED: &str = r#"{"config":{"ssl.key.password":"[with another secret"}}"#;
     let mut world = copied();
     world.commit(vec![config(4, "2", "ssl.key.password", Some("p"))]);
     world.settle();
@@ -77,7 +80,10 @@ fn leader_with_another_secret_leaves_the_passwords_alone() {
     world.elect(1);
     world.settle();
     assert!(world.has_logged("cannot be decrypted"));
-    assert_eq!(world.zookeeper.text("/config/brokers/2"), STORED);
+    world.commit(vec![config(4, "2", "log.retention.ms", Some("5"))]);
+    world.settle();
+    let text = world.zookeeper.text("/config/brokers/2");
+    assert!(text.contains("with another secret") && text.contains("log.retention.ms"), "{text}");
 }
 
 #[test]
