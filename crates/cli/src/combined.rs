@@ -85,7 +85,8 @@ pub fn check_recovery(request: &Request, plan: &Plan) -> Result<(), Failure> {
     }
 }
 
-fn check_places(node: &CombinedNode) -> Result<(), Failure> {
+/// Refuses a controller's directory inside the broker's, and a default one that may not last.
+pub fn check_places(node: &CombinedNode) -> Result<(), Failure> {
     let wrong =
         |why: String| Failure::usage(format!("{}: metadata.log.dir: {why}", node.broker.file()));
     let own = resolved(&node.controller_dir);

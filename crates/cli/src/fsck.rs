@@ -51,6 +51,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         .collect();
     let (of_controller, others): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| owner(it).is_some_and(|it| halves.contains(&it)));
+    let is_of_controller = |id: &_| of_controller.iter().filter_map(owner).any(|(_, it)| it == *id);
+    let node_id = node_id.filter(|it| !is_of_controller(it));
     let mut is_clean = true;
     for (directories, node_id) in [(others, node_id), (of_controller, None)] {
         if directories.is_empty() {

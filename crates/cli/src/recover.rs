@@ -150,7 +150,9 @@ fn endpoint(text: &str) -> Result<EndpointChange, Failure> {
     let (id, address) = text.split_once('=').ok_or_else(bad)?;
     let id = id.trim().parse().ok().ok_or_else(bad)?;
     if address.contains("://") {
-        let listener = parse_listener(address).ok_or_else(bad)?;
+        let listener = parse_listener(address)
+            .filter(|it| !it.host.is_empty() && it.port > 0)
+            .ok_or_else(bad)?;
         let (name, host, port) = (Some(listener.name), listener.host, listener.port);
         return Ok(EndpointChange { id, name, host, port });
     }

@@ -105,11 +105,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         ))
     });
     let config = config.transpose()?;
-    let cluster_id = match parsed.value("cluster-id").filter(|id| *id != "keep") {
-        Some("") => return Err(Failure::usage("--cluster-id is empty")),
-        Some(other) => other.to_owned(),
-        None => backup.cluster_id().to_owned(),
-    };
+    let cluster_id =
+        match parsed.value("cluster-id").map(quorate_config::trimmed).filter(|id| *id != "keep") {
+            Some("") => return Err(Failure::usage("--cluster-id is empty")),
+            Some(other) => other.to_owned(),
+            None => backup.cluster_id().to_owned(),
+        };
     let point = find(&backup, target)?;
     if backup.check_complete().is_err() {
         outln!(
@@ -146,7 +147,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }
         if let Some((file, config)) = &config {
             let checks =
-                [new_voters(parsed, file, config, attempt).err(), check_unformatted(config).err()];
+                [new_voters(parsed, file, config, attempt).err(), check_directories(config).err()];
             for failure in checks.into_iter().flatten() {
                 outln!("\nWithout --dry-run, this command would fail: {}", failure.message);
             }
@@ -420,7 +421,7 @@ fn write(
     let disk: Arc<dyn Disk> = Arc::new(FileDisk);
     let root = &config.metadata_dir;
     let metadata = root.join(METADATA_DIR);
-    check_unformatted(config)?;
+    check_directories(config)?;
     // It gives the directory to the owner of its parent. This command is often run by root, the controller is not.
     disk.create_dir_all(&metadata).map_err(|error| {
         Failure::failed(format!("cannot create {}: {error}", metadata.display()))
@@ -464,7 +465,8 @@ fn write(
     Ok(())
 }
 
-fn check_unformatted(config: &StorageConfig) -> Result<(), Failure> {
+fn check_directories(config: &StorageConfig) -> Result<(), Failure> {
+    config.combined.iter().try_for_each(crate::combined::check_places)?;
     for dir in &config.log_dirs {
         if MetaProperties::load(&FileDisk, dir)?.is_some() {
             return Err(refused(format!("{} is formatted already", dir.display())));

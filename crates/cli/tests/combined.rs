@@ -319,6 +319,7 @@ fn fsck_checks_each_half_by_itself() {
     let node = Combined::formatted();
     let [data, more, own] = ["data", "more", "data-controller"].map(|it| node.path(it));
     says(quorate(&["fsck", &data, &more, &own]), 0, "node 10001");
+    says(quorate(&["fsck", &data, &more, &own, "--node-id", "10001"]), 0, "node 10001");
 }
 
 #[test]

@@ -33,6 +33,7 @@ mod server;
 mod static_roll;
 mod steps;
 mod storage;
+mod typing_errors;
 mod undo;
 mod unwritable;
 mod verify;

@@ -2,7 +2,7 @@
 //! leader, and sets aside the partitions that the leader does not know.
 
 use crate::{InspectOptions, LogState, Relation, compare_logs, differences, inspect};
-use quorate_base::{Offset, RECOVERY_EPOCH_GAP};
+use quorate_base::{Epoch, Offset, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN};
 use std::path::{Path, PathBuf};
 
 /// What a broker would give up if it followed a quorum.
@@ -31,7 +31,7 @@ impl BrokersCopy {
             return BrokersCopy::NothingMore;
         }
         let own = inspect(&InspectOptions::of(controller_dir)).log;
-        if own.end.epoch.saturating_sub(copy.end.epoch) >= RECOVERY_EPOCH_GAP {
+        if was_rebuilt_since(&own, copy.end.epoch) {
             return BrokersCopy::NothingMore;
         }
         match compare_logs(&copy, &own) {
@@ -46,6 +46,13 @@ impl BrokersCopy {
             _ => BrokersCopy::NothingMore,
         }
     }
+}
+
+/// Whether `recover` or `restore` wrote this log after that epoch. The epochs of two restores can be close to each other.
+fn was_rebuilt_since(log: &LogState, epoch: Epoch) -> bool {
+    let restored = log.snapshots.first().filter(|it| it.id.offset >= RESTORE_OFFSET_MARGIN);
+    restored.is_some_and(|it| it.id.epoch > epoch)
+        || log.end.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
 }
 
 /// Judges the records from an offset on. A broker takes snapshots and creates partitions only for committed records.

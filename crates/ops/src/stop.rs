@@ -197,6 +197,15 @@ pub fn keeps_vote(
             "with {file}, node {id} would come back without a vote: process.roles has no controller"
         ));
     }
+    if config.node_id == id
+        && !observed.is_static()
+        && let Some(name) = unknown_listener(observed, config)
+    {
+        return Err(format!(
+            "with {file}, node {id} would come back without a vote: it calls the listener {name}, which no other voter has. Add \
+             that listener to all controllers before it becomes the first of controller.listener.names"
+        ));
+    }
     let is_listed = config.static_voters.iter().any(|voter| voter.id == id);
     if config.node_id != id || !observed.is_static() || !observed.voters.contains_key(&id) {
         return Ok(());
@@ -216,6 +225,17 @@ pub fn keeps_vote(
         "with {file}, node {id} would come back without a vote: kraft.version is 0, and controller.quorum.voters does \
          not name it. Keep that setting until kraft.version is raised to 1"
     ))
+}
+
+/// The listener that a node would call, if all other voters are known to lack it.
+fn unknown_listener<'a>(observed: &ObservedQuorum, config: &'a StorageConfig) -> Option<&'a str> {
+    let name = &config.controller_listener.as_ref()?.name;
+    let names_of = |id: &NodeId| {
+        observed.info(*id)?.settings.get("controller.listener.names")?.value.as_deref()
+    };
+    let lacks = |all| !quorate_config::parts(all).any(|it| it.eq_ignore_ascii_case(name));
+    let mut others = observed.voters.keys().filter(|it| **it != config.node_id).peekable();
+    (others.peek().is_some() && others.all(|id| names_of(id).is_some_and(lacks))).then_some(name)
 }
 
 fn may_stop_observer(observed: &ObservedQuorum, id: NodeId) -> Result<String, String> {

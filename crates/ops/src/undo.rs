@@ -27,6 +27,8 @@ use std::fmt::Display;
 
 /// How long the controller may take for a reassignment.
 const TIMEOUT_MS: i32 = 60_000;
+/// A request may cause 10,000 records, and a topic has fewer than 40 settings.
+const ITEMS_PER_REQUEST: usize = 250;
 /// `config_operation` of a request that sets or deletes a value.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -65,6 +67,15 @@ pub struct Plan {
     acls_to_delete: Vec<DeleteAclsFilter>,
     credentials: Vec<ScramCredentialDeletion>,
     partitions: BTreeMap<Str, Vec<ReassignablePartition>>,
+}
+
+/// Adds the requests for these items.
+fn in_parts<T: Clone>(
+    all: &mut Vec<AnyRequest>,
+    items: impl IntoIterator<Item = T>,
+    request: impl Fn(Vec<T>) -> AnyRequest,
+) {
+    all.extend(Vec::from_iter(items).chunks(ITEMS_PER_REQUEST).map(|it| request(it.to_vec())));
 }
 
 /// The current state of a changed value.
@@ -110,58 +121,68 @@ impl Plan {
     /// The requests, in the order in which to send them. ACLs that allow come first, and whatever may take a permission
     /// away comes last. So no user loses access in between, and the command does not lock itself out halfway.
     pub fn requests(&self) -> Vec<AnyRequest> {
-        let topics = self.partitions.iter().map(|(name, partitions)| ReassignableTopic {
-            name: name.into(),
-            partitions: partitions.clone(),
-            ..Default::default()
+        let mut all = Vec::new();
+        let partitions =
+            self.partitions.iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
+        in_parts(&mut all, partitions, |part| {
+            let topics = part.chunk_by(|one, other| one.0 == other.0).map(|it| ReassignableTopic {
+                name: it[0].0.into(),
+                partitions: it.iter().map(|(_, partition)| (*partition).clone()).collect(),
+                ..Default::default()
+            });
+            let topics = topics.collect();
+            AnyRequest::AlterPartitionReassignments(AlterPartitionReassignmentsRequest {
+                timeout_ms: TIMEOUT_MS,
+                topics,
+                ..Default::default()
+            })
         });
-        let topics: Vec<ReassignableTopic> = topics.collect();
         let (denying, allowing): (Vec<_>, Vec<_>) =
             self.acls_to_create.iter().cloned().partition(|it| it.permission_type == DENY);
-        let create = |creations: Vec<AclCreation>| {
-            (!creations.is_empty()).then(|| {
-                AnyRequest::CreateAcls(CreateAclsRequest { creations, ..Default::default() })
+        let create = |creations| {
+            AnyRequest::CreateAcls(CreateAclsRequest { creations, ..Default::default() })
+        };
+        in_parts(&mut all, allowing, create);
+        in_parts(&mut all, self.configs.clone(), |resources| {
+            AnyRequest::IncrementalAlterConfigs(IncrementalAlterConfigsRequest {
+                resources,
+                ..Default::default()
             })
-        };
+        });
+        in_parts(&mut all, self.quotas.clone(), |entries| {
+            AnyRequest::AlterClientQuotas(AlterClientQuotasRequest {
+                entries,
+                ..Default::default()
+            })
+        });
         // A request may name each user only once.
-        let delete_credentials = |mechanism: ScramMechanism| {
-            let mut deletions = self.credentials.clone();
-            deletions.retain(|it| it.mechanism == mechanism as i8);
-            let request = AlterUserScramCredentialsRequest { deletions, ..Default::default() };
-            (!request.deletions.is_empty())
-                .then_some(AnyRequest::AlterUserScramCredentials(request))
-        };
-        let all = [
-            (!topics.is_empty()).then(|| {
-                AnyRequest::AlterPartitionReassignments(AlterPartitionReassignmentsRequest {
-                    timeout_ms: TIMEOUT_MS,
-                    topics,
+        for mechanism in [ScramMechanism::Sha256, ScramMechanism::Sha512] {
+            let credentials = self.credentials.iter().filter(|it| it.mechanism == mechanism as i8);
+            in_parts(&mut all, credentials.cloned(), |deletions| {
+                AnyRequest::AlterUserScramCredentials(AlterUserScramCredentialsRequest {
+                    deletions,
                     ..Default::default()
                 })
-            }),
-            create(allowing),
-            (!self.configs.is_empty()).then(|| {
-                AnyRequest::IncrementalAlterConfigs(IncrementalAlterConfigsRequest {
-                    resources: self.configs.clone(),
-                    ..Default::default()
-                })
-            }),
-            (!self.quotas.is_empty()).then(|| {
-                let entries = self.quotas.clone();
-                AnyRequest::AlterClientQuotas(AlterClientQuotasRequest {
-                    entries,
-                    ..Default::default()
-                })
-            }),
-            delete_credentials(ScramMechanism::Sha256),
-            delete_credentials(ScramMechanism::Sha512),
-            create(denying),
-            (!self.acls_to_delete.is_empty()).then(|| {
-                let filters = self.acls_to_delete.clone();
-                AnyRequest::DeleteAcls(DeleteAclsRequest { filters, ..Default::default() })
-            }),
-        ];
-        all.into_iter().flatten().collect()
+            });
+        }
+        in_parts(&mut all, denying, create);
+        in_parts(&mut all, self.acls_to_delete.clone(), |filters| {
+            AnyRequest::DeleteAcls(DeleteAclsRequest { filters, ..Default::default() })
+        });
+        all
+    }
+
+    /// The partitions of this plan whose reassignment has not ended in `now`.
+    pub fn still_moving(&self, now: &Image) -> Vec<String> {
+        let all = self
+            .partitions
+            .iter()
+            .flat_map(|(name, all)| all.iter().map(move |it| (name, it.partition_index)));
+        let moving = all.filter_map(|(name, index)| {
+            let partition = now.topics.partition(now.topics.by_name(name)?.id, index)?;
+            partition.is_reassigning().then(|| format!("{name}-{index}"))
+        });
+        moving.collect()
     }
 
     fn step(&mut self, what: impl Display, now: impl Display, then: impl Display) {

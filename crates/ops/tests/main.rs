@@ -1,5 +1,6 @@
 //! The tests of this crate. They are one program, because each program takes seconds to compile and link.
 
+mod undo;
 mod what_if;
 mod zookeeper;
 mod zookeeper_rollback;

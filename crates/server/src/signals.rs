@@ -32,6 +32,13 @@ pub(crate) fn shut_down_on_signal(
         );
         return;
     };
+    if let Ok(mut quit) = signal(SignalKind::quit()) {
+        runtime.spawn(async move {
+            while quit.recv().await.is_some() {
+                tracing::info!("ignoring SIGQUIT, which only makes Kafka print its threads. Try `quorate status`");
+            }
+        });
+    }
     runtime.spawn(handle((term, int, hup), core, telemetry, broker));
 }
 

@@ -204,7 +204,23 @@ fn check_as_leader(
     check_cluster(described, voter)?;
     let (id, observed) = (voter.id, observe_from(quorum, described, questions::TIMEOUT));
     may_add(&observed, ReplicaKey { id, directory_id: Some(voter.directory_id) })?;
+    check_listeners(described, voter.listeners.iter().map(|it| it.name.as_str()))?;
     check_address(quorum, &observed.cluster_id, voter)
+}
+
+/// Checks that a new voter with these listeners has one in common with the leader.
+pub fn check_listeners<'a>(
+    described: &DescribedQuorum,
+    mut names: impl Iterator<Item = &'a str>,
+) -> Result<(), String> {
+    let leader = described.nodes.iter().filter(|it| it.node_id == described.quorum.leader_id);
+    let used: Vec<&str> = leader.flat_map(|it| &it.listeners).map(|it| it.name.as_str()).collect();
+    if used.is_empty() || names.any(|name| used.iter().any(|it| it.eq_ignore_ascii_case(name))) {
+        return Ok(());
+    }
+    Err(format!(
+        "the new voter has none of the leader's listeners {used:?}. Correct controller.listener.names"
+    ))
 }
 
 /// Checks that the new voter itself responds at its address.

@@ -120,7 +120,18 @@ impl NextStart {
                 ". But {file} names {dir}, which belongs to node {} on this machine",
                 meta.node_id
             )),
-            _ => None,
+            _ => {
+                let port = self.config.controller_listener.as_ref()?.port;
+                let listed = self
+                    .config
+                    .static_voters
+                    .iter()
+                    .find(|it| it.id == id && it.port != port)?
+                    .port;
+                Some(format!(
+                    ". But in {file}, node {id} has port {port}, and controller.quorum.voters gives it port {listed}"
+                ))
+            }
         }
     }
 }

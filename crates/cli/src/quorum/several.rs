@@ -57,7 +57,7 @@ pub fn find(addresses: &[String], client: &Options) -> Vec<Found> {
     quorums.into_values().collect()
 }
 
-/// Fails if an address of the command line belongs to another cluster, as an outdated one may. Whichever responded first would get
+/// Fails if an address of the command line belongs to another cluster or quorum, as an outdated one may. Whichever responded first would get
 /// the command.
 pub fn check_one_cluster(quorum: &Quorum, cluster_id: &str) -> Result<(), Failure> {
     if quorum.addresses().len() < 2 {
@@ -70,17 +70,33 @@ pub fn check_one_cluster(quorum: &Quorum, cluster_id: &str) -> Result<(), Failur
     };
     let is_other = |address: &str| {
         Connection::connect(address, options.clone())
-            .is_ok_and(|mut it| it.is_of_other_cluster(cluster_id))
+            .ok()
+            .map(|mut it| it.is_of_other_cluster(cluster_id))
     };
     let mut others = at_once(quorum.addresses().iter(), |it| (it.as_str(), is_other(it)));
-    others.retain(|_, is_other| *is_other);
+    let own = others.iter().filter(|(_, it)| **it == Some(false));
+    let own: Vec<String> = own.map(|(address, _)| (*address).to_owned()).collect();
+    others.retain(|_, is_other| *is_other == Some(true));
     if others.is_empty() {
-        return Ok(());
+        return check_one_quorum(&own, &options);
     }
     Err(Failure::usage(format!(
         "one address leads to cluster {}, but these belong to another one: {}. Name only controllers of one cluster",
         printable(cluster_id),
         Vec::from_iter(others.into_keys()).join(", ")
+    )))
+}
+
+fn check_one_quorum(addresses: &[String], client: &Options) -> Result<(), Failure> {
+    let found = find(addresses, client);
+    // One leader can describe two sets of voters, if they change meanwhile.
+    if found.iter().all(|it| it.leader == found[0].leader) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "these addresses lead to several quorums with the same cluster id:{}\nName only controllers of the right one. `quorate \
+         status` says more",
+        list(&found)
     )))
 }
 

@@ -30,6 +30,8 @@ const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 pub fn run(args: &Parsed) -> Result<(), Failure> {
     let file = args.value("config").ok_or_else(|| required("--config/-c"))?;
     let cluster_id = args.value("cluster-id").ok_or_else(|| required("--cluster-id/-t"))?;
+    // `meta.properties` is trimmed when it is read. The probe must ask for the id that the node will have.
+    let cluster_id = quorate_config::trimmed(cluster_id);
     let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
     config.combined.iter().try_for_each(combined::check_if_new)?;
     let voters = initial_voters(args, &config)?;
@@ -113,6 +115,14 @@ fn question_voters(voters: &[Voter], own: NodeId) {
         eprintln!(
             "WARNING: --initial-controllers does not list this controller ({own}), so it has no vote until you run `quorate quorum \
              add-controller`. {repair}"
+        );
+    }
+    if voters
+        .iter()
+        .any(|one| voters.iter().any(|it| it.key != one.key && it.endpoints == one.endpoints))
+    {
+        eprintln!(
+            "WARNING: --initial-controllers gives several controllers the same address. {repair}"
         );
     }
     let mut owners = BTreeMap::new();

@@ -14,6 +14,13 @@ pub fn refuse(config: &StorageConfig, cluster_id: &str) -> Result<(), Failure> {
         Err(other) => return Err(other.into()),
     };
     let found = inspect(&InspectOptions::of(dir));
+    if found.root().is_some_and(|it| it.backup_of.is_some()) {
+        let message = format!(
+            "{} is a backup. Use `quorate restore`, with another directory in log.dirs",
+            dir.display()
+        );
+        return Err(Failure { message, ..refusal });
+    }
     let voters = found.log.voters.map(|it| it.voters).unwrap_or_default();
     let own = voters.iter().find(|it| it.key.id == id).and_then(|it| it.key.directory_id);
     let directory = own.map(|it| format!("\ndirectory.id={it}")).unwrap_or_default();

@@ -153,7 +153,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         send(
             described.leader.connection(),
             &request,
-            "Earlier steps are done. Run the command again without --execute to see what is left",
+            "Earlier steps, if any, are done. Run the command again without --execute to see what is left",
         )?;
     }
     live.catch_up(timeout())?;
@@ -164,7 +164,14 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             "the controllers accepted the requests, but somebody else changed the same values:\n  {left}"
         )));
     }
-    outln!("Undone");
+    match plan.still_moving(live.image()).as_slice() {
+        [] => outln!("Undone"),
+        all @ [first, ..] => outln!(
+            "Undone, except that {} reassignment(s) still run, such as that of {first}. They end when their brokers run and have \
+             caught up: kafka-reassign-partitions.sh --list",
+            all.len()
+        ),
+    }
     Ok(())
 }
 
@@ -181,10 +188,11 @@ fn as_check(mut request: AnyRequest) -> Option<AnyRequest> {
 /// Sends one request. An error of any part is a failure, whose message ends with `state`.
 fn send(connection: &mut Connection, request: &AnyRequest, state: &str) -> Result<(), Failure> {
     let response = connection.send(request)?;
-    let refusals: Vec<String> = results(&response)
+    let mut refusals: Vec<String> = results(&response)
         .into_iter()
         .filter_map(|(code, message)| refused(code, message.as_deref()).err())
         .collect();
+    refusals.dedup();
     match refusals.is_empty() {
         true => Ok(()),
         false => Err(Failure::failed(format!(

@@ -21,6 +21,14 @@ impl Combined {
         self.shell("rm -rf starts data/__cl*; cp -r data-controller/__cl* data");
     }
 
+    fn create_late_topic(&self) {
+        let uuid = Uuid::from_u128(1_001);
+        let mut broker = SimulatedBroker::register(&self.address, CLUSTER, 1, uuid, uuid).unwrap();
+        assert!(!broker.heartbeat().unwrap().is_fenced);
+        let topic = NewTopic::assigned("late", vec![vec![1]]);
+        Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();
+    }
+
     /// The broker's log has the topic `late`, and the controller's directory is a copy from before.
     fn with_old_directory() -> Combined {
         let node = Combined::formatted();
@@ -29,12 +37,7 @@ impl Combined {
             node.shell(
                 "mkdir old; cd data-controller; cp -r meta.properties quorate.vote __cl* ../old",
             );
-            let uuid = Uuid::from_u128(1_001);
-            let mut broker =
-                SimulatedBroker::register(&node.address, CLUSTER, 1, uuid, uuid).unwrap();
-            assert!(!broker.heartbeat().unwrap().is_fenced);
-            let topic = NewTopic::assigned("late", vec![vec![1]]);
-            Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
+            node.create_late_topic();
         });
         node.shell("rm -r data-controller; mv old data-controller");
         node
@@ -97,6 +100,8 @@ fn controller_starts_while_a_new_disk_of_the_broker_hangs() {
     let _server = node.start();
     wait_for("the controller decides", || decides(&node.address).then_some(()));
     assert_eq!(node.read("starts"), "");
+    let last = node.read("data-controller/quorate.broker.properties");
+    assert!(!last.contains("spare"), "the next start would skip the check");
 }
 
 #[test]
@@ -130,4 +135,50 @@ fn deleted_files_of_the_broker_are_written_again() {
     node.shell("rm data-controller/quorate.broker.*");
     signal("-KILL", broker);
     assert!(runs(node.await_broker(1)));
+}
+
+#[test]
+fn repairs_put_no_metadata_outside_the_volume() {
+    let node = Combined::formatted();
+    let (file, to) = (node.path("node"), node.path("backup"));
+    node.run(|| says(quorate(&["backup", "-b", &node.address, "--to", &to, "--once"]), 0, ""));
+    node.configure("log.dirs=/proc");
+    let why = "is not on the file system";
+    says(quorate(&["restore", "--from", &to, "-c", &file, "--standalone", "--dry-run"]), 0, why);
+    says(quorate(&["quorum", "replace-controller", "-c", &file, "--dry-run"]), 2, why);
+}
+
+#[test]
+fn comparison_of_the_logs_keeps_the_lock() {
+    let node = Combined::formatted();
+    node.run(|| ());
+    let lock = node.path("data-controller/.lock");
+    node.run(|| assert!(quorate_storage::lock_holder(lock.as_ref()).unwrap().is_some()));
+}
+
+#[test]
+fn broker_follows_a_second_restore() {
+    let node = Combined::formatted();
+    let (file, to) = (node.path("node"), node.path("backup"));
+    node.run(|| says(quorate(&["backup", "-b", &node.address, "--to", &to, "--once"]), 0, ""));
+    for seconds_ago in [20, 0] {
+        node.shell("rm -r data-controller");
+        let attempt = (quorate_server::driver::clock::wall_ms() / 1000 - seconds_ago).to_string();
+        says(
+            quorate(&[
+                "restore",
+                "--from",
+                &to,
+                "-c",
+                &file,
+                "--standalone",
+                "--attempt",
+                &attempt,
+            ]),
+            0,
+            "",
+        );
+        node.run(|| node.create_late_topic());
+        node.shell("mkdir -p more/late-0");
+    }
 }

@@ -31,16 +31,16 @@ pub(super) fn real_log_dir(root: &Path) -> PathBuf {
     fs::canonicalize(&dir).unwrap_or(dir)
 }
 
-/// A link may lead to a folder that has other uses. Its subfolders would be deleted with the old log, and the copy lacks them.
-fn check_linked_folder(root: &Path) -> Result<(), ExecuteError> {
-    let link = root.join(METADATA_DIR);
-    let mut entries = fs::read_dir(&link).into_iter().flatten().flatten().map(|it| it.path());
+/// Subfolders would be deleted with the old log, and the copy lacks them. They may hold segments that an operator has saved.
+fn check_subfolders(root: &Path) -> Result<(), ExecuteError> {
+    let log = root.join(METADATA_DIR);
+    let mut entries = fs::read_dir(&log).into_iter().flatten().flatten().map(|it| it.path());
     match entries.find(|it| it.is_dir() && !it.ends_with(REPLACED_DIR)) {
-        Some(other) if link.is_symlink() => {
+        Some(other) => {
             let why = format!("{} would be deleted with it. Move that away", other.display());
-            at("replace", &link, Err(io::Error::other(why)))
+            at("replace", &log, Err(io::Error::other(why)))
         }
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 
@@ -76,7 +76,7 @@ impl NewLog {
         after: &Continuation,
         now_ms: i64,
     ) -> Result<NewLog, ExecuteError> {
-        check_linked_folder(root)?;
+        check_subfolders(root)?;
         let new = NewLog { dir: unfinished(root), root: root.to_owned() };
         new.remove()?;
         at("create", &new.dir, fs::create_dir(&new.dir))?;

@@ -26,7 +26,9 @@ pub fn parse_utc(text: &str) -> Option<i64> {
     let second = number(second, 2)?;
     let fraction_ms = number(&format!("{fraction:0<3}"), 3)?;
     let in_range = (1..=12).contains(&month)
-        && (1..=31).contains(&day)
+        && day >= 1
+        && days_since_1970(year, month, day)
+            < days_since_1970(year + month / 12, month % 12 + 1, 1)
         && hour < 24
         && minute < 60
         && second < 60;
@@ -65,6 +67,12 @@ mod tests {
         }
         assert_eq!(parse_utc("2026-11-22"), parse_utc("2026-11-22 00:00:00.000"));
         assert_eq!(parse_utc("2026-11-22T22:38"), Some(1_795_387_080_000));
+    }
+
+    #[test]
+    fn day_must_exist() {
+        let days = ["2026-11-31", "2026-02-29", "2028-02-29", "2026-12-31"];
+        assert_eq!(days.map(|it| parse_utc(it).is_some()), [false, false, true, true]);
     }
 
     #[test]

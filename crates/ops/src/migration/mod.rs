@@ -49,6 +49,13 @@ pub struct NodeFile {
 }
 
 impl NodeFile {
+    /// Where other controllers reach the node, if the file names its host.
+    fn address(&self) -> Option<String> {
+        let config = quorate_config::StorageConfig::from_properties(&self.properties).ok()?;
+        let it = config.controller_listener.filter(|it| !it.host.is_empty())?;
+        Some(quorate_config::address::HostPort { host: &it.host, port: it.port }.to_string())
+    }
+
     /// `None` if the file has no valid `node.id`. Does not read the directories yet.
     pub fn new(path: &Path, properties: Properties) -> Option<NodeFile> {
         let id = properties.get("node.id").or_else(|| properties.get("broker.id"))?;
@@ -125,14 +132,25 @@ pub fn plan(request: Request<'_>) -> Plan {
     }
     quorum_checks::check(observed, &old, method, to_kafka, accept_outage, &mut findings);
     metadata_checks::check(metadata, to_kafka, &mut findings);
-    for file in &files {
+    for (at, file) in files.iter().enumerate() {
+        if let Some(other) = files[..at].iter().find(|it| it.id == file.id) {
+            let text = format!(
+                "{} and {} have the same node.id",
+                other.path.display(),
+                file.path.display()
+            );
+            findings.add(Refusal, &format!("node {}", file.id), text);
+        }
         check_file(observed, file, &mut findings);
     }
     if files.is_empty() {
         check_running(observed, &old, &mut findings);
     }
-    let addresses = observed.controllers.values().map(|it| it.address.as_str());
-    let mut bootstrap = addresses.collect::<Vec<_>>().join(",");
+    let addresses = observed.controllers.values().map(|it| it.address.clone());
+    // The last steps come after the old nodes have stopped.
+    let new = of_new.iter().filter(|it| !observed.controllers.contains_key(&it.id));
+    let mut bootstrap =
+        addresses.chain(new.filter_map(|it| it.address())).collect::<Vec<_>>().join(",");
     if let Some(file) = command_config {
         bootstrap += &format!(" --command-config {file}");
     }

@@ -48,7 +48,7 @@ impl Commands<'_> {
 
     pub fn grow_and_shrink(&self, old: &[NodeId], new: &[&NodeFile]) -> Vec<Step> {
         let mut steps = Vec::new();
-        let mut old = old.iter();
+        let (mut old, mut voters) = (old.iter(), self.observed.voters.len());
         for file in new {
             let (id, path) = (file.id, file.path.display().to_string());
             if !file.is_formatted() {
@@ -67,13 +67,15 @@ impl Commands<'_> {
             let text = format!("make node {id} a voter, once it listens and has caught up");
             steps.push(Step::new(id, &text, Some(command)));
             steps.push(self.await_node(id));
-            steps.extend(old.next().into_iter().flat_map(|id| self.remove(*id)));
+            voters += 1;
+            steps.extend(old.next().into_iter().flat_map(|id| self.remove(*id, &mut voters)));
         }
-        steps.extend(old.flat_map(|id| self.remove(*id)));
+        steps.extend(old.flat_map(|id| self.remove(*id, &mut voters)));
         steps
     }
 
-    fn remove(&self, id: NodeId) -> [Step; 3] {
+    /// `voters` counts the voters at this point of the plan.
+    fn remove(&self, id: NodeId, voters: &mut usize) -> [Step; 3] {
         let directory = self.observed.voters.get(&id).and_then(|voter| voter.key.directory_id);
         let directory = directory.map_or("ITS-DIRECTORY-ID".to_owned(), |it| it.to_string());
         let bootstrap = &self.bootstrap;
@@ -81,7 +83,17 @@ impl Commands<'_> {
             "quorate quorum --bootstrap {bootstrap} remove-controller --id {id} --directory-id {directory}"
         );
         let text = format!("remove node {id} from the voters");
-        [self.ask(id), Step::new(id, &text, Some(command)), stop(id)]
+        let ask = match *voters {
+            // Two voters can never spare one, but they can remove one.
+            ..3 => Step::new(
+                id,
+                &format!("ask whether node {id} can be removed"),
+                Some(format!("{command} --dry-run")),
+            ),
+            _ => self.ask(id),
+        };
+        *voters -= 1;
+        [ask, Step::new(id, &text, Some(command)), stop(id)]
     }
 
     fn ask(&self, id: NodeId) -> Step {

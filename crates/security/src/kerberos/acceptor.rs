@@ -10,6 +10,7 @@ use super::{ReplayCache, tokens, unix_time};
 use crate::RELOAD_INTERVAL;
 use crate::refreshed::Refreshed;
 use crate::settings::{KerberosRules, KerberosSettings};
+use std::cell::Cell;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -49,11 +50,18 @@ impl Acceptor {
         let principal = Name::parse(principal, conf.default_realm())?;
         let newest: Arc<Mutex<Option<Newest>>> = Arc::default();
         let (owner, known) = (principal.clone(), newest.clone());
+        let last_version = Cell::new(0);
         let read = move || {
             let keytab = Arc::new(Keytab::read(&path, &owner)?);
+            let version = keytab.newest_version();
+            if last_version.replace(version) > version {
+                tracing::warn!(
+                    "{} went back to key version {version} of {owner}. Is it an old copy?",
+                    path.display()
+                );
+            }
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
-            if known.as_ref().is_none_or(|it| it.keytab.newest_version() <= keytab.newest_version())
-            {
+            if known.as_ref().is_none_or(|it| it.keytab.newest_version() <= version) {
                 *known = Some(Newest {
                     keytab: keytab.clone(),
                     read_at: unix_time(SystemTime::now()).0,

@@ -70,9 +70,7 @@ impl SupervisedBroker {
         tracing::info!(
             "this is a combined node: broker {broker}, and controller {controller} in {dir}"
         );
-        let files = BrokerFiles::write(&node).map_err(|why| {
-            io::Error::other(format!("the broker's files cannot be written to {dir}: {why}"))
-        })?;
+        let files = BrokerFiles::of(&node)?;
         let (orders, order) = watch::channel(Order::Run);
         let stops_within = node.stop_timeout.saturating_add(OTHER_BROKERS + PAUSE_MIN);
         telemetry.supervised_broker.get_or_init(|| broker);

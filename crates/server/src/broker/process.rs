@@ -10,7 +10,7 @@ use nix::sys::prctl::{set_pdeathsig, set_thp_disable};
 use nix::sys::signal::Signal;
 use nix::unistd::{AccessFlags, Pid, access, getppid};
 use quorate_config::combined::CombinedNode;
-use quorate_storage::{Disk, FileDisk, write_properties};
+use quorate_storage::{Disk, FileDisk, read_properties, write_properties};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -18,7 +18,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-/// The broker's settings, in the controller's directory. Each start of a combined node writes them.
+/// The broker's settings, in the controller's directory. They are written before the broker starts, so they have passed all checks.
 pub const BROKER_PROPERTIES: &str = "quorate.broker.properties";
 /// The broker's standard input, in the controller's directory.
 const INPUT: &str = "quorate.broker.stdin";
@@ -64,23 +64,29 @@ pub(super) struct BrokerFiles {
 }
 
 impl BrokerFiles {
-    /// Writes them. The caller holds the lock of the controller's directory.
-    pub fn write(node: &CombinedNode) -> io::Result<BrokerFiles> {
+    /// Finds their places. The caller holds the lock of the controller's directory.
+    pub fn of(node: &CombinedNode) -> io::Result<BrokerFiles> {
         let dir = fs::canonicalize(&node.controller_dir)?;
-        let files = BrokerFiles { properties: dir.join(BROKER_PROPERTIES), input: dir.join(INPUT) };
-        FileDisk.create(&files.input)?;
+        Ok(BrokerFiles { properties: dir.join(BROKER_PROPERTIES), input: dir.join(INPUT) })
+    }
+
+    /// Writes what is missing or outdated. On a full disk, the files of the last start still work.
+    fn update(&self, node: &CombinedNode) -> io::Result<()> {
+        if !self.input.exists() {
+            FileDisk.create(&self.input)?;
+        }
+        if read_properties(&self.properties).is_ok_and(|it| it.text() == node.broker.text()) {
+            return Ok(());
+        }
         let comment =
             "Quorate writes this file again at each start. Change the node's own file instead.";
-        write_properties(&files.properties, &node.broker, comment)?;
-        Ok(files)
+        write_properties(&self.properties, &node.broker, comment)
     }
 
     /// Starts a broker in a process group of its own, so that signals reach all processes that a script starts.
     pub fn start(&self, node: &CombinedNode) -> Result<Child, String> {
-        if !(self.input.exists() && self.properties.exists()) {
-            BrokerFiles::write(node)
-                .map_err(|why| format!("its files were deleted, and cannot be written: {why}"))?;
-        }
+        let dir = node.controller_dir.display();
+        self.update(node).map_err(|why| format!("its files cannot be written to {dir}: {why}"))?;
         let input = File::open(&self.input);
         let input = input.map_err(|why| format!("{}: {why}", self.input.display()))?;
         let mut command = child::own_program(PARENT)?;

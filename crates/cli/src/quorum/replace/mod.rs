@@ -10,7 +10,7 @@ mod membership;
 
 use super::change::{
     ChangeError, NewVoter, add_voter, advertised_listeners, check_addition, check_address,
-    from_file, remove_voter,
+    check_listeners, from_file, remove_voter,
 };
 use super::leader::{ANSWER_MS, WAIT_MS, quorum_at};
 use super::observe::of_leader;
@@ -59,6 +59,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
             "process.roles has no controller; a broker's lost disk needs no change of the quorum";
         return Err(Failure::usage(format!("{}: {why}", file.display())));
     }
+    config.combined.iter().try_for_each(crate::combined::check_places)?;
     let local = Directories::read(&config)?;
     let (quorum, mut described) = find(args, file, &config, &local)?;
     let view = of_leader(&mut described);
@@ -66,7 +67,11 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
     check_configuration(file, &config, &view)?;
     let preparation = prepare(args, &config, &local, &view, &quorum)?;
     let Some(preparation) = preparation else { return finished(&config, &local, &view) };
-    advertised_listeners(file, &config, view.is_static())?;
+    let listeners = advertised_listeners(file, &config, view.is_static())?;
+    if !view.is_static() {
+        check_listeners(&described, listeners.iter().map(|it| it.name.as_str()))
+            .map_err(refused)?;
+    }
     check_voter(&config, &local, &preparation, &mut described, &view, &quorum)?;
     let id = config.node_id;
     match &preparation {

@@ -1,0 +1,44 @@
+//! Undoing large reassignments.
+
+use quorate_base::Uuid;
+use quorate_metadata::Image;
+use quorate_ops::undo::Plan;
+use quorate_protocol::AnyRequest;
+use quorate_protocol::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+
+const PARTITIONS: usize = 10_001;
+
+fn with_replicas(replicas: &[i32], adding: &[i32]) -> Image {
+    let (mut image, topic_id) = (Image::empty(), Uuid([7; 16]));
+    for broker_id in [1, 2] {
+        image.apply(&RegisterBrokerRecord { broker_id, ..Default::default() }.into()).unwrap();
+    }
+    image.apply(&TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into()).unwrap();
+    for partition_id in (0..).take(PARTITIONS) {
+        let (replicas, adding_replicas) = (replicas.to_vec(), adding.to_vec());
+        let record = PartitionRecord {
+            topic_id,
+            partition_id,
+            replicas,
+            adding_replicas,
+            isr: vec![1],
+            leader: 1,
+            ..Default::default()
+        };
+        image.apply(&record.into()).unwrap();
+    }
+    image
+}
+
+#[test]
+fn large_reassignment_is_undone_in_parts_and_followed() {
+    let (before, after) = (with_replicas(&[1, 2], &[]), with_replicas(&[1], &[]));
+    let plan = Plan::new(&before, &after, &after, None);
+    let sizes = Vec::from_iter(plan.requests().iter().map(|it| match it {
+        AnyRequest::AlterPartitionReassignments(it) => it.topics[0].partitions.len(),
+        other => panic!("{other:?}"),
+    }));
+    assert!(sizes.len() > 1 && sizes.iter().sum::<usize>() == PARTITIONS, "{sizes:?}");
+    let moving = [with_replicas(&[1, 2], &[2]), before].map(|it| plan.still_moving(&it).len());
+    assert_eq!(moving, [PARTITIONS, 0]);
+}
