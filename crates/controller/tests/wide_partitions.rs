@@ -2,8 +2,9 @@
 
 use crate::world::{World, error};
 use quorate_base::{NodeId, Uuid};
+use quorate_controller::decide::reassign::list_partition_reassignments;
 use quorate_protocol::messages::*;
-use quorate_protocol::records::RemoveTopicRecord;
+use quorate_protocol::records::{PartitionChangeRecord, RemoveTopicRecord};
 use quorate_protocol::{AnyResponse, ErrorCode};
 
 /// 200 partitions on 160 brokers, so each weighs 100. Returns the topic's id and the epoch of broker 100.
@@ -140,4 +141,41 @@ fn elections_count_the_replicas() {
         let AnyResponse::ElectLeaders(response) = world.ask(request.into()) else { panic!() };
         assert_eq!(error(response.error_code), expected);
     }
+}
+
+#[test]
+fn large_election_waits_for_a_fencing() {
+    let (mut world, _, broker_epoch) = with_wide_topic();
+    fence(&mut world, broker_epoch);
+    world.take_records();
+    let topic = elect_leaders_request::TopicPartitions {
+        topic: "wide".into(),
+        partitions: (0..200).collect(),
+        ..Default::default()
+    };
+    world.send(
+        ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() }.into(),
+    );
+    assert_eq!(world.take_records().len(), 0);
+}
+
+#[test]
+fn partition_is_not_listed_as_often_as_it_is_named() {
+    let (world, topic_id, _) = with_wide_topic();
+    let mut image = world.controller.committed().clone();
+    let change = PartitionChangeRecord {
+        topic_id,
+        partition_id: 0,
+        adding_replicas: Some(vec![100]),
+        ..Default::default()
+    };
+    image.apply(&change.into()).expect("it exists");
+    let topic = list_partition_reassignments_request::ListPartitionReassignmentsTopics {
+        name: "wide".into(),
+        partition_indexes: vec![0; 99_000],
+        ..Default::default()
+    };
+    let request =
+        ListPartitionReassignmentsRequest { topics: Some(vec![topic]), ..Default::default() };
+    assert_eq!(list_partition_reassignments(&image, &request).topics[0].partitions.len(), 101);
 }

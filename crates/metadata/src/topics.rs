@@ -342,14 +342,11 @@ impl Topics {
         let cleared: Result<Vec<_>, _> =
             with_elr.map(|(key, old)| old.merge(&change).map(|new| (*key, new))).collect();
         for (key, new) in cleared? {
-            self.put(key, new);
+            // No other index depends on the ELR.
+            self.partitions.insert(key, new);
+            self.with_stray_elr.set(key, false);
         }
         Ok(())
-    }
-
-    fn put(&mut self, key: Key, new: Partition) {
-        let old = self.partitions.insert(key, new.clone());
-        self.index(key, old.as_ref(), &new);
     }
 
     fn index_brokers(&mut self, key: Key, old: Option<&Partition>, new: &Partition) {

@@ -4,7 +4,7 @@ use super::{Controller, Step};
 use crate::backlog::{Job, Request, Waiting};
 use crate::decide::broker_changes::{continue_departures, continue_elections};
 use crate::decide::brokers::fence_silent_broker;
-use crate::decide::catch_up::catch_up_for;
+use crate::decide::catch_up::{catch_up_for, is_for_partitions, is_too_heavy};
 use crate::event::Action;
 use crate::leaving::Departure;
 use crate::pace::Work;
@@ -33,6 +33,9 @@ impl Controller {
         context: RequestContext,
         request: ControllerRequest,
     ) {
+        if self.backlog.has_jobs() && is_too_heavy(self.timeline.latest().latest(), &request) {
+            return self.wait_for_jobs(step, Box::new((token, context, request)));
+        }
         match broker_of(&request).filter(|it| self.backlog.is_busy_with(*it)) {
             None if self.catch_up(step, token, &request) => {
                 self.decide(step, self.draft(step), token, context, request)
@@ -134,6 +137,10 @@ impl Controller {
             return;
         }
         if let Some(held) = self.backlog.take_held() {
+            if is_for_partitions(&held.2) {
+                // Its partitions have to catch up with the jobs that have begun since.
+                return self.decide_again(step, held);
+            }
             let ((token, context, request), mut draft) = (*held, self.draft(step));
             draft.pace.has_turn = true;
             step.actions.push(Action::Resume { token });

@@ -90,8 +90,23 @@ pub(crate) fn catch_up_for(
     push_all(draft, changes);
 }
 
+/// Whether a client's request changes the leaders or replicas of partitions.
+pub(crate) fn is_for_partitions(request: &ControllerRequest) -> bool {
+    use ControllerRequest::{AlterPartitionReassignments, ElectLeaders};
+    matches!(request, AlterPartitionReassignments(_) | ElectLeaders(_))
+}
+
+/// Whether [`catch_up_for`] may take too long for a client's request.
+pub(crate) fn is_too_heavy(image: &Image, request: &ControllerRequest) -> bool {
+    let mut left = REPORTED_MAX;
+    is_for_partitions(request)
+        && named_partitions(image, request)
+            .into_iter()
+            .any(|it| charge(&mut left, image, it.0, it.1).is_none())
+}
+
 /// The partitions in a request that changes leaders, ISRs or replicas. A report of a broker is decided only up to a limit;
-/// the other requests are refused if they are too large.
+/// the other requests wait for the jobs if they are too heavy.
 fn named_partitions(image: &Image, request: &ControllerRequest) -> BTreeSet<(Uuid, i32)> {
     let id = |name: &str| image.topics.by_name(name).map_or(Uuid::ZERO, |it| it.id);
     let mut left = REPORTED_MAX;

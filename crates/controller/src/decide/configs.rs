@@ -235,14 +235,19 @@ fn alter<'a>(
         });
         responses.push((named, outcome));
     }
-    push_clear_elr(draft, &touched);
-    if draft.len() > limit {
+    if !draft.image().features.elr_enabled() {
+        touched.clear();
+    }
+    if draft.len() + touched.len() > limit {
         draft.rollback(start);
         for (_, outcome) in responses.iter_mut().skip(refused) {
             *outcome = Err(ApiError::too_many_records());
         }
     } else if validate_only {
         draft.rollback(start);
+    } else {
+        // This may change every partition, so it must not be done for a draft that is dropped.
+        push_clear_elr(draft, &touched);
     }
     responses
 }
@@ -516,9 +521,6 @@ fn check_cordoned(
 
 /// The ELRs depend on the old min.insync.replicas, so they are cleared (KIP-966).
 fn push_clear_elr(draft: &mut Draft, touched: &[ConfigResource]) {
-    if !draft.image().features.elr_enabled() {
-        return;
-    }
     for resource in touched {
         let topic_name = match resource.kind {
             ConfigResourceKind::Topic => KStr::from(&resource.name),

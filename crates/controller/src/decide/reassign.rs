@@ -24,6 +24,10 @@ use quorate_protocol::messages::{
 };
 use quorate_protocol::records::PartitionChangeRecord;
 use quorate_protocol::{ErrorCode, KStr};
+use std::collections::BTreeSet;
+
+/// Kafka lists a partition as often as a request names it. Without a limit, a small request would get a huge response.
+const REPEATS_MAX: usize = 100;
 
 /// Starts, replaces or (without replicas) cancels reassignments, each partition separately.
 ///
@@ -215,9 +219,17 @@ pub fn list_partition_reassignments(
     let mut topics = Vec::new();
     match &request.topics {
         Some(requested) => {
+            let (mut seen, mut repeats) = (BTreeSet::new(), 0..REPEATS_MAX);
             for it in requested {
                 let Some(topic) = image.topics.by_name(&it.name) else { continue };
-                list_topic(image, topic, it.partition_indexes.iter().copied(), &mut topics);
+                let is_listed =
+                    |index: &i32| seen.insert((topic.id, *index)) || repeats.next().is_some();
+                list_topic(
+                    image,
+                    topic,
+                    it.partition_indexes.iter().copied().filter(is_listed),
+                    &mut topics,
+                );
             }
         }
         None => {
