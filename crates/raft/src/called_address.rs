@@ -6,9 +6,25 @@
 use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
 use crate::raft::Cx;
+use crate::role::RoleState;
 use crate::{Action, PeerAddress};
+use quorate_base::NodeId;
+
+/// A download stays at its address until this many calls in a row have failed. At the other one it has to begin again.
+const DOWNLOAD_FAILURES_MAX: u32 = 3;
 
 impl AsFollower<'_> {
+    /// Where the next request to the leader goes.
+    pub(crate) fn address_to_call(&self, leader: NodeId) -> Option<PeerAddress> {
+        let downloads = matches!(&self.role, RoleState::Follower(it) if it.download.is_some());
+        let stays = |at: &&PeerAddress| {
+            downloads
+                && at.node == Some(leader)
+                && self.peers.failures_in_a_row(at) < DOWNLOAD_FAILURES_MAX
+        };
+        self.called_address.as_ref().filter(stays).cloned().or_else(|| self.leader_address(leader))
+    }
+
     /// Called before each request to the leader. If the last one went elsewhere, this replica forgets what it learned there.
     pub(crate) fn call_leader_at(&mut self, cx: &mut Cx, to: &PeerAddress) {
         if self.called_address.as_ref() == Some(to) {

@@ -270,7 +270,7 @@ impl AsFollower<'_> {
         if resigned || self.installing.is_some() || self.log.persisted() < self.log.end().offset {
             return;
         }
-        let Some(to) = self.leader_address(leader) else {
+        let Some(to) = self.address_to_call(leader) else {
             return;
         };
         self.call_leader_at(cx, &to);

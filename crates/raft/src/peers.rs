@@ -150,6 +150,11 @@ impl Peers {
         self.failures_by_node.get(&node).copied().unwrap_or(0)
     }
 
+    /// How many calls to this address have failed since the last success.
+    pub fn failures_in_a_row(&self, at: &PeerAddress) -> u32 {
+        self.peers.get(at).map_or(0, |it| it.failures)
+    }
+
     /// The node has another address now.
     pub fn forget_failures(&mut self, node: NodeId) {
         self.failures_by_node.remove(&node);

@@ -408,3 +408,17 @@ fn epoch_from_a_response_needs_no_credit_and_leaves_some() {
     assert_ne!(one.vote(vote(2, 60_000_400)).0.error_code, 0);
     assert_eq!(one.vote(vote(2, 60_000_001)).0.error_code, 0);
 }
+
+#[test]
+fn download_stays_at_its_address_after_one_failure() {
+    let mut one = Setup { state: Some(epoch(4)), ..Setup::default() }.start().0;
+    let named = voter(3).listeners[0].host.clone();
+    let actions = one.ask(1, begin_at(2, 5, &named));
+    let (rpc, _) = sent_fetch(&one.identify_leader(actions)).expect("a fetch");
+    let snapshot_id = SnapshotId { end_offset: 50, epoch: 5, ..Default::default() };
+    let actions = one.respond_to_fetch(rpc, PartitionData { snapshot_id, ..from(NodeId(2), 5) });
+    let rpc = sent_chunk_request(&actions).expect("the download");
+    one.step(Event::Response { rpc, result: Err(RpcFailure::Timeout) });
+    let actions = one.timeout();
+    assert_eq!(calls(&actions), [(sent_chunk_request(&actions).expect("it continues"), named)]);
+}
