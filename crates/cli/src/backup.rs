@@ -174,6 +174,7 @@ struct Backup {
 
 impl Backup {
     fn look(&mut self) -> Result<(), Failure> {
+        let damaged = self.shadow.damaged.len();
         match self.shadow.check_leader_snapshot(&mut self.source) {
             Err(error) if !error.is_transient() => return Err(error.into()),
             _ => {}
@@ -187,6 +188,9 @@ impl Backup {
                     first.key
                 ),
             }
+        }
+        for it in &self.shadow.damaged[damaged..] {
+            eprintln!("SNAPSHOT {} IS DAMAGED: {}", it.id, it.why);
         }
         self.told = self.shadow.compared.len();
         Ok(())
@@ -203,9 +207,6 @@ impl Backup {
         );
         let differing =
             self.shadow.compared.iter().filter(|it| it.comparison.differing > 0).count();
-        for it in &self.shadow.damaged {
-            eprintln!("SNAPSHOT {} IS DAMAGED: {}", it.id, it.why);
-        }
         let damaged = self.shadow.damaged.len();
         if differing + damaged > 0 {
             return Err(Failure::failed(format!(

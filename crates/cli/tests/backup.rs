@@ -380,3 +380,26 @@ fn backup_whose_disk_hangs_ends_and_says_so() {
     ])
     .assert_err(1, "disk may hang");
 }
+
+#[test]
+fn snapshot_that_was_damaged_later_does_not_replace_the_log() {
+    let node = Node::standalone(1);
+    let (_server, mut shadow, mut source) = with_three_snapshots(&node);
+    shadow.step(&mut source, quorate_server::driver::clock::wall_ms()).unwrap();
+    let ids = shadow.mirror().snapshots().list().unwrap();
+    let path = shadow.mirror().snapshots().path(ids[ids.len() - 1]);
+    let bytes = fs::read(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
+    (0..2).for_each(|_| shadow.compare_fetched().unwrap());
+    assert_eq!(shadow.mirror().snapshots().list().unwrap(), ids[ids.len() - 2..]);
+}
+
+#[test]
+fn backup_continues_after_a_kill_before_its_manifest() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    fs::create_dir(&to).unwrap();
+    fs::write(to.join("mirror.json.tmp"), "").unwrap();
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+}

@@ -1,7 +1,8 @@
 //! Small mistakes in arguments and files.
 
-use crate::support::running::{Running, alone};
-use crate::support::{Node, quorate, wait_for};
+use crate::support::running::{Running, alone, start};
+use crate::support::{Node, decides, quorate, wait_for};
+use quorate_testkit::free_port;
 use std::fs;
 
 /// A new controller whose file names this quorum.
@@ -66,10 +67,13 @@ fn other_name_of_the_listener_costs_no_voter() {
 
 #[test]
 fn commands_do_not_choose_between_two_quorums() {
-    let both = [alone(&[]), alone(&[])];
-    let addresses = format!("{},{}", both[0].address, both[1].address);
-    for command in [["what-if", "--stop", "1"], ["quorum", "safe-to-stop", "1"]] {
-        quorate(&[&command[..], &["-b", &addresses]].concat()).assert_err(2, "several quorums");
+    let fixed = |port| start(Node::voter(1, &format!("1@127.0.0.1:{port}")), &[], port, &[]);
+    for both in [[alone(&[]), alone(&[])], [free_port(), free_port()].map(fixed)] {
+        wait_for("both lead", || both.iter().all(|it| decides(&it.address)).then_some(()));
+        let addresses = format!("{},{}", both[0].address, both[1].address);
+        for command in [["what-if", "--stop", "1"], ["quorum", "safe-to-stop", "1"]] {
+            quorate(&[&command[..], &["-b", &addresses]].concat()).assert_err(2, "several quorums");
+        }
     }
 }
 

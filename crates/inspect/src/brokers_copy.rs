@@ -1,8 +1,8 @@
 //! Whether a broker's copy of the metadata log has changes that its quorum has lost. Kafka's broker truncates its copy for any
 //! leader, and sets aside the partitions that the leader does not know.
 
-use crate::{InspectOptions, LogState, Relation, compare_logs, differences, inspect};
-use quorate_base::{Epoch, Offset, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN};
+use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
+use quorate_base::{Epoch, Offset, RECOVERY_EPOCH_GAP};
 use std::path::{Path, PathBuf};
 
 /// What a broker would give up if it followed a quorum.
@@ -30,10 +30,11 @@ impl BrokersCopy {
         if copy.end.offset == 0 {
             return BrokersCopy::NothingMore;
         }
-        let own = inspect(&InspectOptions::of(controller_dir)).log;
+        let own = inspect(&InspectOptions::of(controller_dir));
         if was_rebuilt_since(&own, copy.end.epoch) {
             return BrokersCopy::NothingMore;
         }
+        let own = own.log;
         match compare_logs(&copy, &own) {
             Relation::Different(at) => {
                 BrokersCopy::Committed(format!("it has another record at {at}"))
@@ -49,10 +50,9 @@ impl BrokersCopy {
 }
 
 /// Whether `recover` or `restore` wrote this log after that epoch. The epochs of two restores can be close to each other.
-fn was_rebuilt_since(log: &LogState, epoch: Epoch) -> bool {
-    let restored = log.snapshots.first().filter(|it| it.id.offset >= RESTORE_OFFSET_MARGIN);
-    restored.is_some_and(|it| it.id.epoch > epoch)
-        || log.end.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
+fn was_rebuilt_since(own: &Inspection, epoch: Epoch) -> bool {
+    own.last_recovery.is_some_and(|it| it > epoch.max(RECOVERY_EPOCH_GAP))
+        || own.log.end.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
 }
 
 /// Judges the records from an offset on. A broker takes snapshots and creates partitions only for committed records.

@@ -27,8 +27,10 @@ use std::fmt::Display;
 
 /// How long the controller may take for a reassignment.
 const TIMEOUT_MS: i32 = 60_000;
-/// A request may cause 10,000 records, and a topic has fewer than 40 settings.
-const ITEMS_PER_REQUEST: usize = 250;
+/// How many records a request may cause. ACLs are split only at this limit: a part of them could lock this command out.
+const RECORDS_MAX: usize = quorate_controller::MAX_RECORDS_PER_USER_OP;
+/// How many topics, entities or partitions are in one request. A topic has fewer than 40 settings.
+const RESOURCES_MAX: usize = RECORDS_MAX / 40;
 /// `config_operation` of a request that sets or deletes a value.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -73,9 +75,10 @@ pub struct Plan {
 fn in_parts<T: Clone>(
     all: &mut Vec<AnyRequest>,
     items: impl IntoIterator<Item = T>,
+    per_request: usize,
     request: impl Fn(Vec<T>) -> AnyRequest,
 ) {
-    all.extend(Vec::from_iter(items).chunks(ITEMS_PER_REQUEST).map(|it| request(it.to_vec())));
+    all.extend(Vec::from_iter(items).chunks(per_request).map(|it| request(it.to_vec())));
 }
 
 /// The current state of a changed value.
@@ -124,7 +127,7 @@ impl Plan {
         let mut all = Vec::new();
         let partitions =
             self.partitions.iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
-        in_parts(&mut all, partitions, |part| {
+        in_parts(&mut all, partitions, RESOURCES_MAX, |part| {
             let topics = part.chunk_by(|one, other| one.0 == other.0).map(|it| ReassignableTopic {
                 name: it[0].0.into(),
                 partitions: it.iter().map(|(_, partition)| (*partition).clone()).collect(),
@@ -142,14 +145,14 @@ impl Plan {
         let create = |creations| {
             AnyRequest::CreateAcls(CreateAclsRequest { creations, ..Default::default() })
         };
-        in_parts(&mut all, allowing, create);
-        in_parts(&mut all, self.configs.clone(), |resources| {
+        in_parts(&mut all, allowing, RECORDS_MAX, create);
+        in_parts(&mut all, self.configs.clone(), RESOURCES_MAX, |resources| {
             AnyRequest::IncrementalAlterConfigs(IncrementalAlterConfigsRequest {
                 resources,
                 ..Default::default()
             })
         });
-        in_parts(&mut all, self.quotas.clone(), |entries| {
+        in_parts(&mut all, self.quotas.clone(), RESOURCES_MAX, |entries| {
             AnyRequest::AlterClientQuotas(AlterClientQuotasRequest {
                 entries,
                 ..Default::default()
@@ -158,15 +161,15 @@ impl Plan {
         // A request may name each user only once.
         for mechanism in [ScramMechanism::Sha256, ScramMechanism::Sha512] {
             let credentials = self.credentials.iter().filter(|it| it.mechanism == mechanism as i8);
-            in_parts(&mut all, credentials.cloned(), |deletions| {
+            in_parts(&mut all, credentials.cloned(), RECORDS_MAX, |deletions| {
                 AnyRequest::AlterUserScramCredentials(AlterUserScramCredentialsRequest {
                     deletions,
                     ..Default::default()
                 })
             });
         }
-        in_parts(&mut all, denying, create);
-        in_parts(&mut all, self.acls_to_delete.clone(), |filters| {
+        in_parts(&mut all, denying, RECORDS_MAX, create);
+        in_parts(&mut all, self.acls_to_delete.clone(), RECORDS_MAX, |filters| {
             AnyRequest::DeleteAcls(DeleteAclsRequest { filters, ..Default::default() })
         });
         all

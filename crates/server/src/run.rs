@@ -389,6 +389,10 @@ impl Server {
             retention: Retention {
                 max_bytes: config.log.retention_bytes,
                 max_ms: config.log.retention_age.map(millis),
+                min_ms: config
+                    .zk_migration
+                    .as_ref()
+                    .map(|_| millis(quorate_zk_migration::LOG_KEPT)),
             },
             wall_ms,
             prng: Prng::new(prng.next_u64()),

@@ -14,6 +14,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+/// The origin of the snapshots in the copy.
+const LEADER: &str = "the leader";
+
 /// How much history is kept. The log is kept from the oldest remaining snapshot on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HistoryRetention {
@@ -152,11 +155,12 @@ impl Shadow {
 
     /// Compares the snapshots in the copy that are new, and then deletes old ones.
     pub fn compare_fetched(&mut self) -> Result<(), ShadowError> {
-        let ids = self.mirror.snapshots().list()?;
+        let mut ids = self.mirror.snapshots().list()?;
         for id in &ids {
             let path = self.mirror.snapshots().path(*id);
-            self.compare_file(*id, &path, "the leader".to_owned())?;
+            self.compare_file(*id, &path, LEADER.to_owned())?;
         }
+        ids.retain(|id| !self.damaged.iter().any(|it| it.id == *id && it.origin == LEADER));
         let compared = |id: &OffsetAndEpoch| self.compared.iter().any(|it| it.id == *id);
         if ids.len() < 2 || !ids[1..].iter().all(compared) {
             return Ok(());
@@ -168,7 +172,16 @@ impl Shadow {
             HistoryRetention::Duration(duration) => self.newest_older_than(&ids, duration)?,
         };
         if let Some(oldest) = oldest.filter(|it| *it != ids[0]) {
-            self.mirror.forget_below(oldest)?;
+            // It was verified when it was copied, which may have been long ago.
+            match SnapshotReader::verify(&FileDisk, &self.mirror.snapshots().path(oldest)) {
+                Ok(()) => _ = self.mirror.forget_below(oldest)?,
+                Err(StorageError::Corrupt { why, .. }) => self.damaged.push(DamagedCheckpoint {
+                    id: oldest,
+                    origin: LEADER.to_owned(),
+                    why,
+                }),
+                Err(other) => return Err(other.into()),
+            }
         }
         Ok(())
     }

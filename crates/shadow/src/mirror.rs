@@ -413,7 +413,8 @@ fn adopt(
     // The list has no folders. A log in there may be that of any cluster.
     let log = disk.list(&dir.join(METADATA_DIR)).unwrap_or_default();
     let log = log.first().map(|name| format!("{METADATA_DIR}/{name}"));
-    if let Some(other) = names.into_iter().find(|name| name != LOCK).or(log) {
+    let is_own = |name: &str| name == LOCK || name.strip_suffix(".tmp") == Some(COPY_MANIFEST);
+    if let Some(other) = names.into_iter().find(|name| !is_own(name)).or(log) {
         return Err(refused(format!(
             "it holds {other} and no {COPY_MANIFEST}; give an empty directory, so that nothing else is touched"
         )));
@@ -425,16 +426,7 @@ fn adopt(
         "created_ms": now_ms,
     });
     let path = dir.join(COPY_MANIFEST);
-    let text = format!("{text:#}\n");
-    let write = || {
-        let file = disk.create(&path)?;
-        file.write_at(text.as_bytes(), 0)?;
-        file.sync()
-    };
-    // On a full disk, the empty file would make all later runs refuse the directory.
-    let written = write().inspect_err(|_| drop(disk.remove(&path)));
-    written.map_err(|source| storage_at(&path, source))?;
-    disk.sync_dir(dir).map_err(|source| storage_at(dir, source))
+    Ok(quorate_storage::replace_file(disk, &path, format!("{text:#}\n").as_bytes())?)
 }
 
 /// The content of `mirror.json`, if there is that file. Null if it is damaged.

@@ -32,6 +32,8 @@ const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const COMPANION_SUFFIXES: [&str; 4] = ["index", "timeindex", "txnindex", "snapshot"];
 /// Kafka's index stores offsets relative to the segment's base in 32 bits.
 const MAX_OFFSETS_PER_SEGMENT: i64 = i32::MAX as i64;
+/// With this many segments, age alone starts no new one. Each keeps a file open.
+const MANY_SEGMENTS: usize = 200;
 
 /// The maximum number of bytes to append before a [`LogWriter::sync`]. Recovery relies on this limit: only that much of
 /// the log's end can be unsynced.
@@ -312,7 +314,7 @@ impl LogWriter {
             let age_ms = active.first_timestamp_ms.map_or(0, |first| now_ms.saturating_sub(first));
             active.size > 0
                 && (active.size + bytes > self.config.segment_bytes
-                    || age_ms > self.config.segment_ms
+                    || age_ms > self.config.segment_ms && shared.segments.len() < MANY_SEGMENTS
                     || end - active.base_offset > MAX_OFFSETS_PER_SEGMENT)
         };
         if due {

@@ -24,11 +24,17 @@ pub struct Retention {
     pub max_bytes: Option<u64>,
     /// `metadata.max.retention.ms`: age of a snapshot's last record.
     pub max_ms: Option<i64>,
+    /// The records of this many milliseconds are kept, whatever the limits are.
+    pub min_ms: Option<i64>,
 }
 
 impl Default for Retention {
     fn default() -> Retention {
-        Retention { max_bytes: Some(100 * 1024 * 1024), max_ms: Some(7 * 24 * 3600 * 1000) }
+        Retention {
+            max_bytes: Some(100 * 1024 * 1024),
+            max_ms: Some(7 * 24 * 3600 * 1000),
+            min_ms: None,
+        }
     }
 }
 
@@ -91,7 +97,12 @@ pub fn clean_unless_read(
     // This opens each snapshot that it reaches, while appends wait.
     let mut own = ids.into_iter().filter(|id| !log.is_stray(*id)).peekable();
     while let (Some(old), Some(&next)) = (own.next(), own.peek()) {
-        if next.offset > high_watermark {
+        let is_recent = |min_ms| {
+            snapshots.open(next).is_ok_and(|it| {
+                now_ms.saturating_sub(it.last_contained_log_timestamp_ms()) < min_ms
+            })
+        };
+        if next.offset > high_watermark || retention.min_ms.is_some_and(is_recent) {
             break;
         }
         if in_use.contains(&old) {

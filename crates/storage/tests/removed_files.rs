@@ -170,7 +170,7 @@ fn files_that_the_log_gave_up_stay_away() {
     let temp = tempfile::tempdir().expect("a directory");
     let mut node = with_snapshot(temp.path());
     write_snapshot(&node, OffsetAndEpoch { offset: 2, epoch: 1 });
-    let retention = Retention { max_bytes: Some(1), max_ms: None };
+    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
     let cleaned = clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert_eq!(cleaned.snapshots, [SNAPSHOT]);
     assert!(node.log.check_in_place().expect("nothing is missing").is_empty());
@@ -364,7 +364,7 @@ fn retention_deletes_nothing_for_a_stray_snapshot() {
         let (source, stray) = (open(other.path()).snapshots, OffsetAndEpoch { offset, epoch });
         write(&source, stray);
         fs::copy(source.path(stray), node.snapshots.path(stray)).expect("copied");
-        let retention = Retention { max_bytes: Some(1), max_ms: None };
+        let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
         clean(&mut node.log, &node.snapshots, retention, i64::MAX, 0).expect("cleaned");
         assert_eq!((node.reader.log_start(), node.snapshots.path(last).exists()), (0, true));
         node.log.check_in_place().expect("in place");
@@ -407,7 +407,7 @@ fn interrupted_copy_of_a_snapshot_replaces_nothing() {
     let copy = node.snapshots.path(OffsetAndEpoch { offset: 3, epoch: 1 });
     fs::write(&copy, "").expect("written");
     node.log.check_in_place().expect("nothing is missing");
-    let retention = Retention { max_bytes: Some(1), max_ms: None };
+    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
     clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("may be incomplete")));
     drop(node);

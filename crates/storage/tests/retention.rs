@@ -1,7 +1,13 @@
 //! Retention on a directory that Apache Kafka wrote, with and without readers.
 
 use crate::support::{load_fixture, open};
-use quorate_storage::{Disk, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read};
+use quorate_protocol::batch::encode_data_batch;
+use quorate_storage::{
+    Disk, LogConfig, MemDisk, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,
+    open_log, segments_in,
+};
+use std::path::Path;
+use std::sync::Arc;
 
 /// KIP-630: a snapshot that a follower is fetching is kept for another minute.
 #[test]
@@ -11,7 +17,7 @@ fn retention_keeps_snapshots_with_readers() {
     let ids = dir.snapshots.list().unwrap();
     assert!(ids.len() >= 3);
     let end = dir.log_end.offset;
-    let by_size = Retention { max_bytes: Some(1), max_ms: None };
+    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
     let mut reads = SnapshotReads::default();
     reads.note(ids[1], 5_000);
     let mut clean_at = |now_ms: i64| {
@@ -33,7 +39,7 @@ fn readers_keep_old_snapshot_for_limited_time() {
     let mut dir = open(&disk, 1).unwrap();
     let ids = dir.snapshots.list().unwrap();
     let end = dir.log_end.offset;
-    let by_size = Retention { max_bytes: Some(1), max_ms: None };
+    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
     let next = dir.snapshots.open(ids[1]).unwrap().last_contained_log_timestamp_ms();
     let mut clean_at = |now_ms: i64| {
         let in_use = [ids[0]];
@@ -52,15 +58,15 @@ fn retention_removes_old_snapshots_and_their_segments() {
     let ids = dir.snapshots.list().unwrap();
     let newest = *ids.last().unwrap();
     let end = dir.log_end.offset;
-    let all = Retention { max_bytes: None, max_ms: None };
+    let all = Retention { max_bytes: None, max_ms: None, min_ms: None };
     let now = i64::MAX;
     let cleaned = clean(&mut dir.log, &dir.snapshots, all, end, now).unwrap();
     assert_eq!(cleaned, Default::default());
-    let by_size = Retention { max_bytes: Some(1), max_ms: None };
+    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
     let low = clean(&mut dir.log, &dir.snapshots, by_size, ids[2].offset, now).unwrap();
     assert_eq!(low.snapshots, ids[..2], "nothing above the high watermark is deleted");
     assert_eq!(dir.reader.log_start(), ids[2].offset);
-    let by_age = Retention { max_bytes: None, max_ms: Some(1) };
+    let by_age = Retention { max_bytes: None, max_ms: Some(1), min_ms: None };
     clean(&mut dir.log, &dir.snapshots, by_age, end, now).unwrap();
     assert_eq!(dir.snapshots.list().unwrap(), [newest]);
     assert_eq!((dir.reader.log_start(), dir.reader.log_end()), (newest.offset, end));
@@ -76,7 +82,32 @@ fn damaged_old_snapshot_does_not_stop_retention() {
     let ids = dir.snapshots.list().unwrap();
     let file = disk.open_write(&dir.snapshots.path(ids[1])).unwrap();
     file.write_at(&[0; 64], 0).unwrap();
-    let by_age = Retention { max_bytes: None, max_ms: Some(1) };
+    let by_age = Retention { max_bytes: None, max_ms: Some(1), min_ms: None };
     clean(&mut dir.log, &dir.snapshots, by_age, dir.log_end.offset, i64::MAX).unwrap();
     assert_eq!(dir.snapshots.list().unwrap(), ids[ids.len() - 1..]);
+}
+
+#[test]
+fn recent_records_outlast_the_limit_of_the_size() {
+    let mut dir = open(&load_fixture("4.3.0/controller-1"), 1).unwrap();
+    let (ids, end) = (dir.snapshots.list().unwrap(), dir.log_end.offset);
+    let written_ms = dir.snapshots.open(ids[1]).unwrap().last_contained_log_timestamp_ms();
+    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: Some(1_000) };
+    for (later_ms, deleted) in [(999, &[][..]), (1_000, &ids[..1])] {
+        let cleaned = clean(&mut dir.log, &dir.snapshots, retention, end, written_ms + later_ms);
+        assert_eq!(cleaned.unwrap().snapshots, deleted);
+    }
+}
+
+#[test]
+fn short_age_of_segments_does_not_use_up_the_files() {
+    let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(MemDisk::new()), Path::new("/log"));
+    disk.create_dir_all(dir).unwrap();
+    let config = LogConfig { segment_ms: 168, ..LogConfig::default() };
+    let (mut log, _) = open_log(&disk, dir, config, None, None).unwrap();
+    for offset in 0..300 {
+        let now_ms = offset * 500;
+        log.append(&encode_data_batch(offset, 1, now_ms, &["x"]), now_ms).unwrap();
+    }
+    assert_eq!(segments_in(disk.as_ref(), dir).unwrap().len(), 200);
 }

@@ -27,3 +27,6 @@ pub use passwords::PasswordCipher;
 pub use request::{BrokerRequest, BrokerResponse, Instruction, StoppedReplica};
 pub use status::Status;
 pub use tree::{Part, Tree, WriteError, read_tree, to_znodes};
+
+/// How much of its log each voter keeps at least. A new leader must find the last record that ZooKeeper has.
+pub const LOG_KEPT: std::time::Duration = std::time::Duration::from_secs(6 * 3600);

@@ -45,6 +45,7 @@ fn restored_zookeeper_does_not_lower_the_controller_epoch() {
         world.settle();
     }
     world.zookeeper.tree = backup;
+    world.settle();
     move_leader(&mut world, 2);
     world.settle();
     world.assert_in_step();

@@ -26,12 +26,12 @@ pub struct Found {
 }
 
 /// The quorums of the controllers that respond. Each leader describes its own, so an election does not look like a second
-/// quorum. The ids of the voters' directories are random, so they identify a quorum.
+/// quorum. The ids of the voters' directories are random, so they identify a quorum. A static one has only its addresses.
 pub fn find(addresses: &[String], client: &Options) -> Vec<Found> {
     let all = Quorum::new(addresses.to_vec(), client.clone(), TIMEOUT);
     let mut quorums = BTreeMap::new();
     for (address, described) in all.describe_each() {
-        let Ok(DescribedQuorum { mut leader, cluster_id, quorum, .. }) = described else {
+        let Ok(DescribedQuorum { mut leader, cluster_id, quorum, nodes, .. }) = described else {
             continue;
         };
         let mut voters: Vec<_> = quorum
@@ -41,7 +41,10 @@ pub fn find(addresses: &[String], client: &Options) -> Vec<Found> {
             .collect();
         voters.sort();
         let ids = voters.iter().map(|(id, _)| *id).collect();
-        let found = quorums.entry((cluster_id.clone(), voters)).or_insert_with(|| Found {
+        let is_static = quorum.current_voters.iter().all(|it| it.replica_directory_id.is_zero());
+        let listeners = nodes.iter().filter(|_| is_static).flat_map(|it| &it.listeners);
+        let places = BTreeSet::from_iter(listeners.map(|it| (it.host.to_string(), it.port)));
+        let found = quorums.entry((cluster_id.clone(), voters, places)).or_insert_with(|| Found {
             cluster_id,
             leader: format!(
                 "controller {} at {} in epoch {}",
