@@ -65,7 +65,7 @@ fn must_be_dynamic(observed: &ObservedQuorum) -> Result<(), String> {
     Ok(())
 }
 
-/// A majority of the `count` voters after the change must fetch.
+/// A majority of the `count` voters after the change must have caught up.
 fn can_commit(
     observed: &ObservedQuorum,
     count: usize,
@@ -75,7 +75,7 @@ fn can_commit(
     // A voter that has just died seems to fetch for two more seconds. Only Quorate's leaders ask again.
     let is_kafka = observed.program(observed.leader_id) == Program::Kafka;
     let is_silent = |id: &&NodeId| {
-        !observed.voters[*id].fetched_within(observed.fetch_timeout())
+        !observed.is_caught_up(&observed.voters[*id])
             || is_kafka && observed.unreachable_reason(**id).is_some()
     };
     let silent: Vec<&NodeId> = observed.voters.keys().filter(stays).filter(is_silent).collect();
@@ -83,7 +83,7 @@ fn can_commit(
         return Ok(());
     }
     Err(format!(
-        "voters {} do not fetch from the leader, or do not respond, so the new voters could not commit anything. Start those voters first, or remove \
+        "voters {} do not fetch from the leader, are behind, or do not respond, so the new voters could not commit anything. Start those voters first, or remove \
          one of them instead",
         list(silent)
     ))

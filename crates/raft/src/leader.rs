@@ -403,7 +403,7 @@ impl AsLeader<'_> {
             state.observers.fetches(key, now, joining)
         };
         progress.fetched(cx, key, fetch_offset, leader_end);
-        self.note_fetch_for_change(cx, key);
+        self.note_fetch_for_change(cx, key, fetch_offset);
         if is_voter {
             self.advance_leader_high_watermark(cx);
             self.poll_pending_transfer(cx);

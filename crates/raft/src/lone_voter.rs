@@ -213,6 +213,7 @@ impl Raft {
         }
         // If this node's lost disk was the leader, the others still name it.
         self.wait_for_earlier_voters(cx, &call.to, partition.current_leader.leader_epoch);
+        self.wait_for_existing_quorum(cx, &call.to, partition.current_leader.leader_epoch);
         if leader == self.config.node_id.0 {
             return;
         }
@@ -256,6 +257,25 @@ impl Raft {
         }
         self.lone_voter.open.insert(at.clone());
         self.peers.failed(at, cx.now.time);
+    }
+
+    /// A controller with a later epoch shows that this cluster is not new, even while it has no leader. A voter with an empty log
+    /// then waits for as long as that controller responds. With its first topic, it could no longer give way.
+    fn wait_for_existing_quorum(&mut self, cx: &mut Cx, at: &PeerAddress, epoch: Epoch) {
+        if !self.is_about_to_lead_alone() || self.has_records_to_lose() || epoch <= self.epoch {
+            return;
+        }
+        self.lone_voter.waits_for_election = true;
+        self.lone_voter.lead_at = cx.now.time + EARLIER_ELECTION;
+        self.lone_voter.open.insert(at.clone());
+        self.peers.failed(at, cx.now.time);
+        let why = format!(
+            "this node was formatted as a new quorum, but the controller at {}:{} is already in epoch {epoch} of this cluster. So \
+             this node does not lead. Start the other voters, and run `quorate quorum replace-controller --config FILE` here. If \
+             their disks are lost, use `quorate recover`",
+            at.host, at.port
+        );
+        self.warn_of_other_quorum(cx, self.config.node_id, why);
     }
 
     /// Handles the other leader's description of its quorum.

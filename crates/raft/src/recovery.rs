@@ -108,6 +108,12 @@ impl Raft {
         self.recovery_due = match (records_lost, self.is_voter()) {
             (true, _) => Some(Lost::Log),
             (false, true) if new_or_lost => Some(Lost::Log),
+            // Only the log will show whether this directory is that of a voter.
+            (false, false)
+                if new_or_lost && self.config.is_controller && self.voters().is_empty() =>
+            {
+                Some(Lost::Log)
+            }
             (false, true) if votes_lost => Some(Lost::Votes),
             _ => None,
         };
@@ -219,6 +225,11 @@ impl Raft {
 
     /// Sends probes to the voters that have not responded, and ends the recovery when that is safe.
     pub(crate) fn poll_recovery(&mut self, cx: &mut Cx) {
+        if self.recovery_due.is_some() && !self.is_voter() && self.holds_what_is_committed() {
+            // It has caught up as an observer, so it may become a voter like any other.
+            self.recovery_due = None;
+            self.persist(cx);
+        }
         self.recover_as_voter(cx);
         self.maybe_end_recovery(cx);
         let Some(recovery) = &self.recovery else { return };

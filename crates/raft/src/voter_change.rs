@@ -37,7 +37,9 @@ pub(crate) struct VoterChange {
     stage: Stage,
     ack_when_committed: bool,
     requested_at: Time,
-    /// How many times each voter of the new set has fetched since the request.
+    /// The high watermark at that time. A voter that lacks these records would delay all commits until it has them.
+    committed: Offset,
+    /// How many times each voter of the new set has fetched since the request, with these records.
     fetches: BTreeMap<ReplicaKey, u32>,
     pub deadline: Time,
 }
@@ -96,7 +98,7 @@ impl Kind {
                     Kind::Removes(key) => format!("{} cannot be removed", as_kafka_shows(*key)),
                 };
                 let text = format!(
-                    "{what} now: voters {silent:?} do not fetch from the leader, so the voters {:?} could not commit anything. \
+                    "{what} now: voters {silent:?} do not fetch from the leader or are behind, so the voters {:?} could not commit anything. \
                      Start those voters first, or remove one of them instead",
                     set.ids()
                 );
@@ -153,6 +155,7 @@ impl AsLeader<'_> {
             stage: Stage::Probing,
             ack_when_committed,
             requested_at: cx.now.time,
+            committed: self.high_watermark.unwrap_or(0),
             fetches: BTreeMap::new(),
             deadline: cx.now.time + timeout.min(MAX_TIMEOUT),
         };
@@ -291,11 +294,12 @@ impl AsLeader<'_> {
     }
 
     /// Counts a fetch by a voter of the new set. Called before the fetch may commit anything.
-    pub(crate) fn note_fetch_for_change(&mut self, cx: &mut Cx, key: ReplicaKey) {
+    pub(crate) fn note_fetch_for_change(&mut self, cx: &mut Cx, key: ReplicaKey, offset: Offset) {
         let is_voter = self.voters().contains(key);
         if let Some(state) = self.state_mut()
             && let Some(change) = &mut state.change
             && change.stage == Stage::Confirming
+            && offset >= change.committed
             && (is_voter || change.new_voter() == Some(key))
         {
             *change.fetches.entry(key).or_default() += 1;
@@ -445,6 +449,7 @@ impl AsLeader<'_> {
             stage: Stage::Confirming,
             ack_when_committed: true,
             requested_at: cx.now.time,
+            committed: self.high_watermark.unwrap_or(0),
             fetches: BTreeMap::new(),
             deadline: cx.now.time + self.config.request_timeout,
         }));

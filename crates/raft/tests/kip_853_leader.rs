@@ -21,7 +21,7 @@ fn leading(voters: &[NodeId]) -> Replica {
 }
 
 /// The same, after the others have fetched the whole log.
-fn committed(voters: &[NodeId]) -> Replica {
+pub fn committed(voters: &[NodeId]) -> Replica {
     let mut leader = leading(voters);
     let end = leader.raft.log_end().offset;
     for id in &voters[1..] {
@@ -318,9 +318,9 @@ fn high_watermark_follows_the_voter_set() {
     let known = Some(start + 4);
     assert_eq!(falls.raft.high_watermark(), known);
     falls.fetched(4, start + 4);
-    falls.fetched(4, start);
     request_to_add_4(&mut falls);
-    show_life(&mut falls, &[(NodeId(2), start + 4), (NodeId(4), start)]);
+    show_life(&mut falls, &[(NodeId(2), start + 4), (NodeId(4), start + 4)]);
+    falls.fetched(4, start);
     falls.synced();
     assert_eq!(falls.raft.high_watermark(), known, "of four, two have less");
     for (id, offset) in [(3, start + 1), (4, start + 1), (2, start + 5)] {
@@ -357,10 +357,10 @@ fn removal_never_commits_beyond_remaining_majority() {
         let start = leader.raft.log_end().offset;
         leader.append(5);
         leader.synced();
+        leader.ask(0, remove(NodeId(gone)));
         leader.fetched(2, start + 5);
         let known = Some(start + 5);
         assert_eq!(leader.raft.high_watermark(), known);
-        leader.ask(0, remove(NodeId(gone)));
         show_life(&mut leader, &[(NodeId(2), start + 5), (NodeId(3), start)]);
         leader.synced();
         assert_eq!(leader.raft.high_watermark(), known, "without {gone}");

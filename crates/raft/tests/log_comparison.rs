@@ -537,7 +537,9 @@ fn node_with_last_copy_says_why_it_has_no_leader() {
 #[test]
 fn log_is_compared_again_at_another_address_of_the_leader() {
     let mut one = restarted(Some(at(10, 4)));
-    let (rpc, _) = one.follow(2, 6);
+    // The request names no address, so this replica calls the one in the voter set.
+    let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, 6)));
+    let (rpc, _) = sent_fetch(&actions).expect("the comparison");
     let actions = one.respond_to_fetch(rpc, showing(2, 6, last_batch()));
     let (parked, _) = sent_fetch(&actions).expect("the next fetch");
     one.ms += 700;

@@ -242,3 +242,24 @@ fn only_voter_follows_no_former_voter() {
     // This disk may be an old copy, and node 2 the real leader.
     assert!(warnings(&actions).contains("claims to lead"), "{actions:?}");
 }
+
+#[test]
+fn empty_voter_does_not_lead_next_to_a_quorum_without_a_leader() {
+    for (epoch, role) in [(0, Role::Leader), (3, Role::Unattached)] {
+        let setup = Setup {
+            dynamic: true,
+            voters: vec![NodeId(1)],
+            bootstrap_servers: vec![("n2".to_owned(), 9093)],
+            log: LogSummary::default(),
+            ..Setup::default()
+        };
+        let (mut one, mut actions) = setup.start();
+        while one.ms < 60_000 && one.raft.role() != Role::Leader {
+            actions = match sent_fetch(&actions) {
+                Some((rpc, _)) => one.respond(rpc, leads(-1, epoch)),
+                None => one.timeout(),
+            };
+        }
+        assert_eq!(one.raft.role(), role);
+    }
+}

@@ -89,3 +89,44 @@ fn lost_vote_files_cause_no_second_vote() {
     let next = one.raft.epoch() + 1;
     assert!(one.vote(vote(3, next)).0.vote_granted, "it votes in the next epoch");
 }
+
+/// Nothing on its disk tells it from a new observer.
+#[test]
+fn dynamic_voter_that_kept_only_its_directory_id_recovers() {
+    use quorate_protocol::batch::encode_control_batch;
+    use quorate_protocol::control::{ControlRecord, Voter, VoterEndpoint};
+    let voters = |ids: &[i32]| {
+        let voter = |id: &i32| Voter {
+            key: key(*id),
+            endpoints: vec![VoterEndpoint {
+                name: "CONTROLLER".into(),
+                host: format!("n{id}"),
+                port: 9093,
+            }],
+            min_kraft_version: 0,
+            max_kraft_version: 1,
+        };
+        ControlRecord::Voters(ids.iter().map(voter).collect())
+    };
+    // With a high watermark of 2, it has caught up before it becomes a voter.
+    for (high_watermark, recovers) in [(500, true), (2, false)] {
+        let setup = Setup {
+            voters: Vec::new(),
+            state: None,
+            log: LogSummary::default(),
+            bootstrap_servers: vec![("n2".to_owned(), 9093)],
+            ..Setup::default()
+        };
+        let (mut one, _) = setup.start();
+        let (mut rpc, _) = one.follow(2, 5);
+        let first = [ControlRecord::KRaftVersion(1), voters(&[2, 3])];
+        for (offset, records) in [(0, &first[..]), (2, &[voters(&[1, 2, 3])])] {
+            let mut response = showing(2, 5, encode_control_batch(offset, 5, 0, records));
+            response.high_watermark = if offset == 0 { high_watermark } else { 500 };
+            one.respond_to_fetch(rpc, response);
+            let actions = one.synced();
+            rpc = sent_fetch(&one.identify_leader(actions)).map_or(rpc, |it| it.0);
+        }
+        assert_eq!((one.raft.is_voter(), one.raft.is_recovering()), (true, recovers));
+    }
+}

@@ -76,3 +76,17 @@ fn slow_voter_does_not_hurry_after_refusing_a_shorter_log() {
     one.until(Role::Prospective);
     assert!(one.ms - saved_ms > 6_000, "{} ms", one.ms - saved_ms);
 }
+
+#[test]
+fn removal_waits_for_a_voter_that_is_behind() {
+    let mut leader = crate::kip_853_leader::committed(&[1, 2, 3].map(NodeId));
+    let behind = leader.raft.log_end().offset;
+    leader.append(5);
+    leader.synced();
+    leader.fetched(3, behind + 5);
+    leader.ask(0, PeerRequest::RemoveRaftVoter(remove_request(3)));
+    for (offset, voters) in [(behind, 3), (behind + 5, 2)] {
+        (0..2).for_each(|_| drop(leader.fetched(2, offset)));
+        assert_eq!(leader.raft.voters().len(), voters);
+    }
+}
