@@ -174,7 +174,7 @@ fn what_is_missing(observed: &ObservedQuorum, id: NodeId, program: Program) -> O
     };
     // The address of a node that is not a voter may be unknown to the others.
     let is_voter = observed.voters.contains_key(&id);
-    if is_voter && observed.program(id) != program {
+    if (is_voter || observed.program(id) != Program::Unknown) && observed.program(id) != program {
         let found = match observed.unreachable_reason(id) {
             Some((_, why)) => why.to_owned(),
             None => format!("it is run by {}", observed.program(id).name()),

@@ -403,3 +403,10 @@ fn backup_continues_after_a_kill_before_its_manifest() {
     fs::write(to.join("mirror.json.tmp"), "").unwrap();
     backup(&server.await_active(), &to).assert_out(0, "everything committed");
 }
+
+#[test]
+fn former_shadow_directory_becomes_a_backup() {
+    let home = tempfile::tempdir().unwrap();
+    let opens = |purpose| Mirror::open(home.path(), "cluster-A", purpose, 1, 0).is_ok();
+    assert_eq!(["shadow", "backup", "shadow"].map(opens), [true, true, false]);
+}

@@ -117,6 +117,7 @@ fn copy_is_not_made_inside_the_log() {
     let found = plan(&request(&golden[..1])).expect("a plan");
     let before = look(&golden[0]).log_end();
     assert!(execute(&found, Some(&golden[0].dir.join("copy")), "T", 1000).is_err());
+    assert!(!golden[0].dir.join("copy").exists());
     assert_eq!(look(&golden[0]).log_end(), before);
 }
 
@@ -453,7 +454,8 @@ fn linked_log_stays_on_its_disk_and_private() {
     fs::set_permissions(&real, fs::Permissions::from_mode(0o700)).expect("its owner may");
     let found = plan(&request(&golden[..1])).expect("a plan");
     assert!(execute(&found, Some(&real.join("copy")), "T", 1000).is_err());
-    let error = execute(&found, None, "S", 1000).expect_err("that has left a subfolder");
+    fs::create_dir(real.join("copy")).expect("nothing was left");
+    let error = execute(&found, None, "S", 1000).expect_err("there is a subfolder");
     assert!(error.to_string().contains("would be deleted with it"), "{error}");
     fs::remove_dir(real.join("copy")).expect("it is still there");
     let done = execute(&found, None, "T", 1000).expect("can be written");

@@ -403,3 +403,19 @@ fn controller_starts_while_deletions_of_leftovers_hang() {
     voters[0].disk.deletions.hang(false);
     wait_for("they are deleted", || leftovers.iter().all(|it| !it.exists()).then_some(()));
 }
+
+/// A follower that waits for a read of the leader's disk is as silent as one that waits for its own.
+#[test]
+fn leader_whose_disk_hangs_resigns_although_a_follower_is_silent() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start(home.path(), Duration::ZERO);
+    let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|it| it.0 == 200);
+    let old =
+        wait_for("all are ready", || voters[0].leader().filter(|_| voters.iter().all(is_ready)));
+    let [silent, third] = [1, 2].map(|it| &voters[(old + it) % 3]);
+    silent.disk.syncs.hang(true);
+    voters[old].disk.syncs.hang(true);
+    wait_for("the leader is given up", || (third.leader() != Some(old)).then_some(()));
+    silent.disk.syncs.hang(false);
+    wait_for("another one leads", || third.leader().filter(|it| *it != old));
+}

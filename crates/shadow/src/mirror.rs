@@ -403,6 +403,9 @@ fn adopt(
             true if is_backup && purpose != BACKUP => Err(refused(format!(
                 "it is a backup, and `quorate {purpose}` would delete its history; give another directory"
             ))),
+            true if !is_backup && purpose == BACKUP => {
+                write_manifest(disk, dir, cluster_id, purpose, now_ms)
+            }
             true => Ok(()),
             false => Err(refused(format!(
                 "it is a copy of cluster {known}, and {cluster_id} answers; give another directory"
@@ -419,6 +422,16 @@ fn adopt(
             "it holds {other} and no {COPY_MANIFEST}; give an empty directory, so that nothing else is touched"
         )));
     }
+    write_manifest(disk, dir, cluster_id, purpose, now_ms)
+}
+
+fn write_manifest(
+    disk: &dyn Disk,
+    dir: &Path,
+    cluster_id: &str,
+    purpose: &str,
+    now_ms: i64,
+) -> Result<(), ShadowError> {
     let text = json!({
         "format": 1,
         "cluster_id": cluster_id,

@@ -394,7 +394,14 @@ impl LogReader {
 
     /// Size of all segments in bytes.
     pub fn size_bytes(&self) -> u64 {
-        read_lock(&self.shared).segments.iter().map(|segment| segment.size).sum()
+        self.size_bytes_from(0)
+    }
+
+    /// The size of the segments that remain if the log starts at this offset.
+    pub(crate) fn size_bytes_from(&self, start: Offset) -> u64 {
+        let segments = &read_lock(&self.shared).segments;
+        let first = segments.partition_point(|it| it.base_offset <= start).saturating_sub(1);
+        segments[first..].iter().map(|segment| segment.size).sum()
     }
 
     /// Whole batches from the one that holds `from`: as many as fit into `max_bytes`, but at least one. Empty at the

@@ -89,11 +89,11 @@ pub fn clean_unless_read(
     in_use: &[OffsetAndEpoch],
 ) -> Result<CleanupResult, StorageError> {
     let ids = snapshots.list()?;
-    let mut bytes = log.reader().size_bytes();
+    let mut bytes = 0;
     for id in &ids {
         bytes += snapshots.size_bytes(*id)?;
     }
-    let mut keep_from = None;
+    let mut keep_from = None::<OffsetAndEpoch>;
     // This opens each snapshot that it reaches, while appends wait.
     let mut own = ids.into_iter().filter(|id| !log.is_stray(*id)).peekable();
     while let (Some(old), Some(&next)) = (own.next(), own.peek()) {
@@ -113,7 +113,8 @@ pub fn clean_unless_read(
                 break;
             }
         }
-        let too_large = retention.max_bytes.is_some_and(|max| bytes > max);
+        let of_log = log.reader().size_bytes_from(keep_from.map_or(0, |it| it.offset));
+        let too_large = retention.max_bytes.is_some_and(|max| bytes + of_log > max);
         let too_old = match retention.max_ms {
             Some(max_ms) => match snapshots.open(old) {
                 Ok(old) => now_ms.saturating_sub(old.last_contained_log_timestamp_ms()) > max_ms,

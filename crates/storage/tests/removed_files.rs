@@ -414,3 +414,16 @@ fn interrupted_copy_of_a_snapshot_replaces_nothing() {
     fs::remove_file(copy).expect("deleted");
     assert_eq!(open(temp.path()).newest_snapshot, Some(SNAPSHOT));
 }
+
+#[test]
+fn retention_counts_the_segments_that_it_deletes() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut node = with_snapshot(temp.path());
+    (2..=3).for_each(|offset| write_snapshot(&node, OffsetAndEpoch { offset, epoch: 1 }));
+    // There is room for two snapshots, and two of the three segments.
+    let room =
+        2 * node.snapshots.size_bytes(SNAPSHOT).expect("written") + node.reader.size_bytes() - 1;
+    let retention = Retention { max_bytes: Some(room), max_ms: None, min_ms: None };
+    let cleaned = clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
+    assert_eq!(cleaned.snapshots, [SNAPSHOT]);
+}

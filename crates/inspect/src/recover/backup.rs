@@ -39,10 +39,15 @@ pub(super) fn back_up(
     let number = place.filter(|_| is_shared).map(|it| format!("-{}", it + 1)).unwrap_or_default();
     let to = parent.join(format!("{name}{number}{COPY_INFIX}{stamp}"));
     let fail = ExecuteError::io;
+    let is_new = !parent.exists();
     fs::create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
     let real = fs::canonicalize(&parent).map_err(|e| fail("open", &parent, e))?;
     let is_in_log = plan.candidates.iter().any(|it| real.starts_with(real_log_dir(&it.directory)));
     if is_in_log || real.iter().any(|name| name == METADATA_DIR) {
+        if is_new {
+            // A folder in the log would stop the next attempt.
+            let _ = fs::remove_dir(&parent);
+        }
         let why = format!("the recovery replaces {METADATA_DIR}; name another --backup-dir");
         return Err(fail("keep a copy in", &parent, io::Error::other(why)));
     }

@@ -110,7 +110,7 @@ impl Meter {
         }
     }
 
-    /// What is wrong with the disk, if this node is the leader and another one would have a majority. Returns that
+    /// What is wrong with the disk, if this node is the leader and another one may have a majority. Returns that
     /// at most once per [`DISK_HANGS`].
     pub fn disk_hangs(&mut self, now: Time, node: &Node) -> Option<String> {
         /// An active leader needs reads only for replicas that are behind, and the next leader may fare no better.
@@ -129,8 +129,10 @@ impl Meter {
             it.last_fetch.is_some_and(|at| now.since(at.time) <= quorum.fetch_timeout)
         };
         let others = quorum.voters.iter().filter(reachable).count();
-        // A node that cannot read still votes and appends. The voter that waits for its read looks silent.
-        let has_majority = others > 0 && others + usize::from(!hangs) > quorum.voters.len() / 2;
+        // A voter that waits for a read of this disk looks silent, so one more may be there. Or this node still votes, if only
+        // its reads hang.
+        let one_more = usize::from(!hangs || quorum.voters.len() > 2);
+        let has_majority = others > 0 && others + one_more > quorum.voters.len() / 2;
         has_majority.then(|| match hangs {
             true => format!("the disk has not synced the log for {} s", DISK_HANGS.as_secs()),
             false => "reads of the log or of a snapshot hang or fail".to_owned(),

@@ -37,8 +37,9 @@ impl DiskSource {
         let error = result.as_ref().err().and_then(|it| it.get_ref()?.downcast_ref());
         if let Some(damage) = error.and_then(as_damage) {
             self.disk.report_damage(damage);
-        } else if let Some(StorageError::Io { doing: "read", source, .. }) = error
+        } else if let Some(StorageError::Io { source, .. }) = error
             && source.raw_os_error().is_some()
+            && source.kind() != io::ErrorKind::NotFound
         {
             self.telemetry.has_read_failed.store(true, Relaxed);
         }
