@@ -75,7 +75,6 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let mut backup = Backup {
         source: mirror.follow(cluster)?,
         shadow: Shadow::open(mirror, None, HistoryRetention::Duration(keep))?,
-        told: 0,
     };
     let (mut looked, mut answered) = (None::<Instant>, Instant::now());
     let mut goal: Option<Offset> = None;
@@ -169,17 +168,16 @@ impl Outage {
 struct Backup {
     shadow: Shadow,
     source: LiveLog,
-    told: usize,
 }
 
 impl Backup {
     fn look(&mut self) -> Result<(), Failure> {
-        let damaged = self.shadow.damaged.len();
+        let (compared, damaged) = (self.shadow.compared.len(), self.shadow.damaged.len());
         match self.shadow.check_leader_snapshot(&mut self.source) {
             Err(error) if !error.is_transient() => return Err(error.into()),
             _ => {}
         }
-        for it in &self.shadow.compared[self.told..] {
+        for it in &self.shadow.compared[compared..] {
             let (id, records) = (it.id, it.comparison.records);
             match it.comparison.differences.first() {
                 None => eprintln!("snapshot {id} copied and verified: {records} records"),
@@ -192,7 +190,6 @@ impl Backup {
         for it in &self.shadow.damaged[damaged..] {
             eprintln!("SNAPSHOT {} IS DAMAGED: {}", it.id, it.why);
         }
-        self.told = self.shadow.compared.len();
         Ok(())
     }
 

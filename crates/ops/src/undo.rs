@@ -125,9 +125,7 @@ impl Plan {
     /// away comes last. So no user loses access in between, and the command does not lock itself out halfway.
     pub fn requests(&self) -> Vec<AnyRequest> {
         let mut all = Vec::new();
-        let partitions =
-            self.partitions.iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
-        in_parts(&mut all, partitions, RESOURCES_MAX, |part| {
+        in_parts(&mut all, self.reassignments(), RESOURCES_MAX, |part| {
             let topics = part.chunk_by(|one, other| one.0 == other.0).map(|it| ReassignableTopic {
                 name: it[0].0.into(),
                 partitions: it.iter().map(|(_, partition)| (*partition).clone()).collect(),
@@ -177,15 +175,16 @@ impl Plan {
 
     /// The partitions of this plan whose reassignment has not ended in `now`.
     pub fn still_moving(&self, now: &Image) -> Vec<String> {
-        let all = self
-            .partitions
-            .iter()
-            .flat_map(|(name, all)| all.iter().map(move |it| (name, it.partition_index)));
-        let moving = all.filter_map(|(name, index)| {
+        let moving = self.reassignments().filter_map(|(name, it)| {
+            let index = it.partition_index;
             let partition = now.topics.partition(now.topics.by_name(name)?.id, index)?;
             partition.is_reassigning().then(|| format!("{name}-{index}"))
         });
         moving.collect()
+    }
+
+    fn reassignments(&self) -> impl Iterator<Item = (&Str, &ReassignablePartition)> {
+        self.partitions.iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)))
     }
 
     fn step(&mut self, what: impl Display, now: impl Display, then: impl Display) {

@@ -397,8 +397,8 @@ fn adopt(
     now_ms: i64,
 ) -> Result<(), ShadowError> {
     let refused = |why: String| ShadowError::NotAMirror { dir: dir.to_owned(), why };
-    if let Some(known) = mirrored_cluster(dir)? {
-        let is_backup = manifest(dir)?.is_some_and(|it| it["purpose"] == BACKUP);
+    if let Some(manifest) = manifest(dir)? {
+        let (known, is_backup) = (cluster_in(&manifest, dir)?, manifest["purpose"] == BACKUP);
         return match known == cluster_id {
             true if is_backup && purpose != BACKUP => Err(refused(format!(
                 "it is a backup, and `quorate {purpose}` would delete its history; give another directory"
@@ -454,10 +454,13 @@ fn manifest(dir: &Path) -> Result<Option<serde_json::Value>, ShadowError> {
 
 /// The cluster of a copy. `None` if the directory is not a copy.
 pub fn mirrored_cluster(dir: &Path) -> Result<Option<String>, ShadowError> {
-    let Some(manifest) = manifest(dir)? else { return Ok(None) };
+    manifest(dir)?.map(|it| cluster_in(&it, dir)).transpose()
+}
+
+fn cluster_in(manifest: &serde_json::Value, dir: &Path) -> Result<String, ShadowError> {
     let unreadable = || ShadowError::NotAMirror {
         dir: dir.to_owned(),
         why: format!("{COPY_MANIFEST} names no cluster_id"),
     };
-    manifest["cluster_id"].as_str().map(|it| Some(it.to_owned())).ok_or_else(unreadable)
+    manifest["cluster_id"].as_str().map(str::to_owned).ok_or_else(unreadable)
 }

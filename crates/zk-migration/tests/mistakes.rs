@@ -25,7 +25,7 @@ fn old_copy_changes_nothing_after_its_log_was_shortened() {
 }
 
 #[test]
-fn leader_that_has_just_loaded_a_snapshot_takes_control() {
+fn log_that_begins_right_after_zookeepers_record_takes_control() {
     let mut world = copied();
     world.epoch_starts.clear();
     world.elect(1);

@@ -34,8 +34,10 @@ impl Combined {
         let node = Combined::formatted();
         node.run(|| ());
         node.run(|| {
+            // Not the whole folder: a running controller creates and removes temporary files.
             node.shell(
-                "mkdir old; cd data-controller; cp -r meta.properties quorate.vote __cl* ../old",
+                "mkdir old; cd data-controller; cp --parents meta.properties quorate.vote \
+                 __cl*/*.log __cl*/*.checkpoint __cl*/quorum-state ../old",
             );
             node.create_late_topic();
         });
