@@ -266,3 +266,16 @@ fn find_in(node: &Node, suffix: &str) -> Option<(PathBuf, usize)> {
     let at = fs::read(&file).ok()?.windows(8).position(|bytes| bytes == b"precious")?;
     Some((file, at))
 }
+
+#[test]
+fn deleted_vote_files_are_written_again() {
+    let node = Node::standalone(1);
+    let server = node.start();
+    server.await_active();
+    for name in ["quorate.vote", "__cluster_metadata-0/quorum-state"] {
+        let path = node.dir().join(name);
+        let before = std::fs::read(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(wait_for(name, || std::fs::read(&path).ok()), before);
+    }
+}

@@ -72,6 +72,8 @@ fn advertised_address_leads_nobody_into_another_cluster() {
         &["quorum", "transfer-leader", "1"],
         &["what-if", "--stop", "1"],
         &["undo", "1"],
+        &["quorum", "add-controller", "-c", &node.file()],
+        &["quorum", "remove-controller", "--id", "1", "--directory-id", "JEXY6aqzQY-32P5TStzaFg"],
     ] {
         quorate(&[line, &["-b", &mixed]].concat())
             .assert_err(2, "Name only controllers of one cluster");

@@ -331,3 +331,16 @@ fn unlikely_initial_controllers_get_a_warning() {
     with(3, other).assert_err(0, "does not list this controller (3)");
     with(2, one).assert_err(0, "controllers 1 and 2 the same directory id");
 }
+
+#[test]
+fn initial_controllers_are_asked_although_the_file_lacks_them() {
+    let running = Node::standalone(1);
+    let server = running.start();
+    let list = format!(
+        "1@{}:JEXY6aqzQY-32P5TStzaFg,2@127.0.0.1:1:MvDxzVmcRsaTz33bUuRU6A",
+        server.await_active()
+    );
+    let node = Node::dynamic(2);
+    quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-I", &list])
+        .assert_err(3, "has a quorum already");
+}

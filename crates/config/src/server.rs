@@ -479,6 +479,8 @@ const QUEUED_BYTES_MIN: usize = 100 * 1024 * 1024;
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(10);
 /// The same for the size of requests. Those of an election are larger than fetches, and a broker's registration is larger still.
 const REQUEST_BYTES_MIN: usize = 1024;
+/// Enough for three controllers, a broker and an administrator.
+const CONNECTIONS_MIN: usize = 16;
 
 fn read_election_timeout(v: &mut Values<'_>) -> Duration {
     let name = "controller.quorum.election.timeout.ms";
@@ -498,19 +500,30 @@ fn read_network(v: &mut Values<'_>) -> NetworkConfig {
     let idle: i64 = v.number("connections.max.idle.ms");
     let queued: i64 = v.number("queued.max.request.bytes");
     let name = "socket.request.max.bytes";
-    let request_max_bytes = v.number(name);
+    let request_max_bytes: usize = v.number(name);
     if request_max_bytes < REQUEST_BYTES_MIN {
         let why = format!(
             "the requests of elections and of brokers may not fit. The value is in bytes: use at least {REQUEST_BYTES_MIN}"
         );
         v.wrong_named(name, &why);
     }
+    let max_connections = v.number("max.connections");
+    let queued = usize::try_from(queued).ok().filter(|it| *it > 0);
+    for (name, value, least) in [
+        ("max.connections", Some(max_connections), CONNECTIONS_MIN),
+        // Kafka asks for the size of the largest request.
+        ("queued.max.request.bytes", queued, request_max_bytes.min(1 << 20)),
+    ] {
+        if value.is_some_and(|it| it < least) {
+            v.wrong_named(
+                name,
+                &format!("brokers and tools would be locked out: use at least {least}"),
+            );
+        }
+    }
     NetworkConfig {
         request_max_bytes,
-        queued_max_bytes: usize::try_from(queued)
-            .ok()
-            .filter(|it| *it > 0)
-            .unwrap_or(QUEUED_BYTES_MIN.max(request_max_bytes)),
+        queued_max_bytes: queued.unwrap_or(QUEUED_BYTES_MIN.max(request_max_bytes)),
         request_arrival_max: REQUEST_ARRIVAL_MAX,
         response_reading_max: REQUEST_ARRIVAL_MAX,
         socket: SocketSizes {
@@ -519,7 +532,7 @@ fn read_network(v: &mut Values<'_>) -> NetworkConfig {
             send_buffer: buffer_size(v.number("socket.send.buffer.bytes")),
         },
         max_idle: u64::try_from(idle).ok().map(Duration::from_millis),
-        max_connections: v.number("max.connections"),
+        max_connections,
         max_connections_per_ip: v.number("max.connections.per.ip"),
         max_connections_per_ip_overrides: read_overrides(v),
         connect_timeout: v.millis("socket.connection.setup.timeout.ms"),

@@ -82,6 +82,8 @@ fn settings_that_fail_only_in_an_election_are_rejected() {
     for (name, wrong, least) in [
         ("controller.quorum.election.timeout.ms", [0, 1, 9], 10),
         ("socket.request.max.bytes", [1, 130, 1023], 1024),
+        ("max.connections", [0, 2, 15], 16),
+        ("queued.max.request.bytes", [1, 500, 1_000_000], 1 << 20),
     ] {
         for value in wrong {
             let line = format!("{name}={value}");

@@ -215,7 +215,7 @@ pub enum Kind {
     // The log.
     /// There are no segments.
     NoSegments { snapshot: Option<OffsetAndEpoch> },
-    /// The log and the committed mark are gone, but the vote files show that a controller has run.
+    /// The log is gone, but the vote files or the committed mark show that a controller has run.
     LogDeleted,
     /// The log is damaged only before the end of this snapshot.
     SnapshotCoversDamage { snapshot: OffsetAndEpoch },

@@ -10,7 +10,7 @@ use crate::vote::{self, VoteState};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};
 use quorate_storage::{
     BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, CommittedStore, DiskSpace, FileDisk, LOCK,
-    META_PROPERTIES, METADATA_DIR, MetaProperties, StorageError, lock_holder,
+    META_PROPERTIES, METADATA_DIR, MetaProperties, RESET_MARKER, StorageError, lock_holder,
 };
 use std::collections::BTreeMap;
 use std::io;
@@ -151,6 +151,14 @@ impl Inspection {
     /// Whether `quorate.committed` was deleted or damaged. Quorate saves it before its first vote.
     fn has_lost_mark(&self) -> bool {
         self.committed.is_none() && self.vote.own.as_ref().is_some_and(|vote| vote.epoch > 0)
+    }
+
+    /// Whether only a snapshot is left of the log. Acknowledged records may have followed it, although the mark shows none.
+    pub(crate) fn has_lost_segments(&self) -> bool {
+        self.log.segments.is_empty()
+            && self.log.end.offset >= self.committed_end().max(1)
+            && !self.known_voters.is_empty()
+            && self.metadata_dir.as_ref().is_some_and(|it| !it.join(RESET_MARKER).exists())
     }
 
     /// What it means that no directory has a `__cluster_metadata-0`.
@@ -408,20 +416,20 @@ fn read_log(
     let sorted: LogFiles = auxiliary_files::sort(dir, &entries, findings);
     let has_snapshot = sorted.snapshots.iter().any(|(id, _)| id.offset > 0);
     let is_deleted = inspection.has_lost_mark() && !has_snapshot;
-    if sorted.segments.is_empty() && !is_deleted {
+    let committed = inspection.committed;
+    inspection.log =
+        log::scan(&sorted.segments, 0, &sorted.snapshots, stop_at, committed, findings);
+    if sorted.segments.is_empty() && !is_deleted && !inspection.has_lost_segments() {
         let newest = sorted.snapshots.last().map(|(id, _)| *id).filter(|id| id.offset > 0);
         let kind = Kind::NoSegments { snapshot: newest };
         findings.push(Finding { place: Location::of(dir), kind });
     }
-    let committed = inspection.committed;
-    inspection.log =
-        log::scan(&sorted.segments, 0, &sorted.snapshots, stop_at, committed, findings);
     if let Some(committed) = inspection.committed.filter(|it| it.offset > inspection.log.end.offset)
     {
         let kind = Kind::EndsBelowCommitted { committed, log_end: inspection.log.end };
         findings.push(Finding { place: Location::of(dir), kind });
     }
-    if is_deleted && inspection.log.end.offset == 0 {
+    if is_deleted && inspection.log.end.offset == 0 || inspection.has_lost_segments() {
         findings.push(Finding { place: Location::of(dir), kind: Kind::LogDeleted });
     }
     if let Some(rest) = behind_damage::find(&inspection.log) {

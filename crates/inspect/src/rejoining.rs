@@ -85,6 +85,8 @@ impl Rejoining {
                 Some("holds the log of a quorum of this node alone".into())
             }
             Relation::Incomparable => self.why_never_follows(found).map(str::to_owned),
+            // The quorum's log may begin with this one. The node cannot see that, because the leader sends it a snapshot.
+            _ if !self.is_known => self.before_recovery(found).map(str::to_owned),
             _ => None,
         })
     }
@@ -176,4 +178,17 @@ fn log_that_its_controller_keeps_is_set_aside() {
         why.is_some_and(|it| it.contains("has voted"))
     };
     assert!(voted_in(4) && !voted_in(3));
+}
+
+#[cfg(test)]
+#[test]
+fn log_from_before_a_recovery_is_set_aside_although_it_fits() {
+    let end = quorate_base::OffsetAndEpoch { offset: 9, epoch: 2 };
+    let mut found = Inspection { committed: Some(end), ..Inspection::default() };
+    found.log.end = end;
+    for (leader_epoch, is_set_aside) in [(3, false), (2 + RESTORE_EPOCH_MARGIN, true)] {
+        let node = Rejoining { id: NodeId(1), is_known: false, leader: None, leader_epoch };
+        let why = node.why_set_aside(&found, || Ok::<_, ()>(Relation::Copies)).unwrap();
+        assert_eq!(why.is_some(), is_set_aside);
+    }
 }

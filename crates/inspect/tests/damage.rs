@@ -553,3 +553,21 @@ fn snapshot_of_another_cluster_is_a_problem_for_all_tools() {
     let error = quorate_inspect::recover::plan(&request).expect_err("refused");
     assert!(error.to_string().contains("is a snapshot of cluster"), "{error}");
 }
+
+#[test]
+fn snapshot_does_not_hide_deleted_segments() {
+    let Golden { root, dir, .. } = &Golden::new("4.3.0/controller-1");
+    let voters = vec![quorate_base::ReplicaKey { id: 1.into(), directory_id: None }];
+    let disk = std::sync::Arc::new(quorate_storage::FileDisk);
+    let mark = quorate_base::CommittedMark { voters, ..Default::default() };
+    quorate_storage::CommittedStore::new(disk, root).save(mark).unwrap();
+    let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    paths
+        .filter(|it| it.extension() == Some("log".as_ref()))
+        .try_for_each(fs::remove_file)
+        .unwrap();
+    let is_reported = || inspect(&InspectOptions::of(root)).to_text().contains("log-deleted");
+    assert!(is_reported());
+    fs::write(dir.join(quorate_storage::RESET_MARKER), "").unwrap();
+    assert!(!is_reported());
+}

@@ -129,7 +129,8 @@ impl Raft {
             voted,
             voters: if data_version == 0 { self.current_list() } else { Vec::new() },
             data_version,
-            recovering: self.recovery.as_ref().is_some_and(|it| !it.only_votes_lost()),
+            recovering: self.recovery.as_ref().is_some_and(|it| !it.only_votes_lost())
+                || self.recovery_due == Some(crate::recovery::Lost::Log),
             votes_lost: self.recovery.as_ref().is_some_and(|it| it.only_votes_lost()),
         }
     }

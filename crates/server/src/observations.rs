@@ -19,6 +19,8 @@ const NAME: &str = "quorate.observations";
 const BYTES_MAX: u64 = 1 << 20;
 /// The shortest time between two writes. A crash loses the newer observations.
 const PAUSE: Duration = Duration::from_secs(2);
+/// How long a process that starts waits for the file.
+const FIRST_READ: Duration = Duration::from_secs(5);
 /// How long a process that stops waits for the last write.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
@@ -48,14 +50,9 @@ impl ObservationsFile {
         ObservationsFile { path: root.join(NAME), directory_id: directory_id.to_string() }
     }
 
-    /// What earlier processes have observed. Nothing, if the file is missing or damaged.
+    /// What earlier processes have observed. Nothing, if the file is missing or damaged, or hangs.
     pub fn read(&self) -> Observations {
-        let read = File::open(&self.path).and_then(|file| {
-            let mut bytes = Vec::new();
-            file.take(BYTES_MAX).read_to_end(&mut bytes)?;
-            Ok(serde_json::from_slice::<Observations>(&bytes)?)
-        });
-        match read {
+        match read_unless_it_hangs(self.path.clone()) {
             Ok(found) if found.directory_id == self.directory_id => return found,
             Err(why) if why.kind() != ErrorKind::NotFound => tracing::warn!(
                 "cannot read {}: {why}. Earlier incidents and the results of fast fencing are forgotten. The metadata is not affected",
@@ -113,6 +110,17 @@ impl ObservationsFile {
         file.sync_all()?;
         fs::rename(new, &self.path)
     }
+}
+
+fn read_unless_it_hangs(path: PathBuf) -> io::Result<Observations> {
+    let read = move || {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(BYTES_MAX).read_to_end(&mut bytes)?;
+        Ok(serde_json::from_slice(&bytes)?)
+    };
+    let (done, result) = channel();
+    std::thread::Builder::new().spawn(move || drop(done.send(read())))?;
+    result.recv_timeout(FIRST_READ).unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
 }
 
 impl ObservationsWriter {

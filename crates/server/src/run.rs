@@ -216,6 +216,13 @@ fn log_recovery(dir: &NodeDir) {
     if let Some(id) = dir.recovery.restarted_at {
         tracing::warn!(%id, "the log ended before the newest snapshot; it now starts at the end of that snapshot");
     }
+    if dir.recovery.has_lost_segments {
+        tracing::warn!(
+            "the segments (*.log) of the metadata log were deleted, and with them any records after {}. This node votes only \
+             after it has caught up, or when all voters run. If it is the only voter, these records are lost",
+            dir.log_end
+        );
+    }
     if let Some(why) = &dir.recovery.damaged_mark {
         tracing::warn!(
             "{why}. Records may be missing too. This node votes only after it has caught up, or when all voters run"
@@ -421,7 +428,7 @@ impl Server {
         let tools = CoreTools {
             clock,
             inbox,
-            votes: VoteThread::start(Box::new(VoteFiles(votes)), queue.clone())?,
+            votes: VoteThread::start(VoteFiles(votes), queue.clone())?,
             disk,
             snapshots,
             source: source.clone(),

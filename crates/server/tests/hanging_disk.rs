@@ -42,6 +42,8 @@ struct HangingDisk {
     read_takes: Arc<Mutex<Duration>>,
     /// Only reads from the second byte of a file, as a test may fetch them.
     deep_reads: Arc<Gate>,
+    deep_read_takes: Arc<Mutex<Duration>>,
+    denies_snapshots: Arc<AtomicBool>,
     deletions: Arc<Gate>,
     waiting_deletions: Arc<Mutex<usize>>,
     refuses_snapshots: Arc<AtomicBool>,
@@ -85,6 +87,8 @@ impl DiskFile for HangingFile {
         self.disk.read();
         if position == 1 {
             self.disk.deep_reads.wait();
+            let takes = *self.disk.deep_read_takes.lock().unwrap();
+            std::thread::sleep(takes);
         }
         self.file.read_at(buf, position)
     }
@@ -117,6 +121,11 @@ impl Disk for HangingDisk {
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        if path.extension().is_some_and(|it| it == "checkpoint")
+            && self.denies_snapshots.load(Ordering::Relaxed)
+        {
+            return Err(io::Error::from_raw_os_error(nix::libc::EACCES));
+        }
         FileDisk.open_read(path).map(|it| self.file(it))
     }
 
@@ -328,6 +337,21 @@ fn snapshot_that_fails_needs_attention_until_one_is_written() {
 
 #[test]
 fn leader_that_cannot_read_hands_over() {
+    hands_over_after(|disk| disk.deep_reads.hang(true));
+}
+
+#[test]
+fn leader_that_reads_too_slowly_hands_over() {
+    hands_over_after(|disk| *disk.deep_read_takes.lock().unwrap() = Duration::from_millis(2100));
+}
+
+#[test]
+fn leader_that_cannot_open_its_snapshot_hands_over() {
+    hands_over_after(|disk| disk.denies_snapshots.store(true, Ordering::Relaxed));
+}
+
+#[test]
+fn controller_that_cannot_open_its_snapshot_is_not_safe_to_stop() {
     let home = tempfile::tempdir().expect("a directory");
     let voters = start_with(
         home.path(),
@@ -335,7 +359,24 @@ fn leader_that_cannot_read_hands_over() {
         Duration::ZERO,
         "metadata.log.max.record.bytes.between.snapshots=1",
     );
-    voters.iter().for_each(|it| it.disk.deep_reads.hang(true));
+    for (denies, text) in [(false, "yes"), (true, "Permission denied"), (false, "yes")] {
+        voters[0].disk.denies_snapshots.store(denies, Ordering::Relaxed);
+        let ask = || voters[voters[0].leader()?].get("/safe-to-stop?node=0");
+        wait_until(text, ask, |it| it.as_ref().is_some_and(|it| it.1.contains(text)));
+    }
+}
+
+/// Fetches the leader's snapshot until it resigns.
+fn hands_over_after(fault: fn(&HangingDisk)) {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start_with(
+        home.path(),
+        3,
+        Duration::ZERO,
+        "metadata.log.max.record.bytes.between.snapshots=1",
+    );
+    wait_for("all have started", || voters.iter().try_for_each(|it| it.leader().map(drop)));
+    voters.iter().for_each(|it| fault(&it.disk));
     let fetch = || {
         let leader = voters[0].leader()?;
         let names =
@@ -418,4 +459,16 @@ fn leader_whose_disk_hangs_resigns_although_a_follower_is_silent() {
     wait_for("the leader is given up", || (third.leader() != Some(old)).then_some(()));
     silent.disk.syncs.hang(false);
     wait_for("another one leads", || third.leader().filter(|it| *it != old));
+}
+
+#[test]
+fn controller_starts_while_its_observations_hang() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start_on(home.path(), 1, "", |dir| {
+        let pipe =
+            std::process::Command::new("mkfifo").arg(dir.join("quorate.observations")).status();
+        assert!(pipe.unwrap().success());
+        HangingDisk::default()
+    });
+    wait_for("it leads", || voters[0].leader());
 }

@@ -102,6 +102,7 @@ const IN_STORAGE: &[Search<quorate_storage::Mutant>] = {
         (ExpectsPagesInOrder, 500..2_000, Some(UsesSlowDisks)),
         (TrustsCopiedLog, 0..300, Some(CopiesOtherLog)),
         (TrustsCopiedMark, 0..300, Some(CopiesOtherLog)),
+        (OverlooksRemovedSegments, 0..300, Some(RemovesLog)),
         (OverlooksRemovedMark, 0..300, Some(RemovesAllLogs)),
     ]
 };

@@ -14,7 +14,7 @@ mod voters;
 
 use crate::options::{Options, Voters, pick};
 use crate::world::{SimEvent, World};
-use quorate_base::{Epoch, NodeId, Prng, Uuid};
+use quorate_base::{Epoch, NodeId, Offset, Prng, Uuid};
 use quorate_storage::MemDisk;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub enum Mistake {
     RestoresAlone,
     /// `quorate restore` with the former list of voters for one lost disk, next to the voters that work.
     RestoresOneVoter,
-    /// `rm -r __cluster_metadata-0`: "it will fetch it again".
+    /// `rm -r __cluster_metadata-0`, `rm *.log`, or all that a controller has written: "it will fetch it again".
     RemovesLog,
     /// One or both files that hold a vote are deleted.
     RemovesVotes,
@@ -269,6 +269,8 @@ pub struct Operator {
     lost_directory: Option<(Uuid, Epoch)>,
     /// A backup was restored on this machine.
     restored: Option<NodeId>,
+    /// The voter whose log was removed, and the end of the committed records that it had.
+    removed: Option<(NodeId, Offset)>,
     /// No voter has a log any more.
     pub has_removed_all_logs: bool,
 }
@@ -291,6 +293,7 @@ impl Operator {
             target: None,
             lost_directory: None,
             restored: None,
+            removed: None,
             has_removed_all_logs: false,
         }
     }

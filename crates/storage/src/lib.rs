@@ -62,7 +62,7 @@ pub use recovery::{
     LogRecovery, PARTITION_METADATA, TornTail, ensure_partition_metadata, open_log,
     remove_leftovers, segments_in,
 };
-pub use replaced_log::{REPLACED_DIR, replaced_prefix};
+pub use replaced_log::{REPLACED_DIR, RESET_MARKER, replaced_prefix};
 pub use retention::{
     CleanupResult, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,
 };

@@ -18,7 +18,7 @@ use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_f
 use crate::epochs::EpochCache;
 use crate::error::{At, StorageError};
 use crate::own_snapshots::OwnSnapshots;
-use crate::replaced_log::{keep_file, keep_snapshots};
+use crate::replaced_log::{begin_reset, finish_reset, keep_file, keep_snapshots};
 use crate::segment::{INDEX_INTERVAL_BYTES, Segment, file_name};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
@@ -239,6 +239,7 @@ impl LogWriter {
         shared.log_start = id.offset;
         shared.log_end = id.offset;
         shared.epochs.clear();
+        begin_reset(self.disk.as_ref(), &self.dir)?;
         while let Some(segment) = shared.segments.pop() {
             if segment.size > 0 {
                 let name = file_name(segment.base_offset);
@@ -247,8 +248,7 @@ impl LogWriter {
             self.remove_segment(Some(segment))?;
         }
         keep_snapshots(&self.disk, &self.dir, id)?;
-        shared.segments.push(Segment::create(self.disk.as_ref(), &self.dir, id.offset)?);
-        self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
+        shared.segments.push(finish_reset(self.disk.as_ref(), &self.dir, id.offset)?);
         self.remove_stale_snapshots_of_java(id.offset)?;
         drop(shared);
         self.synced_end = id.offset;

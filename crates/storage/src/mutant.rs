@@ -13,6 +13,8 @@ pub enum Mutant {
     TrustsCopiedMark,
     /// A log without a committed mark counts as complete, although Quorate has voted in this directory.
     OverlooksRemovedMark,
+    /// A log without segments counts as complete, if its snapshot has all that the committed mark shows.
+    OverlooksRemovedSegments,
 }
 
 #[cfg(feature = "mutants")]

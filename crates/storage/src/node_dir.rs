@@ -10,7 +10,8 @@ use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::mutant::mutated;
 use crate::own_snapshots::OwnSnapshots;
 use crate::recovery::{
-    LogRecovery, ensure_partition_metadata, open_log, remove_deleted_copies, remove_leftovers,
+    LogRecovery, ensure_partition_metadata, lacks_segments, open_log, remove_deleted_copies,
+    remove_leftovers,
 };
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VoteStore};
@@ -110,7 +111,6 @@ pub fn open_node_dir(
     let no_votes = saved_election.is_none();
     let mut election = saved_election.unwrap_or_default();
     ensure_partition_metadata(disk.as_ref(), &dir)?;
-    remove_leftovers(disk.as_ref(), &dir)?;
     remove_deleted_copies(disk.as_ref(), root)?;
 
     let snapshots = Snapshots::new(disk.clone(), &dir).of_cluster(&meta.cluster_id)?;
@@ -122,6 +122,21 @@ pub fn open_node_dir(
         Err(error @ StorageError::BadFile { .. }) => (None, Some(error.to_string())),
         Err(error) => return Err(error),
     };
+    // The mark lags. Raft notices the loss by itself only if the mark is past the snapshot.
+    let has_lost_segments = match (newest_snapshot, &mark) {
+        (Some(id), Some(mark))
+            if id.offset >= mark.end.offset.max(1) && !mark.voters.is_empty() =>
+        {
+            lacks_segments(disk.as_ref(), &dir, id)? && !mutated!(OverlooksRemovedSegments)
+        }
+        _ => false,
+    };
+    if has_lost_segments {
+        // Before the log gets a new segment, which hides the loss.
+        election.recovering = true;
+        votes.save_own(&election)?;
+    }
+    remove_leftovers(disk.as_ref(), &dir)?;
     let (mut log, mut recovery) =
         open_log(&disk, &dir, config.log, newest_snapshot, mark.as_ref())?;
     log.remember_identity(root.join(META_PROPERTIES))?;
@@ -129,6 +144,7 @@ pub fn open_node_dir(
     let snapshots = snapshots.tracked_by(log.own_snapshots.clone());
     log.keep_newest_snapshot_open()?;
     recovery.damaged_mark = damaged_mark;
+    recovery.has_lost_segments = has_lost_segments;
     if let Some(copied) = &mark {
         if committed_store.is_copy()? && !mutated!(TrustsCopiedMark) {
             // The copy is right about what is committed. But this node's former disk may have acknowledged more.

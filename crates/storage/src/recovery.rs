@@ -20,6 +20,7 @@
 //! | the same, but the log is committed past its end | a snapshot of another quorum | refuse |
 //! | the same, but the snapshot is damaged | an interrupted copy | refuse |
 //! | no segment | new directory, or the crash just above | log starts at the newest snapshot |
+//! | the same, but the node has had records, and installed nothing | the files were deleted | the same, and the voter recovers |
 //!
 //! "Broken" includes a whole batch with the wrong offset, or an epoch that goes back or rises without a new leader. Kafka truncates at the first
 //! broken batch wherever it is, and deletes all later segments.
@@ -29,6 +30,7 @@ use crate::epochs::EpochCache;
 use crate::error::{At, StorageError};
 use crate::log::{BYTES_PER_SYNC_MAX, LogConfig, LogWriter, Shared};
 use crate::mutant::mutated;
+use crate::replaced_log::{RESET_MARKER, finish_reset};
 use crate::segment::{Segment, Tail, file_name, parse_file_name};
 use crate::snapshot::Snapshots;
 use crate::snapshot_reader::SnapshotReader;
@@ -52,6 +54,8 @@ pub struct LogRecovery {
     pub restarted_at: Option<OffsetAndEpoch>,
     /// Why `quorate.committed` could not be read. The node starts without a mark.
     pub damaged_mark: Option<String>,
+    /// All segments were deleted. They may have had records after the newest snapshot, although the mark shows none.
+    pub has_lost_segments: bool,
 }
 
 /// The end of a segment that a power cut left broken.
@@ -187,6 +191,24 @@ pub fn segments_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<Offset>, StorageEr
     let names = disk.list(dir).at("list", dir)?;
     // The names have twenty digits, so they sort like the offsets.
     Ok(names.iter().filter_map(|name| parse_file_name(name)).collect())
+}
+
+/// Whether the log has no segment, and no interrupted installation of `snapshot` explains that. Such an installation gets its segment
+/// here. Call this before [`remove_leftovers`].
+pub(crate) fn lacks_segments(
+    disk: &dyn Disk,
+    dir: &Path,
+    snapshot: OffsetAndEpoch,
+) -> Result<bool, StorageError> {
+    if !segments_in(disk, dir)?.is_empty() {
+        return Ok(false);
+    }
+    let marker = dir.join(RESET_MARKER);
+    let was_interrupted = disk.len(&marker).at("look at", &marker)?.is_some();
+    if was_interrupted {
+        finish_reset(disk, dir, snapshot.offset)?;
+    }
+    Ok(!was_interrupted)
 }
 
 /// Removes the temporary files of an interrupted change.

@@ -9,6 +9,7 @@
 
 use crate::disk::{Disk, remove_if_there};
 use crate::error::{At, StorageError};
+use crate::segment::Segment;
 use crate::snapshot::parse_snapshot_file_name;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
 use std::collections::BTreeSet;
@@ -19,6 +20,30 @@ use std::sync::Arc;
 const PREFIX: &str = "quorate.replaced.";
 /// The folder in `__cluster_metadata-0` for replaced logs, if that is on another file system than the log directory.
 pub const REPLACED_DIR: &str = "quorate.replaced";
+
+/// This empty file exists while a snapshot replaces the log. Only then may the folder of a node that has run have no segment.
+/// Kafka ignores it.
+pub const RESET_MARKER: &str = "quorate.reset.tmp";
+
+/// Call this before the last segment is removed.
+pub(crate) fn begin_reset(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+    let marker = dir.join(RESET_MARKER);
+    disk.create(&marker).at("create", &marker)?;
+    disk.sync_dir(dir).at("sync", dir)
+}
+
+/// Creates the first segment of the new log, durably.
+pub(crate) fn finish_reset(
+    disk: &dyn Disk,
+    dir: &Path,
+    start: Offset,
+) -> Result<Segment, StorageError> {
+    let segment = Segment::create(disk, dir, start)?;
+    disk.sync_dir(dir).at("sync", dir)?;
+    remove_if_there(disk, &dir.join(RESET_MARKER))?;
+    disk.sync_dir(dir).at("sync", dir)?;
+    Ok(segment)
+}
 
 /// The prefix of the names of the files that this snapshot replaces.
 pub fn replaced_prefix(by: OffsetAndEpoch) -> String {

@@ -10,6 +10,8 @@ use crate::error::{At, StorageError};
 use crate::mutant::mutated;
 use quorate_base::{Epoch, NodeId, ReplicaKey, Uuid};
 use serde_json::Value;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -63,6 +65,8 @@ pub struct VoteStore {
     quorum_state: PathBuf,
     vote: PathBuf,
     node_id: Option<NodeId>,
+    /// What was last read from each file, or written to it.
+    texts: RefCell<BTreeMap<PathBuf, String>>,
 }
 
 impl VoteStore {
@@ -74,6 +78,7 @@ impl VoteStore {
             quorum_state: metadata_dir.join(QUORUM_STATE),
             vote: root.join(VOTE),
             node_id: None,
+            texts: RefCell::default(),
         }
     }
 
@@ -95,8 +100,12 @@ impl VoteStore {
                 self.vote.display()
             ),
         };
-        let read = |path| match read_text(self.disk.as_ref(), path) {
+        let read = |path: &Path| match read_text(self.disk.as_ref(), path) {
             Err(StorageError::BadFile { file, why }) => Err(bad(&file, &why)),
+            Ok(Some(text)) => {
+                self.texts.borrow_mut().insert(path.to_owned(), text.clone());
+                Ok(Some(text))
+            }
             other => other,
         };
         let kafka = read(&self.quorum_state)?
@@ -133,7 +142,7 @@ impl VoteStore {
 
     /// Writes and syncs `quorate.vote` alone. That is enough for the fields that only this file has.
     pub(crate) fn save_own(&self, state: &ElectionState) -> Result<(), StorageError> {
-        replace_file(self.disk.as_ref(), &self.vote, vote_text(state, self.node_id).as_bytes())
+        self.write(&self.vote, vote_text(state, self.node_id))
     }
 
     /// Writes and syncs both files. A response that depends on the state may be sent only after this.
@@ -146,7 +155,28 @@ impl VoteStore {
         let text = quorum_state_text(state, version);
         // Kafka ignores fields that it does not know, and removes them when it writes the file.
         let text = text.replacen('{', &format!("{{{WRITTEN_BY},"), 1);
-        replace_file(self.disk.as_ref(), &self.quorum_state, text.as_bytes())
+        self.write(&self.quorum_state, text)
+    }
+
+    /// Writes the files again that another program has deleted since this store read or wrote them. Returns their paths.
+    pub fn put_back(&self) -> Result<Vec<PathBuf>, StorageError> {
+        let mut written = Vec::new();
+        // In the order of a save.
+        for path in [&self.vote, &self.quorum_state] {
+            if let Some(text) = self.texts.borrow().get(path)
+                && self.disk.len(path).at("look at", path)?.is_none()
+            {
+                replace_file(self.disk.as_ref(), path, text.as_bytes())?;
+                written.push(path.clone());
+            }
+        }
+        Ok(written)
+    }
+
+    fn write(&self, path: &Path, text: String) -> Result<(), StorageError> {
+        let result = replace_file(self.disk.as_ref(), path, text.as_bytes());
+        self.texts.borrow_mut().insert(path.to_owned(), text);
+        result
     }
 }
 

@@ -1,10 +1,11 @@
 //! Somebody deletes or replaces the files of a running node.
 
-use quorate_base::{NodeId, OffsetAndEpoch, Prng};
+use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_storage::{
     Disk, FileDisk, LogConfig, METADATA_DIR, MemDisk, MetaProperties, NodeDir, NodeDirConfig,
     Retention, SnapshotVoters, Snapshots, StorageError, clean, open_log, open_node_dir,
+    segment_file_name,
 };
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -426,4 +427,39 @@ fn retention_counts_the_segments_that_it_deletes() {
     let retention = Retention { max_bytes: Some(room), max_ms: None, min_ms: None };
     let cleaned = clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert_eq!(cleaned.snapshots, [SNAPSHOT]);
+}
+
+/// The node crashed right after a snapshot, so its mark shows none of the later records.
+#[test]
+fn deleted_segments_differ_from_an_interrupted_installation() {
+    for is_deleted in [true, false] {
+        let temp = tempfile::tempdir().expect("a directory");
+        let (mut node, dir) = (with_three_batches(temp.path()), temp.path().join(METADATA_DIR));
+        let id = OffsetAndEpoch { offset: if is_deleted { 2 } else { 9 }, epoch: 1 };
+        let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+        writer.unwrap().finish().unwrap();
+        let voters = vec![ReplicaKey { id: NodeId(1), directory_id: Some(node.directory_id) }];
+        node.committed_store.save(CommittedMark { voters, ..CommittedMark::default() }).unwrap();
+        if is_deleted {
+            (0..3).for_each(|it| fs::remove_file(dir.join(segment_file_name(it))).unwrap());
+        } else {
+            let obstacle = dir.join(segment_file_name(9));
+            fs::create_dir(&obstacle).unwrap();
+            node.log.reset_to_snapshot(id).unwrap_err();
+            fs::remove_dir(obstacle).unwrap();
+        }
+        drop(node);
+        for _ in 0..2 {
+            let node = open(temp.path());
+            assert_eq!((node.log_end, node.election.recovering), (id, is_deleted));
+        }
+    }
+}
+
+#[test]
+fn saved_file_is_found_before_it_prevents_a_start() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let node = with_three_batches(temp.path());
+    fs::write(temp.path().join(METADATA_DIR).join("old.saved"), "x").unwrap();
+    assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("old.saved")));
 }

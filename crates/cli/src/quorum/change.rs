@@ -2,7 +2,7 @@
 
 use super::leader::{quorum_of, refused};
 use super::observe::{observe_from, of_leader};
-use super::{node_id, questions};
+use super::{node_id, questions, several};
 use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_base::{NodeId, ReplicaKey, Uuid};
@@ -153,7 +153,7 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
         voter.listeners.iter().map(|l| format!("{}://{}:{}", l.name, l.host, l.port)).collect();
     let what = format!("controller {id} with directory id {directory} and endpoints: ");
     let what = what + &endpoints.join(", ");
-    let mut described = quorum.describe()?;
+    let mut described = several::describe_only_one(&quorum)?;
     check_addition(&quorum, &of_leader(&mut described), &voter)
         .map_err(|why| Failure { message: format!("refused, because {why}"), exit_code: 3 })?;
     if args.has("dry-run") {
@@ -242,7 +242,7 @@ pub fn check_address(quorum: &Quorum, cluster_id: &str, voter: &NewVoter) -> Res
 pub fn remove(args: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(args)?;
     let (id, directory_id) = key(args)?;
-    let mut described = quorum.describe()?;
+    let mut described = several::describe_only_one(&quorum)?;
     let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
     check_removal(&quorum, &observed, id)?;
     let what = format!("remove controller {id} with directory id {directory_id}");

@@ -90,6 +90,13 @@ pub fn check_one_cluster(quorum: &Quorum, cluster_id: &str) -> Result<(), Failur
     )))
 }
 
+/// Finds the leader for a change of the voters, with the check of [`check_one_cluster`].
+pub fn describe_only_one(quorum: &Quorum) -> Result<quorate_client::DescribedQuorum, Failure> {
+    let described = quorum.describe()?;
+    check_one_cluster(quorum, &described.cluster_id)?;
+    Ok(described)
+}
+
 fn check_one_quorum(addresses: &[String], client: &Options) -> Result<(), Failure> {
     let found = find(addresses, client);
     // One leader can describe two sets of voters, if they change meanwhile.

@@ -8,13 +8,13 @@ use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::peers;
 use quorate_base::{NodeId, ReplicaKey, Uuid};
-use quorate_client::{Admin, Connection, Options};
+use quorate_client::{Admin, Connection, Options, host_port};
 use quorate_config::StorageConfig;
 use quorate_inspect::recover::{Answer, probe};
 use quorate_storage::InitialVoters;
 use std::path::Path;
 
-/// Refuses initial voters while the other controllers of the configuration have a leader, unless the quorum knows the
+/// Refuses initial voters while the other controllers of the configuration or of the list have a leader, unless the quorum knows the
 /// directory that is formatted. Controllers that do not respond are ignored, because the first ones of a cluster are
 /// formatted before any of them runs. A lone voter is also refused while another controller runs without a leader.
 ///
@@ -40,7 +40,14 @@ pub fn check(
         InitialVoters::Standalone { .. } => true,
         InitialVoters::Explicit(all) => all.len() == 1,
     };
-    let others = peers::others(file, config)?;
+    let mut others = peers::others(file, config)?;
+    if let InitialVoters::Explicit(listed) = voters {
+        for voter in listed.iter().filter(|it| it.key.id != config.node_id) {
+            let address = voter.endpoints.first().map(|it| host_port(&it.host, it.port));
+            let address = address.filter(|new| others.iter().all(|it| it.address != *new));
+            others.extend(address.map(|address| peers::Peer { id: None, address }));
+        }
+    }
     let client = Options { client_id: "quorate-format".to_owned(), ..Options::default() };
     let asked: Vec<String> = others.iter().map(|it| it.address.clone()).collect();
     let client = client_options(args, &asked, client)?;

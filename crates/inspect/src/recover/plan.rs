@@ -523,6 +523,7 @@ fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
 pub(super) fn is_whole(it: &Candidate) -> bool {
     if it.is_empty()
         || it.had.is_some()
+        || it.inspection.has_lost_segments()
         || it.inspection.log.image.is_none()
         || it.inspection.log_end().offset < it.inspection.committed_end()
     {

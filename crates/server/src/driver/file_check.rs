@@ -74,6 +74,9 @@ impl FileCheck<'_> {
             // Other errors do not mean that a file is lost. For example, there may be too many open files.
             Err(error) => {
                 as_damage(&error).map_or(Ok(()), Err)?;
+                if let Some(why) = log.find_foreign_file() {
+                    self.telemetry.missing_file.send_replace(Some(why));
+                }
                 tracing::debug!("the files of the metadata log could not be checked: {error}")
             }
         }

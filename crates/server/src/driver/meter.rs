@@ -135,7 +135,7 @@ impl Meter {
         let has_majority = others > 0 && others + one_more > quorum.voters.len() / 2;
         has_majority.then(|| match hangs {
             true => format!("the disk has not synced the log for {} s", DISK_HANGS.as_secs()),
-            false => "reads of the log or of a snapshot hang or fail".to_owned(),
+            false => "reads of the log or of a snapshot hang, fail or take too long".to_owned(),
         })
     }
 

@@ -1,13 +1,17 @@
 //! The vote thread: saves the epoch and vote. The core thread waits for it, because the node must not send a vote
 //! before it is saved. It waits in steps, so that it can report a disk that hangs.
+//!
+//! In between, it writes deleted vote files again. They change only in elections, so a clean-up job finds them old.
 
 use super::queue::{CoreQueue, FailIfPanicking};
-use quorate_node_io::ElectionStore;
+use quorate_node_io::{ElectionStore, VoteFiles};
 use quorate_raft::ElectionState;
 use quorate_storage::StorageError;
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Job = (ElectionState, Sender<Result<(), StorageError>>);
 
@@ -22,11 +26,13 @@ pub struct VotesGone;
 
 impl VoteThread {
     /// Starts the thread.
-    pub fn start(mut store: Box<dyn ElectionStore>, core: CoreQueue) -> io::Result<VoteThread> {
+    pub fn start(mut store: VoteFiles, core: CoreQueue) -> io::Result<VoteThread> {
         let (jobs, queue) = channel::<Job>();
         std::thread::Builder::new().name("quorate-votes".to_owned()).spawn(move || {
             let _guard = FailIfPanicking { core, thread: "vote" };
-            for (state, done) in queue {
+            while let Some((state, done)) =
+                wait_in_steps(&queue, CHECK_INTERVAL, || put_back(&store))
+            {
                 let _ = done.send(store.save(&state));
             }
         })?;
@@ -43,6 +49,17 @@ impl VoteThread {
         let (done, wait) = channel();
         self.jobs.send((state, done)).map_err(|_| VotesGone)?;
         wait_in_steps(&wait, step, waiting).ok_or(VotesGone)
+    }
+}
+
+/// The mark thread reports a directory that takes no files.
+fn put_back(files: &VoteFiles) {
+    for path in files.0.put_back().unwrap_or_default() {
+        tracing::warn!(
+            "{} was deleted. It holds this controller's vote, so this process has written it again. Keep clean-up jobs away \
+             from this directory",
+            path.display()
+        );
     }
 }
 

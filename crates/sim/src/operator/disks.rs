@@ -7,6 +7,7 @@ use quorate_base::{
     ReplicaKey, Uuid,
 };
 use quorate_protocol::control::Voter;
+use quorate_raft::Raft;
 use quorate_storage::{
     COMMITTED, CommittedStore, Disk, InitialVoters, METADATA_DIR, MemDisk, QUORUM_STATE, VOTE,
 };
@@ -122,17 +123,55 @@ impl World {
         );
     }
 
+    /// Removes the log's folder, only its segments, or also the files next to it.
     pub(super) fn remove_log(&mut self) -> Option<Duration> {
         let id = self.any_voter();
-        self.remove_log_of(id);
+        let raft = self.hosts[&id].process.as_ref().map(|it| it.node.raft());
+        let had = raft.map_or(0, |it| it.high_watermark().unwrap_or(0).min(it.persisted()));
+        match self.options.seed % 3 {
+            0 => self.remove_log_of(id, ""),
+            1 => {
+                // The worst moment is right after a snapshot, while the mark shows no later record.
+                let snapshot = raft.and_then(|it| it.latest_snapshot()).map_or(0, |it| it.offset);
+                let saved = self.saved_mark(id).map_or(0, |it| it.end.offset);
+                if !(saved..had).contains(&snapshot) && !self.operator.prng.chance(1, 50) {
+                    return Some(Duration::from_millis(100));
+                }
+                self.remove_log_of(id, ".log");
+            }
+            _ => self.remove_log_and_votes(id),
+        }
+        self.operator.removed = Some((id, had));
         None
     }
 
-    fn remove_log_of(&mut self, id: NodeId) {
-        self.take_down(id, "rm -r __cluster_metadata-0");
+    /// A voter that has lost committed records must not vote as usual before it has them again. This fails long before an election
+    /// happens to lose them.
+    pub fn check_recovers(&self, id: NodeId, raft: &Raft) {
+        let Some((_, had)) = self.operator.removed.filter(|it| it.0 == id) else { return };
+        let counts = raft.is_voter() && !raft.is_recovering() && self.invariants.is_in_cluster(id);
+        let has = raft.persisted();
+        assert!(
+            !counts || has >= had,
+            "LEADER COMPLETENESS: c{id} may vote with {has} of its {had} committed records"
+        );
+    }
+
+    fn remove_log_and_votes(&mut self, id: NodeId) {
+        self.remove_log_of(id, "");
+        for name in [VOTE, COMMITTED] {
+            self.remove_file(id, &Path::new(ROOT).join(name));
+        }
+        self.hosts.get_mut(&id).expect("it exists").downloads_from = None;
+        self.invariants.of(id).votes_lost(id);
+        self.keep_off(id, OFF);
+    }
+
+    fn remove_log_of(&mut self, id: NodeId, suffix: &str) {
+        self.take_down(id, &format!("rm __cluster_metadata-0/*{suffix}"));
         let disk = &self.hosts[&id].disk;
         let dir = Path::new(ROOT).join(METADATA_DIR);
-        for name in disk.list(&dir).expect("it is there") {
+        for name in disk.list(&dir).expect("it is there").iter().filter(|it| it.ends_with(suffix)) {
             disk.remove(&dir.join(name)).expect("it was listed");
         }
         disk.sync_dir(&dir).expect("a healthy disk");
@@ -146,7 +185,7 @@ impl World {
         }
         let with_marks = self.operator.prng.chance(1, 2);
         for id in self.options.voter_ids() {
-            self.remove_log_of(id);
+            self.remove_log_of(id, "");
             if with_marks {
                 self.remove_file(id, &Path::new(ROOT).join(COMMITTED));
             }
@@ -161,11 +200,8 @@ impl World {
         if id == other {
             return Some(Duration::ZERO);
         }
-        self.remove_log_of(id);
+        self.remove_log_and_votes(id);
         self.note("op", &format!("c{id} gets a copy of the log of c{other}"));
-        for name in [VOTE, COMMITTED] {
-            self.remove_file(id, &Path::new(ROOT).join(name));
-        }
         let from = self.hosts[&other].disk.fork();
         from.crash(&mut self.operator.prng);
         let (to, dir) = (&self.hosts[&id].disk, Path::new(ROOT).join(METADATA_DIR));
@@ -178,9 +214,6 @@ impl World {
             to.sync_dir(Path::new(ROOT)).expect("a healthy disk");
             self.remove_file(id, &dir.join(QUORUM_STATE));
         }
-        self.hosts.get_mut(&id).expect("it exists").downloads_from = None;
-        self.invariants.of(id).votes_lost(id);
-        self.keep_off(id, OFF);
         None
     }
 

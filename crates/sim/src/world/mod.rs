@@ -343,6 +343,7 @@ impl World {
         let host = &self.hosts[&id];
         let node = &host.process.as_ref().expect("it has just moved").node;
         let (status, doubts) = (node.status(), node.raft().is_recovering());
+        self.check_recovers(id, node.raft());
         if node.raft().is_leader() {
             self.last_led_epoch = self.last_led_epoch.max(status.epoch);
             self.check_may_lead(id);

@@ -1,17 +1,18 @@
 //! Notices files that another program has changed or added while a node runs. The running node does not use them.
 
-use super::{LogWriter, read_lock};
+use super::{LogWriter, check_nothing_saved, read_lock};
 use crate::error::StorageError;
 use crate::meta_properties::MetaProperties;
 use crate::own_snapshots::Origin;
 use crate::recovery::{check_partition_metadata, segments_in};
 use crate::segment::file_name;
 use quorate_base::OffsetAndEpoch;
+use std::io::ErrorKind;
 use std::path::Path;
 
 impl LogWriter {
     /// Why the next start would fail, or would not be that of the same voter, although no file is missing. Changes nothing. A file
-    /// that cannot be read now is no reason.
+    /// that cannot be read now is a reason only if the permission is missing.
     pub fn find_foreign_file(&self) -> Option<String> {
         let bad_file = |error| {
             matches!(error, StorageError::BadFile { .. } | StorageError::DamagedProperties { .. })
@@ -24,6 +25,30 @@ impl LogWriter {
             .or_else(|| self.stray_file())
             .or_else(|| self.foreign_snapshot())
             .or_else(|| self.copied_snapshot())
+            .or_else(|| self.saved_file())
+            .or_else(|| self.forbidden_file())
+    }
+
+    fn saved_file(&self) -> Option<String> {
+        let error = check_nothing_saved(self.disk.as_ref(), &self.dir).err()?;
+        matches!(error, StorageError::SavedFiles { .. }).then(|| error.to_string())
+    }
+
+    /// An open file stays usable when its owner or mode changes.
+    fn forbidden_file(&self) -> Option<String> {
+        let snapshots = self.snapshots();
+        let snapshot = snapshots.newest().ok()?.map(|id| snapshots.path(id));
+        let segments =
+            Vec::from_iter(read_lock(&self.shared).segments.iter().map(|it| it.path.clone()));
+        let snapshot = snapshot.iter().map(|it| (it, self.disk.open_read(it)));
+        let segments = segments.iter().map(|it| (it, self.disk.open_write(it)));
+        snapshot.chain(segments).find_map(|(path, opened)| {
+            let error = opened.err().filter(|it| it.kind() == ErrorKind::PermissionDenied)?;
+            Some(format!(
+                "{} cannot be opened again: {error}. Correct its owner and mode",
+                path.display()
+            ))
+        })
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {
