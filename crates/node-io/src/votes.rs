@@ -26,6 +26,7 @@ impl ElectionStore for VoteFiles {
             voters: state.voters.clone(),
             recovering: state.recovering,
             votes_lost: state.votes_lost,
+            voters_outdated: state.voters_outdated,
         };
         self.0.save(&state, version)
     }
@@ -47,5 +48,6 @@ pub(crate) fn saved_election_state(
         data_version,
         recovering: election.recovering,
         votes_lost: election.votes_lost,
+        voters_outdated: election.voters_outdated,
     })
 }

@@ -175,4 +175,7 @@ pub struct ElectionState {
     /// True while this voter does not know which votes it has given, because both vote files were missing. Only
     /// Quorate's own vote file has this field.
     pub votes_lost: bool,
+    /// True while a recovering replica fetches a log that may lack later changes of the voters. Only Quorate's own vote file
+    /// has this field.
+    pub voters_outdated: bool,
 }

@@ -77,6 +77,8 @@ pub enum Mutant {
     ChangesVotersUnconfirmed,
     /// A voter whose log was deleted counts as new.
     TakesDeletedLogForNew,
+    /// A voter that fetches its lost log again takes each earlier voter set for the current one.
+    TrustsOutdatedVoters,
     /// A leader at an unknown address delays the election of another one.
     WaitsForMovedLeader,
     /// Once the log has reached the limit for epochs, a voter accepts epochs far above it.

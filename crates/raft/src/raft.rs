@@ -77,6 +77,8 @@ pub struct Raft {
     pub(crate) recovery: Option<crate::recovery::EmptyLogRecovery>,
     /// Set at start if this replica has lost votes or records, until it knows that it is a voter.
     pub(crate) recovery_due: Option<crate::recovery::Lost>,
+    /// Set while a lost log is fetched again, if it may lack later changes of the voters.
+    pub(crate) voters_outdated: bool,
     /// The committed offset that was last saved, by this process or an earlier one, and when to save it again.
     pub(crate) mark: CommittedMark,
     pub(crate) save_committed_at: Time,
@@ -189,6 +191,7 @@ impl Raft {
             static_lists,
             recovery: None,
             recovery_due: None,
+            voters_outdated: false,
             known_directories: crate::same_quorum::KnownVoters::new(mark.voters.iter().copied()),
             mark,
             save_committed_at: now.time,
@@ -217,9 +220,9 @@ impl Raft {
             raft.static_lists.committed(raft.mark.held());
         }
         let mut cx = Cx { now, actions };
+        raft.start_recovery(&mut cx, forgot, unfinished, votes_unknown);
         raft.note_lost_records(&mut cx);
         raft.refuse_copied_directory(&mut cx);
-        raft.start_recovery(&mut cx, forgot, unfinished, votes_unknown);
         raft.start(&mut cx);
         raft.poll(&mut cx);
         raft.check_invariants();
@@ -451,7 +454,7 @@ impl Raft {
 
     /// True while this voter may have lost its disk and therefore does not vote.
     pub fn is_recovering(&self) -> bool {
-        self.recovery.is_some()
+        self.recovery.is_some() || self.voters_outdated && self.is_voter()
     }
 
     /// All records below are committed; `None` until this is known.

@@ -26,6 +26,10 @@
 //!   quorum continues if the logs of all voters were moved to new disks.
 //! - Only its vote files were missing, and all other voters have reported their epochs.
 //!
+//! These rules need the current voters. A log that is fetched again shows each earlier voter set first, such as the one in which
+//! this replica was alone, or no voter yet. While its voters may be *outdated*, a replica neither votes nor leads, and only a
+//! leader can end its recovery.
+//!
 //! The proof is in docs/decisions/0003-empty-log.md. The rules are those of a recovering replica in Viewstamped
 //! Replication Revisited, §4.3.
 
@@ -117,8 +121,19 @@ impl Raft {
             (false, true) if votes_lost => Some(Lost::Votes),
             _ => None,
         };
+        let is_missing = |id: &NodeId| self.voters().get(*id).is_none();
+        self.voters_outdated = self.recovery_due == Some(Lost::Log)
+            && (self.persisted_election.voters_outdated
+                || !self.is_voter()
+                || self.lost_committed_records() && self.mark.acknowledged.keys().any(is_missing))
+            && !mutated!(self, TrustsOutdatedVoters);
+        if self.voters_outdated && !empty {
+            let why = "this log may lack later changes of the voters. This node neither votes nor leads until it has caught up \
+                       with a leader. If no leader can be elected, run `quorate recover`";
+            self.warn(cx, why.to_owned());
+        }
         self.recover_as_voter(cx);
-        if self.is_voter() {
+        if self.is_voter() && !self.voters_outdated {
             // The only voter has no obligation to others.
             self.recovery_due = None;
         }
@@ -160,7 +175,7 @@ impl Raft {
             if self.longest_other_log().is_some_and(|end| remote >= end) && (pre || !silent) {
                 return None;
             }
-        } else if !empty || !self.voters().is_empty() {
+        } else if !self.voters_outdated && (!empty || !self.voters().is_empty()) {
             return None;
         }
         Some(pre && remote == NOTHING && self.may_be_new() && !self.has_fetched_from_leader())
@@ -188,7 +203,7 @@ impl Raft {
     /// commit needs. Then every committed record is in one of these logs, and a log that is at least as long as all of
     /// them has it.
     fn longest_other_log(&self) -> Option<OffsetAndEpoch> {
-        let recovery = self.recovery.as_ref()?;
+        let recovery = self.recovery.as_ref().filter(|_| !self.voters_outdated)?;
         let end = |key: ReplicaKey| recovery.reported_log_ends.get(&key.id).copied().flatten();
         let ends: Option<Vec<OffsetAndEpoch>> = self.other_voters().into_iter().map(end).collect();
         let ends = ends?;
@@ -225,12 +240,12 @@ impl Raft {
 
     /// Sends probes to the voters that have not responded, and ends the recovery when that is safe.
     pub(crate) fn poll_recovery(&mut self, cx: &mut Cx) {
-        if self.recovery_due.is_some() && !self.is_voter() && self.holds_what_is_committed() {
-            // It has caught up as an observer, so it may become a voter like any other.
-            self.recovery_due = None;
+        self.recover_as_voter(cx);
+        if self.recovery_due.is_some() && self.holds_what_is_committed() {
+            // It has caught up as an observer or as the only voter, so it may vote like any other.
+            (self.recovery_due, self.voters_outdated) = (None, false);
             self.persist(cx);
         }
-        self.recover_as_voter(cx);
         self.maybe_end_recovery(cx);
         let Some(recovery) = &self.recovery else { return };
         let now = cx.now.time;
@@ -406,7 +421,7 @@ impl Raft {
         if !all_new && !votes_known && !is_longest && !self.holds_what_is_committed() {
             return;
         }
-        self.recovery = None;
+        (self.recovery, self.voters_outdated) = (None, false);
         if self.epoch > 0 && self.voted.is_none() && self.epoch_leader.is_none() {
             // It may have voted in this epoch. A vote for itself prevents a second one.
             self.voted = Some(self.config.local_key());

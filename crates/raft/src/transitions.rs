@@ -37,6 +37,7 @@ impl Raft {
         let key = self.config.local_key();
         self.config.is_controller
             && self.voters().is_only(key)
+            && !self.voters_outdated
             && self.is_majority(|id| id == key.id)
     }
 
@@ -46,6 +47,7 @@ impl Raft {
         let key = self.config.local_key();
         self.config.is_controller
             && self.recovery.is_none()
+            && !self.voters_outdated
             && self.epoch < Epoch::MAX
             && !self.is_left_behind_by_recovery()
             && self.history.is_voter_until_committed(key, self.high_watermark)
@@ -93,7 +95,9 @@ impl Raft {
     pub(crate) fn persist(&mut self, cx: &mut Cx) {
         let state = self.election_state();
         let old = &self.persisted_election;
-        let promises = |s: &ElectionState| (s.epoch, s.leader, s.voted, s.recovering, s.votes_lost);
+        let promises = |s: &ElectionState| {
+            (s.epoch, s.leader, s.voted, s.recovering, s.votes_lost, s.voters_outdated)
+        };
         if promises(&state) == promises(old) {
             return;
         }
@@ -123,6 +127,9 @@ impl Raft {
             // Only the vote of an observer must survive a restart (`forget_epoch`).
             (old.epoch, old.leader, old.voted)
         };
+        // Until it fetches, the next start sees the same loss. Or somebody has put the log back by then.
+        let has_followed = old.voters_outdated || matches!(self.role, RoleState::Follower(_));
+        let voters_outdated = self.voters_outdated && has_followed;
         ElectionState {
             epoch,
             leader,
@@ -130,7 +137,9 @@ impl Raft {
             voters: if data_version == 0 { self.current_list() } else { Vec::new() },
             data_version,
             recovering: self.recovery.as_ref().is_some_and(|it| !it.only_votes_lost())
-                || self.recovery_due == Some(crate::recovery::Lost::Log),
+                || voters_outdated
+                || self.recovery_due.is_some() && old.recovering,
+            voters_outdated,
             votes_lost: self.recovery.as_ref().is_some_and(|it| it.only_votes_lost()),
         }
     }

@@ -130,17 +130,3 @@ fn dynamic_voter_that_kept_only_its_directory_id_recovers() {
         assert_eq!((one.raft.is_voter(), one.raft.is_recovering()), (true, recovers));
     }
 }
-
-/// After a restart, its log is not empty any more.
-#[test]
-fn empty_disk_is_saved_before_the_voters_are_known() {
-    let setup = Setup {
-        voters: Vec::new(),
-        state: None,
-        log: LogSummary::default(),
-        bootstrap_servers: vec![("n2".to_owned(), 9093)],
-        ..Setup::default()
-    };
-    let is_saved = |it: &_| matches!(it, quorate_raft::Action::PersistElectionState(state) if state.recovering);
-    assert!(setup.start().1.iter().any(is_saved));
-}

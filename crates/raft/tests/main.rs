@@ -37,6 +37,7 @@ mod outdated_voters;
 mod pass;
 mod random;
 mod recovered_quorum;
+mod refetched_log;
 mod rejoin;
 mod reported_voters;
 mod same_quorum;

@@ -82,6 +82,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (WidensEpochLimit, 0..300, Some(OpensPort)),
         (TakesAnyStepFromRequests, 0..100, Some(OpensPort)),
         (OutbidsFormerVoters, 0..300, Some(PutsFirstDiskBack)),
+        (TrustsOutdatedVoters, 0..300, Some(PutsFirstDiskBack)),
         (TrustsOldLoneVoter, 0..300, Some(PutsFirstDiskBack)),
         (IgnoresLaterMembers, 50..600, Some(PutsFirstDiskBack)),
         (ElectsRestoredLog, 0..300, Some(RestoresOneVoter)),

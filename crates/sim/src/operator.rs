@@ -59,7 +59,7 @@ pub enum Mistake {
     MovesTwoVoters,
     /// A lost disk is formatted as a quorum of its own with its former directory id, and runs for a while before the others.
     FormatsWithOldId,
-    /// The first controller gets a copy of its disk from the time when it was the only voter.
+    /// The first controller gets a copy of its disk from the time when it was the only voter. Or a voter of that grown quorum loses its log.
     PutsFirstDiskBack,
     /// A lost disk gets a copy of another voter's `__cluster_metadata-0`, and its own `meta.properties` again.
     CopiesOtherLog,
@@ -347,7 +347,10 @@ impl World {
             Mistake::ListsAlone => self.list_alone(),
             Mistake::RestoresAlone => self.restore(true),
             Mistake::RestoresOneVoter => self.restore(false),
-            Mistake::RemovesLog => self.remove_log(),
+            Mistake::RemovesLog => {
+                let id = self.any_voter();
+                self.remove_log(id)
+            }
             Mistake::RemovesVotes => self.remove_votes(),
             Mistake::PutsOldDiskBack => self.put_old_disk_back(),
             Mistake::ListsItself => self.list_itself(),

@@ -185,10 +185,7 @@ pub fn open_node_dir(
     if election.epoch < log_end.epoch {
         // Both vote files are missing or old. The log shows an epoch in which this node may have voted. Like Kafka, it
         // starts in that epoch without a vote.
-        let ElectionState { voters, recovering, votes_lost, .. } = election;
-        let epoch = log_end.epoch;
-        election =
-            ElectionState { epoch, voters, recovering, votes_lost, ..ElectionState::default() };
+        election = ElectionState { epoch: log_end.epoch, leader_id: None, voted: None, ..election };
     }
     election.votes_lost |= no_votes && log_end.offset > 0;
     Ok(NodeDir {

@@ -39,6 +39,8 @@ pub struct ElectionState {
     /// Both vote files were missing although there was a log, so the node does not know yet which votes it has given.
     /// Only `quorate.vote` has this field.
     pub votes_lost: bool,
+    /// The node is recovering, and its log may lack later changes of the voters. Only `quorate.vote` has this field.
+    pub voters_outdated: bool,
 }
 
 /// The content of `quorum-state`.
@@ -207,6 +209,7 @@ fn later_state(kafka: ElectionState, own: ElectionState) -> ElectionState {
         voters: if kafka.voters.is_empty() { own.voters } else { kafka.voters },
         recovering: own.recovering,
         votes_lost: own.votes_lost,
+        voters_outdated: own.voters_outdated,
     }
 }
 
@@ -247,7 +250,12 @@ pub fn parse_quorum_state(text: &str) -> Result<ElectionState, String> {
             ));
         }
     };
-    Ok(ElectionState { recovering: false, votes_lost: false, ..state(&json, voters)? })
+    Ok(ElectionState {
+        recovering: false,
+        votes_lost: false,
+        voters_outdated: false,
+        ..state(&json, voters)?
+    })
 }
 
 fn voters(json: &Value) -> Result<Vec<NodeId>, String> {
@@ -283,6 +291,7 @@ fn state(json: &Value, voters: Vec<NodeId>) -> Result<ElectionState, String> {
         voted: known(int(json, "votedId")?).map(|id| ReplicaKey { id: NodeId(id), directory_id }),
         voters,
         recovering: json.get("recovering") == Some(&Value::Bool(true)),
+        voters_outdated: json.get("votersOutdated") == Some(&Value::Bool(true)),
         votes_lost: json.get("votesLost") == Some(&Value::Bool(true)),
     })
 }
@@ -307,13 +316,14 @@ pub fn vote_owner(text: &str) -> Option<NodeId> {
 fn vote_fields(state: &ElectionState) -> String {
     format!(
         "\"version\":1,\"leaderEpoch\":{},\"leaderId\":{},\"votedId\":{},\
-         \"votedDirectoryId\":\"{}\"{}{}{}",
+         \"votedDirectoryId\":\"{}\"{}{}{}{}",
         state.epoch,
         NodeId::or_minus_one(state.leader_id),
         state.voted.map_or(-1, |voted| voted.id.0),
         state.voted.and_then(|voted| voted.directory_id).unwrap_or(Uuid::ZERO),
         if state.recovering { ",\"recovering\":true" } else { "" },
         if state.votes_lost { ",\"votesLost\":true" } else { "" },
+        if state.voters_outdated { ",\"votersOutdated\":true" } else { "" },
         match state.voters.as_slice() {
             [] => String::new(),
             voters => format!(",\"currentVoters\":[{}]", voters_text(voters)),

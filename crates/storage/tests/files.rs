@@ -145,6 +145,7 @@ fn quorum_state_has_kafkas_format() {
         voters: vec![NodeId(1), NodeId(2)],
         recovering: false,
         votes_lost: false,
+        voters_outdated: false,
     };
     assert_eq!(
         quorum_state_text(&state, QuorumStateVersion::V0),
@@ -177,6 +178,7 @@ fn static_voters_are_known_without_quorum_state() {
         voters: vec![NodeId(1), NodeId(2), NodeId(3)],
         recovering: false,
         votes_lost: false,
+        voters_outdated: false,
     };
     votes.save(&state, QuorumStateVersion::V0).unwrap();
     // Some start scripts do this.
@@ -198,6 +200,7 @@ fn vote_survives_loss_of_either_file() {
         voters: Vec::new(),
         recovering: false,
         votes_lost: false,
+        voters_outdated: false,
     };
     let quorum_state = Path::new("/__cluster_metadata-0/quorum-state");
     assert_eq!(votes.load().unwrap(), None);

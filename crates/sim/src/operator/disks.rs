@@ -124,8 +124,7 @@ impl World {
     }
 
     /// Removes the log's folder, only its segments, or also the files next to it.
-    pub(super) fn remove_log(&mut self) -> Option<Duration> {
-        let id = self.any_voter();
+    pub(super) fn remove_log(&mut self, id: NodeId) -> Option<Duration> {
         let raft = self.hosts[&id].process.as_ref().map(|it| it.node.raft());
         let had = raft.map_or(0, |it| it.high_watermark().unwrap_or(0).min(it.persisted()));
         match self.options.seed % 3 {

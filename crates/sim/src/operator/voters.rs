@@ -2,9 +2,11 @@
 
 use super::disks::OFF;
 use crate::nemesis::{add_voter, remove_voter};
+use crate::options::pick;
 use crate::world::World;
 use quorate_base::{NodeId, Uuid};
 use quorate_node::Event;
+use quorate_storage::MemDisk;
 use std::time::Duration;
 
 /// The pause between two attempts of an operator.
@@ -22,7 +24,7 @@ impl World {
     }
 
     /// Copies the disk of the only voter, and adds two voters. The copy is put back when they have all its records. If these two are
-    /// voters from the start, they are removed first.
+    /// voters from the start, they are removed first. In a third of the runs, a voter loses its log instead, with that history of voters.
     pub(super) fn put_first_disk_back(&mut self) -> Option<Duration> {
         let (first, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
         if self.operator.copy.is_none() {
@@ -45,6 +47,9 @@ impl World {
             return Some(Duration::from_millis(50));
         }
         let (_, copy) = self.operator.copy.take()?;
+        if self.options.seed % 9 < 3 {
+            return self.remove_log_after_changes(copy);
+        }
         self.take_down(first, "the copy of its disk from the first day is put back");
         self.mount(first, copy);
         let servers = self.operator.prng.chance(3, 4).then(|| self.options.node_ids().collect());
@@ -53,6 +58,22 @@ impl World {
         self.operator.recovered = Some(first);
         self.invariants.cluster_mut().beyond_all_rules();
         None
+    }
+
+    fn remove_log_after_changes(&mut self, copy: MemDisk) -> Option<Duration> {
+        let all = [1, 2, 3].map(NodeId);
+        self.operator.copy = Some((all[0], copy));
+        let is_voter = |id: &NodeId| {
+            let raft = self.hosts[id].process.as_ref().map(|it| it.node.raft());
+            raft.is_some_and(|it| it.voters().len() == 3 && !it.is_recovering())
+                && self.saved_mark(*id).is_some_and(|it| it.acknowledged.len() == 3)
+        };
+        if !all.iter().all(is_voter) {
+            return Some(AGAIN);
+        }
+        let id = *pick(&mut self.operator.prng, &all);
+        self.hosts.get_mut(&id).expect("it exists").setup.servers = Some(all.into());
+        self.remove_log(id)
     }
 
     /// Removes the next other voter. True once `last` leads alone, and has committed that.

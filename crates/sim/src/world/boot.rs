@@ -281,6 +281,7 @@ impl World {
             && let Some(state) = &mut recovered.raft.quorum_state
         {
             state.votes_lost = false;
+            state.voters_outdated = false;
         }
         // It may have died while a snapshot was replacing its log. This start then finishes the replacement.
         let source = self.hosts[&id].downloads_from;

@@ -1,0 +1,86 @@
+//! A quorum has grown from one voter to three. A voter that fetches its deleted log again passes each earlier voter set.
+
+use crate::support::{Kind, World, directory, settled};
+use quorate_base::{NodeId, Offset};
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(60);
+const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// Each fetch gets one batch.
+fn grown() -> World {
+    let (mut world, first) = settled(Kind::Dynamic, &ALL[..1]);
+    for id in &ALL[1..] {
+        world.add_node(*id, directory(*id));
+        world.start(*id);
+        world.run(Duration::from_secs(3));
+        world.add_voter(first, *id);
+        world.run(Duration::from_secs(3));
+        world.append(first, 1);
+    }
+    assert_eq!(world.raft(first).voters().len(), 3);
+    for node in world.nodes.values_mut() {
+        node.config.fetch_max_bytes = 1;
+        node.config.bootstrap_servers = ALL.map(|id| (format!("n{id}"), 9093)).into();
+    }
+    world
+}
+
+/// The leader fails when `lost` has fetched up to `offset`, and the third voter lacks a committed record.
+fn interrupt(lost: NodeId, offset: Offset, keeps_mark: bool, restarts: bool) {
+    let mut world = grown();
+    world.crash(lost);
+    assert!(world.run_until(LIMIT, |it| it.leader().is_some()));
+    world.start(lost);
+    world.run(Duration::from_secs(5));
+    let leader = world.leader().expect("it stays");
+    let behind = ALL.into_iter().find(|id| ![leader, lost].contains(id)).expect("there are three");
+    world.crash(behind);
+    // An unsynced record must not be all that is missing.
+    (0..5).for_each(|_| assert!(world.append(leader, 1)));
+    world.run(Duration::from_secs(2));
+    world.crash(lost);
+    let disk = &mut world.nodes.get_mut(&lost).expect("it exists").disk;
+    let old = std::mem::take(disk);
+    if keeps_mark {
+        (disk.committed, disk.election) = (old.committed, old.election);
+    }
+    // Nothing tells a candidate that the log was longer.
+    let mark = &mut world.nodes.get_mut(&behind).expect("it exists").disk.committed;
+    mark.iter_mut().for_each(|it| it.acknowledged.clear());
+    world.start(lost);
+    assert!(world.run_until(LIMIT, |it| it.raft(lost).persisted() >= offset));
+    world.crash(leader);
+    if restarts {
+        world.crash(lost);
+        world.start(lost);
+    }
+    world.start(behind);
+    assert!(!world.run_until(LIMIT, |it| it.leader().is_some()), "{lost} at {offset}");
+    world.start(leader);
+    let is_whole = |it: &World| it.is_settled() && !it.raft(lost).is_recovering();
+    assert!(world.run_until(LIMIT, is_whole), "{lost} at {offset}: {:#?}", world.last_lines());
+}
+
+fn interrupt_everywhere(lost: NodeId, restarts: bool) {
+    for offset in 1..=grown().raft(1).persisted() {
+        [true, false]
+            .into_iter()
+            .for_each(|keeps_mark| interrupt(lost, offset, keeps_mark, restarts));
+    }
+}
+
+#[test]
+fn first_voter_does_not_lead_alone() {
+    interrupt_everywhere(ALL[0], false);
+}
+
+#[test]
+fn added_voter_does_not_vote_as_an_observer() {
+    ALL[1..].iter().for_each(|id| interrupt_everywhere(*id, false));
+}
+
+#[test]
+fn restart_does_not_end_the_recovery() {
+    ALL.into_iter().for_each(|id| interrupt_everywhere(id, true));
+}
