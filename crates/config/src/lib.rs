@@ -9,6 +9,7 @@ pub mod combined;
 pub mod connection;
 mod dialect;
 mod fast_fencing;
+mod minimums;
 mod node;
 pub mod properties;
 pub mod reference;

@@ -281,7 +281,7 @@ impl ServerConfig {
         let (log_dirs, metadata_dir) = read_dirs(v);
         let (static_voters, bootstrap_servers) = read_quorum(v, node_id);
         let quorum = QuorumConfig {
-            election_timeout: read_election_timeout(v),
+            election_timeout: v.millis("controller.quorum.election.timeout.ms"),
             election_backoff_max: v.millis("controller.quorum.election.backoff.max.ms"),
             fetch_timeout: v.millis("controller.quorum.fetch.timeout.ms"),
             request_timeout: v.millis("controller.quorum.request.timeout.ms"),
@@ -296,6 +296,7 @@ impl ServerConfig {
         let authorizer = read_authorizer(v);
         check_own_user(v, authorizer.as_ref(), &security.outgoing);
         let network = read_network(v);
+        crate::minimums::check(v, &quorum, &controller, &network);
         let http = read_http(v);
         if let Some(listener) = http.as_ref().filter(|it| it.name == HTTPS) {
             let tls = read_listener_with(v, properties, &listener.name, Protocol::Ssl);
@@ -475,52 +476,12 @@ const REQUEST_ARRIVAL_MAX: Duration = Duration::from_secs(30);
 /// Memory for requests where none is configured. A low limit for one request says nothing about all of them together.
 const QUEUED_BYTES_MIN: usize = 100 * 1024 * 1024;
 
-/// Kafka accepts less. But only an election shows that it is too little, so it would pass a rolling restart.
-const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(10);
-/// The same for the size of requests. Those of an election are larger than fetches, and a broker's registration is larger still.
-const REQUEST_BYTES_MIN: usize = 1024;
-/// Enough for three controllers, a broker and an administrator.
-const CONNECTIONS_MIN: usize = 16;
-
-fn read_election_timeout(v: &mut Values<'_>) -> Duration {
-    let name = "controller.quorum.election.timeout.ms";
-    let timeout = v.millis(name);
-    if timeout < ELECTION_TIMEOUT_MIN {
-        let why = format!(
-            "no vote would arrive in time, so no leader could be elected. The value is in milliseconds: use at least {}",
-            ELECTION_TIMEOUT_MIN.as_millis()
-        );
-        v.wrong_named(name, &why);
-    }
-    timeout
-}
-
 fn read_network(v: &mut Values<'_>) -> NetworkConfig {
     let buffer_size = |bytes: i32| u32::try_from(bytes).ok().filter(|it| *it > 0);
     let idle: i64 = v.number("connections.max.idle.ms");
     let queued: i64 = v.number("queued.max.request.bytes");
-    let name = "socket.request.max.bytes";
-    let request_max_bytes: usize = v.number(name);
-    if request_max_bytes < REQUEST_BYTES_MIN {
-        let why = format!(
-            "the requests of elections and of brokers may not fit. The value is in bytes: use at least {REQUEST_BYTES_MIN}"
-        );
-        v.wrong_named(name, &why);
-    }
-    let max_connections = v.number("max.connections");
     let queued = usize::try_from(queued).ok().filter(|it| *it > 0);
-    for (name, value, least) in [
-        ("max.connections", Some(max_connections), CONNECTIONS_MIN),
-        // Kafka asks for the size of the largest request.
-        ("queued.max.request.bytes", queued, request_max_bytes.min(1 << 20)),
-    ] {
-        if value.is_some_and(|it| it < least) {
-            v.wrong_named(
-                name,
-                &format!("brokers and tools would be locked out: use at least {least}"),
-            );
-        }
-    }
+    let request_max_bytes = v.number("socket.request.max.bytes");
     NetworkConfig {
         request_max_bytes,
         queued_max_bytes: queued.unwrap_or(QUEUED_BYTES_MIN.max(request_max_bytes)),
@@ -532,7 +493,7 @@ fn read_network(v: &mut Values<'_>) -> NetworkConfig {
             send_buffer: buffer_size(v.number("socket.send.buffer.bytes")),
         },
         max_idle: u64::try_from(idle).ok().map(Duration::from_millis),
-        max_connections,
+        max_connections: v.number("max.connections"),
         max_connections_per_ip: v.number("max.connections.per.ip"),
         max_connections_per_ip_overrides: read_overrides(v),
         connect_timeout: v.millis("socket.connection.setup.timeout.ms"),

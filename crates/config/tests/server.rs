@@ -83,6 +83,9 @@ fn settings_that_fail_only_in_an_election_are_rejected() {
         ("controller.quorum.election.timeout.ms", [0, 1, 9], 10),
         ("socket.request.max.bytes", [1, 130, 1023], 1024),
         ("max.connections", [0, 2, 15], 16),
+        ("max.connections.per.ip", [0, 2, 3], 4),
+        ("broker.session.timeout.ms", [1, 9, 99], 100),
+        ("controller.quorum.fetch.timeout.ms", [1, 2, 99], 100),
         ("queued.max.request.bytes", [1, 500, 1_000_000], 1 << 20),
     ] {
         for value in wrong {

@@ -557,3 +557,31 @@ fn request_for_many_short_entries_is_rejected() {
     };
     assert_eq!([APPEND, SET].map(last_error), ["POLICY_VIOLATION", "UNKNOWN_TOPIC_OR_PARTITION"]);
 }
+
+#[test]
+#[expect(clippy::disallowed_types, reason = "this test measures time")]
+fn long_lists_of_cordoned_directories_are_compared_quickly() {
+    let (mut desk, key) = (Desk::at(30), "cordoned.log.dirs");
+    desk.apply(config(BROKER, "7", key, Some(&("a,".repeat(15_000) + "b"))));
+    let (wanted, began) = ("b,".repeat(15_000) + "c", std::time::Instant::now());
+    for _ in 0..20 {
+        let (_, why, _) = one(&mut desk, resource(BROKER, "7", &[(key, SET, Some(&wanted))]));
+        assert!(why.contains("only take directories off"), "{why}");
+        assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
+    }
+}
+
+#[test]
+fn settings_of_refused_topics_count_as_work() {
+    use create_topics_request::{CreatableTopic, CreatableTopicConfig as Setting};
+    let (key, value) = ("retention.ms".into(), Some("1".into()));
+    let configs = vec![Setting { name: key, value, ..Default::default() }];
+    let wrong = CreatableTopic { configs, replication_factor: 1, ..Default::default() };
+    let topic = |at| CreatableTopic { name: format!("t{at}").into(), ..wrong.clone() };
+    for (count, expected) in [(100, "INVALID_PARTITIONS"), (6_000, "POLICY_VIOLATION")] {
+        let topics = (0..count).map(topic).collect();
+        let request = CreateTopicsRequest { topics, ..Default::default() };
+        let response = world::World::active(30).ask(request.into());
+        assert_eq!(name(response.error_codes()[0]), expected);
+    }
+}

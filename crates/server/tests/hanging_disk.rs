@@ -37,7 +37,7 @@ impl Gate {
 #[derive(Clone, Debug, Default)]
 struct HangingDisk {
     syncs: Arc<Gate>,
-    sync_takes: Duration,
+    sync_takes: Arc<Mutex<Duration>>,
     reads: Arc<Gate>,
     read_takes: Arc<Mutex<Duration>>,
     /// Only reads from the second byte of a file, as a test may fetch them.
@@ -53,7 +53,8 @@ struct HangingDisk {
 impl HangingDisk {
     fn wait(&self) {
         self.syncs.wait();
-        std::thread::sleep(self.sync_takes);
+        let takes = *self.sync_takes.lock().unwrap();
+        std::thread::sleep(takes);
     }
 
     /// For half a second after a read, the page cache responds.
@@ -196,7 +197,10 @@ fn start(home: &Path, sync_takes: Duration) -> Vec<Voter> {
 
 /// Starts voters in this process. They run until it ends.
 fn start_with(home: &Path, count: usize, sync_takes: Duration, settings: &str) -> Vec<Voter> {
-    start_on(home, count, settings, |_| HangingDisk { sync_takes, ..Default::default() })
+    start_on(home, count, settings, |_| HangingDisk {
+        sync_takes: Arc::new(sync_takes.into()),
+        ..Default::default()
+    })
 }
 
 /// `disk_of` gets each voter's formatted directory.
@@ -471,4 +475,21 @@ fn controller_starts_while_its_observations_hang() {
         HangingDisk::default()
     });
     wait_for("it leads", || voters[0].leader());
+}
+
+/// An append waits for two syncs, which together take longer than one that hangs.
+#[test]
+fn slow_leader_stays_while_the_quorum_needs_it() {
+    let home = tempfile::tempdir().expect("a directory");
+    let voters = start_with(home.path(), 3, Duration::ZERO, "quorate.fast.failover=false");
+    let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|it| it.0 == 200);
+    let old =
+        wait_for("all are ready", || voters[0].leader().filter(|_| voters.iter().all(is_ready)));
+    voters[(old + 1) % 3].disk.syncs.hang(true);
+    *voters[old].disk.sync_takes.lock().unwrap() = Duration::from_secs(6);
+    let committed = || voters[old].status("high_watermark");
+    let before = wait_for("it knows what is committed", committed);
+    wait_for("it commits what it appends in eight seconds", || {
+        committed().filter(|it| *it > before + 16)
+    });
 }

@@ -267,6 +267,7 @@ impl PartFile {
         self.finished = true;
         crate::disk::sync_parent(self.disk.as_ref(), &self.named)?;
         note(Origin::Own);
+        self.snapshot.iter().for_each(|(own, id)| own.keep_written(*id, self.file.clone()));
         Ok(())
     }
 }

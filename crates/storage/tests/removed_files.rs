@@ -463,3 +463,16 @@ fn saved_file_is_found_before_it_prevents_a_start() {
     fs::write(temp.path().join(METADATA_DIR).join("old.saved"), "x").unwrap();
     assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("old.saved")));
 }
+
+#[test]
+fn snapshot_that_is_deleted_before_the_first_check_is_written_again() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let (mut node, id) = (with_three_batches(temp.path()), OffsetAndEpoch { offset: 2, epoch: 1 });
+    let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+    writer.unwrap().finish().unwrap();
+    let path = node.snapshots.path(id);
+    let bytes = fs::read(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    node.log.check_in_place().unwrap();
+    assert_eq!(fs::read(&path).ok(), Some(bytes));
+}

@@ -42,7 +42,7 @@ const QUORUM: &[Setting] = &[
     list("controller.quorum.bootstrap.servers").default("").doc("Addresses of controllers of a dynamic quorum (`kraft.version` 1), as `host:port`. Names are resolved again on each attempt."),
     int("controller.quorum.election.timeout.ms").default("1000").at_least(0).doc("How long a candidate waits for votes before it tries again. A controller does not start with less than 10."),
     int("controller.quorum.election.backoff.max.ms").default("1000").at_least(0).doc("Upper limit of the random wait after a lost election."),
-    int("controller.quorum.fetch.timeout.ms").default("2000").at_least(0).doc("A follower without a successful fetch for this long starts an election. A leader without fetches from a majority for one and a half times this long resigns."),
+    int("controller.quorum.fetch.timeout.ms").default("2000").at_least(0).doc("A follower without a successful fetch for this long starts an election. A leader without fetches from a majority for one and a half times this long resigns. A controller does not start with less than 100."),
     int("controller.quorum.request.timeout.ms").default("2000").at_least(0).doc("How long another controller may take to respond."),
     int("controller.quorum.retry.backoff.ms").default("20").at_least(0).doc("Wait before a failed request to another controller is sent again."),
     int("controller.quorum.append.linger.ms").default("25").at_least(0).doc("Accepted for compatibility. Quorate never waits to fill a batch: records that arrive during a sync go into the next one."),
@@ -65,7 +65,7 @@ const LOG: &[Setting] = &[
 
 #[rustfmt::skip]
 const BROKERS: &[Setting] = &[
-    int("broker.session.timeout.ms").default("9000").at_least(1).doc("A broker without a heartbeat for this long is fenced."),
+    int("broker.session.timeout.ms").default("9000").at_least(1).doc("A broker without a heartbeat for this long is fenced. A controller does not start with less than 100."),
     int("broker.heartbeat.interval.ms").default("2000").at_least(1).doc("How often brokers are expected to send heartbeats."),
     boolean("unclean.leader.election.enable").default("false").dynamic().doc("Whether an out-of-sync replica may become leader if no other is alive. Topics can override it."),
     long("unclean.leader.election.interval.ms").default("300000").at_least(1).internal().doc("How often partitions without a leader are checked, if they allow unclean leaders."),
@@ -121,13 +121,13 @@ const TOPICS: &[Setting] = &[
 #[rustfmt::skip]
 const NETWORK: &[Setting] = &[
     int("socket.request.max.bytes").default("104857600").at_least(1).doc("Largest request. A larger one closes its connection. Memory is allocated only as bytes arrive. A controller does not start with less than 1024."),
-    long("queued.max.request.bytes").default("-1").doc("Memory for requests above 16 KiB on all connections, from their first bytes until the response. A connection that needs more is closed. Unauthenticated clients at unknown addresses share half of it, and one address gets half of that. A quarter is reserved for the quorum. Parsed requests have the same limit again, and so have unread responses. If it is not above 0, the limit is 100 MiB, or the size of the largest request if that is larger."),
+    long("queued.max.request.bytes").default("-1").doc("Memory for requests above 16 KiB on all connections, from their first bytes until the response. A connection that needs more is closed. Unauthenticated clients at unknown addresses share half of it, and one address gets half of that. A quarter is reserved for the quorum. Parsed requests have the same limit again, and so have unread responses. If it is not above 0, the limit is 100 MiB, or the size of the largest request if that is larger. A controller does not start with less than 1 MiB, unless the largest request is smaller."),
     int("socket.receive.buffer.bytes").default("102400").doc("Size of the system's receive buffer for each accepted connection. With -1, the system may grow it to many megabytes."),
     int("socket.send.buffer.bytes").default("102400").doc("Size of the system's send buffer for each accepted connection. It limits how fast a distant follower catches up. With -1, the system may grow it to many megabytes."),
     int("socket.listen.backlog.size").default("50").at_least(1).doc("Number of connections that the system queues before they are accepted, at least 1,024."),
     long("connections.max.idle.ms").default("600000").doc("A connection without a request for this long is closed. Negative: never."),
-    int("max.connections").default("2147483647").at_least(0).dynamic().doc("Open connections. At the limit, a new connection replaces an idle one. If its address has few connections, it can also replace one of the address or user that has the most. Otherwise it is closed at once. Never more than 20,000, or than the process may open files, less 256 for itself. `kafka-configs` changes it without a restart; its value leaves each address 64 connections, and 8 more for each broker and controller."),
-    int("max.connections.per.ip").default("2147483647").at_least(0).dynamic().doc("The same for one address, which never gets more than half of all connections. `kafka-configs` changes it as well."),
+    int("max.connections").default("2147483647").at_least(0).dynamic().doc("Open connections. At the limit, a new connection replaces an idle one. If its address has few connections, it can also replace one of the address or user that has the most. Otherwise it is closed at once. Never more than 20,000, or than the process may open files, less 256 for itself. `kafka-configs` changes it without a restart; its value leaves each address 64 connections, and 8 more for each broker and controller. A controller does not start with less than 16 in its file."),
+    int("max.connections.per.ip").default("2147483647").at_least(0).dynamic().doc("The same for one address, which never gets more than half of all connections. `kafka-configs` changes it as well. A controller does not start with less than 4 in its file, unless it has overrides."),
     text("max.connections.per.ip.overrides").default("").dynamic().doc("Limits of single addresses instead of `max.connections.per.ip`, as `address:count`, separated by commas. Host names are not possible."),
     long("socket.connection.setup.timeout.ms").default("10000").at_least(1).doc("How long connecting to another controller may take (never longer than its request may)."),
 ];

@@ -148,8 +148,11 @@ impl RequestedChange<'_> {
     fn cost(&self, image: &Image, resource: &ConfigResource) -> usize {
         // The lists of groups are checked for duplicates.
         let sorts = resource.kind == ConfigResourceKind::Group || self.edits_list();
-        let of_value = |it: &str| it.len() + if sorts { sorting_cost(it) } else { 0 };
-        let length = |name: &str, value: Option<&str>| name.len() + value.map_or(0, of_value);
+        let length = |name: &str, value: Option<&str>| {
+            let sorts = sorts || name == "cordoned.log.dirs";
+            let of_value = |it: &str| it.len() + if sorts { sorting_cost(it) } else { 0 };
+            name.len() + value.map_or(0, of_value)
+        };
         let current = image.configs.get(resource).into_iter().flatten();
         let stored: usize = current.map(|(name, value)| length(name, Some(value))).sum();
         let sent: usize = match self {
@@ -508,10 +511,10 @@ fn check_cordoned(
         return refuse("cordoned.log.dirs needs metadata.version 4.3-IV0 or higher.");
     }
     let paths =
-        |list: &Str| -> Vec<Str> { list.split(',').map(|it| Str::from(it.trim())).collect() };
+        |list: &Str| -> BTreeSet<Str> { list.split(',').map(|it| Str::from(it.trim())).collect() };
     let known = current.map(paths).unwrap_or_default();
     match value.filter(|it| from == ChangeOrigin::Client && !it.trim().is_empty()).map(paths) {
-        Some(wanted) if !wanted.iter().all(|it| known.contains(it)) => refuse(
+        Some(wanted) if !wanted.is_subset(&known) => refuse(
             "A controller can only take directories off cordoned.log.dirs: it does not know a broker's \
              paths. Ask the broker to add some (--bootstrap-server).",
         ),

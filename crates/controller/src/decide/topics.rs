@@ -82,13 +82,17 @@ pub fn create_topics_within(
     let limit = draft.len() + MAX_RECORDS_PER_USER_OP;
     let existing = draft.image().clone();
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut inherited = None;
+    let (mut inherited, mut refused_records) = (None, 0);
     for topic in &wanted {
         // After a savepoint, the next change copies parts of the image. Without settings, a refused topic pushes nothing.
         let before_topic = (!topic.configs.is_empty()).then(|| draft.checkpoint());
+        let pushed = draft.len();
         let created = check_name(&existing, &topic.name)
             .and_then(|()| create(env, draft, context, topic, mutations, &mut inherited));
-        if created.is_ok() && draft.len() > limit {
+        if created.is_err() {
+            refused_records += draft.len() - pushed;
+        }
+        if created.is_ok() && draft.len() > limit || refused_records > MAX_RECORDS_PER_USER_OP {
             draft.rollback(before);
             return refuse_all(request, &ApiError::too_many_records());
         }

@@ -54,6 +54,7 @@ pub struct Meter {
     shown: Shown,
     progress: Progress,
     unsynced: VecDeque<(Offset, Time)>,
+    last_sync: Time,
     uncommitted: VecDeque<(Offset, Time)>,
     election_since: Option<Time>,
     leaderless_since: Option<Time>,
@@ -85,6 +86,7 @@ impl Meter {
             shown: Shown::default(),
             progress: Progress::default(),
             unsynced: VecDeque::new(),
+            last_sync: finished,
             uncommitted: VecDeque::new(),
             election_since: None,
             leaderless_since: None,
@@ -115,7 +117,8 @@ impl Meter {
     pub fn disk_hangs(&mut self, now: Time, node: &Node) -> Option<String> {
         /// An active leader needs reads only for replicas that are behind, and the next leader may fare no better.
         const PAUSE_IF_ACTIVE: Duration = Duration::from_secs(60);
-        let hangs = self.unsynced.front().is_some_and(|(_, since)| now.since(*since) > DISK_HANGS);
+        let stalled = self.stalled(now);
+        let hangs = stalled > DISK_HANGS;
         let cannot_read = self.telemetry.has_read_failed.swap(false, Relaxed)
             || self.telemetry.reads.longest(now) > DISK_HANGS;
         let pause = if !hangs && node.is_active() { PAUSE_IF_ACTIVE } else { DISK_HANGS };
@@ -130,13 +133,20 @@ impl Meter {
         };
         let others = quorum.voters.iter().filter(reachable).count();
         // A voter that waits for a read of this disk looks silent, so one more may be there. Or this node still votes, if only
-        // its reads hang.
-        let one_more = usize::from(!hangs || quorum.voters.len() > 2);
+        // its reads hang. But if that voter is down, a slow leader is better than none: elections need this disk too.
+        let may_be_there =
+            stalled > DISK_HANGS * 2 || self.telemetry.reads.longest(now) > quorum.fetch_timeout;
+        let one_more = usize::from(!hangs || quorum.voters.len() > 2 && may_be_there);
         let has_majority = others > 0 && others + one_more > quorum.voters.len() / 2;
         has_majority.then(|| match hangs {
             true => format!("the disk has not synced the log for {} s", DISK_HANGS.as_secs()),
             false => "reads of the log or of a snapshot hang, fail or take too long".to_owned(),
         })
+    }
+
+    /// How long the current sync has taken. An append may have waited for the one before it too.
+    fn stalled(&self, now: Time) -> Duration {
+        self.unsynced.front().map_or(Duration::ZERO, |(_, at)| now.since(self.last_sync.max(*at)))
     }
 
     /// Call this in every iteration of the core thread, even if there is nothing to do.
@@ -154,6 +164,7 @@ impl Meter {
         let core = &self.telemetry.core;
         match event {
             Event::Persisted { end } => {
+                self.last_sync = now;
                 for at in reached(&mut self.unsynced, end.offset) {
                     core.append.record(since_start(now), now.since(at));
                 }

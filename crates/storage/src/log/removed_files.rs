@@ -93,6 +93,12 @@ impl LogWriter {
 
     /// A log that starts after offset 0 is useless without a snapshot. So the open snapshot is closed only when the same log has a newer one.
     pub(crate) fn keep_newest_snapshot_open(&mut self) -> Result<(), StorageError> {
+        if let Some((id, file)) = self.own_snapshots.take_written()
+            && self.newest_snapshot.as_ref().is_none_or(|it| it.id.offset < id.offset)
+            && read_lock(&self.shared).has_end_of(id)
+        {
+            self.hold_snapshot(id, file)?;
+        }
         let mut ids = self.snapshots().list()?;
         let open = self.newest_snapshot.as_ref().map(|it| it.id.offset);
         ids.retain(|id| Some(id.offset) > open && read_lock(&self.shared).has_end_of(*id));
@@ -105,6 +111,15 @@ impl LogWriter {
     fn open_snapshot(&mut self, id: OffsetAndEpoch) -> Result<(), StorageError> {
         let path = self.snapshots().path(id);
         let file = self.disk.open_read(&path).at("open", &path)?;
+        self.hold_snapshot(id, file)
+    }
+
+    fn hold_snapshot(
+        &mut self,
+        id: OffsetAndEpoch,
+        file: Arc<dyn DiskFile>,
+    ) -> Result<(), StorageError> {
+        let path = self.snapshots().path(id);
         let size = file.len().at("look at", &path)?;
         self.newest_snapshot = Some(OpenSnapshot { id, path, file, size });
         Ok(())
