@@ -199,6 +199,18 @@ fn ask(parsed: &Parsed, plan: &Plan, request: &Request) -> Result<Vec<ProbeResul
             exit_code: 3,
         });
     }
+    let is_new = |id: Option<NodeId>| plan.old_voters.iter().all(|it| Some(it.id) != id);
+    if plan.source().inspection.may_lack_voters()
+        && !addresses.iter().any(|it| is_new(it.0))
+        && !parsed.has("probe")
+    {
+        return Err(Failure {
+            message: "refused:\n- this log is not complete, and may lack later voters. They may have all metadata, and even a \
+                      leader. Give their directories too, or --probe with their addresses; or --no-probe, if they are gone"
+                .to_owned(),
+            exit_code: 3,
+        });
+    }
     let kept =
         plan.source().inspection.log.image.as_ref().filter(|_| plan.old_addresses.is_empty());
     for it in kept.iter().flat_map(|it| peers::registered(&it.image)) {

@@ -191,7 +191,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     write(&restored, &config, &cluster_id, voters)?;
     let next = match is_alone {
         true => "It is the only voter. Do not restore another controller: that would be a second quorum. Add the others when \
-                 this one leads"
+                 this one leads. In a dynamic quorum, format each with --no-initial-controllers, start it, and run `quorate quorum \
+                 add-controller`"
             .to_owned(),
         false => format!(
             "Restore every controller from the same backup (it ends at offset {}), with --offset {} --attempt {} and otherwise \

@@ -165,3 +165,13 @@ fn backup_has_no_node_to_expect() {
     let answer = quorate(&["fsck", "--node-id", "1", &backup.path().display().to_string()]);
     answer.assert_err(2, "leave --node-id out");
 }
+
+#[test]
+fn observer_that_has_caught_up_is_clean() {
+    let leader = crate::support::running::alone(&[]);
+    let observer = leader.observer(2);
+    observer.await_ready();
+    let (node, _) = observer.stop();
+    let answer = quorate(&["fsck", &node.dir().display().to_string()]);
+    assert_eq!(answer.exit_code, 0, "{answer:?}");
+}

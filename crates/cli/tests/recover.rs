@@ -235,3 +235,18 @@ fn broker_does_not_become_the_voter() {
         assert_eq!(text(&answer).contains("which is a broker"), is_refused, "{answer:?}");
     }
 }
+
+#[test]
+fn log_that_lacks_later_voters_needs_their_addresses() {
+    let first = crate::support::running::alone(&[]);
+    let path = first.node.dir().join(LOG);
+    let early = fs::read(&path).unwrap();
+    let second = first.observer(2);
+    let add = ["quorum", "add-controller", "-b", &first.address, "-c", &second.node.file()];
+    wait_for("it is a voter", || (quorate(&add).exit_code == 0).then_some(()));
+    let (node, _) = first.stop();
+    fs::write(path, early).unwrap();
+    let line = ["recover", &node.dir().display().to_string(), "-c", &node.file()];
+    quorate(&line).assert_err(3, "may lack later voters");
+    quorate(&[&line[..], &["--probe", &second.address]].concat()).assert_out(3, "RUNNING");
+}

@@ -110,7 +110,7 @@ impl Kind {
                 format!("directory.id is {found}, but the voter is {voter}"),
                 "the node would not vote: to the quorum it is another replica of the same id. The file was \
                  replaced, or the node was formatted again",
-                "restore the old directory.id if this is the voter's own log; else remove the old voter and add this one"),
+                "run `quorate quorum replace-controller` here. Restore the old directory.id only if that file alone was changed, never on a new disk"),
             Kind::NoMetadataLog => (Warning, "no-metadata-log",
                 "there is no __cluster_metadata-0".into(),
                 "the directory was formatted and no controller has run on it, or it holds partitions only",

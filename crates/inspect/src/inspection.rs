@@ -7,7 +7,7 @@ use crate::finding::{Finding, Kind, Location, Severity};
 use crate::log::{self, LogState};
 use crate::snapshots::{self, SnapshotState};
 use crate::vote::{self, VoteState};
-use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};
+use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey};
 use quorate_storage::{
     BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, CommittedStore, DiskSpace, FileDisk, LOCK,
     META_PROPERTIES, METADATA_DIR, MetaProperties, RESET_MARKER, StorageError, lock_holder,
@@ -73,7 +73,7 @@ pub struct Inspection {
     /// The epoch of a leader of its own quorum that lacked records which are committed here.
     pub refused_epoch: Option<Epoch>,
     /// The present and former voters in `quorate.committed`, with their directories.
-    pub known_voters: Vec<quorate_base::ReplicaKey>,
+    pub known_voters: Vec<ReplicaKey>,
     /// For each voter, the offset below which this node knows that it has acknowledged committed records.
     pub acknowledged: BTreeMap<NodeId, Offset>,
     /// The segments, the snapshots and the image.
@@ -159,6 +159,16 @@ impl Inspection {
             && self.log.end.offset >= self.committed_end().max(1)
             && !self.known_voters.is_empty()
             && self.metadata_dir.as_ref().is_some_and(|it| !it.join(RESET_MARKER).exists())
+    }
+
+    /// Whether the log has lost its end, and the other files show voters that it does not name.
+    pub fn may_lack_voters(&self) -> bool {
+        let lacks = |id| {
+            self.log.voters.as_ref().is_some_and(|it| !crate::voter_ids(&it.voters).contains(id))
+        };
+        self.vote.own.as_ref().is_some_and(|it| it.voters_outdated)
+            || self.log.end.offset < self.committed_end()
+                && self.known_voters.iter().any(|it| lacks(&it.id))
     }
 
     /// What it means that no directory has a `__cluster_metadata-0`.
@@ -438,7 +448,9 @@ fn read_log(
     }
     auxiliary_files::check_epochs(dir, &inspection.log, findings);
     auxiliary_files::check_indexes(&sorted, &inspection.log, findings);
-    vote::check(root, dir, &inspection.vote, &inspection.log, findings);
+    let own =
+        inspection.meta().map(|it| ReplicaKey { id: it.node_id, directory_id: it.directory_id });
+    vote::check(root, dir, own, &inspection.vote, &inspection.log, findings);
     if let Some((path, cluster)) = inspection.foreign_snapshot() {
         let kind = Kind::ForeignSnapshot { cluster: cluster.to_owned() };
         findings.push(Finding { place: Location::of(path), kind });

@@ -86,6 +86,7 @@ fn text(path: &PathBuf, findings: &mut Vec<Finding>) -> Option<String> {
 pub(crate) fn check(
     root: &Path,
     dir: &Path,
+    node: Option<ReplicaKey>,
     vote: &VoteState,
     log: &LogState,
     findings: &mut Vec<Finding>,
@@ -97,7 +98,15 @@ pub(crate) fn check(
         None if has_records && !kafka_path.exists() => note(&kafka_path, Kind::NoQuorumState),
         None => {}
         Some((kafka, layout)) => {
-            if kafka.epoch < log.end.epoch && vote.epoch() < log.end.epoch {
+            // Quorate's observers do not save each epoch.
+            let votes = |node| {
+                log.voters.as_ref().map_or_else(
+                    || vote.static_voters().is_some_and(|ids| is_voter(node, ids, &[])),
+                    |all| all.voters.iter().any(|it| same_replica(it.key, node)),
+                )
+            };
+            let is_observer = vote.own.is_some() && !node.is_none_or(votes);
+            if vote.epoch() < log.end.epoch && !is_observer {
                 let (epoch, log) = (kafka.epoch, log.end.epoch);
                 note(&kafka_path, Kind::EpochBelowLog { epoch, log });
             }

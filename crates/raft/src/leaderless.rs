@@ -146,6 +146,7 @@ impl Raft {
         let (needed, of) = (self.voters().majority(), self.voters().len());
         let needed = match of {
             0 => "this node knows no voters yet".to_owned(),
+            _ if self.voters_outdated => "this node may not know the current voters".to_owned(),
             _ => format!("{needed} of {of} voters elect one"),
         };
         Some(format!(
@@ -207,6 +208,9 @@ impl Raft {
         }
         if self.voters().is_empty() {
             return "Start the controllers of the quorum, and check controller.quorum.bootstrap.servers".to_owned();
+        }
+        if self.voters_outdated {
+            return format!("Its log {}", crate::recovery::OUTDATED_VOTERS);
         }
         let missing =
             ids(&[None, Some(LastResponse::Silent), Some(LastResponse::ConnectionRefused)]);

@@ -43,6 +43,10 @@ impl Raft {
         }
         let id = self.config.node_id;
         if self.kraft_version() == 0 {
+            if self.voters_outdated && self.log.end().offset > 0 {
+                // The upgrade may be in the rest of the log.
+                return None;
+            }
             let voters = self.static_lists.newest().unwrap_or(&self.static_lists.described);
             return voters
                 .contains(&id)

@@ -50,11 +50,17 @@ const DELETED: OffsetAndEpoch = OffsetAndEpoch { offset: 0, epoch: 1 };
 /// How often the log repeats why this voter does not vote.
 const REPORT: Duration = Duration::from_secs(30);
 
+/// What a log with outdated voters means, and what to do.
+pub(crate) const OUTDATED_VOTERS: &str = "is not complete, and may lack changes of the voters. This node neither votes nor leads until it has \
+    caught up with a leader. Start the other voters. If all run and elect nobody, run `quorate recover` with all their directories";
+
 /// What a recovering voter has learned since its process started.
 #[derive(Clone, Debug)]
 pub(crate) struct EmptyLogRecovery {
     /// Only the vote files are missing; the log is complete.
     only_votes_lost: bool,
+    /// The voters when the recovery began.
+    first_voters: Vec<NodeId>,
     /// Voters that have responded or sent a vote request, and the ends of their logs if they reported them.
     reported_log_ends: BTreeMap<NodeId, Option<OffsetAndEpoch>>,
     /// Voters whose address now belongs to another directory; true once it has reported that it is empty. It does not
@@ -121,21 +127,48 @@ impl Raft {
             (false, true) if votes_lost => Some(Lost::Votes),
             _ => None,
         };
-        let is_missing = |id: &NodeId| self.voters().get(*id).is_none();
         self.voters_outdated = self.recovery_due == Some(Lost::Log)
-            && (self.persisted_election.voters_outdated
-                || !self.is_voter()
-                || self.lost_committed_records() && self.mark.acknowledged.keys().any(is_missing))
+            && self.may_lack_voter_changes()
             && !mutated!(self, TrustsOutdatedVoters);
-        if self.voters_outdated && !empty {
-            let why = "this log may lack later changes of the voters. This node neither votes nor leads until it has caught up \
-                       with a leader. If no leader can be elected, run `quorate recover`";
-            self.warn(cx, why.to_owned());
+        if self.voters_outdated && !self.may_be_new() {
+            self.warn(cx, format!("this log {OUTDATED_VOTERS}"));
         }
         self.recover_as_voter(cx);
         if self.is_voter() && !self.voters_outdated {
             // The only voter has no obligation to others.
-            self.recovery_due = None;
+            let may_lack_records = self.recovery_due.take() == Some(Lost::Log) && unfinished;
+            if may_lack_records && !self.lost_committed_records() {
+                let why = "files of this directory were deleted, or it was copied without them, so its log may lack records. That log \
+                           names no other voter, so this node leads. If the quorum has other voters, stop this node now, and run \
+                           `quorate quorum replace-controller` here";
+                self.warn(cx, why.to_owned());
+            }
+        }
+    }
+
+    /// Whether the files next to a lost log show a later voter set than its own.
+    fn may_lack_voter_changes(&self) -> bool {
+        let is_missing = |id: &NodeId| self.voters().get(*id).is_none();
+        let saved = &self.persisted_election;
+        // The mark also has former voters. They count only against a log that is alone, while the mark is not.
+        let had_company = self.voters().len() == 1
+            && self.mark.alone_since.is_none()
+            && self.mark.voters.iter().any(|it| is_missing(&it.id));
+        let mark_knows_more = had_company && self.kraft_version() > 0
+            || self.mark.acknowledged.keys().any(is_missing);
+        saved.voters_outdated
+            || !self.is_voter()
+            || self.kraft_version() > 0 && saved.leader.iter().any(is_missing)
+            || self.lost_committed_records() && mark_knows_more
+    }
+
+    /// The first voter set may equal the current one, with others in between.
+    fn note_fetched_voters(&mut self, cx: &mut Cx) {
+        let has_changed =
+            |it: &EmptyLogRecovery| !it.only_votes_lost && it.first_voters != self.voters().ids();
+        if self.recovery.as_ref().is_some_and(has_changed) && !self.voters_outdated {
+            self.voters_outdated = true;
+            self.persist(cx);
         }
     }
 
@@ -148,6 +181,7 @@ impl Raft {
         let Some(lost) = self.recovery_due.take() else { return };
         self.recovery = Some(EmptyLogRecovery {
             only_votes_lost: lost == Lost::Votes,
+            first_voters: self.voters().ids(),
             reported_log_ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
             no_vote_through_epoch: None,
@@ -163,7 +197,10 @@ impl Raft {
         let voters = self.voters();
         // Only a damaged or hostile log has no voters.
         let minority = voters.len().saturating_sub(voters.majority());
-        self.recovery.as_ref().is_none_or(|recovery| recovery.reported_log_ends.len() > minority)
+        self.recovery.as_ref().is_none_or(|recovery| {
+            let heard = recovery.reported_log_ends.keys().filter(|id| voters.get(**id).is_some());
+            heard.count() > minority || voters.is_only(self.config.local_key())
+        })
     }
 
     /// The vote of a replica that is recovering or knows no voters; `None` if the usual rules apply. A pre-vote between
@@ -241,6 +278,7 @@ impl Raft {
     /// Sends probes to the voters that have not responded, and ends the recovery when that is safe.
     pub(crate) fn poll_recovery(&mut self, cx: &mut Cx) {
         self.recover_as_voter(cx);
+        self.note_fetched_voters(cx);
         if self.recovery_due.is_some() && self.holds_what_is_committed() {
             // It has caught up as an observer or as the only voter, so it may vote like any other.
             (self.recovery_due, self.voters_outdated) = (None, false);

@@ -84,3 +84,49 @@ fn added_voter_does_not_vote_as_an_observer() {
 fn restart_does_not_end_the_recovery() {
     ALL.into_iter().for_each(|id| interrupt_everywhere(id, true));
 }
+
+/// Nothing at its start shows that the first voter set was ever changed.
+#[test]
+fn voters_that_were_removed_and_added_again_are_not_forgotten() {
+    let (mut world, _) = settled(Kind::Dynamic, &ALL);
+    for change in [World::remove_voter, World::add_voter] {
+        for id in &ALL[1..] {
+            let leader = world.leader().expect("a leader");
+            change(&mut world, leader, *id);
+            world.run(Duration::from_secs(10));
+        }
+    }
+    world.crash(1);
+    world.add_node(1, directory(1));
+    world.nodes.get_mut(&ALL[0]).expect("it exists").config.fetch_max_bytes = 1;
+    assert!(world.run_until(LIMIT, |it| it.leader().is_some()));
+    world.start(1);
+    assert!(world.run_until(LIMIT, |it| it.raft(1).voters().len() == 1));
+    let disk = &mut world.nodes.get_mut(&ALL[0]).expect("it exists").disk;
+    disk.sync();
+    // It may have learned of a later epoch.
+    disk.election.iter_mut().for_each(|it| it.leader = None);
+    ALL.into_iter().for_each(|id| world.crash(id));
+    world.start(1);
+    assert!(!world.run_until(LIMIT, |it| it.leader().is_some()));
+    ALL[1..].iter().for_each(|id| world.start(*id));
+    assert!(world.run_until(LIMIT, |it| it.is_settled() && !it.raft(1).is_recovering()));
+}
+
+/// Its bootstrap checkpoint names it as the only voter.
+#[test]
+fn first_voter_with_deleted_segments_follows_even_after_its_removal() {
+    for is_removed in [false, true] {
+        let mut world = grown();
+        if is_removed {
+            world.remove_voter(ALL[0], ALL[0]);
+            world.run(Duration::from_secs(10));
+        }
+        world.crash(1);
+        let disk = &mut world.nodes.get_mut(&ALL[0]).expect("it exists").disk;
+        disk.truncate(Default::default());
+        disk.committed.iter_mut().filter(|_| is_removed).for_each(|it| it.acknowledged.clear());
+        world.start(1);
+        assert!(world.run_until(LIMIT, |it| it.is_settled() && it.raft(1).voters().len() > 1));
+    }
+}

@@ -218,8 +218,8 @@ fn log_recovery(dir: &NodeDir) {
     }
     if dir.recovery.has_lost_segments {
         tracing::warn!(
-            "the segments (*.log) of the metadata log were deleted, and with them any records after {}. This node votes only \
-             after it has caught up, or when all voters run. If it is the only voter, these records are lost",
+            "the segments (*.log) of the metadata log were deleted, and with them any records after {}. This node fetches \
+             them before it votes. If it is the only voter, only brokers and backups may still have them",
             dir.log_end
         );
     }

@@ -129,11 +129,18 @@ pub fn open_node_dir(
         {
             lacks_segments(disk.as_ref(), &dir, id)? && !mutated!(OverlooksRemovedSegments)
         }
+        // `restore` writes no segment, but it saves no leader or vote either.
+        (Some(id), None)
+            if id.offset > 0 && (election.leader_id.is_some() || election.voted.is_some()) =>
+        {
+            lacks_segments(disk.as_ref(), &dir, id)?
+        }
         _ => false,
     };
     if has_lost_segments {
-        // Before the log gets a new segment, which hides the loss.
+        // Before the log gets a new segment, which hides the loss. Without a mark, any number of records may be gone.
         election.recovering = true;
+        election.voters_outdated |= mark.is_none();
         votes.save_own(&election)?;
     }
     remove_leftovers(disk.as_ref(), &dir)?;

@@ -476,3 +476,18 @@ fn snapshot_that_is_deleted_before_the_first_check_is_written_again() {
     node.log.check_in_place().unwrap();
     assert_eq!(fs::read(&path).ok(), Some(bytes));
 }
+
+#[test]
+fn snapshot_without_segments_and_mark_does_not_show_the_voters() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let (mut node, id) = (with_three_batches(temp.path()), OffsetAndEpoch { offset: 2, epoch: 1 });
+    let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+    writer.unwrap().finish().unwrap();
+    (node.election.epoch, node.election.leader_id) = (1, Some(NodeId(1)));
+    node.votes.save(&node.election, quorate_storage::QuorumStateVersion::V1).unwrap();
+    fs::remove_file(node.committed_store.path()).unwrap();
+    let dir = temp.path().join(METADATA_DIR);
+    (0..3).for_each(|it| fs::remove_file(dir.join(segment_file_name(it))).unwrap());
+    drop(node);
+    assert!((0..2).all(|_| open(temp.path()).election.voters_outdated));
+}

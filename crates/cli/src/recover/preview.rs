@@ -293,6 +293,11 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
             "For node {}: `quorate quorum replace-controller --config FILE` on its machine.",
             removed.join(" and ")
         ));
+        if has_moved {
+            steps.push(
+                "List all controllers in controller.quorum.bootstrap.servers again.".to_owned(),
+            );
+        }
     }
     steps
 }

@@ -36,13 +36,17 @@ pub fn spawn(node: Node, address: String) -> Running {
 
 pub fn alone(settings: &[&str]) -> Running {
     let running = start(Node::dynamic(1), &["--standalone"], free_port(), settings);
-    wait_for("it is ready", || {
-        http_get(running.http, "/readyz", DEADLINE).filter(|it| it.0 == 200)
-    });
+    running.await_ready();
     running
 }
 
 impl Running {
+    pub fn await_ready(&self) {
+        wait_for("it is ready", || {
+            http_get(self.http, "/readyz", DEADLINE).filter(|it| it.0 == 200)
+        });
+    }
+
     /// Starts a controller that is not a voter.
     pub fn observer(&self, id: i32) -> Running {
         self.observer_with(id, free_port(), &[])

@@ -89,7 +89,7 @@ pub(super) fn check_former_voter(
     let ids: Vec<NodeId> = view.voters.keys().copied().collect();
     Err(refused(format!(
         "node {id} was never a controller of this cluster; the voters are {ids:?}. Check node.id. To add a new \
-         controller: quorate storage format --no-initial-controllers, start it, then quorate quorum \
+         controller, or one that a restore has left out: quorate storage format --no-initial-controllers, start it, then quorate quorum \
          add-controller"
     )))
 }
