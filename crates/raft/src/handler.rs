@@ -155,6 +155,8 @@ impl AsFollower<'_> {
         fn apply_control(offset: Offset, record: &ControlRecord);
         fn commit(cx: &mut Cx, offset: Offset);
         fn known_voter_keys() -> Vec<ReplicaKey>;
+        fn persist_voter_list(cx: &mut Cx);
+        fn save_outdated_voters(cx: &mut Cx);
         fn persist(cx: &mut Cx);
         fn leave_leader(cx: &mut Cx);
         fn warn_once_a_minute(cx: &mut Cx, node: NodeId, why: String);

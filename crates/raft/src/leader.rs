@@ -237,6 +237,7 @@ impl Raft {
     }
 
     pub(crate) fn append(&mut self, cx: &mut Cx, batch: LogBatch) {
+        self.save_outdated_voters(cx);
         self.log.append(BatchId::of(&batch));
         cx.push(Action::AppendLog { batch });
     }

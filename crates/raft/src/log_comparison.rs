@@ -429,6 +429,7 @@ impl AsFollower<'_> {
             return self.peers_mut().failed(&call.to, cx.now.time);
         }
         self.note_leaders_recovery(Some(partition));
+        self.static_lists_mut().note_described(partition);
         if self.next_comparison() != Comparison::Identity {
             // Nothing else had to be checked: the logs themselves can be compared.
             return self.peers_mut().succeeded(&call.to);

@@ -79,6 +79,8 @@ pub enum Mutant {
     TakesDeletedLogForNew,
     /// A voter that fetches its lost log again takes each earlier voter set for the current one.
     TrustsOutdatedVoters,
+    /// A static voter that catches up by a snapshot keeps its former list of voters.
+    SnapshotHidesList,
     /// A leader at an unknown address delays the election of another one.
     WaitsForMovedLeader,
     /// Once the log has reached the limit for epochs, a voter accepts epochs far above it.

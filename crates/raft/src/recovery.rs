@@ -168,7 +168,15 @@ impl Raft {
             |it: &EmptyLogRecovery| !it.only_votes_lost && it.first_voters != self.voters().ids();
         if self.recovery.as_ref().is_some_and(has_changed) && !self.voters_outdated {
             self.voters_outdated = true;
-            self.persist(cx);
+            self.save_outdated_voters(cx);
+        }
+    }
+
+    /// Call this before the log changes. Until then, the next start sees the same loss, unless somebody has put the log back.
+    pub(crate) fn save_outdated_voters(&mut self, cx: &mut Cx) {
+        if self.voters_outdated && !self.persisted_election.voters_outdated {
+            self.persisted_election.voters_outdated = true;
+            self.persist_voter_list(cx);
         }
     }
 

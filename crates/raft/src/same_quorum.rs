@@ -282,8 +282,7 @@ impl AsFollower<'_> {
         if !follows || partition.leader_epoch != self.epoch {
             return;
         }
-        self.static_lists_mut().described =
-            partition.current_voters.iter().map(|it| NodeId(it.replica_id)).collect();
+        self.static_lists_mut().note_described(partition);
         let named = named_voters(partition);
         let is_complete =
             partition.current_voters.iter().all(|it| named.0.contains_key(&NodeId(it.replica_id)));

@@ -95,6 +95,7 @@ impl AsLeader<'_> {
                 ..Default::default()
             },
             position: partition.position,
+            unknown_tags: error.map_or_else(|| self.list_for_snapshot(), |_| Default::default()),
             ..Default::default()
         };
         let response = FetchSnapshotResponse {
@@ -213,6 +214,8 @@ impl AsFollower<'_> {
         cx.push(Action::WriteSnapshotChunk { id, position, bytes });
         if end == size {
             self.save_voters_before_first_snapshot(cx);
+            self.save_outdated_voters(cx);
+            self.take_list_of_snapshot(cx, &chunk.unknown_tags);
             *self.installing_mut() = Some(id);
             cx.push(Action::InstallSnapshot { id });
         }

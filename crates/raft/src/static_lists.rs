@@ -6,14 +6,22 @@
 //! current list, the node needs majorities of both to lead and to commit, until a LeaderChange record with the new list
 //! is committed (joint consensus, Raft §6). This also holds for lists that differ by one voter: two such new lists each
 //! overlap with the old one, but not with each other. {1} and {2} are both one voter away from {1, 2}.
+//!
+//! A snapshot has no LeaderChange record. So the leader names its current list with each part of a snapshot.
 
+use crate::handler::AsFollower;
 use crate::mutant::mutated;
 use crate::quorum::{Tally, majority_offset};
 use crate::raft::{Cx, Raft};
 use crate::role::Election;
 use crate::{Action, Config, LogLevel, RecoveredState};
-use quorate_base::{NodeId, Offset};
+use quorate_base::{Epoch, NodeId, Offset};
+use quorate_protocol::UnknownTags;
+use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use std::collections::BTreeMap;
+
+/// In a FetchSnapshot response at kraft.version 0: the ids in the leader's current list, each as an i32.
+const CURRENT_LIST: u32 = 20_489;
 
 /// The voter lists of past leaders that still count.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +33,8 @@ pub(crate) struct StaticLists {
     reported: Vec<Vec<NodeId>>,
     /// The voters that the leader has named in a response. A log that begins with a snapshot may have no list.
     pub described: Vec<NodeId>,
+    /// The epoch of that leader, if it had committed a record, and so its list.
+    described_in: Option<Epoch>,
 }
 
 impl StaticLists {
@@ -60,6 +70,12 @@ impl StaticLists {
         if self.by_offset.last_key_value().is_none_or(|(_, last)| *last != ids) {
             self.by_offset.insert(Some(offset), ids);
         }
+    }
+
+    /// Remembers the voters in a leader's DescribeQuorum response.
+    pub fn note_described(&mut self, leader: &PartitionData) {
+        self.described = leader.current_voters.iter().map(|it| NodeId(it.replica_id)).collect();
+        self.described_in = (leader.high_watermark > 0).then_some(leader.leader_epoch);
     }
 
     /// Removes the lists at and above `end`.
@@ -109,7 +125,46 @@ pub(crate) fn majorities_meet(one: &[NodeId], other: &[NodeId]) -> bool {
     not_in(one, other) + not_in(other, one) <= 1
 }
 
+impl AsFollower<'_> {
+    /// Saves the leader's list before its snapshot replaces the log. Otherwise this replica would have a new log and an old list,
+    /// and a minority could elect it. Kafka's leaders name their list only in DescribeQuorum.
+    pub(crate) fn take_list_of_snapshot(&mut self, cx: &mut Cx, tags: &UnknownTags) {
+        let lists = &self.static_lists;
+        let mut ids: Vec<NodeId> = match tags.iter().find(|(tag, _)| *tag == CURRENT_LIST) {
+            Some((_, bytes)) => {
+                bytes.as_chunks().0.iter().map(|it| NodeId(i32::from_be_bytes(*it))).collect()
+            }
+            None if lists.described_in == Some(self.epoch) => lists.described.clone(),
+            None => return,
+        };
+        ids.sort_unstable();
+        ids.dedup();
+        let is_known = lists.current() == Some(&ids) || mutated!(self, SnapshotHidesList);
+        if ids.is_empty() || is_known || self.kraft_version() > 0 {
+            return;
+        }
+        let lists = &mut self.static_lists_mut().by_offset;
+        lists.pop_first();
+        lists.insert(None, ids);
+        if self.current_list() != self.persisted_election.voters {
+            self.persist_voter_list(cx);
+        }
+    }
+}
+
 impl Raft {
+    /// The tagged fields for a part of a snapshot.
+    pub(crate) fn list_for_snapshot(&self) -> UnknownTags {
+        let mut tags = UnknownTags::default();
+        if self.is_static() {
+            tags.insert(
+                CURRENT_LIST,
+                self.current_list().iter().flat_map(|id| id.0.to_be_bytes()).collect(),
+            );
+        }
+        tags
+    }
+
     fn is_static(&self) -> bool {
         self.history.is_static() && !self.voters().is_empty()
     }
@@ -192,7 +247,11 @@ impl Raft {
         if self.kraft_version() > 0 {
             return;
         }
-        if self.high_watermark.is_some_and(|hw| self.static_lists.committed(hw)) {
+        // A new disk has saved the list in its file, before it fetched the first one.
+        let saved = &self.persisted_election.voters;
+        let is_unsaved =
+            !saved.is_empty() && self.static_lists.current().is_some_and(|it| it != saved);
+        if self.high_watermark.is_some_and(|hw| self.static_lists.committed(hw) || is_unsaved) {
             // From now on only this list counts, also for a process that starts with a log without the record.
             self.persist_voter_list(cx);
             self.as_leader().advance_leader_high_watermark(cx);

@@ -127,9 +127,8 @@ impl Raft {
             // Only the vote of an observer must survive a restart (`forget_epoch`).
             (old.epoch, old.leader, old.voted)
         };
-        // Until it fetches, the next start sees the same loss. Or somebody has put the log back by then.
-        let has_followed = old.voters_outdated || matches!(self.role, RoleState::Follower(_));
-        let voters_outdated = self.voters_outdated && has_followed;
+        // `save_outdated_voters` saves it first.
+        let voters_outdated = self.voters_outdated && old.voters_outdated;
         ElectionState {
             epoch,
             leader,

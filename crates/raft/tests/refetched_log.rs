@@ -130,3 +130,16 @@ fn first_voter_with_deleted_segments_follows_even_after_its_removal() {
         assert!(world.run_until(LIMIT, |it| it.is_settled() && it.raft(1).voters().len() > 1));
     }
 }
+
+/// The log's disk may only not be mounted yet.
+#[test]
+fn loss_is_not_saved_before_anything_is_fetched() {
+    let mut world = grown();
+    world.crash(2);
+    let disk = &mut world.nodes.get_mut(&ALL[1]).expect("it exists").disk;
+    disk.truncate(Default::default());
+    let before = disk.election.clone();
+    world.start(2);
+    assert!(world.run_until(LIMIT, |it| it.raft(2).role() == quorate_raft::Role::Follower));
+    assert_eq!(world.nodes[&ALL[1]].disk.election, before);
+}

@@ -176,3 +176,36 @@ fn list_that_was_put_back_decides_alone() {
     assert!(leads(at(10, 4)));
     assert!(!leads(at(8, 4)), "1, 2 and 4 may have committed something since");
 }
+
+/// Node 3 is down while the others get the new list. It returns with its old file.
+#[test]
+fn snapshot_does_not_hide_the_new_list() {
+    use crate::support::{Kind, directory, settled};
+    let pause = std::time::Duration::from_secs(10);
+    let (mut world, _) = settled(Kind::Static, &OLD);
+    world.run(pause);
+    for size in [4, 5] {
+        world.initial_voters = NEW[..size].to_vec();
+        let new = NEW[size - 1];
+        world.add_node(new, directory(new));
+        world.start(new);
+        world.run(pause);
+        let list = world.nodes[&new].config.static_voters.clone();
+        for id in NEW[..size - 1].iter().filter(|it| it.0 != 3) {
+            world.crash(*id);
+            world.nodes.get_mut(id).expect("it exists").config.static_voters = list.clone();
+            world.start(*id);
+            world.run(pause);
+        }
+        world.crash(3);
+        world.run(pause);
+    }
+    world.snapshot(world.leader().expect("four of five run"));
+    for start in ["first", "second"] {
+        world.start(3);
+        world.run(pause);
+        assert!(world.raft(3).latest_snapshot().is_some());
+        assert_eq!(world.raft(3).view().other_lists, [NEW], "at its {start} start");
+        world.crash(3);
+    }
+}

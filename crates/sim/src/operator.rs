@@ -16,6 +16,7 @@ use crate::options::{Options, Voters, pick};
 use crate::world::{SimEvent, World};
 use quorate_base::{Epoch, NodeId, Offset, Prng, Uuid};
 use quorate_storage::MemDisk;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// What an operator does wrong.
@@ -257,6 +258,8 @@ pub struct Operator {
     lists: Vec<(NodeId, Vec<NodeId>)>,
     /// The list that all will have in the end.
     last_list: Option<Vec<NodeId>>,
+    /// The list of each epoch's leader.
+    leaders_lists: BTreeMap<Epoch, Vec<NodeId>>,
     /// The voters that have new names.
     moved: Vec<NodeId>,
     /// Their former names resolve again.
@@ -287,6 +290,7 @@ impl Operator {
             recovered: None,
             lists: Vec::new(),
             last_list: None,
+            leaders_lists: BTreeMap::new(),
             moved: Vec::new(),
             keeps_former_names: false,
             has_transferred: false,

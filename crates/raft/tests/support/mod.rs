@@ -246,8 +246,12 @@ impl World {
         assert_eq!(raft.kraft_version(), level, "node {id}'s kraft.version");
         if let Some((_, set)) = recovered.voters.last() {
             assert_eq!(raft.voters(), set, "node {id}'s voters");
-        } else if self.kind == Kind::Static {
-            assert_eq!(raft.voters().ids(), self.initial_voters, "node {id}'s voters");
+        } else if let Some(listed) = &node.config.static_voters {
+            assert_eq!(
+                raft.voters().ids(),
+                Vec::from_iter(listed.iter().map(|it| it.0)),
+                "node {id}'s voters"
+            );
         }
     }
 

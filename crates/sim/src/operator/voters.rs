@@ -114,6 +114,22 @@ impl World {
         Some(AGAIN)
     }
 
+    /// A static voter that has committed a record of its leader must count by that leader's list, whatever its own file says.
+    pub fn check_list(&mut self, id: NodeId) {
+        let Some(raft) = self.hosts[&id].process.as_ref().map(|it| it.node.raft()) else { return };
+        let (epoch, own) = (raft.epoch(), raft.voters().ids());
+        if raft.is_leader() {
+            self.operator.leaders_lists.insert(epoch, own);
+        } else if raft.is_voter()
+            && raft.high_watermark().and_then(|it| raft.epoch_before(it)) == Some(epoch)
+            && let Some(list) = self.operator.leaders_lists.get(&epoch)
+        {
+            let others = raft.view().other_lists;
+            let expected = Vec::from_iter((*list != own).then(|| list.clone()));
+            assert_eq!(others, expected, "VOTER LISTS: c{id} has {own:?}, and its leader {list:?}");
+        }
+    }
+
     /// Checks that the upgrade has not made the lost disk a voter.
     pub fn check_upgrade(&self, id: NodeId) {
         let Some((lost, _)) = self.operator.lost_directory else { return };

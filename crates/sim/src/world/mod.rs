@@ -362,6 +362,9 @@ impl World {
         let host = self.hosts.get_mut(&id).expect("it exists");
         host.counts |= counts && host.process.is_some();
         self.invariants.of(id).acted(id, &self.hosts);
+        if self.options.mistakes == [Mistake::EditsVoters] {
+            self.check_list(id);
+        }
         if self.options.mistakes.contains(&Mistake::AdvertisesWrongly) {
             self.check_addresses(id);
         }
