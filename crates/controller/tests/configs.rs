@@ -585,3 +585,10 @@ fn settings_of_refused_topics_count_as_work() {
         assert_eq!(name(response.error_codes()[0]), expected);
     }
 }
+
+#[test]
+fn too_many_settings_are_not_checked() {
+    let names = Vec::from_iter((0..=10_000).map(|it| format!("k{it}")));
+    let changes = Vec::from_iter(names.iter().map(|it| (it.as_str(), SET, Some("1"))));
+    assert_eq!(one(&mut Desk::at(30), resource(TOPIC, "foo", &changes)).0, "POLICY_VIOLATION");
+}

@@ -453,7 +453,7 @@ impl Kind {
                 "Kafka ran on the directory since Quorate did; the later one counts",
                 NOTHING),
             Kind::Recovering => (Warning, "recovering",
-                "the node started on an empty disk and does not vote yet".into(),
+                "the node does not vote yet: its disk was empty, or files were deleted or copied here".into(),
                 "it waits until it knows that no forgotten promise binds it",
                 "nothing, while the others have a leader; else bring the others back"),
             Kind::QuorumStateLayout { layout, kraft_version } => (Note, "quorum-state-layout",

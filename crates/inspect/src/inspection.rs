@@ -76,6 +76,8 @@ pub struct Inspection {
     pub known_voters: Vec<ReplicaKey>,
     /// For each voter, the offset below which this node knows that it has acknowledged committed records.
     pub acknowledged: BTreeMap<NodeId, Offset>,
+    /// Whether `quorate.committed` was written in another directory. The log may lack records that this node has acknowledged.
+    pub has_copied_mark: bool,
     /// The segments, the snapshots and the image.
     pub log: LogState,
     /// `bootstrap.checkpoint`.
@@ -153,6 +155,17 @@ impl Inspection {
         self.committed.is_none() && self.vote.own.as_ref().is_some_and(|vote| vote.epoch > 0)
     }
 
+    fn replica(&self) -> Option<ReplicaKey> {
+        self.meta().map(|it| ReplicaKey { id: it.node_id, directory_id: it.directory_id })
+    }
+
+    /// Whether the node has to catch up before it votes, or will find that out at its next start.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.vote.own.as_ref().is_some_and(|vote| vote.recovering)
+            || self.has_copied_mark
+            || self.has_lost_mark()
+    }
+
     /// Whether only a snapshot is left of the log. Acknowledged records may have followed it, although the mark shows none.
     pub(crate) fn has_lost_segments(&self) -> bool {
         self.log.segments.is_empty()
@@ -222,6 +235,8 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
             findings.push(Finding { place: Location::of(committed.path()), kind });
         }
     }
+    let is_copy = |own| committed.of_replica(own).is_copy().unwrap_or(false);
+    inspection.has_copied_mark = inspection.replica().is_some_and(is_copy);
     let unfinished = crate::recover::unfinished(&root);
     if unfinished.is_dir() {
         findings
@@ -448,9 +463,13 @@ fn read_log(
     }
     auxiliary_files::check_epochs(dir, &inspection.log, findings);
     auxiliary_files::check_indexes(&sorted, &inspection.log, findings);
-    let own =
-        inspection.meta().map(|it| ReplicaKey { id: it.node_id, directory_id: it.directory_id });
-    vote::check(root, dir, own, &inspection.vote, &inspection.log, findings);
+    vote::check(root, dir, inspection.replica(), &inspection.vote, &inspection.log, findings);
+    if inspection.is_recovering() {
+        findings.push(Finding {
+            place: Location::of(root.join(quorate_storage::VOTE)),
+            kind: Kind::Recovering,
+        });
+    }
     if let Some((path, cluster)) = inspection.foreign_snapshot() {
         let kind = Kind::ForeignSnapshot { cluster: cluster.to_owned() };
         findings.push(Finding { place: Location::of(path), kind });

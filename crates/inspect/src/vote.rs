@@ -142,9 +142,6 @@ pub(crate) fn check(
             note(&own_path, Kind::TwoVotes { epoch: of_own, kafka, own });
         }
     }
-    if vote.own.as_ref().is_some_and(|own| own.recovering) {
-        note(&own_path, Kind::Recovering);
-    }
 }
 
 /// The ids of the voters, and their keys if the directory ids are known.

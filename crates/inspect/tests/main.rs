@@ -4,6 +4,7 @@
 mod golden;
 
 mod compare;
+mod copied_logs;
 mod damage;
 mod golden_directories;
 mod recovery;

@@ -15,4 +15,4 @@ pub use log::{RetentionResult, append, apply_retention, sync, truncate};
 pub use recover::recover;
 pub use rescue::rescue;
 pub use snapshots::{InstallError, LoadedSnapshot, SnapshotManager, load_snapshot};
-pub use votes::{ElectionStore, VoteFiles};
+pub use votes::VoteFiles;

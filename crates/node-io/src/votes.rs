@@ -3,18 +3,13 @@
 use quorate_raft::ElectionState;
 use quorate_storage::{QuorumStateVersion, StorageError, VoteStore};
 
-/// Saves epoch and vote before a response that depends on them is sent.
-pub trait ElectionStore: Send {
-    /// Writes and syncs both vote files.
-    fn save(&mut self, state: &ElectionState) -> Result<(), StorageError>;
-}
-
 /// The vote files of an open directory.
 #[derive(Debug)]
 pub struct VoteFiles(pub VoteStore);
 
-impl ElectionStore for VoteFiles {
-    fn save(&mut self, state: &ElectionState) -> Result<(), StorageError> {
+impl VoteFiles {
+    /// Writes and syncs both files, before a response that depends on them is sent.
+    pub fn save(&mut self, state: &ElectionState) -> Result<(), StorageError> {
         let version = match state.data_version {
             0 => QuorumStateVersion::V0,
             _ => QuorumStateVersion::V1,

@@ -35,12 +35,12 @@ impl CommittedStore {
     }
 
     /// The same file, as that of this node and directory. Each saved mark names them.
-    pub(crate) fn of_replica(self, owner: ReplicaKey) -> CommittedStore {
+    pub fn of_replica(self, owner: ReplicaKey) -> CommittedStore {
         CommittedStore { owner: Some(owner), ..self }
     }
 
     /// Whether the file names another owner: then somebody has copied it here. Tools and earlier releases name none.
-    pub(crate) fn is_copy(&self) -> Result<bool, StorageError> {
+    pub fn is_copy(&self) -> Result<bool, StorageError> {
         let text = read_text(self.disk.as_ref(), &self.path)?;
         let json = text.and_then(|text| serde_json::from_str::<Value>(&text).ok());
         let named = json.and_then(|json| parse_voter(json.get("owner")?));

@@ -2,6 +2,7 @@
 
 use crate::error::StorageError;
 use crate::log::LogWriter;
+use crate::own_snapshots::Origin;
 use crate::snapshot::Snapshots;
 use quorate_base::{Offset, OffsetAndEpoch};
 use std::collections::BTreeMap;
@@ -90,7 +91,7 @@ pub fn clean_unless_read(
 ) -> Result<CleanupResult, StorageError> {
     let ids = snapshots.list()?;
     let mut bytes = 0;
-    for id in &ids {
+    for id in ids.iter().filter(|id| log.own_snapshots.origin(**id) != Origin::Foreign) {
         bytes += snapshots.size_bytes(*id)?;
     }
     let mut keep_from = None::<OffsetAndEpoch>;

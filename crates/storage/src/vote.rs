@@ -160,6 +160,12 @@ impl VoteStore {
         self.write(&self.quorum_state, text)
     }
 
+    /// A test for another thread: whether a file is missing, so that [`VoteStore::put_back`] may have work.
+    pub fn missing_file_check(&self) -> impl Fn() -> bool + Send + use<> {
+        let (disk, paths) = (self.disk.clone(), [self.vote.clone(), self.quorum_state.clone()]);
+        move || paths.each_ref().map(|it| matches!(disk.len(it), Ok(None))).contains(&true)
+    }
+
     /// Writes the files again that another program has deleted since this store read or wrote them. Returns their paths.
     pub fn put_back(&self) -> Result<Vec<PathBuf>, StorageError> {
         let mut written = Vec::new();
@@ -196,10 +202,10 @@ pub(crate) fn mark_replaced_disk(
 /// only Quorate writes it, and any vote prevents a second one.
 fn later_state(kafka: ElectionState, own: ElectionState) -> ElectionState {
     if kafka.epoch != own.epoch {
-        let (recovering, votes_lost) = (own.recovering, own.votes_lost);
+        let ElectionState { recovering, votes_lost, voters_outdated, .. } = own;
         let (later, earlier) = if kafka.epoch > own.epoch { (kafka, own) } else { (own, kafka) };
         let voters = if later.voters.is_empty() { earlier.voters } else { later.voters };
-        return ElectionState { recovering, votes_lost, voters, ..later };
+        return ElectionState { recovering, votes_lost, voters_outdated, voters, ..later };
     }
     // Version 0 of Kafka's file has no directory id; `quorate.vote` does.
     ElectionState {

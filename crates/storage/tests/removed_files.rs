@@ -41,6 +41,11 @@ fn with_three_batches(root: &Path) -> NodeDir {
     node
 }
 
+fn write_own_snapshot(node: &NodeDir, id: OffsetAndEpoch) {
+    let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+    writer.unwrap().finish().unwrap();
+}
+
 fn outcome(node: &mut NodeDir) -> String {
     let error = node.log.check_in_place().expect_err("the files are gone");
     assert!(matches!(node.log.sync(), Err(StorageError::Poisoned)));
@@ -436,8 +441,7 @@ fn deleted_segments_differ_from_an_interrupted_installation() {
         let temp = tempfile::tempdir().expect("a directory");
         let (mut node, dir) = (with_three_batches(temp.path()), temp.path().join(METADATA_DIR));
         let id = OffsetAndEpoch { offset: if is_deleted { 2 } else { 9 }, epoch: 1 };
-        let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
-        writer.unwrap().finish().unwrap();
+        write_own_snapshot(&node, id);
         let voters = vec![ReplicaKey { id: NodeId(1), directory_id: Some(node.directory_id) }];
         node.committed_store.save(CommittedMark { voters, ..CommittedMark::default() }).unwrap();
         if is_deleted {
@@ -468,8 +472,7 @@ fn saved_file_is_found_before_it_prevents_a_start() {
 fn snapshot_that_is_deleted_before_the_first_check_is_written_again() {
     let temp = tempfile::tempdir().expect("a directory");
     let (mut node, id) = (with_three_batches(temp.path()), OffsetAndEpoch { offset: 2, epoch: 1 });
-    let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
-    writer.unwrap().finish().unwrap();
+    write_own_snapshot(&node, id);
     let path = node.snapshots.path(id);
     let bytes = fs::read(&path).unwrap();
     fs::remove_file(&path).unwrap();
@@ -481,8 +484,7 @@ fn snapshot_that_is_deleted_before_the_first_check_is_written_again() {
 fn snapshot_without_segments_and_mark_does_not_show_the_voters() {
     let temp = tempfile::tempdir().expect("a directory");
     let (mut node, id) = (with_three_batches(temp.path()), OffsetAndEpoch { offset: 2, epoch: 1 });
-    let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
-    writer.unwrap().finish().unwrap();
+    write_own_snapshot(&node, id);
     (node.election.epoch, node.election.leader_id) = (1, Some(NodeId(1)));
     node.votes.save(&node.election, quorate_storage::QuorumStateVersion::V1).unwrap();
     fs::remove_file(node.committed_store.path()).unwrap();
@@ -490,4 +492,15 @@ fn snapshot_without_segments_and_mark_does_not_show_the_voters() {
     (0..3).for_each(|it| fs::remove_file(dir.join(segment_file_name(it))).unwrap());
     drop(node);
     assert!((0..2).all(|_| open(temp.path()).election.voters_outdated));
+}
+
+#[test]
+fn size_of_a_copied_snapshot_deletes_no_history() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut node = with_three_batches(temp.path());
+    (1..3).for_each(|it| write_own_snapshot(&node, OffsetAndEpoch { offset: it, epoch: 1 }));
+    fs::write(node.snapshots.path(OffsetAndEpoch { offset: 3, epoch: 1 }), [0; 10_000]).unwrap();
+    let retention = Retention { max_bytes: Some(10_000), max_ms: None, min_ms: None };
+    clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
+    assert_eq!(node.reader.log_start(), 0);
 }

@@ -204,8 +204,12 @@ fn alter<'a>(
     let from = if context.forwarded { ChangeOrigin::Broker } else { ChangeOrigin::Client };
     let mut touched = Vec::new();
     let mut bytes = 0;
+    let has_too_many = allowed.iter().any(|it| match it.2 {
+        RequestedChange::Incremental(configs) => configs.len() > MAX_RECORDS_PER_USER_OP,
+        RequestedChange::Whole(_) => false,
+    });
     for (named, resource, requested) in allowed {
-        if draft.len() > limit {
+        if has_too_many || draft.len() > limit {
             // All are refused below, so this one is not worth its records.
             responses.push((named, Ok(())));
             continue;
@@ -241,7 +245,7 @@ fn alter<'a>(
     if !draft.image().features.elr_enabled() {
         touched.clear();
     }
-    if draft.len() + touched.len() > limit {
+    if has_too_many || draft.len() + touched.len() > limit {
         draft.rollback(start);
         for (_, outcome) in responses.iter_mut().skip(refused) {
             *outcome = Err(ApiError::too_many_records());

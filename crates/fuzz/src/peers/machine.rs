@@ -3,7 +3,7 @@
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Prng, ReplicaKey, Time, Uuid};
 use quorate_controller::RequestContext;
 use quorate_node::{Action, Event, LogAppend, Node, NodeConfig, PeerAddress, SnapshotPolicy};
-use quorate_node_io::{ElectionStore, InstallError, SnapshotManager, VoteFiles, recover};
+use quorate_node_io::{InstallError, SnapshotManager, VoteFiles, recover};
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_protocol::{AnyRequest, AnyResponse, ControllerRequest};
 use quorate_raft::ElectionState;

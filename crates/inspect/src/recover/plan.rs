@@ -530,7 +530,7 @@ pub(super) fn is_whole(it: &Candidate) -> bool {
         return false;
     }
     // Its disk was replaced, and it has not caught up since.
-    if it.inspection.vote.own.as_ref().is_some_and(|vote| vote.recovering) {
+    if it.inspection.is_recovering() {
         return false;
     }
     let lost = |kind: &Kind| {

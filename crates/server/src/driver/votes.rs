@@ -2,22 +2,27 @@
 //! before it is saved. It waits in steps, so that it can report a disk that hangs.
 //!
 //! In between, it writes deleted vote files again. They change only in elections, so a clean-up job finds them old.
+//! Another thread looks for them, because a look that hangs would keep this node out of the next election.
 
 use super::queue::{CoreQueue, FailIfPanicking};
-use quorate_node_io::{ElectionStore, VoteFiles};
+use quorate_node_io::VoteFiles;
 use quorate_raft::ElectionState;
 use quorate_storage::StorageError;
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-type Job = (ElectionState, Sender<Result<(), StorageError>>);
+enum Job {
+    Save(ElectionState, Sender<Result<(), StorageError>>),
+    PutBack,
+}
 
 /// A handle to the vote thread. The thread ends when this is dropped.
 pub struct VoteThread {
-    jobs: Sender<Job>,
+    jobs: Arc<Sender<Job>>,
 }
 
 /// The vote thread has ended. It has already reported the reason to the core thread.
@@ -28,12 +33,25 @@ impl VoteThread {
     /// Starts the thread.
     pub fn start(mut store: VoteFiles, core: CoreQueue) -> io::Result<VoteThread> {
         let (jobs, queue) = channel::<Job>();
+        let jobs = Arc::new(jobs);
+        let (is_missing, handle) = (store.0.missing_file_check(), Arc::downgrade(&jobs));
+        std::thread::Builder::new().name("quorate-vote-check".to_owned()).spawn(move || {
+            while handle.strong_count() > 0 {
+                std::thread::sleep(CHECK_INTERVAL);
+                if is_missing()
+                    && let Some(jobs) = handle.upgrade()
+                {
+                    let _ = jobs.send(Job::PutBack);
+                }
+            }
+        })?;
         std::thread::Builder::new().name("quorate-votes".to_owned()).spawn(move || {
             let _guard = FailIfPanicking { core, thread: "vote" };
-            while let Some((state, done)) =
-                wait_in_steps(&queue, CHECK_INTERVAL, || put_back(&store))
-            {
-                let _ = done.send(store.save(&state));
+            for job in queue {
+                match job {
+                    Job::Save(state, done) => drop(done.send(store.save(&state))),
+                    Job::PutBack => put_back(&store),
+                }
             }
         })?;
         Ok(VoteThread { jobs })
@@ -47,7 +65,7 @@ impl VoteThread {
         waiting: impl FnMut(),
     ) -> Result<Result<(), StorageError>, VotesGone> {
         let (done, wait) = channel();
-        self.jobs.send((state, done)).map_err(|_| VotesGone)?;
+        self.jobs.send(Job::Save(state, done)).map_err(|_| VotesGone)?;
         wait_in_steps(&wait, step, waiting).ok_or(VotesGone)
     }
 }

@@ -7,7 +7,7 @@ use crate::invariants::claims_only_synced;
 use crate::trace::who;
 use quorate_base::{Incident, NodeId, OffsetAndEpoch};
 use quorate_node::{Action, Event, LogLevel, PeerAddress, RequestId, RpcFailure};
-use quorate_node_io::{DiskRead, ElectionStore};
+use quorate_node_io::DiskRead;
 use quorate_protocol::{AnyRequest, AnyResponse};
 use std::time::Duration;
 

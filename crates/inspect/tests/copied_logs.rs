@@ -1,0 +1,26 @@
+//! Directories that a controller would not trust at its next start.
+
+use crate::golden::Golden;
+use quorate_base::{Attempt, NodeId, OffsetAndEpoch, ReplicaKey};
+use quorate_inspect::recover::{Request, plan};
+use quorate_storage::{CommittedStore, ElectionState, FileDisk, QuorumStateVersion, VoteStore};
+use std::sync::Arc;
+
+#[test]
+fn log_with_a_copied_or_deleted_mark_does_not_count_for_a_majority() {
+    let both = [1, 2].map(|id| Golden::new(&format!("4.3.0-3controllers-killed9/c{id}")));
+    let directories = both.iter().map(|it| it.root.clone()).collect();
+    let request =
+        Request { directories, attempt: Attempt::from_number(1_800_000_000), ..Request::default() };
+    let may_lose = || !plan(&request).expect("a plan").may_lose.is_empty();
+    assert!(!may_lose());
+    let (disk, Golden { root, dir, .. }) = (Arc::new(FileDisk), &both[1]);
+    let other = ReplicaKey { id: NodeId(1), directory_id: None };
+    let mark = CommittedStore::new(disk.clone(), root).of_replica(other);
+    mark.save(OffsetAndEpoch::default()).unwrap();
+    assert!(may_lose(), "copied");
+    std::fs::remove_file(mark.path()).unwrap();
+    let vote = ElectionState { epoch: 1, ..ElectionState::default() };
+    VoteStore::new(disk, root, dir).save(&vote, QuorumStateVersion::V1).unwrap();
+    assert!(may_lose(), "deleted");
+}
