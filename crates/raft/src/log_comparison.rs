@@ -106,6 +106,7 @@ impl Raft {
         let again = cx.now.time + self.config.fetch_timeout;
         self.refused_leader = self.epoch_leader.take().map(|id| (id, self.epoch, again));
         self.leader_endpoints.clear();
+        self.static_lists.described_in = None;
         self.forget_epoch();
         let epoch = self.epoch;
         self.become_unattached(cx, epoch, None);

@@ -286,7 +286,7 @@ impl AsFollower<'_> {
         let named = named_voters(partition);
         let is_complete =
             partition.current_voters.iter().all(|it| named.0.contains_key(&NodeId(it.replica_id)));
-        if is_complete || named.0.is_empty() {
+        if (is_complete || named.0.is_empty()) && partition.high_watermark >= 0 {
             *self.request_voters_at_mut() = cx.now.time + ASK_AGAIN;
         }
         let before = self.known_directories.clone();

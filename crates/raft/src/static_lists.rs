@@ -34,7 +34,7 @@ pub(crate) struct StaticLists {
     /// The voters that the leader has named in a response. A log that begins with a snapshot may have no list.
     pub described: Vec<NodeId>,
     /// The epoch of that leader, if it had committed a record, and so its list.
-    described_in: Option<Epoch>,
+    pub described_in: Option<Epoch>,
 }
 
 impl StaticLists {
@@ -75,6 +75,7 @@ impl StaticLists {
     /// Remembers the voters in a leader's DescribeQuorum response.
     pub fn note_described(&mut self, leader: &PartitionData) {
         self.described = leader.current_voters.iter().map(|it| NodeId(it.replica_id)).collect();
+        self.described.sort_unstable();
         self.described_in = (leader.high_watermark > 0).then_some(leader.leader_epoch);
     }
 
@@ -242,15 +243,34 @@ impl Raft {
             || mutated!(self, ConfiguredListOnly)
     }
 
+    /// A leader's list is the current one once a record of its epoch is committed. The log may begin after its LeaderChange record,
+    /// and the saved list may have been deleted.
+    fn take_described_list(&mut self) {
+        let committed_in = self.high_watermark.and_then(|it| self.log.epoch_before(it));
+        let is_trusted = self.compared.is_some_and(|it| it.1 == self.epoch);
+        let lists = &mut self.static_lists;
+        let newest = lists.by_offset.keys().next_back().copied().flatten();
+        let is_in_log = newest.and_then(|it| self.log.epoch_before(it + 1)) == Some(self.epoch);
+        if is_trusted
+            && !is_in_log
+            && [committed_in, lists.described_in] == [Some(self.epoch); 2]
+            && !lists.described.is_empty()
+            && lists.newest() != Some(&lists.described)
+        {
+            lists.by_offset = BTreeMap::from([(None, lists.described.clone())]);
+        }
+    }
+
     /// Applies what is committed, and logs a warning if lists differ.
     pub(crate) fn poll_static_lists(&mut self, cx: &mut Cx) {
         if self.kraft_version() > 0 {
             return;
         }
-        // A new disk has saved the list in its file, before it fetched the first one.
+        self.take_described_list();
+        // A new disk has saved the list in its file, before it fetched the first one. An observer has saved none.
         let saved = &self.persisted_election.voters;
-        let is_unsaved =
-            !saved.is_empty() && self.static_lists.current().is_some_and(|it| it != saved);
+        let is_unsaved = (!saved.is_empty() || !self.is_voter())
+            && self.static_lists.current().is_some_and(|it| it != saved);
         if self.high_watermark.is_some_and(|hw| self.static_lists.committed(hw) || is_unsaved) {
             // From now on only this list counts, also for a process that starts with a log without the record.
             self.persist_voter_list(cx);

@@ -127,8 +127,10 @@ impl Raft {
             // Only the vote of an observer must survive a restart (`forget_epoch`).
             (old.epoch, old.leader, old.voted)
         };
-        // `save_outdated_voters` saves it first.
-        let voters_outdated = self.voters_outdated && old.voters_outdated;
+        // Usually `save_outdated_voters` saves it first. But the saved leader may be the only sign, and the next epoch replaces it.
+        let needs_leader =
+            self.is_voter() && old.leader.is_some_and(|it| self.voters().get(it).is_none());
+        let voters_outdated = self.voters_outdated && (old.voters_outdated || needs_leader);
         ElectionState {
             epoch,
             leader,

@@ -130,3 +130,18 @@ fn dynamic_voter_that_kept_only_its_directory_id_recovers() {
         assert_eq!((one.raft.is_voter(), one.raft.is_recovering()), (true, recovers));
     }
 }
+
+#[test]
+fn only_voter_that_followed_another_saves_that_before_its_next_epoch() {
+    let mut state = epoch(5);
+    (state.leader, state.recovering) = (Some(NodeId(2)), true);
+    let setup =
+        Setup { dynamic: true, voters: vec![NodeId(1)], state: Some(state), ..Setup::default() };
+    let (one, actions) = setup.start();
+    assert!(!one.raft.is_leader());
+    assert!(
+        actions
+            .iter()
+            .any(|it| matches!(it, Action::PersistElectionState(state) if state.voters_outdated))
+    );
+}

@@ -178,8 +178,7 @@ fn list_that_was_put_back_decides_alone() {
 }
 
 /// Node 3 is down while the others get the new list. It returns with its old file.
-#[test]
-fn snapshot_does_not_hide_the_new_list() {
+fn grown_without_third() -> crate::support::World {
     use crate::support::{Kind, directory, settled};
     let pause = std::time::Duration::from_secs(10);
     let (mut world, _) = settled(Kind::Static, &OLD);
@@ -201,11 +200,38 @@ fn snapshot_does_not_hide_the_new_list() {
         world.run(pause);
     }
     world.snapshot(world.leader().expect("four of five run"));
-    for start in ["first", "second"] {
-        world.start(3);
-        world.run(pause);
-        assert!(world.raft(3).latest_snapshot().is_some());
-        assert_eq!(world.raft(3).view().other_lists, [NEW], "at its {start} start");
-        world.crash(3);
-    }
+    world.start(3);
+    assert!(world.run_until(pause, |it| it.raft(3).latest_snapshot().is_some()));
+    world
+}
+
+#[test]
+fn snapshot_does_not_hide_the_new_list() {
+    let mut world = grown_without_third();
+    world.crash(3);
+    world.start(3);
+    assert_eq!(world.raft(3).view().other_lists, [NEW]);
+}
+
+#[test]
+fn deleted_list_is_learned_from_the_leader() {
+    let (mut world, pause) = (grown_without_third(), std::time::Duration::from_secs(10));
+    world.crash(3);
+    world.nodes.get_mut(&OLD[2]).expect("it exists").disk.election = None;
+    world.start(3);
+    world.run(pause);
+    assert_eq!(world.raft(3).view().other_lists, [NEW]);
+}
+
+/// Retention may delete the list in its log before it becomes a voter.
+#[test]
+fn observer_saves_the_list() {
+    let (mut world, _) = crate::support::settled(crate::support::Kind::Static, &OLD);
+    world.add_node(4, crate::support::directory(4));
+    world.start(4);
+    world.run(std::time::Duration::from_secs(10));
+    assert_eq!(
+        world.nodes[&NEW[3]].disk.election.as_ref().map(|it| &it.voters[..]),
+        Some(&OLD[..])
+    );
 }

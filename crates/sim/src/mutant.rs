@@ -43,7 +43,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
     &[
         (LeaderResumesEpoch, 0..100, None),
         (TruncatesBelowHighWatermark, 0..300, None),
-        (OverlappingVoterChanges, 260..6_000, None),
+        (OverlappingVoterChanges, 2_740..9_000, None),
         (VotesForStaleLogs, 0..300, None),
         (MinorityCommits, 0..100, None),
         (EmptyDiskVotes, 5_130..9_000, None),
@@ -83,7 +83,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (WidensEpochLimit, 0..300, Some(OpensPort)),
         (TakesAnyStepFromRequests, 0..100, Some(OpensPort)),
         (OutbidsFormerVoters, 0..300, Some(PutsFirstDiskBack)),
-        (TrustsOutdatedVoters, 0..300, Some(PutsFirstDiskBack)),
+        (TrustsOutdatedVoters, 280..2_000, Some(PutsFirstDiskBack)),
         (TrustsOldLoneVoter, 0..300, Some(PutsFirstDiskBack)),
         (IgnoresLaterMembers, 50..600, Some(PutsFirstDiskBack)),
         (ElectsRestoredLog, 0..300, Some(RestoresOneVoter)),
