@@ -70,7 +70,7 @@ pub const WILDCARD: &str = "*";
 /// The one name of the cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// `AclOperation.ALL`.
-const OPERATION_ALL: i8 = 2;
+pub(crate) const OPERATION_ALL: i8 = 2;
 pub(crate) const WILDCARD_PRINCIPAL: &str = "User:*";
 
 /// Whether the principal may do this from this address. A deny beats every allow. If the resource has no ACL at all,

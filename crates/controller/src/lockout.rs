@@ -2,7 +2,9 @@
 //! nobody could take it back.
 
 use crate::authorize::resource_type::CLUSTER;
-use crate::authorize::{CLUSTER_NAME, WILDCARD_PRINCIPAL, authorize, permission_type};
+use crate::authorize::{
+    CLUSTER_NAME, OPERATION_ALL, WILDCARD_PRINCIPAL, authorize, permission_type,
+};
 use crate::{
     AuthorizerConfig, ControllerConfig, Operation, Principal, RaftView, RequestContext, Resource,
 };
@@ -11,7 +13,7 @@ use quorate_protocol::ControllerRequest;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// How many addresses of one change are checked. Each check goes through all ACLs of the cluster.
+/// How many addresses of one change are checked. Each check goes through all ACLs of the cluster. A change with more is refused.
 const HOSTS_MAX: usize = 100;
 
 /// How the controllers log in to each other, as this node's configuration has it.
@@ -48,7 +50,7 @@ pub(crate) fn acls_lock_out(
     let mut users = controllers_users(config, raft).into_iter();
     let lost = users.find(|user| is_locked_out(authorizer, raft, user, before, after))?;
     Some(format!(
-        "Controllers call each other as {lost}. This change would deny it, the quorum would stop, and nobody could take the \
+        "Controllers call each other as {lost}. This change may deny it. Then the quorum would stop, and nobody could take the \
          change back. First add {lost} to super.users of all controllers."
     ))
 }
@@ -108,12 +110,19 @@ fn is_locked_out(
         let acls = one.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, principals);
         let acls = acls.filter(|it| may_be_any && it.permission_type == permission);
         let acls = acls.filter(|it| other.acls.get(it.id).is_none());
-        acls.filter_map(|it| first_address(&it.host)).take(HOSTS_MAX).collect()
+        let acls = acls
+            .filter(|it| [OPERATION_ALL, Operation::ClusterAction as i8].contains(&it.operation));
+        acls.filter_map(|it| first_address(&it.host)).take(HOSTS_MAX + 1).collect()
     };
     let denied = only_in(after, before, permission_type::DENY);
     let no_longer_allowed = only_in(before, after, permission_type::ALLOW);
     // A denied network may contain one of these.
     let allowed = only_in(before, &no_acls, permission_type::ALLOW);
+    let has_unchecked_hosts = denied.len().max(no_longer_allowed.len()) > HOSTS_MAX
+        || allowed.len() > HOSTS_MAX && !denied.is_empty();
+    if has_unchecked_hosts {
+        return !authorizer.is_super_user(login);
+    }
     let addresses = addresses.iter().flatten().copied().chain(seen);
     let addresses = addresses.chain(denied).chain(no_longer_allowed).chain(allowed);
     let mut addresses = addresses.chain([IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);

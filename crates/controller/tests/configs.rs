@@ -591,4 +591,6 @@ fn too_many_settings_are_not_checked() {
     let names = Vec::from_iter((0..=10_000).map(|it| format!("k{it}")));
     let changes = Vec::from_iter(names.iter().map(|it| (it.as_str(), SET, Some("1"))));
     assert_eq!(one(&mut Desk::at(30), resource(TOPIC, "foo", &changes)).0, "POLICY_VIOLATION");
+    let both = ["foo", "bar"].map(|it| resource(TOPIC, it, &changes[..6_000]));
+    assert_eq!(alter(&mut Desk::at(30), both.to_vec(), false).0[0].2, "POLICY_VIOLATION");
 }

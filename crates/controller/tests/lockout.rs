@@ -183,6 +183,19 @@ fn network_around_an_allowed_address_is_not_denied() {
     assert_eq!(create(&mut desk, "*", "11.0.0.0/8", CLUSTER_ACTION, DENY).0, "NONE");
 }
 
+#[test]
+fn address_after_many_others_is_not_denied() {
+    let mut desk = with_controller_at("controller-2");
+    for number in 0..150 {
+        let host = format!("{number}.0.0.{}", number.min(1));
+        assert_eq!(create(&mut desk, "controller", &host, CLUSTER_ACTION, ALLOW).0, "NONE");
+    }
+    for network in (1..150).map(|it| format!("{it}.0.0.0/8")) {
+        assert_eq!(create(&mut desk, "*", &network, CLUSTER_ACTION, DENY).0, "POLICY_VIOLATION");
+    }
+    assert_eq!(create(&mut desk, "*", "7.0.0.0/8", DESCRIBE, DENY).0, "NONE");
+}
+
 fn with_controller_at(host: &str) -> Desk {
     let mut desk = desk(None);
     let end_points = vec![ControllerEndpoint { host: host.into(), ..Default::default() }];

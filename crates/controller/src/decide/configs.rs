@@ -166,6 +166,13 @@ impl RequestedChange<'_> {
         stored + sent
     }
 
+    fn len(&self) -> usize {
+        match self {
+            RequestedChange::Incremental(configs) => configs.len(),
+            RequestedChange::Whole(changes) => changes.len(),
+        }
+    }
+
     /// The bytes of the resource's name in the records. The request has the name once, and each record has a copy.
     fn name_bytes(&self, image: &Image, resource: &ConfigResource) -> usize {
         let changes = match self {
@@ -204,11 +211,11 @@ fn alter<'a>(
     let from = if context.forwarded { ChangeOrigin::Broker } else { ChangeOrigin::Client };
     let mut touched = Vec::new();
     let mut bytes = 0;
-    let has_too_many = allowed.iter().any(|it| match it.2 {
-        RequestedChange::Incremental(configs) => configs.len() > MAX_RECORDS_PER_USER_OP,
-        RequestedChange::Whole(_) => false,
-    });
+    // A refused setting costs as much time as one that becomes a record.
+    let (mut refused_settings, mut has_too_many) = (0, false);
     for (named, resource, requested) in allowed {
+        let settings = requested.len();
+        has_too_many |= refused_settings + settings > MAX_RECORDS_PER_USER_OP;
         if has_too_many || draft.len() > limit {
             // All are refused below, so this one is not worth its records.
             responses.push((named, Ok(())));
@@ -240,6 +247,7 @@ fn alter<'a>(
                 touched.push(resource);
             }
         });
+        refused_settings += if outcome.is_err() && !is_too_large { settings } else { 0 };
         responses.push((named, outcome));
     }
     if !draft.image().features.elr_enabled() {
