@@ -155,6 +155,19 @@ pub struct CommittedMark {
     pub acknowledged: BTreeMap<NodeId, Offset>,
     /// This node is the only voter of a dynamic quorum, and the voters have not changed after this point of its log.
     pub alone_since: Option<OffsetAndEpoch>,
+    /// Counts only if the vote files are deleted.
+    pub vote_limits: VoteLimits,
+}
+
+/// The part of `quorate.vote` that no other voter knows. An operator may delete that file, so the committed mark has a copy.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct VoteLimits {
+    /// The log may lack records that this node has acknowledged.
+    pub recovering: bool,
+    /// The log may also lack changes of the voters.
+    pub voters_outdated: bool,
+    /// The current voters of a static quorum, which may differ from the configured ones.
+    pub static_voters: Vec<NodeId>,
 }
 
 impl CommittedMark {

@@ -78,6 +78,8 @@ pub struct Inspection {
     pub acknowledged: BTreeMap<NodeId, Offset>,
     /// Whether `quorate.committed` was written in another directory. The log may lack records that this node has acknowledged.
     pub has_copied_mark: bool,
+    /// What `quorate.committed` knows of `quorate.vote`, if that file is missing.
+    pub lost_vote: quorate_base::VoteLimits,
     /// The segments, the snapshots and the image.
     pub log: LogState,
     /// `bootstrap.checkpoint`.
@@ -162,8 +164,14 @@ impl Inspection {
     /// Whether the node has to catch up before it votes, or will find that out at its next start.
     pub(crate) fn is_recovering(&self) -> bool {
         self.vote.own.as_ref().is_some_and(|vote| vote.recovering)
+            || self.lost_vote.recovering
             || self.has_copied_mark
             || self.has_lost_mark()
+    }
+
+    /// Whether there is neither a vote nor a mark. Then nothing shows that the log is complete, or this node's own.
+    pub(crate) fn has_only_log(&self) -> bool {
+        self.committed.is_none() && self.vote.kafka.is_none() && self.vote.own.is_none()
     }
 
     /// Whether only a snapshot is left of the log. Acknowledged records may have followed it, although the mark shows none.
@@ -180,6 +188,7 @@ impl Inspection {
             self.log.voters.as_ref().is_some_and(|it| !crate::voter_ids(&it.voters).contains(id))
         };
         self.vote.own.as_ref().is_some_and(|it| it.voters_outdated)
+            || self.lost_vote.voters_outdated
             || self.log.end.offset < self.committed_end()
                 && self.known_voters.iter().any(|it| lacks(&it.id))
     }
@@ -228,6 +237,9 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
             inspection.refused_epoch = mark.as_ref().and_then(|mark| mark.refused_epoch);
             inspection.known_voters = mark.iter().flat_map(|mark| mark.voters.clone()).collect();
             inspection.committed = mark.as_ref().map(|mark| mark.end);
+            if let (Some(mark), None) = (&mark, &inspection.vote.own) {
+                inspection.lost_vote = mark.vote_limits.clone();
+            }
             inspection.acknowledged = mark.map(|mark| mark.acknowledged).unwrap_or_default();
         }
         Err(error) => {

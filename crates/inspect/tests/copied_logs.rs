@@ -21,6 +21,16 @@ fn log_with_a_copied_or_deleted_mark_does_not_count_for_a_majority() {
     assert!(may_lose(), "copied");
     std::fs::remove_file(mark.path()).unwrap();
     let vote = ElectionState { epoch: 1, ..ElectionState::default() };
-    VoteStore::new(disk, root, dir).save(&vote, QuorumStateVersion::V1).unwrap();
+    VoteStore::new(disk.clone(), root, dir).save(&vote, QuorumStateVersion::V1).unwrap();
     assert!(may_lose(), "deleted");
+    for file in [root.join("quorate.vote"), dir.join("quorum-state")] {
+        std::fs::remove_file(file).unwrap();
+    }
+    assert!(may_lose(), "the votes too");
+    for recovering in [true, false] {
+        let mut mark = quorate_base::CommittedMark::default();
+        mark.vote_limits.recovering = recovering;
+        CommittedStore::new(disk.clone(), root).save(mark).unwrap();
+        assert_eq!(may_lose(), recovering, "only the votes");
+    }
 }

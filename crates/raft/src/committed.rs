@@ -49,9 +49,12 @@ impl Raft {
         // A majority may have synced records that this disk has not. After a power cut, a mark above the synced end
         // would look like lost records.
         let synced = self.log.persisted();
+        let has_new_limits = self.copy_vote_limits();
         if synced > 0 && self.mark.voters.is_empty() {
             // From now on, an empty log means that the log was deleted, even if nothing is known to be committed yet.
             self.mark.voters = self.known_voter_keys();
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        } else if has_new_limits && !self.mark.voters.is_empty() {
             cx.push(Action::SaveCommitted(self.mark.clone()));
         }
         let Some(offset) = self.high_watermark.map(|it| it.min(synced)).filter(|it| *it > 0) else {
@@ -74,6 +77,22 @@ impl Raft {
         self.mark.voters = self.known_voter_keys();
         self.save_committed_at = cx.now.time + SAVE_INTERVAL;
         cx.push(Action::SaveCommitted(self.mark.clone()));
+    }
+
+    /// Copies into the mark what must survive the deletion of the vote files. Returns whether that has changed.
+    fn copy_vote_limits(&mut self) -> bool {
+        let is_dynamic = self.kraft_version() > 0;
+        let (vote, limits) = (&self.persisted_election, &mut self.mark.vote_limits);
+        // After such a deletion, only the mark has the list.
+        let has_new_list =
+            vote.voters != limits.static_voters && (is_dynamic || !vote.voters.is_empty());
+        if has_new_list {
+            limits.static_voters.clone_from(&vote.voters);
+        }
+        let flags = (vote.recovering, vote.voters_outdated);
+        let has_new_flags = flags != (limits.recovering, limits.voters_outdated);
+        (limits.recovering, limits.voters_outdated) = flags;
+        has_new_list || has_new_flags
     }
 
     /// Called once, at start. If the log has lost committed records, the remaining ones are still protected. The

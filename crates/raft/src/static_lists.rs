@@ -48,7 +48,9 @@ impl StaticLists {
                 lists.put(*offset, ids.clone());
             }
         }
-        let Some(saved) = state.map(|state| &state.voters) else {
+        let copy = recovered.committed.as_ref().map(|mark| &mark.vote_limits.static_voters);
+        let copy = copy.filter(|ids| !ids.is_empty());
+        let Some(saved) = state.map(|state| &state.voters).or(copy) else {
             if lists.by_offset.is_empty() {
                 lists.by_offset.extend(list_before_edit(recovered, config).map(|ids| (None, ids)));
             }
@@ -112,7 +114,7 @@ impl StaticLists {
 }
 
 /// The voters in the committed mark, if the configuration no longer lists one of them. Nothing else shows the former list if the vote
-/// files were deleted, and retention has removed the last LeaderChange record.
+/// files were deleted, an earlier release wrote the mark, and retention has removed the last LeaderChange record.
 fn list_before_edit(recovered: &RecoveredState, config: &Config) -> Option<Vec<NodeId>> {
     let (mark, listed) = (recovered.committed.as_ref()?, config.static_voters.as_ref()?);
     let ids: Vec<NodeId> = mark.acknowledged.keys().copied().collect();

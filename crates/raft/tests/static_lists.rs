@@ -217,7 +217,9 @@ fn snapshot_does_not_hide_the_new_list() {
 fn deleted_list_is_learned_from_the_leader() {
     let (mut world, pause) = (grown_without_third(), std::time::Duration::from_secs(10));
     world.crash(3);
-    world.nodes.get_mut(&OLD[2]).expect("it exists").disk.election = None;
+    let disk = &mut world.nodes.get_mut(&OLD[2]).expect("it exists").disk;
+    disk.election = None;
+    disk.committed.as_mut().expect("it is saved").vote_limits = Default::default();
     world.start(3);
     world.run(pause);
     assert_eq!(world.raft(3).view().other_lists, [NEW]);
@@ -234,4 +236,13 @@ fn observer_saves_the_list() {
         world.nodes[&NEW[3]].disk.election.as_ref().map(|it| &it.voters[..]),
         Some(&OLD[..])
     );
+}
+
+#[test]
+fn list_survives_deleted_votes() {
+    let mut world = grown_without_third();
+    world.crash(3);
+    world.nodes.get_mut(&OLD[2]).expect("it exists").disk.election = None;
+    world.start(3);
+    assert_eq!(world.raft(3).view().other_lists, [NEW]);
 }

@@ -105,6 +105,7 @@ const IN_STORAGE: &[Search<quorate_storage::Mutant>] = {
         (TrustsCopiedLog, 0..300, Some(CopiesOtherLog)),
         (TrustsCopiedMark, 0..300, Some(CopiesOtherLog)),
         (OverlooksRemovedSegments, 0..300, Some(RemovesLog)),
+        (DeletedVotesEndRecovery, 0..300, Some(RemovesLog)),
         (OverlooksRemovedMark, 0..300, Some(RemovesAllLogs)),
     ]
 };

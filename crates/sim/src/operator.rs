@@ -274,6 +274,8 @@ pub struct Operator {
     restored: Option<NodeId>,
     /// The voter whose log was removed, and the end of the committed records that it had.
     removed: Option<(NodeId, Offset)>,
+    /// That voter also loses its vote files, soon after its next start.
+    removes_votes_of: Option<NodeId>,
     /// No voter has a log any more.
     pub has_removed_all_logs: bool,
 }
@@ -298,6 +300,7 @@ impl Operator {
             lost_directory: None,
             restored: None,
             removed: None,
+            removes_votes_of: None,
             has_removed_all_logs: false,
         }
     }
@@ -342,6 +345,7 @@ impl World {
     /// Does the next step of a mistake. Returns when another one follows.
     fn make(&mut self, mistake: Mistake) -> Option<Duration> {
         match mistake {
+            Mistake::RemovesVotes if self.operator.removed.is_some() => self.remove_votes(),
             _ if !self.all_voters_count() => Some(Duration::from_millis(200)),
             Mistake::SwapsAddresses => self.swap_addresses(),
             Mistake::MeetsOtherQuorum => self.meet_other_quorum(),

@@ -10,8 +10,8 @@
 use crate::disk::{Disk, read_text, remove_if_there, replace_file, with_suffix};
 use crate::error::{At, StorageError};
 use crate::node_dir::METADATA_DIR;
-use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, ReplicaKey, Uuid};
-use serde_json::Value;
+use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, ReplicaKey, Uuid, VoteLimits};
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ impl CommittedStore {
 fn committed_text(mark: &CommittedMark, owner: Option<ReplicaKey>) -> String {
     let fields = committed_fields(mark);
     let crc = crc32c::crc32c(fields.as_bytes());
-    // Earlier releases would reject a checksum that covers the next fields. A wrong value in them loses no record.
+    // Earlier releases would reject a checksum that covers the next fields. A wrong value in them alone loses no record.
     let owner = owner.map_or(String::new(), |it| format!(",\"owner\":{}", voter_text(&it)));
     let offsets = mark.acknowledged.iter().map(|(id, offset)| format!("\"{id}\":{offset}"));
     let acknowledged = match offsets.collect::<Vec<_>>().as_slice() {
@@ -96,7 +96,28 @@ fn committed_text(mark: &CommittedMark, owner: Option<ReplicaKey>) -> String {
     let alone = mark.alone_since.map_or(String::new(), |it| {
         format!(",\"aloneSinceOffset\":{},\"aloneSinceEpoch\":{}", it.offset, it.epoch)
     });
-    format!("{{{fields},\"crc\":{crc}{owner}{acknowledged}{alone}}}\n")
+    let limits = limits_text(&mark.vote_limits);
+    format!("{{{fields},\"crc\":{crc}{owner}{acknowledged}{alone}{limits}}}\n")
+}
+
+fn limits_text(limits: &VoteLimits) -> String {
+    if *limits == VoteLimits::default() {
+        return String::new();
+    }
+    let VoteLimits { recovering, voters_outdated, static_voters } = limits;
+    let ids = json!(Vec::from_iter(static_voters.iter().map(|it| it.0)));
+    format!(
+        ",\"recovering\":{recovering},\"votersOutdated\":{voters_outdated},\"staticVoters\":{ids}"
+    )
+}
+
+fn parse_limits(json: &Value) -> VoteLimits {
+    let ids = json["staticVoters"].as_array().into_iter().flatten();
+    VoteLimits {
+        recovering: json["recovering"] == true,
+        voters_outdated: json["votersOutdated"] == true,
+        static_voters: ids.filter_map(|it| it.as_i64()?.try_into().ok()).map(NodeId).collect(),
+    }
 }
 
 fn voter_text(voter: &ReplicaKey) -> String {
@@ -159,6 +180,7 @@ pub fn parse_committed(text: &str) -> Result<CommittedMark, String> {
         alone_since: number("aloneSinceOffset")
             .zip(epoch_of("aloneSinceEpoch"))
             .map(|(offset, epoch)| OffsetAndEpoch { offset, epoch }),
+        vote_limits: parse_limits(&json),
     };
     let crc = crc32c::crc32c(committed_fields(&mark).as_bytes());
     if json.get("crc").and_then(Value::as_u64) != Some(u64::from(crc)) {
@@ -210,6 +232,11 @@ mod tests {
                 end: MARK,
                 held,
                 voters: voters.clone(),
+                vote_limits: VoteLimits {
+                    recovering: held.is_some(),
+                    voters_outdated: held == Some(0),
+                    static_voters: held.iter().flat_map(|_| [NodeId(1), NodeId(20)]).collect(),
+                },
                 refused_recovery,
                 refused_epoch: held.map(|_| 43),
                 last_recovery: held.map(|_| 20_042),

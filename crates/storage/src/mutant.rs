@@ -15,6 +15,8 @@ pub enum Mutant {
     OverlooksRemovedMark,
     /// A log without segments counts as complete, if its snapshot has all that the committed mark shows.
     OverlooksRemovedSegments,
+    /// A voter that loses its vote files forgets that its log may lack records.
+    DeletedVotesEndRecovery,
 }
 
 #[cfg(feature = "mutants")]

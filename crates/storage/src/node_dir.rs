@@ -122,6 +122,12 @@ pub fn open_node_dir(
         Err(error @ StorageError::BadFile { .. }) => (None, Some(error.to_string())),
         Err(error) => return Err(error),
     };
+    if let Some(mark) = mark.as_ref().filter(|_| no_votes || election.recovering)
+        && !mutated!(DeletedVotesEndRecovery)
+    {
+        election.recovering |= mark.vote_limits.recovering;
+        election.voters_outdated |= mark.vote_limits.voters_outdated;
+    }
     // The mark lags. Raft notices the loss by itself only if the mark is past the snapshot.
     let has_lost_segments = match (newest_snapshot, &mark) {
         (Some(id), Some(mark))
@@ -142,6 +148,9 @@ pub fn open_node_dir(
         election.recovering = true;
         election.voters_outdated |= mark.is_none();
         votes.save_own(&election)?;
+        if let Some(mark) = &mut mark {
+            save_with_limits(&committed_store, mark, &election)?;
+        }
     }
     remove_leftovers(disk.as_ref(), &dir)?;
     let (mut log, mut recovery) =
@@ -152,12 +161,12 @@ pub fn open_node_dir(
     log.keep_newest_snapshot_open()?;
     recovery.damaged_mark = damaged_mark;
     recovery.has_lost_segments = has_lost_segments;
-    if let Some(copied) = &mark {
+    if let Some(copied) = &mut mark {
         if committed_store.is_copy()? && !mutated!(TrustsCopiedMark) {
             // The copy is right about what is committed. But this node's former disk may have acknowledged more.
             election.recovering = true;
             votes.save_own(&election)?;
-            committed_store.save(copied.clone())?;
+            save_with_limits(&committed_store, copied, &election)?;
         }
     } else {
         // From now on, a log that a power cut left broken can be distinguished from a damaged one.
@@ -175,7 +184,7 @@ pub fn open_node_dir(
                 mark = Some(first.clone());
             }
         }
-        committed_store.save(first)?;
+        save_with_limits(&committed_store, &mut first, &election)?;
     }
     let reader = log.reader();
     snapshots.remove_below(reader.log_start())?;
@@ -212,6 +221,17 @@ pub fn open_node_dir(
         recovery,
         lock,
     })
+}
+
+/// Saves the mark, with a copy of what must survive the deletion of the vote files.
+fn save_with_limits(
+    store: &CommittedStore,
+    mark: &mut CommittedMark,
+    election: &ElectionState,
+) -> Result<(), StorageError> {
+    mark.vote_limits.recovering = election.recovering;
+    mark.vote_limits.voters_outdated = election.voters_outdated;
+    store.save(mark.clone())
 }
 
 /// The first checks of [`open_node_dir`]: all directories are formatted for this node, and only the metadata directory has a metadata

@@ -33,16 +33,19 @@ fn copy_with_another_nodes_committed_mark_has_to_catch_up() {
     let disk = load_fixture("4.3.0/controller-1");
     let dir = open(&disk, 1).unwrap();
     dir.committed_store.save(dir.log_end).unwrap();
-    let mark = Some(dir.log_end.into());
+    let end = Some(dir.log_end);
     drop(dir);
     disk.remove(Path::new("/__cluster_metadata-0/quorum-state")).unwrap();
     assert!(!open(&disk, 1).unwrap().election.recovering);
     let meta = text(&disk, "/meta.properties");
     write(&disk, "/meta.properties", &meta.replace("node.id=1", "node.id=3"));
-    // A restart changes nothing.
-    for _ in 0..2 {
+    // A restart changes nothing, even without the vote.
+    for deletes_vote in [false, true, false] {
         let dir = open(&disk, 3).unwrap();
-        assert_eq!((dir.election.recovering, &dir.committed), (true, &mark));
+        assert_eq!((dir.election.recovering, dir.committed.map(|it| it.end)), (true, end));
+        if deletes_vote {
+            disk.remove(Path::new("/quorate.vote")).unwrap();
+        }
     }
     let dir = open(&disk, 3).unwrap();
     let caught_up = ElectionState { recovering: false, ..dir.election.clone() };

@@ -250,7 +250,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
     let stay: Vec<NodeId> = match (has_majority, request.endpoints.is_empty(), undoes) {
         // Only addresses change.
         (true, false, _) => old_voters.iter().map(|key| key.id).collect(),
-        (true, true, Some(_)) => here.iter().copied().collect(),
+        (true, true, Some(_)) => here.iter().copied().chain([candidates[target].key.id]).collect(),
         _ => vec![candidates[target].key.id],
     };
     check_is_controller(&candidates[target], kept)?;
@@ -523,6 +523,7 @@ fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
 pub(super) fn is_whole(it: &Candidate) -> bool {
     if it.is_empty()
         || it.had.is_some()
+        || it.inspection.has_only_log()
         || it.inspection.has_lost_segments()
         || it.inspection.log.image.is_none()
         || it.inspection.log_end().offset < it.inspection.committed_end()

@@ -141,6 +141,7 @@ impl World {
             _ => self.remove_log_and_votes(id),
         }
         self.operator.removed = Some((id, had));
+        self.operator.removes_votes_of = self.options.seed.is_multiple_of(4).then_some(id);
         None
     }
 
@@ -235,8 +236,10 @@ impl World {
     }
 
     pub(super) fn remove_votes(&mut self) -> Option<Duration> {
-        let id = self.any_voter();
-        let which = self.operator.prng.below(3);
+        let (id, which) = match self.operator.removed {
+            Some((id, _)) => (id, 2),
+            None => (self.any_voter(), self.operator.prng.below(3)),
+        };
         let files =
             [Path::new(ROOT).join(VOTE), Path::new(ROOT).join(METADATA_DIR).join(QUORUM_STATE)];
         let files = match which {
@@ -345,6 +348,10 @@ impl World {
 
     /// The process of a machine starts. With the awaited voter, an old disk can catch up in part, and then nobody knows it as old.
     pub fn note_start(&mut self, id: NodeId) {
+        if self.operator.removes_votes_of.take_if(|it| *it == id).is_some() {
+            let pause = Duration::from_millis(1 << self.operator.prng.below(10));
+            self.schedule_in(pause, crate::world::SimEvent::Mistake(Mistake::RemovesVotes));
+        }
         if self.operator.awaited.take_if(|it| *it == id).is_some() {
             self.invariants.cluster_mut().harmed();
         }
