@@ -5,6 +5,8 @@ use crate::node::{ClientUnderTest, Cluster};
 use crate::samples::{self, Sample};
 use bytes::Bytes;
 use quorate_base::Prng;
+use quorate_protocol::ControllerRequest;
+use quorate_protocol::header::RequestFrame;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
@@ -85,6 +87,20 @@ pub fn search_at_random(seed: u64, time: Duration) -> Searched {
     run.finish()
 }
 
+/// Each request once for each of its texts, which is filled up with a control character. JSON needs six bytes for one of those.
+pub fn with_control_characters() -> Vec<ControllerRequest> {
+    let decode = |frame: Vec<u8>| {
+        RequestFrame::decode(frame.into()).ok()?.decode_body().ok()?.try_into().ok()
+    };
+    let mut all = Vec::new();
+    for Sample { frame, .. } in samples::all().iter().filter(|it| it.is_newest) {
+        let frames =
+            (PLACES_FROM..frame.len()).flat_map(|at| with_long_text(frame, at, LENGTHS[0], 1));
+        all.extend(frames.filter_map::<ControllerRequest, _>(decode));
+    }
+    all
+}
+
 #[derive(Default)]
 struct Run {
     searched: Searched,
@@ -158,24 +174,20 @@ fn changes(frame: &[u8], at: usize) -> Vec<Vec<u8>> {
             all.push(changed);
         }
     }
-    for length in LENGTHS {
-        // Keep the original text at the start, because prefixes such as "User:" matter.
-        if let Some((text, behind)) = compact_text(frame, at) {
-            let size = varint(length + 1);
-            all.push([&frame[..at], &size, &lengthened(text, length), behind].concat());
-        }
-        if let Some((text, behind)) = plain_text(frame, at) {
-            let size = (length as u16).to_be_bytes();
-            all.push([&frame[..at], &size, &lengthened(text, length), behind].concat());
-        }
-    }
+    all.extend(LENGTHS.into_iter().flat_map(|length| with_long_text(frame, at, length, b'x')));
     all
 }
 
-fn lengthened(text: &[u8], length: usize) -> Vec<u8> {
-    let mut text = text.to_vec();
-    text.resize(length, b'x');
-    text
+/// Copies of the frame in which the string that may start here is filled up. Its start stays, because prefixes such as "User:" matter.
+fn with_long_text(frame: &[u8], at: usize, length: usize, filler: u8) -> Vec<Vec<u8>> {
+    let lengthened = |size: &[u8], (text, behind): (&[u8], &[u8])| {
+        let mut text = text.to_vec();
+        text.resize(length, filler);
+        [&frame[..at], size, &text, behind].concat()
+    };
+    let compact = compact_text(frame, at).map(|it| lengthened(&varint(length + 1), it));
+    let plain = plain_text(frame, at).map(|it| lengthened(&(length as u16).to_be_bytes(), it));
+    compact.into_iter().chain(plain).collect()
 }
 
 /// The string that may start at this position with a varint length, and the bytes after it. The string may be null or

@@ -3,7 +3,8 @@
 //! `QUORATE_FUZZ_SECONDS=600 cargo test -p quorate-fuzz --test boundaries` continues for that long and changes several
 //! positions at once. `QUORATE_FUZZ_SEED` selects other changes.
 
-use quorate_fuzz::boundaries::{Searched, search, search_at_random};
+use quorate_fuzz::boundaries::{Searched, search, search_at_random, with_control_characters};
+use quorate_server::audit::request_summary::{TEXT_BYTES_MAX, asked};
 use std::time::Duration;
 
 fn number(name: &str) -> Option<u64> {
@@ -35,5 +36,16 @@ fn no_boundary_value_in_any_request_harms_a_controller() {
     if let Some(seconds) = number("QUORATE_FUZZ_SECONDS") {
         let seed = number("QUORATE_FUZZ_SEED").unwrap_or(0);
         assert_nothing_found(&search_at_random(seed, Duration::from_secs(seconds)));
+    }
+}
+
+/// A socket thread makes the summary, before the request is authorized.
+#[test]
+fn no_text_escapes_the_limit_of_the_audit() {
+    let requests = with_control_characters();
+    assert!(requests.len() > 50, "{}", requests.len());
+    for request in requests {
+        let summary = asked(&request).what().to_string();
+        assert!(summary.len() < TEXT_BYTES_MAX + 4096, "{summary:.200}");
     }
 }

@@ -279,7 +279,12 @@ pub(crate) fn heartbeat(
         return refuse(error);
     }
     // They are written to the log, and may differ in each heartbeat.
-    if request.cordoned_log_dirs.as_ref().is_some_and(|it| it.len() > DIRECTORIES_MAX) {
+    if request
+        .cordoned_log_dirs
+        .iter()
+        .chain([&request.offline_log_dirs])
+        .any(|it| it.len() > DIRECTORIES_MAX)
+    {
         return refuse(ErrorCode::InvalidRequest);
     }
     env.heartbeats.contact(id, epoch, env.now.time);

@@ -340,6 +340,7 @@ impl Reader {
         mut field: impl FnMut(&mut Reader, u32) -> Result<bool, WireError>,
     ) -> Result<(), WireError> {
         let count = self.uvarint()?;
+        let mut highest = None;
         for _ in 0..count {
             let tag = self.uvarint()?;
             let size = self.uvarint()? as usize;
@@ -349,6 +350,9 @@ impl Reader {
             }
             let outer = std::mem::replace(&mut self.end, self.at + size);
             if field(self, tag)? {
+                // Kafka accepts any number of repeated tags.
+                self.count_elements(usize::from(Some(tag) <= highest))?;
+                highest = highest.max(Some(tag));
                 match self.remaining() {
                     0 => {}
                     left => return Err(WireError::TagNotDrained(left)),

@@ -196,3 +196,12 @@ fn tags_at_a_version_without_them_are_an_error() {
     assert_eq!(encode_to_bytes(&request, 0), Err(WireError::TagConflict { tag: 4 }));
     assert!(encode_to_bytes(&request, 1).is_ok());
 }
+
+#[test]
+fn repeated_tags_count_as_elements() {
+    for (count, expected) in [(1, None), (2, Some(WireError::TooManyElements))] {
+        let bytes = [vec![0; 20], vec![count], [1, 4, 0, 0, 0, 9].repeat(count.into())].concat();
+        let mut reader = Reader::new(bytes.into()).with_elements_at_most(0);
+        assert_eq!(PartitionChangeRecord::read(&mut reader, 0).err(), expected);
+    }
+}

@@ -16,7 +16,7 @@ pub mod line;
 mod outcome;
 mod rate_limiter;
 pub mod reading;
-mod request_summary;
+pub mod request_summary;
 #[cfg(test)]
 mod tests;
 mod writer;

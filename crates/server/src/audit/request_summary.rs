@@ -9,6 +9,10 @@ use std::cell::Cell;
 
 /// A line lists at most this many elements. The metadata log has everything that a request changed.
 const ELEMENTS_MAX: usize = 200;
+/// The room for names and values, as JSON. Any client can send them, and a socket thread copies them.
+pub const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// Each later text still gets this room, so the name of a topic always fits.
+const SHORT_TEXT_BYTES: usize = 256;
 
 /// How the audit treats a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,6 +63,7 @@ impl RequestSummary {
 struct Few {
     room: Cell<usize>,
     more: Cell<usize>,
+    bytes: Cell<usize>,
 }
 
 impl Few {
@@ -75,6 +80,25 @@ impl Few {
         })
     }
 
+    /// As much of the text as there is room for.
+    fn text(&self, text: &str) -> String {
+        let (room, mut used) = (self.bytes.get().max(SHORT_TEXT_BYTES), 0);
+        let end = text.find(|it: char| {
+            used += if it.is_ascii_control() { "\\u0000".len() } else { it.len_utf8() };
+            used > room
+        });
+        self.bytes.set(self.bytes.get().saturating_sub(used));
+        end.map_or_else(|| text.to_owned(), |end| format!("{}...", &text[..end]))
+    }
+
+    fn optional(&self, text: Option<&KStr>) -> Option<String> {
+        text.map(|it| self.text(it))
+    }
+
+    fn endpoint(&self, name: &str, host: &str, port: u16) -> String {
+        format!("{}://{}:{port}", self.text(name), self.text(host))
+    }
+
     fn numbers(&self, list: &[i32]) -> Value {
         self.of(list).copied().collect()
     }
@@ -84,7 +108,11 @@ impl Few {
 pub fn asked(request: &ControllerRequest) -> RequestSummary {
     use ControllerRequest as R;
     let mut has_secret = false;
-    let few = &Few { room: Cell::new(ELEMENTS_MAX), more: Cell::new(0) };
+    let few = &Few {
+        room: Cell::new(ELEMENTS_MAX),
+        more: Cell::new(0),
+        bytes: Cell::new(TEXT_BYTES_MAX),
+    };
     let what = match request {
         R::CreateTopics(it) => create_topics(it, few, &mut has_secret),
         R::DeleteTopics(it) => delete_topics(it, few),
@@ -106,23 +134,23 @@ pub fn asked(request: &ControllerRequest) -> RequestSummary {
             "brokerId": it.broker_id,
             "incarnationId": it.incarnation_id.to_string(),
             "previousBrokerEpoch": it.previous_broker_epoch,
-            "rack": text(it.rack.as_ref()),
+            "rack": few.optional(it.rack.as_ref()),
             "listeners": few.of(&it.listeners)
-                .map(|it| endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
+                .map(|it| few.endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
         }),
         R::UnregisterBroker(it) => json!({ "brokerId": it.broker_id }),
         R::ControllerRegistration(it) => json!({
             "controllerId": it.controller_id,
             "incarnationId": it.incarnation_id.to_string(),
             "listeners": few.of(&it.listeners)
-                .map(|it| endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
+                .map(|it| few.endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
         }),
         R::UnregisterController(it) => json!({ "controllerId": it.controller_id }),
         R::AddRaftVoter(it) => json!({
             "voterId": it.voter_id,
             "voterDirectoryId": it.voter_directory_id.to_string(),
             "listeners": few.of(&it.listeners)
-                .map(|it| endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
+                .map(|it| few.endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
         }),
         R::RemoveRaftVoter(it) => json!({
             "voterId": it.voter_id,
@@ -132,7 +160,7 @@ pub fn asked(request: &ControllerRequest) -> RequestSummary {
             "voterId": it.voter_id,
             "voterDirectoryId": it.voter_directory_id.to_string(),
             "listeners": few.of(&it.listeners)
-                .map(|it| endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
+                .map(|it| few.endpoint(&it.name, &it.host, it.port)).collect::<Vec<_>>(),
         }),
         R::TransferLeadership(it) => json!({ "successorId": it.successor_id }),
         R::AlterPartition(it) => alter_partition(it, few),
@@ -154,21 +182,19 @@ pub fn asked(request: &ControllerRequest) -> RequestSummary {
     RequestSummary { what: what.to_string(), has_secret: has_secret || more > 0, more }
 }
 
-fn text(value: Option<&KStr>) -> Option<&str> {
-    value.map(|it| &**it)
-}
-
-fn endpoint(name: &str, host: &str, port: u16) -> String {
-    format!("{name}://{host}:{port}")
-}
-
-fn config_value(resource: i8, name: &str, value: Option<&KStr>, has_secret: &mut bool) -> Value {
+fn config_value(
+    few: &Few,
+    resource: i8,
+    name: &str,
+    value: Option<&KStr>,
+    has_secret: &mut bool,
+) -> Value {
     match value {
         Some(_) if names::is_secret_config(resource, name) => {
             *has_secret = true;
             json!(names::HIDDEN)
         }
-        value => json!(text(value)),
+        value => json!(few.optional(value)),
     }
 }
 
@@ -177,10 +203,10 @@ fn create_topics(request: &CreateTopicsRequest, few: &Few, has_secret: &mut bool
     let mut topics = Vec::new();
     for topic in few.of(&request.topics) {
         let configs = few.of(&topic.configs).map(|it| {
-            (it.name.to_string(), config_value(TOPIC, &it.name, it.value.as_ref(), has_secret))
+            (few.text(&it.name), config_value(few, TOPIC, &it.name, it.value.as_ref(), has_secret))
         });
         let mut shown = json!({
-            "name": &*topic.name,
+            "name": few.text(&topic.name),
             "numPartitions": topic.num_partitions,
             "replicationFactor": topic.replication_factor,
             "configs": configs.collect::<serde_json::Map<_, _>>(),
@@ -198,10 +224,10 @@ fn create_topics(request: &CreateTopicsRequest, few: &Few, has_secret: &mut bool
 
 fn delete_topics(request: &DeleteTopicsRequest, few: &Few) -> Value {
     let by_state = few.of(&request.topics).map(|it| match &it.name {
-        Some(name) => json!({ "name": &**name }),
+        Some(name) => json!({ "name": few.text(name) }),
         None => json!({ "topicId": it.topic_id.to_string() }),
     });
-    let by_name = few.of(&request.topic_names).map(|name| json!({ "name": &**name }));
+    let by_name = few.of(&request.topic_names).map(|name| json!({ "name": few.text(name) }));
     json!({ "topics": by_state.chain(by_name).collect::<Vec<_>>() })
 }
 
@@ -210,7 +236,7 @@ fn create_partitions(request: &CreatePartitionsRequest, few: &Few) -> Value {
         let assignments = it.assignments.as_ref();
         let assignments = assignments
             .map(|all| few.of(all).map(|it| few.numbers(&it.broker_ids)).collect::<Vec<_>>());
-        json!({ "name": &*it.name, "count": it.count, "assignments": assignments })
+        json!({ "name": few.text(&it.name), "count": it.count, "assignments": assignments })
     });
     json!({ "topics": topics.collect::<Vec<_>>(), "validateOnly": request.validate_only })
 }
@@ -220,10 +246,10 @@ fn alter_configs(request: &AlterConfigsRequest, few: &Few, has_secret: &mut bool
     for resource in few.of(&request.resources) {
         let kind = resource.resource_type;
         let configs = few.of(&resource.configs).map(|it| {
-            (it.name.to_string(), config_value(kind, &it.name, it.value.as_ref(), has_secret))
+            (few.text(&it.name), config_value(few, kind, &it.name, it.value.as_ref(), has_secret))
         });
         resources.push(json!({
-            "resource": config_resource(kind, &resource.resource_name),
+            "resource": config_resource(kind, &few.text(&resource.resource_name)),
             "configs": configs.collect::<serde_json::Map<_, _>>(),
         }));
     }
@@ -240,13 +266,13 @@ fn incremental_alter_configs(
         let kind = resource.resource_type;
         let configs = few.of(&resource.configs).map(|it| {
             json!({
-                "name": &*it.name,
+                "name": few.text(&it.name),
                 "operation": names::config_operation(it.config_operation),
-                "value": config_value(kind, &it.name, it.value.as_ref(), has_secret),
+                "value": config_value(few, kind, &it.name, it.value.as_ref(), has_secret),
             })
         });
         resources.push(json!({
-            "resource": config_resource(kind, &resource.resource_name),
+            "resource": config_resource(kind, &few.text(&resource.resource_name)),
             "configs": configs.collect::<Vec<_>>(),
         }));
     }
@@ -261,10 +287,10 @@ pub(super) fn config_resource(kind: i8, name: &str) -> String {
 fn create_acls(request: &CreateAclsRequest, few: &Few) -> Value {
     let creations = few.of(&request.creations).map(|it| {
         json!({
-            "resource": format!("{}:{}", names::acl_resource(it.resource_type), it.resource_name),
+            "resource": format!("{}:{}", names::acl_resource(it.resource_type), few.text(&it.resource_name)),
             "patternType": names::acl_pattern(it.resource_pattern_type),
-            "principal": &*it.principal,
-            "host": &*it.host,
+            "principal": few.text(&it.principal),
+            "host": few.text(&it.host),
             "operation": names::acl_operation(it.operation),
             "permission": names::acl_permission(it.permission_type),
         })
@@ -276,10 +302,10 @@ fn delete_acls(request: &DeleteAclsRequest, few: &Few) -> Value {
     let filters = few.of(&request.filters).map(|it| {
         json!({
             "resourceType": names::acl_resource(it.resource_type_filter),
-            "resourceName": text(it.resource_name_filter.as_ref()),
+            "resourceName": few.optional(it.resource_name_filter.as_ref()),
             "patternType": names::acl_pattern(it.pattern_type_filter),
-            "principal": text(it.principal_filter.as_ref()),
-            "host": text(it.host_filter.as_ref()),
+            "principal": few.optional(it.principal_filter.as_ref()),
+            "host": few.optional(it.host_filter.as_ref()),
             "operation": names::acl_operation(it.operation),
             "permission": names::acl_permission(it.permission_type),
         })
@@ -289,11 +315,12 @@ fn delete_acls(request: &DeleteAclsRequest, few: &Few) -> Value {
 
 fn create_token(request: &CreateDelegationTokenRequest, few: &Few) -> Value {
     let owner = request.owner_principal_name.as_ref().filter(|name| !name.is_empty());
-    let kind = text(request.owner_principal_type.as_ref()).unwrap_or("User");
+    let kind = few.text(request.owner_principal_type.as_deref().unwrap_or("User"));
     let renewers = few.of(&request.renewers);
-    let renewers = renewers.map(|it| format!("{}:{}", it.principal_type, it.principal_name));
+    let renewers = renewers
+        .map(|it| format!("{}:{}", few.text(&it.principal_type), few.text(&it.principal_name)));
     json!({
-        "owner": owner.map(|name| format!("{kind}:{name}")),
+        "owner": owner.map(|name| format!("{kind}:{}", few.text(name))),
         "renewers": renewers.collect::<Vec<_>>(),
         "maxLifetimeMs": request.max_lifetime_ms,
     })
@@ -303,7 +330,7 @@ fn elect_leaders(request: &ElectLeadersRequest, few: &Few) -> Value {
     let topics = request.topic_partitions.as_ref();
     let topics = topics.map(|all| {
         few.of(all)
-            .map(|it| (it.topic.to_string(), few.numbers(&it.partitions)))
+            .map(|it| (few.text(&it.topic), few.numbers(&it.partitions)))
             .collect::<serde_json::Map<_, _>>()
     });
     json!({ "electionType": names::election_type(request.election_type), "partitions": topics })
@@ -313,7 +340,7 @@ fn reassignments(request: &AlterPartitionReassignmentsRequest, few: &Few) -> Val
     let partitions = few.of(&request.topics).flat_map(|topic| {
         few.of(&topic.partitions).map(move |it| {
             let replicas = it.replicas.as_deref().map(|all| few.numbers(all));
-            (format!("{}-{}", topic.name, it.partition_index), json!(replicas))
+            (format!("{}-{}", few.text(&topic.name), it.partition_index), json!(replicas))
         })
     });
     json!({
@@ -325,11 +352,11 @@ fn reassignments(request: &AlterPartitionReassignmentsRequest, few: &Few) -> Val
 fn client_quotas(request: &AlterClientQuotasRequest, few: &Few) -> Value {
     let entries = few.of(&request.entries).map(|entry| {
         let parts = few.of(&entry.entity);
-        let parts = parts.map(|it| (&*it.entity_type, text(it.entity_name.as_ref())));
+        let parts = Vec::from_iter(parts.map(|it| (few.text(&it.entity_type), few.optional(it.entity_name.as_ref()))));
         let ops = few.of(&entry.ops);
-        let ops = ops.map(|it| (it.key.to_string(), json!((!it.remove).then_some(it.value))));
+        let ops = ops.map(|it| (few.text(&it.key), json!((!it.remove).then_some(it.value))));
         json!({
-            "entity": quota_entity(parts),
+            "entity": quota_entity(parts.iter().map(|(kind, name)| (kind.as_str(), name.as_deref()))),
             "limits": ops.collect::<serde_json::Map<_, _>>(),
         })
     });
@@ -342,11 +369,11 @@ fn scram_credentials(request: &AlterUserScramCredentialsRequest, few: &Few) -> V
     let upsertions = few.of(&request.upsertions);
     json!({
         "deletions": deletions
-            .map(|it| json!({ "user": &*it.name, "mechanism": mechanism(it.mechanism) }))
+            .map(|it| json!({ "user": few.text(&it.name), "mechanism": mechanism(it.mechanism) }))
             .collect::<Vec<_>>(),
         "upsertions": upsertions
             .map(|it| json!({
-                "user": &*it.name,
+                "user": few.text(&it.name),
                 "mechanism": mechanism(it.mechanism),
                 "iterations": it.iterations,
             }))
@@ -357,7 +384,7 @@ fn scram_credentials(request: &AlterUserScramCredentialsRequest, few: &Few) -> V
 fn update_features(request: &UpdateFeaturesRequest, few: &Few) -> Value {
     let updates = few.of(&request.feature_updates).map(|it| {
         json!({
-            "feature": &*it.feature,
+            "feature": few.text(&it.feature),
             "maxVersionLevel": it.max_version_level,
             "upgradeType": names::upgrade_type(it.upgrade_type),
         })
