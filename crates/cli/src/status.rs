@@ -181,7 +181,10 @@ fn what_is_missing(observed: &ObservedQuorum, id: NodeId, program: Program) -> O
         };
         return Some(format!("node {id} is not run by {}: {found}", program.name()));
     }
-    (!observed.is_caught_up(replica)).then(|| format!("node {id} has not caught up"))
+    if !observed.is_caught_up(replica) {
+        return Some(format!("node {id} has not caught up"));
+    }
+    observed.missing_vote(id).filter(|_| is_voter)
 }
 
 /// The newest metadata.version that a node supports identifies its release.

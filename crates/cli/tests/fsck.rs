@@ -16,6 +16,7 @@ fn directory(temp: &TempDir) -> PathBuf {
 fn fsck_ends_with_0_for_warnings_and_with_1_for_problems() {
     let temp = TempDir::new().expect("a temporary folder");
     let root = directory(&temp);
+    fs::remove_file(root.join("__cluster_metadata-0/quorum-state")).expect("can be removed");
     let path = root.to_str().expect("text");
     let clean = quorate(&["fsck", path]);
     clean.assert_out(0, "warning [no-quorum-state]");

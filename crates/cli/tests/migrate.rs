@@ -96,3 +96,15 @@ fn new_controller_may_not_have_a_brokers_id() {
         assert_eq!(answer.out.contains(&refusal), is_refused, "{answer:?}");
     }
 }
+
+#[test]
+fn plan_refuses_a_copy_of_the_directory() {
+    let (node, _server, bootstrap) = lone();
+    let (file, copy) = (node.file(), node.dir().with_extension("copy"));
+    std::fs::create_dir_all(copy.join("__cluster_metadata-0")).unwrap();
+    std::fs::copy(node.dir().join("meta.properties"), copy.join("meta.properties")).unwrap();
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, format!("{text}log.dirs={}\n", copy.display())).unwrap();
+    let plan = ["migrate", "plan", "--to-kafka", "--accept-outage", "-b", &bootstrap, "-c", &file];
+    quorate(&plan).assert_out(3, "no process has locked");
+}

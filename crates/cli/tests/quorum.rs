@@ -400,6 +400,11 @@ fn controller_is_not_stopped_if_it_would_refuse_its_directories() {
         answer.exit_code != 0 && format!("{answer:?}").contains("is not formatted"),
         "{answer:?}"
     );
+    let copy = dir.with_extension("copy");
+    std::fs::create_dir(&copy).unwrap();
+    std::fs::copy(dir.join("meta.properties"), copy.join("meta.properties")).unwrap();
+    std::fs::write(&file, format!("{text}\nlog.dirs={}", copy.display())).unwrap();
+    ask().assert_out(3, "does not use it");
 }
 
 /// Kafka's broker exits when a controller with its id leads. An observer stands for the broker, because both only fetch.

@@ -3,7 +3,7 @@
 use nix::unistd::{AccessFlags, access};
 use quorate_config::ServerConfig;
 use quorate_ops::migration::{Directory, DirectoryIdentity};
-use quorate_storage::{DiskSpace, FileDisk, METADATA_DIR, MetaProperties};
+use quorate_storage::{DiskSpace, FileDisk, LOCK, METADATA_DIR, MetaProperties, lock_holder};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -28,6 +28,7 @@ fn look_at(dir: &Path) -> Directory {
         identity: identity.map_err(|error| error.to_string()),
         log_bytes: log.is_dir().then(|| bytes_in(&log)),
         free_bytes: DiskSpace::of(dir).ok().map(|it| it.free_bytes),
+        is_unused: matches!(lock_holder(&dir.join(LOCK)), Ok(None)),
     }
 }
 

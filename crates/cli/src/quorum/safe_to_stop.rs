@@ -12,8 +12,8 @@ use quorate_controller::ControllerConfig;
 use quorate_ops::stop_node::{brokers_min_insync_replicas, may_stop_broker, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
 use quorate_storage::{
-    FileDisk, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
-    read_properties,
+    FileDisk, LOCK, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
+    lock_holder, read_properties,
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -92,7 +92,13 @@ impl NextStart {
                 voter.key.directory_id.is_some_and(|known| Some(known) != it.directory_id);
             it.node_id == id && (it.cluster_id != observed.cluster_id || is_other_disk)
         };
+        let is_unused = self.meta.iter().flatten().any(|it| it.node_id == id)
+            && matches!(lock_holder(&self.config.metadata_dir.join(LOCK)), Ok(None));
         match self.meta.iter().flatten().find(is_other) {
+            None if is_unused && observed.info(id).is_some() => Err(format!(
+                "{file} names {dir}, but the running node {id} does not use it, or its {LOCK} was deleted. A copy lacks all later changes. To move the \
+                 directory, ask without --config, stop the node, and only then copy it"
+            )),
             None => refused_directories(&self.config).map_or(Ok(()), |why| {
                 Err(format!("with {file}, node {id} would not start: {why}"))
             }),

@@ -22,5 +22,7 @@ pub fn voter(temp: &TempDir, name: &str, (id, letter): (i32, char)) -> PathBuf {
         let to = if name == "bootstrap.checkpoint" { &root } else { &dir };
         fs::write(to.join(name), fs::read(&from).expect("readable")).expect("can be written");
     }
+    let vote = format!("../inspect/tests/fixtures/4.3.0-3controllers-killed9/c{id}/quorum-state");
+    fs::copy(here.join(vote), dir.join("quorum-state")).expect("can be copied");
     root
 }

@@ -24,6 +24,8 @@ pub struct Directory {
     pub log_bytes: Option<u64>,
     /// Free space on its disk, if that is known.
     pub free_bytes: Option<u64>,
+    /// No process holds its lock.
+    pub is_unused: bool,
 }
 
 /// The owner of a directory.
@@ -79,6 +81,15 @@ pub(super) fn check(
     }
     let has_log =
         file.directories.get(&config.metadata_dir).is_some_and(|it| it.log_bytes.is_some());
+    let is_unused = file.directories.get(&config.metadata_dir).is_some_and(|it| it.is_unused);
+    if is_voter && has_log && is_unused && observed.info(id).is_some() {
+        let dir = config.metadata_dir.display();
+        let text = format!(
+            "node {id} runs, but no process has locked {dir}. If that is a copy, it lacks all later changes: name the running \
+             node's directory"
+        );
+        findings.add(Refusal, subject, text);
+    }
     if is_voter && !has_log {
         findings.add(
             Refusal,

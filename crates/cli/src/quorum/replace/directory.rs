@@ -50,6 +50,14 @@ impl Directories {
         }
         let meta = load(&metadata)?;
         let has_log = metadata.join(METADATA_DIR).is_dir();
+        if !has_log && let Ok(target) = metadata.join(METADATA_DIR).read_link() {
+            return Err(refused(format!(
+                "{} is a link to {}, which is missing. Mount that disk. If it is lost, move {} away, and run this again",
+                metadata.join(METADATA_DIR).display(),
+                target.display(),
+                metadata.display()
+            )));
+        }
         let log = has_log.then(|| inspect(&InspectOptions::of(&metadata)));
         let holder = lock_holder(&metadata.join(LOCK)).unwrap_or_default();
         Ok(Directories { metadata, meta, log, holder })
