@@ -82,6 +82,8 @@ pub(crate) const HEADER_ELEMENTS_MAX: usize = 100;
 fn elements_max(api: ApiKey) -> usize {
     match api {
         ApiKey::AlterPartition | ApiKey::AssignReplicasToDirs => 4_000_000,
+        // These need no login, and have no arrays.
+        ApiKey::ApiVersions | ApiKey::SaslAuthenticate => HEADER_ELEMENTS_MAX,
         _ => 250_000,
     }
 }

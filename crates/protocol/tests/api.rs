@@ -207,3 +207,15 @@ fn the_elements_of_a_request_are_counted_over_all_its_arrays() {
     assert_eq!(ask(10, 24_999), Ok(()));
     assert_eq!(ask(10, 25_000), Err(WireError::TooManyElements));
 }
+
+#[test]
+fn request_before_the_login_has_few_tags() {
+    for (count, is_accepted) in [(100, true), (101, false)] {
+        let mut request = ApiVersionsRequest::default();
+        for tag in 0..count {
+            request.unknown_tags.insert(tag, Default::default());
+        }
+        let frame = quorate_protocol::header::encode_request(&request.into(), 3, 0, None).unwrap();
+        assert_eq!(RequestFrame::decode(frame).unwrap().decode_body().is_ok(), is_accepted);
+    }
+}
