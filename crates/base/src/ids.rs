@@ -155,6 +155,8 @@ pub struct CommittedMark {
     pub acknowledged: BTreeMap<NodeId, Offset>,
     /// This node is the only voter of a dynamic quorum, and the voters have not changed after this point of its log.
     pub alone_since: Option<OffsetAndEpoch>,
+    /// The last epoch in the log when Quorate took it over from Kafka.
+    pub taken_over_in: Option<Epoch>,
     /// Counts only if the vote files are deleted.
     pub vote_limits: VoteLimits,
 }

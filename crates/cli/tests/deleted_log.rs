@@ -49,6 +49,9 @@ fn delete_and_start_again(deleted: &str) {
     let (exit_code, output) = server.into_inner().end();
     assert_eq!(exit_code, Some(1), "{output}");
     assert!(output.contains("was deleted, renamed or replaced"), "{output}");
+    for name in ["quorate.committed", "quorate.vote"] {
+        assert!(node.dir().join(name).exists(), "{name}: {output}");
+    }
     let server = node.start();
     assert!(server.ready.contains("role leader"), "{}", server.ready);
     let records = fs::read(log.join("00000000000000000000.log")).expect("written again");
@@ -278,4 +281,21 @@ fn deleted_vote_files_are_written_again() {
         std::fs::remove_file(&path).unwrap();
         assert_eq!(wait_for(name, || std::fs::read(&path).ok()), before);
     }
+}
+
+#[test]
+fn replacement_names_a_link_to_a_lost_disk() {
+    let (leader, node) = (crate::support::running::alone(&[]), Node::dynamic(2));
+    fs::create_dir_all(node.dir()).unwrap();
+    std::os::unix::fs::symlink("lost", node.dir().join("__cluster_metadata-0")).unwrap();
+    let answer = quorate(&[
+        "quorum",
+        "-b",
+        &leader.address,
+        "replace-controller",
+        "-c",
+        &node.file(),
+        "--dry-run",
+    ]);
+    assert!(answer.err.contains("is a link to lost"), "{answer:?}");
 }

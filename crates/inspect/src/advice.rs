@@ -89,7 +89,7 @@ impl Kind {
             Kind::NoDirectoryId => (Warning, "no-directory-id",
                 "meta.properties has no directory.id".into(),
                 "it was formatted by a Kafka before 3.7; a voter of a dynamic quorum needs the id",
-                NEXT_START),
+                "if the line was deleted, put it back; otherwise the next start draws an id"),
             Kind::ReservedDirectoryId { id } => (Problem, "reserved-directory-id",
                 format!("directory.id {id} is one that Kafka keeps for itself"),
                 "such ids stand for \"unknown\", \"lost\" and the like, so the directory has no identity",
@@ -431,7 +431,8 @@ impl Kind {
                 format!("it says epoch {epoch}, the log has records of epoch {log}"),
                 "the file is older than the log: restored from a copy, or put back after a script deleted it. The vote \
                  in the log's epoch is forgotten",
-                "remove the file if it was restored; the node then starts in the log's epoch. Start it when the others have a leader"),
+                "if older files were copied over a recovered or restored directory, move it away, and copy them to an empty one. \
+                 Otherwise remove the file; the node then starts in the log's epoch. Start it when the others have a leader"),
             Kind::VoteForStranger { voted, voters } => (Warning, "vote-for-a-stranger",
                 format!("the vote is for {voted}, the voters are {}", ids(voters)),
                 "the candidate is not a voter in what this node has of the log; normal only while voters change",

@@ -229,7 +229,11 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
         return inspection;
     };
     inspection.vote = vote::read(&root, inspection.metadata_dir.as_deref(), &mut findings);
-    let committed = CommittedStore::new(Arc::new(FileDisk), &root);
+    let mut committed = CommittedStore::new(Arc::new(FileDisk), &root);
+    if let Some((own, meta)) = inspection.replica().zip(inspection.meta()) {
+        committed = committed.of_replica(own).of_cluster(&meta.cluster_id);
+        inspection.has_copied_mark = committed.is_copy().unwrap_or(false);
+    }
     match committed.load() {
         Ok(mark) => {
             inspection.refused_recovery = mark.as_ref().and_then(|mark| mark.refused_recovery);
@@ -243,12 +247,13 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
             inspection.acknowledged = mark.map(|mark| mark.acknowledged).unwrap_or_default();
         }
         Err(error) => {
-            let kind = Kind::BadCommitted { why: error.to_string() };
+            let kind = match error {
+                StorageError::Io { source, .. } => Kind::Unreadable { why: source.to_string() },
+                error => Kind::BadCommitted { why: error.to_string() },
+            };
             findings.push(Finding { place: Location::of(committed.path()), kind });
         }
     }
-    let is_copy = |own| committed.of_replica(own).is_copy().unwrap_or(false);
-    inspection.has_copied_mark = inspection.replica().is_some_and(is_copy);
     let unfinished = crate::recover::unfinished(&root);
     if unfinished.is_dir() {
         findings
@@ -339,8 +344,12 @@ fn read_root(
     if let Some(kind) = DiskSpace::of(&path).ok().and_then(|it| disk_full(it.free_bytes)) {
         note(Location::of(&path), kind);
     }
-    if let Ok(Some(holder)) = lock_holder(&path.join(LOCK)) {
-        note(Location::of(path.join(LOCK)), Kind::InUse { holder });
+    match lock_holder(&path.join(LOCK)) {
+        Ok(None) => {}
+        Ok(Some(holder)) => note(Location::of(path.join(LOCK)), Kind::InUse { holder }),
+        Err(error) => {
+            note(Location::of(path.join(LOCK)), Kind::Unreadable { why: error.to_string() })
+        }
     }
     for entry in entries.iter().filter(|entry| entry.name.ends_with(".tmp")) {
         note(Location::of(path.join(&entry.name)), Kind::LeftOver);

@@ -8,7 +8,7 @@ use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};
 use quorate_metadata::{Image, Replayer, load_values};
 use quorate_protocol::batch::{Batch, BatchErrorKind};
 use quorate_protocol::control::{ControlRecord, Voter, control_records};
-use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, EpochStart};
+use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, EpochStart, FileDisk, has_kafka_run};
 use std::path::PathBuf;
 
 /// The state of a segment.
@@ -239,7 +239,11 @@ impl Scan<'_> {
                     let followed_by = reader.find_batch_behind(due).ok().flatten();
                     let cut = unwritten || matches!(cause, BatchErrorKind::Truncated { .. });
                     // The same rule as at a node's start: `quorate_storage::open_log`.
+                    let is_mark_old = path
+                        .parent()
+                        .is_some_and(|it| has_kafka_run(&FileDisk, it).unwrap_or(false));
                     let torn = match self.committed {
+                        Some(_) if is_mark_old && followed_by.is_some() => false,
                         Some(mark) => due >= mark.offset,
                         None => followed_by.is_none() && cut,
                     };

@@ -3,6 +3,7 @@
 use crate::golden::Golden;
 use quorate_base::{Attempt, NodeId, OffsetAndEpoch, ReplicaKey};
 use quorate_inspect::recover::{Request, plan};
+use quorate_inspect::{InspectOptions, inspect};
 use quorate_storage::{CommittedStore, ElectionState, FileDisk, QuorumStateVersion, VoteStore};
 use std::sync::Arc;
 
@@ -32,5 +33,34 @@ fn log_with_a_copied_or_deleted_mark_does_not_count_for_a_majority() {
         mark.vote_limits.recovering = recovering;
         CommittedStore::new(disk.clone(), root).save(mark).unwrap();
         assert_eq!(may_lose(), recovering, "only the votes");
+    }
+}
+
+fn is_problem(golden: &Golden) -> bool {
+    let found = inspect(&InspectOptions::of(&golden.root));
+    found.findings.iter().any(|it| it.severity().is_problem())
+}
+
+#[test]
+fn old_mark_does_not_hide_damage_in_kafkas_records() {
+    let golden = Golden::new("4.3.0/controller-1");
+    CommittedStore::new(Arc::new(FileDisk), &golden.root).save(OffsetAndEpoch::default()).unwrap();
+    let segment = golden.dir.join("00000000000000000000.log");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[70] ^= 1;
+    std::fs::write(&segment, bytes).unwrap();
+    let text = inspect(&InspectOptions::of(&golden.root)).to_text();
+    assert!(is_problem(&golden) && !text.contains("torn-tail"), "{text}");
+}
+
+#[test]
+fn unreadable_mark_or_lock_is_a_problem() {
+    for name in ["quorate.committed", ".lock"] {
+        let golden = Golden::new("4.3.0/controller-1");
+        assert!(!is_problem(&golden));
+        // Permissions would not stop root, but a link to itself does.
+        let _ = std::fs::remove_file(golden.root.join(name));
+        std::os::unix::fs::symlink(name, golden.root.join(name)).unwrap();
+        assert!(is_problem(&golden), "{name}");
     }
 }

@@ -98,10 +98,11 @@ impl Case {
         usize::try_from(self.batches(name)[index].position).expect("small")
     }
 
-    /// Saves that the first `count` batches are committed.
+    /// Saves that the first `count` batches are committed, and that Quorate ran last.
     fn committed(&self, count: usize) {
         let offset = self.batches(LOG)[count - 1].header.end_offset();
         let disk = Arc::new(quorate_storage::FileDisk);
+        self.remove("00000000000000000000.timeindex");
         let store = CommittedStore::new(disk, &self.golden.root);
         store.save(OffsetAndEpoch { offset, epoch: 1 }).expect("can be saved");
     }

@@ -83,6 +83,9 @@ fn kafkas_lost_disk_is_formatted_as_a_new_quorum() -> TestResult<()> {
 #[test]
 fn mixed_mistake_log_of_kafkas_voter_is_deleted() -> TestResult<()> {
     let (mut site, committed) = start(Quorum::builder("mixed-mistake-removes-log"))?;
+    // By this file, Quorate sees that Kafka was the last to run on a directory.
+    let index = "__cluster_metadata-0/00000000000000000000.timeindex";
+    ensure!(site.quorum.controllers[&WRONG].dir().join(index).exists(), "Kafka has no {index}");
     site.kill_and_remove(WRONG, &["__cluster_metadata-0"])?;
     restart_and_check(site, &committed)
 }

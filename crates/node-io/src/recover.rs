@@ -41,6 +41,13 @@ pub fn recover(dir: &NodeDir) -> Result<quorate_node::Recovered, StorageError> {
     let held = dir.committed.as_ref().map_or(0, CommittedMark::held);
     found.committed = held.max(recovered.image_id.offset);
     recovered.log_bytes_since_image = found.scan(&dir.reader, recovered.image_id.offset)?;
+    if let Some(epoch) = dir.committed.as_ref().and_then(|it| it.taken_over_in)
+        && let Some(end) = dir.reader.epochs().end_offset_for(epoch, dir.reader.log_end())
+    {
+        // Kafka saves no committed offset, and it never needs a majority of an earlier list.
+        let of_kafka = found.leader_voters.partition_point(|(offset, _)| *offset < end.offset);
+        found.leader_voters.drain(..of_kafka.saturating_sub(1));
+    }
     recovered.raft = quorate_raft::RecoveredState {
         quorum_state: saved_election_state(&dir.election),
         log: summary(&dir.reader, newest),

@@ -46,8 +46,12 @@ fn write(dir: &mut NodeDir, epoch: i32, records: usize) -> OffsetAndEpoch {
 
 /// A data batch that raises the epoch would count as damage.
 fn begin_epoch(dir: &mut NodeDir, epoch: i32) -> OffsetAndEpoch {
+    begin_epoch_with(dir, epoch, 1)
+}
+
+fn begin_epoch_with(dir: &mut NodeDir, epoch: i32, voter_count: i32) -> OffsetAndEpoch {
     let (leader_id, base_offset) = (NodeId(1), dir.log.log_end());
-    let (voters, granting_voters) = (vec![leader_id], vec![leader_id]);
+    let (voters, granting_voters) = ((1..=voter_count).map(NodeId).collect(), vec![leader_id]);
     let record = ControlRecord::LeaderChange { leader_id, voters, granting_voters };
     let bytes = encode_control_batch(base_offset, epoch, NOW_MS, &[record]);
     let end_offset = base_offset + 1;
@@ -101,6 +105,8 @@ fn node_restarts_after_out_of_order_writes() {
     file.sync().expect("a healthy disk");
     let dir = open(&disk).map_err(|error| error.to_string()).expect("it starts");
     assert_eq!(dir.reader.log_end(), 3);
+    let copy = disk.len("/data/quorate.truncated.2003-1.log".as_ref()).expect("a healthy disk");
+    assert_eq!(copy, Some((to - from) as u64), "it may be damage, and the last copy");
 }
 
 /// A clean-up job has emptied the mark, and perhaps the segment. The vote files show that the node is not new.
@@ -156,4 +162,20 @@ fn start_finishes_the_deletion_of_an_old_copy() {
     }
     open(&disk).expect("it starts");
     assert_eq!(paths.map(|it| disk.len(&it).expect("readable").is_some()), [false, true, true]);
+}
+
+#[test]
+fn only_the_last_list_of_kafkas_leaders_counts() {
+    let disk = formatted();
+    let mut dir = open(&disk).expect("just formatted");
+    for (epoch, voter_count) in [(1, 1), (2, 2), (3, 1)] {
+        begin_epoch_with(&mut dir, epoch, voter_count);
+    }
+    assert_eq!(recover(&dir).unwrap().raft.leader_voters.len(), 3);
+    drop(dir);
+    disk.create("/data/__cluster_metadata-0/00000000000000000000.timeindex".as_ref()).unwrap();
+    // The first start may fail, for example because the port is in use.
+    drop(open(&disk));
+    let dir = open(&disk).expect("intact");
+    assert_eq!(recover(&dir).unwrap().raft.leader_voters, [(2, vec![NodeId(1)])]);
 }

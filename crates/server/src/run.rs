@@ -207,7 +207,7 @@ fn log_recovery(dir: &NodeDir) {
     if let Some(torn) = &dir.recovery.torn_tail {
         let (file, position, bytes) = (torn.file.display(), torn.position, torn.bytes);
         tracing::warn!(
-            %file, position, bytes, why = torn.why,
+            %file, position, bytes, why = torn.why, copy = torn.copy.as_ref().and_then(|it| it.to_str()),
             "truncated the metadata log at offset {}, at the first batch that is not whole. A power cut or a crash \
              leaves this when records were not synced yet. No record known to be committed was removed",
             torn.end_offset

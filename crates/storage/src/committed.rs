@@ -26,12 +26,13 @@ pub struct CommittedStore {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     owner: Option<ReplicaKey>,
+    cluster_id: Option<String>,
 }
 
 impl CommittedStore {
     /// The mark of the log directory `root`.
     pub fn new(disk: Arc<dyn Disk>, root: &Path) -> CommittedStore {
-        CommittedStore { disk, path: root.join(COMMITTED), owner: None }
+        CommittedStore { disk, path: root.join(COMMITTED), owner: None, cluster_id: None }
     }
 
     /// The same file, as that of this node and directory. Each saved mark names them.
@@ -39,12 +40,36 @@ impl CommittedStore {
         CommittedStore { owner: Some(owner), ..self }
     }
 
+    /// The same file, as that of this cluster. One from another directory of another cluster counts as damaged: Kafka's `format` leaves it.
+    pub fn of_cluster(self, cluster_id: &str) -> CommittedStore {
+        CommittedStore { cluster_id: Some(cluster_id.to_owned()), ..self }
+    }
+
     /// Whether the file names another owner: then somebody has copied it here. Tools and earlier releases name none.
     pub fn is_copy(&self) -> Result<bool, StorageError> {
-        let text = read_text(self.disk.as_ref(), &self.path)?;
-        let json = text.and_then(|text| serde_json::from_str::<Value>(&text).ok());
-        let named = json.and_then(|json| parse_voter(json.get("owner")?));
+        let named = self.saved_owner()?;
         Ok(named.is_some() && named != self.owner)
+    }
+
+    pub(crate) fn saved_owner(&self) -> Result<Option<ReplicaKey>, StorageError> {
+        Ok(parse_voter(&self.json()?["owner"]))
+    }
+
+    /// The other cluster from which the file is left over.
+    pub(crate) fn former_cluster(&self) -> Option<String> {
+        let (own, json) = (self.cluster_id.as_ref()?, self.json().ok()?);
+        let named = json["clusterId"].as_str()?;
+        (named != own && parse_voter(&json["owner"]) != self.owner).then(|| named.to_owned())
+    }
+
+    fn json(&self) -> Result<Value, StorageError> {
+        let text = read_text(self.disk.as_ref(), &self.path)?;
+        Ok(text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default())
+    }
+
+    /// Whether the file is known not to exist.
+    pub fn is_missing(&self) -> bool {
+        matches!(self.disk.len(&self.path), Ok(None))
     }
 
     /// Path of the file.
@@ -55,6 +80,10 @@ impl CommittedStore {
     /// The mark; `None` if there is no file. A damaged file is a [`StorageError::BadFile`].
     /// [`crate::open_node_dir`] reports that in [`crate::LogRecovery`] and starts without a mark.
     pub fn load(&self) -> Result<Option<CommittedMark>, StorageError> {
+        if let Some(other) = self.former_cluster() {
+            let why = format!("it is left over from cluster {other}");
+            return Err(StorageError::BadFile { file: self.path.clone(), why });
+        }
         let text = read_text(self.disk.as_ref(), &self.path)?;
         let mark = text.map(|text| parse_committed(&text)).transpose();
         mark.map_err(|why| StorageError::BadFile { file: self.path.clone(), why })
@@ -66,7 +95,7 @@ impl CommittedStore {
     /// disk has not synced yet, so save the lower of the high watermark and [`crate::LogWriter::synced_end`].
     /// Otherwise, after a power cut the node would refuse to start, because committed records are missing.
     pub fn save(&self, mark: impl Into<CommittedMark>) -> Result<(), StorageError> {
-        let text = committed_text(&mark.into(), self.owner);
+        let text = committed_text(&mark.into(), self.owner, self.cluster_id.as_deref());
         replace_file(self.disk.as_ref(), &self.path, text.as_bytes())
     }
 
@@ -83,11 +112,16 @@ impl CommittedStore {
     }
 }
 
-fn committed_text(mark: &CommittedMark, owner: Option<ReplicaKey>) -> String {
+fn committed_text(
+    mark: &CommittedMark,
+    owner: Option<ReplicaKey>,
+    cluster_id: Option<&str>,
+) -> String {
     let fields = committed_fields(mark);
     let crc = crc32c::crc32c(fields.as_bytes());
     // Earlier releases would reject a checksum that covers the next fields. A wrong value in them alone loses no record.
     let owner = owner.map_or(String::new(), |it| format!(",\"owner\":{}", voter_text(&it)));
+    let cluster = cluster_id.map_or(String::new(), |it| format!(",\"clusterId\":{}", json!(it)));
     let offsets = mark.acknowledged.iter().map(|(id, offset)| format!("\"{id}\":{offset}"));
     let acknowledged = match offsets.collect::<Vec<_>>().as_slice() {
         [] => String::new(),
@@ -96,8 +130,9 @@ fn committed_text(mark: &CommittedMark, owner: Option<ReplicaKey>) -> String {
     let alone = mark.alone_since.map_or(String::new(), |it| {
         format!(",\"aloneSinceOffset\":{},\"aloneSinceEpoch\":{}", it.offset, it.epoch)
     });
+    let taken = mark.taken_over_in.map_or(String::new(), |it| format!(",\"takenOverIn\":{it}"));
     let limits = limits_text(&mark.vote_limits);
-    format!("{{{fields},\"crc\":{crc}{owner}{acknowledged}{alone}{limits}}}\n")
+    format!("{{{fields},\"crc\":{crc}{owner}{cluster}{acknowledged}{alone}{taken}{limits}}}\n")
 }
 
 fn limits_text(limits: &VoteLimits) -> String {
@@ -180,6 +215,7 @@ pub fn parse_committed(text: &str) -> Result<CommittedMark, String> {
         alone_since: number("aloneSinceOffset")
             .zip(epoch_of("aloneSinceEpoch"))
             .map(|(offset, epoch)| OffsetAndEpoch { offset, epoch }),
+        taken_over_in: epoch_of("takenOverIn"),
         vote_limits: parse_limits(&json),
     };
     let crc = crc32c::crc32c(committed_fields(&mark).as_bytes());
@@ -237,6 +273,7 @@ mod tests {
                     voters_outdated: held == Some(0),
                     static_voters: held.iter().flat_map(|_| [NodeId(1), NodeId(20)]).collect(),
                 },
+                taken_over_in: held.map(|_| 5),
                 refused_recovery,
                 refused_epoch: held.map(|_| 43),
                 last_recovery: held.map(|_| 20_042),
@@ -255,7 +292,7 @@ mod tests {
     fn damaged_mark_is_a_bad_file() {
         let disk = MemDisk::new();
         let store = store(&disk);
-        let whole = committed_text(&MARK.into(), None);
+        let whole = committed_text(&MARK.into(), None, None);
         let damaged = [
             String::new(),
             "\0".repeat(whole.len()),

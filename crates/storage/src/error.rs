@@ -2,7 +2,7 @@
 
 use crate::meta_properties::META_PROPERTIES;
 use crate::node_dir::METADATA_DIR;
-use quorate_base::{NodeId, Offset, OffsetAndEpoch};
+use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -44,6 +44,20 @@ pub enum StorageError {
         dir: PathBuf,
         /// The contradiction.
         why: String,
+    },
+    /// A log with a far later epoch than all other files.
+    #[error(
+        "the log in {} has epoch {found}, but the vote files have epoch {saved}. Older files were probably copied over the result of \
+         `quorate recover` or `quorate restore`, which does not undo it. Move this directory away, and copy the older one to its place",
+        dir.display()
+    )]
+    MixedFiles {
+        /// The log directory.
+        dir: PathBuf,
+        /// The highest epoch in the vote files and the committed mark.
+        saved: Epoch,
+        /// The epoch of the log or the newest snapshot.
+        found: Epoch,
     },
     /// A small state file whose content is invalid.
     #[error("{} is not readable: {why}", file.display())]
@@ -264,6 +278,7 @@ impl StorageError {
             | StorageError::WrongNode { .. } => 2,
             StorageError::Corrupt { .. }
             | StorageError::Inconsistent { .. }
+            | StorageError::MixedFiles { .. }
             | StorageError::BadFile { .. }
             | StorageError::UnexpectedMetadataLog { .. }
             | StorageError::DamagedProperties { .. }

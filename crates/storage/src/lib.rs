@@ -12,6 +12,7 @@
 //! * None of Quorate's own files ends in a suffix that Kafka parses or deletes.
 #![forbid(unsafe_code)]
 
+mod after_kafka;
 mod bootstrap;
 mod committed;
 mod disk;
@@ -36,6 +37,7 @@ mod snapshot_reader;
 mod snapshot_writer;
 mod vote;
 
+pub use after_kafka::has_kafka_run;
 pub use bootstrap::{BOOTSTRAP_CHECKPOINT, BootstrapRecords, load_bootstrap};
 pub use committed::{COMMITTED, CommittedStore, parse_committed};
 pub use disk::{Disk, DiskFile, DiskLock, replace_file};

@@ -13,6 +13,7 @@ mod truncated;
 pub use read_ahead::ReadAhead;
 pub use removed_files::SAVED_SUFFIX;
 pub(crate) use removed_files::check_nothing_saved;
+pub(crate) use truncated::copy_behind_damage;
 
 use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_file};
 use crate::epochs::EpochCache;

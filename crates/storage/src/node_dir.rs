@@ -1,8 +1,9 @@
 //! Opens a node's metadata directory: all disk work of a start, in one call.
 
+use crate::after_kafka::{forget_outdated, has_kafka_run, remove_time_indexes};
 use crate::bootstrap::{BootstrapRecords, load_bootstrap};
 use crate::committed::CommittedStore;
-use crate::disk::{Disk, DiskLock};
+use crate::disk::{Disk, DiskLock, remove_if_there};
 use crate::error::{At, StorageError};
 use crate::format::{check_log_has_properties, check_owner};
 use crate::log::{LogConfig, LogReader, LogWriter, check_nothing_saved};
@@ -14,8 +15,10 @@ use crate::recovery::{
     remove_leftovers,
 };
 use crate::snapshot::Snapshots;
-use crate::vote::{ElectionState, VoteStore};
-use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey, Uuid};
+use crate::vote::{ElectionState, VOTE, VoteStore};
+use quorate_base::{
+    CommittedMark, Epoch, NodeId, OffsetAndEpoch, Prng, RESTORE_EPOCH_MARGIN, ReplicaKey, Uuid,
+};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -94,6 +97,7 @@ pub fn open_node_dir(
     let directory_id = match metas[0].1.directory_id {
         Some(id) => id,
         None => {
+            check_had_no_id(&disk, root, config.node_id)?;
             let id = new_directory_id(prng, &metas);
             metas[0].1.directory_id = Some(id);
             metas[0].1.save(disk.as_ref(), root, now_ms)?;
@@ -106,6 +110,14 @@ pub fn open_node_dir(
     disk.create_dir_all(&dir).at("create", &dir)?;
     disk.sync_dir(root).at("sync", root)?;
     check_nothing_saved(disk.as_ref(), &dir)?;
+    let local = ReplicaKey { id: meta.node_id, directory_id: Some(directory_id) };
+    let committed_store =
+        CommittedStore::new(disk.clone(), root).of_replica(local).of_cluster(&meta.cluster_id);
+    let is_from_kafka = has_kafka_run(disk.as_ref(), &dir)?;
+    if is_from_kafka && committed_store.former_cluster().is_some() {
+        // That vote is as old as the mark.
+        remove_if_there(disk.as_ref(), &root.join(VOTE))?;
+    }
     let votes = VoteStore::new(disk.clone(), root, &dir).of_node(config.node_id);
     let saved_election = votes.load()?;
     let no_votes = saved_election.is_none();
@@ -115,8 +127,6 @@ pub fn open_node_dir(
 
     let snapshots = Snapshots::new(disk.clone(), &dir).of_cluster(&meta.cluster_id)?;
     let newest_snapshot = snapshots.newest()?;
-    let local = ReplicaKey { id: meta.node_id, directory_id: Some(directory_id) };
-    let committed_store = CommittedStore::new(disk.clone(), root).of_replica(local);
     let (mut mark, damaged_mark) = match committed_store.load() {
         Ok(mark) => (mark, None),
         Err(error @ StorageError::BadFile { .. }) => (None, Some(error.to_string())),
@@ -128,6 +138,15 @@ pub fn open_node_dir(
         election.recovering |= mark.vote_limits.recovering;
         election.voters_outdated |= mark.vote_limits.voters_outdated;
     }
+    let state_epoch = votes.quorum_state_epoch();
+    if let Some(mark) = mark.as_mut().filter(|_| is_from_kafka) {
+        forget_outdated(&mut election, mark, local.id, state_epoch.is_some());
+    }
+    let last_epoch = match is_from_kafka {
+        true => state_epoch,
+        false => mark.as_ref().and_then(|it| voters_epoch(&election, it, local.id)),
+    };
+    check_not_mixed(root, last_epoch, newest_snapshot.map(|it| it.epoch))?;
     // The mark lags. Raft notices the loss by itself only if the mark is past the snapshot.
     let has_lost_segments = match (newest_snapshot, &mark) {
         (Some(id), Some(mark))
@@ -155,6 +174,7 @@ pub fn open_node_dir(
     remove_leftovers(disk.as_ref(), &dir)?;
     let (mut log, mut recovery) =
         open_log(&disk, &dir, config.log, newest_snapshot, mark.as_ref())?;
+    check_not_mixed(root, last_epoch, log.reader().epochs().last_epoch())?;
     log.remember_identity(root.join(META_PROPERTIES))?;
     log.own_snapshots = OwnSnapshots::at_start(snapshots.list()?);
     let snapshots = snapshots.tracked_by(log.own_snapshots.clone());
@@ -204,6 +224,13 @@ pub fn open_node_dir(
         election = ElectionState { epoch: log_end.epoch, leader_id: None, voted: None, ..election };
     }
     election.votes_lost |= no_votes && log_end.offset > 0;
+    if is_from_kafka {
+        let mark = mark.get_or_insert_with(|| newest_snapshot.unwrap_or_default().into());
+        mark.taken_over_in = Some(log_end.epoch);
+        votes.save_own(&election)?;
+        save_with_limits(&committed_store, mark, &election)?;
+        remove_time_indexes(disk.as_ref(), &dir)?;
+    }
     Ok(NodeDir {
         meta,
         directory_id,
@@ -221,6 +248,43 @@ pub fn open_node_dir(
         recovery,
         lock,
     })
+}
+
+/// A dynamic quorum knows a voter by its directory id, so a new one would cost the vote.
+fn check_had_no_id(disk: &Arc<dyn Disk>, root: &Path, node_id: NodeId) -> Result<(), StorageError> {
+    let store = CommittedStore::new(disk.clone(), root);
+    let Ok(Some(mark)) = store.load() else { return Ok(()) };
+    let voter = store.saved_owner()?.filter(|it| it.id == node_id && mark.voters.contains(it));
+    match voter.and_then(|it| it.directory_id) {
+        Some(id) if mark.vote_limits.static_voters.is_empty() => Err(StorageError::BadFile {
+            file: root.join(META_PROPERTIES),
+            why: format!(
+                "it has lost the id by which the quorum knows this voter. Add the line directory.id={id}"
+            ),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// The highest epoch that the log can have. Only a voter with a complete log saves each epoch before its first record.
+fn voters_epoch(election: &ElectionState, mark: &CommittedMark, id: NodeId) -> Option<Epoch> {
+    let is_voter = mark.acknowledged.contains_key(&id) && election.epoch >= mark.end.epoch;
+    let epoch = election.epoch.max(mark.last_recovery?);
+    (is_voter && mark.held.is_none() && !election.recovering).then_some(epoch)
+}
+
+/// Fails if older files were copied over the result of `recover` or `restore`. They would hide it, but not undo it.
+fn check_not_mixed(
+    root: &Path,
+    saved: Option<Epoch>,
+    found: Option<Epoch>,
+) -> Result<(), StorageError> {
+    match saved.zip(found) {
+        Some((saved, found)) if found >= saved.saturating_add(RESTORE_EPOCH_MARGIN) => {
+            Err(StorageError::MixedFiles { dir: root.to_owned(), saved, found })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Saves the mark, with a copy of what must survive the deletion of the vote files.

@@ -12,7 +12,7 @@
 //! | last segment: broken after the committed mark | power cut before a sync | truncate there |
 //! | last segment: broken below the committed mark | damage: committed records are gone | refuse |
 //! | the same without a mark (Kafka's directory), nothing whole follows | power cut | truncate there |
-//! | the same without a mark, a whole batch follows | probably damage | refuse |
+//! | the same without a mark or after Kafka has run, a whole batch follows | probably damage | refuse |
 //! | broken batch in an earlier segment | damage: a segment is synced before the next begins | refuse |
 //! | segments with a gap between them | a file is missing | refuse |
 //! | log starts above 0, no snapshot reaches its start | a file is missing | refuse |
@@ -25,10 +25,11 @@
 //! "Broken" includes a whole batch with the wrong offset, or an epoch that goes back or rises without a new leader. Kafka truncates at the first
 //! broken batch wherever it is, and deletes all later segments.
 
+use crate::after_kafka::has_kafka_run;
 use crate::disk::{Disk, remove_if_there, replace_file};
 use crate::epochs::EpochCache;
 use crate::error::{At, StorageError};
-use crate::log::{BYTES_PER_SYNC_MAX, LogConfig, LogWriter, Shared};
+use crate::log::{BYTES_PER_SYNC_MAX, LogConfig, LogWriter, Shared, copy_behind_damage};
 use crate::mutant::mutated;
 use crate::replaced_log::{RESET_MARKER, finish_reset};
 use crate::segment::{Segment, Tail, file_name, parse_file_name};
@@ -71,6 +72,8 @@ pub struct TornTail {
     pub bytes: u64,
     /// What was wrong with them.
     pub why: String,
+    /// A copy of the whole batches among them, if there were any and it could be written.
+    pub copy: Option<PathBuf>,
 }
 
 /// Opens or creates the log in `dir`. `newest_snapshot` is the newest one in the same directory, and `committed` the
@@ -102,13 +105,14 @@ pub fn open_log(
             Segment::open(disk.as_ref(), path.clone(), *base_offset, last_epoch)?;
         if let Tail::Broken { why, whole_batch_at } = scan.tail {
             let (position, end_offset) = (segment.size, scan.end_offset);
+            let is_mark_old = has_kafka_run(disk.as_ref(), dir)?;
             let lost = match (committed, whole_batch_at) {
                 _ if !is_last => Some("later segments follow".to_owned()),
                 (Some(mark), _) if end_offset < mark.held() => {
                     let held = mark.held();
                     Some(format!("the records from offset {end_offset} to {held} were committed"))
                 }
-                (Some(_), _) if !mutated!(ExpectsPagesInOrder) => None,
+                (Some(_), _) if !is_mark_old && !mutated!(ExpectsPagesInOrder) => None,
                 (_, at) => at.map(|at| format!("a whole batch follows at byte {at}")),
             };
             if let Some(lost) = lost {
@@ -116,8 +120,12 @@ pub fn open_log(
                 return Err(StorageError::Corrupt { file: path, position, why });
             }
             let bytes = scan.file_len - position;
+            // The mark may be older than it should be. But a full disk must not prevent the start after a power cut.
+            let copy = whole_batch_at
+                .and_then(|at| copy_behind_damage(disk, dir, &segment, at..scan.file_len));
             segment.cut(position)?;
-            recovery.torn_tail = Some(TornTail { file: path, position, end_offset, bytes, why });
+            recovery.torn_tail =
+                Some(TornTail { file: path, position, end_offset, bytes, why, copy });
         }
         for (epoch, offset) in scan.epochs {
             epochs.note(epoch, offset);

@@ -136,6 +136,11 @@ impl VoteStore {
         })
     }
 
+    /// The epoch in `quorum-state` alone, as [`VoteStore::load`] has read it.
+    pub(crate) fn quorum_state_epoch(&self) -> Option<Epoch> {
+        Some(parse_quorum_state(self.texts.borrow().get(&self.quorum_state)?).ok()?.epoch)
+    }
+
     /// Whether Quorate has saved this state, which [`VoteStore::load`] has returned, in an election.
     pub(crate) fn has_run_quorate(&self, state: &ElectionState) -> Result<bool, StorageError> {
         Ok(state.epoch > 0

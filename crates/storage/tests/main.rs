@@ -8,6 +8,7 @@ mod files;
 mod flipped_bits;
 mod log;
 mod log_race;
+mod old_files;
 mod owner;
 mod power_cut;
 mod removed_files;

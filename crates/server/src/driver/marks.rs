@@ -15,6 +15,8 @@ const IDLE_CHECK: Duration = Duration::from_secs(1);
 
 enum Job {
     Save(CommittedMark),
+    /// Saves the last mark again if its file was deleted.
+    PutBack,
     /// Dropped when all earlier marks are saved.
     Flush(Sender<()>),
 }
@@ -30,13 +32,14 @@ impl MarkThread {
         store: CommittedStore,
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
-        let mut unsaved = None;
+        let (mut newest, mut is_saved) = (store.load().ok().flatten(), true);
         MarkThread::start_with(move |mark| {
             telemetry.saving_since.send_replace(Some(telemetry.clock.time()));
             // The mark may be out of date: a save that fails is repeated within a second.
-            unsaved = mark.or(unsaved.take());
-            let saved = unsaved.clone().map_or(Ok(()), |mark| store.save(mark));
-            unsaved.take_if(|_| saved.is_ok());
+            let is_due = mark.is_some() || !is_saved || store.is_missing();
+            newest = mark.or(newest.take());
+            let saved = newest.clone().filter(|_| is_due).map_or(Ok(()), |mark| store.save(mark));
+            is_saved = saved.is_ok();
             let failure =
                 saved.and_then(|()| store.check_writable()).err().map(|it| it.to_string());
             telemetry.saving_since.send_replace(None);
@@ -65,14 +68,15 @@ impl MarkThread {
                     }
                     Err(RecvTimeoutError::Disconnected) => return,
                 };
-                let (mut newest, mut waiting) = (None, Vec::new());
+                let (mut newest, mut puts_back, mut waiting) = (None, false, Vec::new());
                 for job in std::iter::once(first).chain(queue.try_iter()) {
                     match job {
                         Job::Save(mark) => newest = Some(mark),
+                        Job::PutBack => puts_back = true,
                         Job::Flush(done) => waiting.push(done),
                     }
                 }
-                if newest.is_some() {
+                if newest.is_some() || puts_back {
                     save(newest);
                 }
             }
@@ -103,6 +107,7 @@ impl MarkThread {
 
 impl Drop for MarkThread {
     fn drop(&mut self) {
+        let _ = self.jobs.send(Job::PutBack);
         self.flush();
     }
 }
@@ -111,6 +116,19 @@ impl Drop for MarkThread {
 mod tests {
     use super::*;
     use quorate_base::OffsetAndEpoch;
+
+    #[test]
+    fn deleted_mark_is_written_again_at_the_end() {
+        let home = tempfile::tempdir().unwrap();
+        let store = CommittedStore::new(Arc::new(quorate_storage::FileDisk), home.path());
+        let mark = CommittedMark::from(OffsetAndEpoch { offset: 7, epoch: 1 });
+        store.save(mark.clone()).unwrap();
+        let telemetry = Telemetry::new(crate::driver::clock::Clock::start());
+        let marks = MarkThread::start(store.clone(), telemetry).unwrap();
+        std::fs::remove_file(store.path()).unwrap();
+        drop(marks);
+        assert_eq!(store.load().unwrap(), Some(mark));
+    }
 
     #[test]
     fn only_new_offsets_are_saved_in_the_background() {

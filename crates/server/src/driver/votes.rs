@@ -14,10 +14,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a stop waits for the last check.
+const LAST_CHECK_MAX: Duration = Duration::from_secs(5);
 
 enum Job {
     Save(ElectionState, Sender<Result<(), StorageError>>),
-    PutBack,
+    /// The sender is dropped when that is done.
+    PutBack(Option<Sender<()>>),
 }
 
 /// A handle to the vote thread. The thread ends when this is dropped.
@@ -41,7 +44,7 @@ impl VoteThread {
                 if is_missing()
                     && let Some(jobs) = handle.upgrade()
                 {
-                    let _ = jobs.send(Job::PutBack);
+                    let _ = jobs.send(Job::PutBack(None));
                 }
             }
         })?;
@@ -50,7 +53,7 @@ impl VoteThread {
             for job in queue {
                 match job {
                     Job::Save(state, done) => drop(done.send(store.save(&state))),
-                    Job::PutBack => put_back(&store),
+                    Job::PutBack(_done) => put_back(&store),
                 }
             }
         })?;
@@ -67,6 +70,15 @@ impl VoteThread {
         let (done, wait) = channel();
         self.jobs.send(Job::Save(state, done)).map_err(|_| VotesGone)?;
         wait_in_steps(&wait, step, waiting).ok_or(VotesGone)
+    }
+}
+
+/// The process may be ending because its directory was deleted.
+impl Drop for VoteThread {
+    fn drop(&mut self) {
+        let (done, wait) = channel();
+        let _ = self.jobs.send(Job::PutBack(Some(done)));
+        let _ = wait.recv_timeout(LAST_CHECK_MAX);
     }
 }
 

@@ -9,6 +9,7 @@ use crate::segment::Segment;
 use crate::snapshot::{PartFile, Snapshots};
 use crate::snapshot_reader::SnapshotReader;
 use quorate_base::OffsetAndEpoch;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -190,7 +191,7 @@ impl LogWriter {
     }
 
     fn put_back(&self, file: &Arc<dyn DiskFile>, size: u64, to: &Path) -> Result<(), StorageError> {
-        copy(&self.disk, file, size, to).map_err(missing(to))
+        copy(&self.disk, file, 0..size, to).map_err(missing(to))
     }
 
     /// Whether a file with content has this name. Log rotation leaves an empty one.
@@ -223,7 +224,7 @@ impl LogWriter {
             }
             let is_taken = self.is_taken(path)?;
             let to = if is_taken { with_suffix(path, SAVED_SUFFIX) } else { path.clone() };
-            copy(&self.disk, file, size, &to)?;
+            copy(&self.disk, file, 0..size, &to)?;
             if is_snapshot {
                 self.disk.set_read_only(&to).at("make read-only", &to)?;
             }
@@ -250,16 +251,16 @@ fn missing(file: &Path) -> impl FnOnce(StorageError) -> StorageError {
     move |error| StorageError::FileMissing { file, why: error.to_string() }
 }
 
-/// Writes a file durably.
-fn copy(
+/// Writes these bytes of a file to a new one, durably.
+pub(super) fn copy(
     disk: &Arc<dyn Disk>,
     from: &Arc<dyn DiskFile>,
-    size: u64,
+    Range { start, end: size }: Range<u64>,
     to: &Path,
 ) -> Result<(), StorageError> {
     // If the disk is full, this removes the part that was written.
     let file = PartFile::new(disk.clone(), with_suffix(to, ".tmp"), to.to_owned())?;
-    let mut position = 0;
+    let mut position = start;
     while position < size {
         let count = (size - position).min(COPY_BYTES as u64) as usize;
         let bytes = read_at(from.as_ref(), position, count).at("read", to)?;
@@ -267,7 +268,7 @@ fn copy(
             let why = format!("it has {position} bytes instead of {size}");
             return Err(StorageError::FileDamaged { file: to.to_owned(), why });
         }
-        file.write_at(&bytes, position)?;
+        file.write_at(&bytes, position - start)?;
         position += bytes.len() as u64;
     }
     file.finish_writable()

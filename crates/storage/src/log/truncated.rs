@@ -5,13 +5,17 @@
 //! `quorate.truncated.OFFSET-EPOCH.log` with the first removed batch. Kafka looks only at the folders there.
 
 use super::LogWriter;
-use crate::disk::remove_if_there;
+use super::removed_files::copy;
+use crate::disk::{Disk, read_at, remove_if_there};
 use crate::error::{At, StorageError};
+use crate::segment::Segment;
 use bytes::Bytes;
 use quorate_base::{Epoch, Offset};
 use quorate_protocol::MetadataRecord;
-use quorate_protocol::batch::batches;
+use quorate_protocol::batch::{BatchHeader, HEADER_LEN, batches};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const PREFIX: &str = "quorate.truncated.";
 /// The number of earlier copies that stay.
@@ -34,8 +38,8 @@ impl LogWriter {
         let (Some(epoch), Some(root), true) = (epoch, self.dir.parent(), has_changes) else {
             return Ok(None);
         };
-        self.remove_old_copies(root)?;
-        let path = root.join(format!("{PREFIX}{from}-{epoch}.log"));
+        remove_old_copies(self.disk.as_ref(), root)?;
+        let path = copy_path(root, from, epoch);
         let copied = self.copy(from, &path);
         if copied.is_err() {
             // The disk may be full.
@@ -70,16 +74,32 @@ impl LogWriter {
             each(bytes)?;
         }
     }
+}
 
-    fn remove_old_copies(&self, root: &Path) -> Result<(), StorageError> {
-        let names = self.disk.list(root).at("list", root)?;
-        let mut copies: Vec<_> = names.iter().filter_map(|it| Some((begin_of(it)?, it))).collect();
-        copies.sort_unstable();
-        let mut old = copies.iter().rev().skip(KEPT);
-        old.try_for_each(|(_, name)| {
-            remove_if_there(self.disk.as_ref(), &root.join(name)).map(drop)
-        })
-    }
+/// Copies these bytes of a segment in `dir`, which begin with a whole batch behind a broken one. Returns the path of the copy.
+pub(crate) fn copy_behind_damage(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    segment: &Segment,
+    bytes: Range<u64>,
+) -> Option<PathBuf> {
+    let header = read_at(segment.file.as_ref(), bytes.start, HEADER_LEN).ok()?;
+    let (first, root) = (BatchHeader::parse(&header).ok()?, dir.parent()?);
+    remove_old_copies(disk.as_ref(), root).ok()?;
+    let path = copy_path(root, first.base_offset, first.partition_leader_epoch);
+    copy(disk, &segment.file, bytes, &path).ok().map(|()| path)
+}
+
+fn copy_path(root: &Path, from: Offset, epoch: Epoch) -> PathBuf {
+    root.join(format!("{PREFIX}{from}-{epoch}.log"))
+}
+
+fn remove_old_copies(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
+    let names = disk.list(root).at("list", root)?;
+    let mut copies: Vec<_> = names.iter().filter_map(|it| Some((begin_of(it)?, it))).collect();
+    copies.sort_unstable();
+    let mut old = copies.iter().rev().skip(KEPT);
+    old.try_for_each(|(_, name)| remove_if_there(disk, &root.join(name)).map(drop))
 }
 
 /// An idle leader writes two NoOp records per second.

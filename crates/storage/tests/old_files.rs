@@ -1,0 +1,107 @@
+//! Quorate's own files are older than the log: Kafka has run since, or somebody has put them back.
+
+use crate::files::{text, write};
+use crate::support::{load_fixture, open};
+use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey};
+use quorate_storage::{
+    Disk, ElectionState, MemDisk, NodeDir, QuorumStateVersion, SnapshotVoters, StorageError,
+};
+
+const QUORUM_STATE: &str = "/__cluster_metadata-0/quorum-state";
+const TIME_INDEX: &str = "/__cluster_metadata-0/00000000000000000000.timeindex";
+
+/// Quorate ran with this state until offset 1. Then Kafka wrote the rest of the log, and led epoch 2.
+fn handed_back(state: ElectionState) -> MemDisk {
+    let disk = load_fixture("4.3.0/controller-1");
+    let (dir, of_kafka) = (open(&disk, 1).unwrap(), text(&disk, QUORUM_STATE));
+    let mut mark = CommittedMark::from(OffsetAndEpoch { offset: 1, epoch: 1 });
+    mark.voters = vec![ReplicaKey { id: NodeId(1), directory_id: Some(dir.directory_id) }];
+    (mark.acknowledged, mark.last_recovery) = ([(NodeId(1), 1)].into(), Some(0));
+    mark.vote_limits.static_voters.clone_from(&state.voters);
+    mark.vote_limits.voters_outdated = state.voters_outdated;
+    dir.committed_store.save(mark).unwrap();
+    dir.votes.save(&ElectionState { epoch: 1, ..state }, QuorumStateVersion::V0).unwrap();
+    write(&disk, QUORUM_STATE, &of_kafka);
+    write(&disk, TIME_INDEX, "");
+    disk
+}
+
+#[test]
+fn damage_in_kafkas_records_is_no_torn_end() {
+    let disk = handed_back(ElectionState::default());
+    let segment =
+        disk.open_write("/__cluster_metadata-0/00000000000000000000.log".as_ref()).unwrap();
+    let size = segment.len().unwrap();
+    segment.write_at(&[0xa5; 30], size / 2).unwrap();
+    assert!(matches!(open(&disk, 1), Err(StorageError::Corrupt { .. })));
+    assert_eq!(segment.len().unwrap(), size);
+}
+
+#[test]
+fn old_vote_does_not_replace_kafkas_deleted_one() {
+    let disk =
+        handed_back(ElectionState { voters: vec![NodeId(1), NodeId(2)], ..Default::default() });
+    disk.remove(QUORUM_STATE.as_ref()).unwrap();
+    for _ in 0..2 {
+        let dir = open(&disk, 1).unwrap();
+        assert_eq!(disk.len(TIME_INDEX.as_ref()).unwrap(), None);
+        assert!(dir.election.votes_lost && dir.election.voters.is_empty(), "{:?}", dir.election);
+        assert_eq!(dir.committed.unwrap().vote_limits, Default::default());
+    }
+}
+
+#[test]
+fn voters_are_current_after_kafka_has_led() {
+    let disk = handed_back(ElectionState {
+        recovering: true,
+        voters_outdated: true,
+        ..Default::default()
+    });
+    for _ in 0..2 {
+        let state = open(&disk, 1).unwrap().election;
+        assert!(state.recovering && !state.voters_outdated, "{state:?}");
+    }
+}
+
+#[test]
+fn mark_of_a_former_cluster_does_not_count() {
+    let disk = handed_back(ElectionState::default());
+    let of_kafka = text(&disk, QUORUM_STATE);
+    let NodeDir { committed_store, votes, .. } = open(&disk, 1).unwrap();
+    votes.save(&ElectionState { epoch: 70, ..Default::default() }, QuorumStateVersion::V1).unwrap();
+    write(&disk, QUORUM_STATE, &of_kafka);
+    write(&disk, TIME_INDEX, "");
+    let store = committed_store.of_cluster("former");
+    let store = store.of_replica(ReplicaKey { id: NodeId(1), directory_id: None });
+    store.save(OffsetAndEpoch { offset: 9_000, epoch: 1 }).unwrap();
+    let dir = open(&disk, 1).unwrap();
+    assert_eq!((dir.committed.map(|it| it.end), dir.election.epoch), (dir.newest_snapshot, 2));
+}
+
+#[test]
+fn old_files_do_not_hide_a_restored_snapshot() {
+    let disk = handed_back(ElectionState::default());
+    let snapshots = open(&disk, 1).unwrap().snapshots;
+    let id = OffsetAndEpoch { offset: 1_000_000_000, epoch: 2_000 };
+    let writer = snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+    writer.unwrap().finish().unwrap();
+    let is_refused = || matches!(open(&disk, 1), Err(StorageError::MixedFiles { .. }));
+    assert!(is_refused());
+    write(&disk, TIME_INDEX, "");
+    assert!(is_refused(), "Kafka's files");
+    for file in [TIME_INDEX, QUORUM_STATE] {
+        disk.remove(file.as_ref()).unwrap();
+    }
+    assert!(is_refused(), "after a start script");
+    disk.remove(&snapshots.path(id)).unwrap();
+    assert_eq!(open(&disk, 1).unwrap().log_end.epoch, 2);
+}
+
+#[test]
+fn dynamic_voter_gets_no_second_directory_id() {
+    let disk = handed_back(ElectionState::default());
+    let line = format!("directory.id={}", open(&disk, 1).unwrap().directory_id);
+    write(&disk, "/meta.properties", &text(&disk, "/meta.properties").replace(&line, ""));
+    let error = open(&disk, 1).unwrap_err().to_string();
+    assert!(error.contains(&line), "{error}");
+}
