@@ -2,7 +2,7 @@
 
 use crate::files::{text, write};
 use crate::support::{load_fixture, open};
-use quorate_base::NodeId;
+use quorate_base::{CommittedMark, NodeId};
 use quorate_storage::{Disk, ElectionState, QuorumStateVersion, StorageError};
 use std::path::Path;
 
@@ -33,7 +33,8 @@ fn copy_with_another_nodes_committed_mark_has_to_catch_up() {
     let disk = load_fixture("4.3.0/controller-1");
     let dir = open(&disk, 1).unwrap();
     dir.committed_store.save(dir.log_end).unwrap();
-    let end = Some(dir.log_end);
+    let mut mark = CommittedMark::from(dir.log_end);
+    mark.vote_limits.recovering = true;
     drop(dir);
     disk.remove(Path::new("/__cluster_metadata-0/quorum-state")).unwrap();
     assert!(!open(&disk, 1).unwrap().election.recovering);
@@ -42,7 +43,7 @@ fn copy_with_another_nodes_committed_mark_has_to_catch_up() {
     // A restart changes nothing, even without the vote.
     for deletes_vote in [false, true, false] {
         let dir = open(&disk, 3).unwrap();
-        assert_eq!((dir.election.recovering, dir.committed.map(|it| it.end)), (true, end));
+        assert_eq!((dir.election.recovering, dir.committed.as_ref()), (true, Some(&mark)));
         if deletes_vote {
             disk.remove(Path::new("/quorate.vote")).unwrap();
         }
