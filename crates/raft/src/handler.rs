@@ -18,6 +18,7 @@ use crate::same_quorum::KnownVoters;
 use crate::snapshot::SnapshotPause;
 use crate::static_lists::StaticLists;
 use crate::transfer::TransferRequest;
+use crate::uncalled::Calls;
 use crate::voter_set::VoterHistory;
 use crate::{Endpoint, LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure, Voter};
 use quorate_base::{CommittedMark, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
@@ -115,6 +116,7 @@ impl AsLeader<'_> {
     may_change! {
         parked_mut: parked as ParkedFetches,
         passes_mut: passes as Passes,
+        calls_mut: calls as Calls,
         transfer_mut: transfer as Option<TransferRequest>,
         reported_voters_mut: reported_voters as BTreeMap<NodeId, Voter>,
         proven_mut: proven as BTreeMap<NodeId, Uuid>,
@@ -141,6 +143,7 @@ impl AsFollower<'_> {
         snapshot_pause_mut: snapshot_pause as Option<SnapshotPause>,
         mark_mut: mark as CommittedMark,
         passes_mut: passes as Passes,
+        calls_mut: calls as Calls,
         clock_mut: clock as ClockDifference,
         compared_mut: compared as Option<(NodeId, Epoch)>,
         called_address_mut: called_address as Option<crate::PeerAddress>,
@@ -174,6 +177,7 @@ impl AsCandidate<'_> {
     }
     may_call! {
         fn become_candidate(cx: &mut Cx);
+        fn lets_others_go_first(now: Time) -> bool;
         fn election_over(cx: &mut Cx);
         fn leave_leader(cx: &mut Cx);
         fn note_leader_address(leader: NodeId, named: Vec<Endpoint>);

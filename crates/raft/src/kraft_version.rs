@@ -5,7 +5,8 @@ use crate::handler::AsLeader;
 use crate::leader::voters_record;
 use crate::raft::Cx;
 use crate::voter_change::Refusal;
-use crate::{RequestId, VoterSet};
+use crate::{RequestId, Voter, VoterSet};
+use quorate_base::NodeId;
 use quorate_protocol::ErrorCode;
 use quorate_protocol::control::ControlRecord;
 
@@ -46,7 +47,7 @@ impl AsLeader<'_> {
         for id in self.voters().ids() {
             // It may have been reported by another process, before the voter's own directory was known.
             let proven = self.proven.get(&id).copied();
-            let is_own = |it: &crate::Voter| {
+            let is_own = |it: &Voter| {
                 id == self.config.node_id || proven.is_none() || it.key.directory_id == proven
             };
             match reported.remove(&id).filter(is_own) {
@@ -66,6 +67,9 @@ impl AsLeader<'_> {
                 }
             }
         }
+        if let Some(why) = missing_listener(&voters, self.config.node_id) {
+            return invalid(why);
+        }
         if !validate_only {
             let set = VoterSet::new(voters);
             let level = i16::try_from(level).unwrap_or(i16::MAX);
@@ -73,4 +77,18 @@ impl AsLeader<'_> {
         }
         Ok(())
     }
+}
+
+/// A static quorum calls the addresses in its configuration, whatever their listeners are named. After the upgrade, each voter looks
+/// for the name of its own first listener. A Quorate follower reports that one first. Each report has the leader's.
+fn missing_listener(voters: &[Voter], leader: NodeId) -> Option<String> {
+    voters.iter().filter(|it| it.key.id != leader).find_map(|voter| {
+        let (id, name) = (voter.key.id, &voter.listeners.first()?.name);
+        let other = voters.iter().find(|it| it.endpoint(name).is_none())?.key.id;
+        Some(format!(
+            "voter {id} has the listener {}, and voter {other} does not, so they may be unable to call each other afterwards. \
+             First give all voters the same names in controller.listener.names",
+            name.escape_debug()
+        ))
+    })
 }

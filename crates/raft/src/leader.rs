@@ -15,6 +15,7 @@ use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::slow_links::LargeBatches;
 use crate::transfer::LeadershipTransfer;
+use crate::uncalled::Calls;
 use crate::voter_change::VoterChange;
 use crate::{Action, BatchId, LogBatch, Voter, VoterSet};
 use quorate_base::{Epoch, NodeId, Now, Offset, ReplicaKey, Time, Uuid};
@@ -528,6 +529,9 @@ impl AsLeader<'_> {
         state.observers.expire(now);
         state.check_quorum_at = state.check_quorum_at.max(receives_until.unwrap_or(Time::ZERO));
         if !state.voters.is_empty() && now >= state.check_quorum_at {
+            if state.voters.values().all(|it| it.last_fetch.is_none()) {
+                *self.calls_mut() = Calls::Missing;
+            }
             let successors = self.successors(None);
             return self.enter_resigned(cx, successors);
         }

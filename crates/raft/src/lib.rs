@@ -52,6 +52,7 @@ mod snapshot;
 mod static_lists;
 mod transfer;
 mod transitions;
+mod uncalled;
 mod uncounted;
 mod view;
 mod vote;

@@ -125,7 +125,13 @@ impl AsFollower<'_> {
     fn update_request(&self) -> PeerRequest {
         let (min, max) = self.config.kraft_version_range;
         let level = |level: u16| i16::try_from(level).unwrap_or(i16::MAX);
-        let listeners = self.config.listeners.iter().map(|e| update_raft_voter_request::Listener {
+        let mut listeners = Vec::from_iter(&self.config.listeners);
+        if self.kraft_version() == 0 {
+            // The upgrade checks that all voters have the first one.
+            listeners
+                .sort_by_key(|it| !it.name.eq_ignore_ascii_case(&self.config.default_listener));
+        }
+        let listeners = listeners.into_iter().map(|e| update_raft_voter_request::Listener {
             name: e.name.as_str().into(),
             host: e.host.as_str().into(),
             port: e.port,

@@ -82,6 +82,7 @@ struct Peer {
     in_flight: Option<RpcId>,
     backoff_until: Option<Time>,
     failures: u32,
+    last_purpose: Option<Purpose>,
 }
 
 /// Outgoing requests: at most one at a time to each address, and a pause after each failure.
@@ -155,6 +156,11 @@ impl Peers {
         self.peers.get(at).map_or(0, |it| it.failures)
     }
 
+    /// The purpose of the last call to this address in the current role.
+    pub fn last_purpose(&self, at: &PeerAddress) -> Option<Purpose> {
+        self.peers.get(at)?.last_purpose
+    }
+
     /// The node has another address now.
     pub fn forget_failures(&mut self, node: NodeId) {
         self.failures_by_node.remove(&node);
@@ -171,6 +177,7 @@ impl Peers {
         self.next_rpc += 1;
         let peer = self.peers.entry(to.clone()).or_default();
         peer.in_flight = Some(rpc);
+        peer.last_purpose = Some(purpose);
         peer.backoff_until = None;
         let forget_at = now + timeout + timeout;
         self.outstanding

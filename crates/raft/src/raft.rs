@@ -3,6 +3,7 @@ use crate::log_view::LogView;
 use crate::lone_voter::LoneVoter;
 use crate::peers::Peers;
 use crate::role::{Role, RoleState, Unattached};
+use crate::uncalled::Calls;
 use crate::voter_set::VoterHistory;
 use crate::{
     Action, Config, ElectionState, Event, PeerRequest, RecoveredState, RequestId, Voter, VoterSet,
@@ -97,6 +98,7 @@ pub struct Raft {
     pub(crate) refused_leader: Option<(NodeId, Epoch, Time)>,
     /// How the other controllers respond while there is no leader.
     pub(crate) leaderless: crate::leaderless::Leaderless,
+    pub(crate) calls: Calls,
     pub(crate) slow_disks: crate::slow_disks::SlowDisks,
     /// The metadata holds topics, so this log has priority over that of a quorum that was formatted by mistake.
     pub(crate) has_topics: bool,
@@ -206,6 +208,7 @@ impl Raft {
             clock: crate::clock_difference::ClockDifference::default(),
             lone_voter: LoneVoter::default(),
             slow_disks: crate::slow_disks::SlowDisks::default(),
+            calls: Calls::Arrive,
             has_topics: recovered.has_topics,
             partition_count: 0,
             broker_has_own_id: false,
@@ -331,6 +334,9 @@ impl Raft {
         version: i16,
         request: PeerRequest,
     ) {
+        if matches!(request, PeerRequest::Vote(_) | PeerRequest::BeginQuorumEpoch(_)) {
+            self.calls = Calls::Arrive;
+        }
         match request {
             PeerRequest::Vote(r) => self.handle_vote(cx, token, &listener, version, &r),
             PeerRequest::BeginQuorumEpoch(r) => {

@@ -316,6 +316,7 @@ impl Raft {
         for mut voter in open {
             if let Some(to) = self.voter_address(voter.id)
                 && self.peers.is_ready(&to, now)
+                && !(replaced.contains_key(&voter.id) && self.is_fetch_next(&to))
             {
                 if replaced.contains_key(&voter.id) {
                     voter.directory_id = None;
@@ -323,6 +324,17 @@ impl Raft {
                 self.probe(cx, to, voter);
             }
         }
+    }
+
+    /// Refused probes and fetches take turns. The only voter of a static quorum refuses each probe of a node that it does not list yet.
+    fn is_fetch_next(&self, to: &PeerAddress) -> bool {
+        let fetches_there = match &self.role {
+            RoleState::Follower(state) => self.leader_address(state.leader).as_ref() == Some(to),
+            _ => true,
+        };
+        fetches_there
+            && self.kraft_version() == 0
+            && self.peers.last_purpose(to) == Some(Purpose::ProbeVote)
     }
 
     /// Tells the other voters where this log ends. They may be recovering too, and they learn the log end only from a request.

@@ -5,6 +5,7 @@
 use crate::handler::AsFollower;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
+use crate::uncalled::Calls;
 use bytes::Bytes;
 use quorate_base::NodeId;
 use quorate_protocol::UnknownTags;
@@ -96,6 +97,10 @@ impl AsFollower<'_> {
     pub(crate) fn note_needed_pass(&mut self, cx: &Cx, response: &UnknownTags) {
         if let Some(state) = self.state_mut().filter(|_| voter_without_pass(response).is_some()) {
             state.needs_pass_since.get_or_insert(cx.now.time);
+            let leader = state.leader;
+            if !self.passes.has_pass_of(leader, self.epoch) {
+                *self.calls_mut() = Calls::Missing;
+            }
         }
     }
 

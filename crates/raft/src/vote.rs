@@ -434,9 +434,17 @@ impl AsCandidate<'_> {
         self.no_pre_vote_mut().insert(voter);
         match &self.role {
             RoleState::Prospective(election) if election.only_suspicion => self.election_over(cx),
-            RoleState::Prospective(_) => self.become_candidate(cx),
+            RoleState::Prospective(_) => self.pre_vote_won(cx),
             _ => {}
         }
+    }
+
+    fn pre_vote_won(&mut self, cx: &mut Cx) {
+        if self.lets_others_go_first(cx.now.time) {
+            *self.failed_elections_mut() += 1;
+            return self.election_over(cx);
+        }
+        self.become_candidate(cx);
     }
 
     /// Changes the role if the election is decided.
@@ -454,7 +462,7 @@ impl AsCandidate<'_> {
         let count = self.tally_of_other_lists(count, election);
         match count {
             Tally::Open if !self.cannot_win(election) => {}
-            Tally::Won if pre_vote => self.become_candidate(cx),
+            Tally::Won if pre_vote => self.pre_vote_won(cx),
             Tally::Won => {
                 let granting = election.granted.iter().copied().collect();
                 self.become_leader(cx, granting);

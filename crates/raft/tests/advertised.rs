@@ -229,3 +229,22 @@ fn nobody_reports_an_address_for_the_leader() {
         [quorate_protocol::ErrorCode::InvalidRequest.code()]
     );
 }
+
+#[test]
+fn upgrade_needs_each_first_listener_on_all_voters() {
+    let (mut world, leader) = settled(Kind::Static, &VOTERS);
+    let order = VOTERS.into_iter().filter(|it| *it != leader).chain([leader]);
+    for (id, level) in order.zip([0, 0, 1]) {
+        world.crash(id);
+        let config = &mut world.nodes.get_mut(&id).expect("a node").config;
+        config.default_listener = "NEW".to_owned();
+        config
+            .listeners
+            .push(quorate_raft::Endpoint { name: "NEW".to_owned(), ..config.listeners[0].clone() });
+        world.start(id);
+        world.run(LONG);
+        let (leader, token) = (world.leader().expect("a leader"), RequestId(u64::MAX));
+        world.step(leader, Event::UpgradeKraftVersion { token, level: 1, validate_only: false });
+        assert_eq!(world.raft(leader).kraft_version(), level);
+    }
+}

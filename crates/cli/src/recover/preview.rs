@@ -316,9 +316,8 @@ fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> 
         voters += &format!(",{id}@HOST:PORT");
         steps.push(format!(
             "Add node {id}. Move its old directory away. Set controller.quorum.voters={voters} on it, format it \
-             (`quorate storage format --config FILE --cluster-id ID`, with no option for voters), and start it. An empty node \
-             knows no users or ACLs: if controllers log in with SCRAM, add their users with --add-scram, and with an authorizer \
-             they must be in super.users. Then set the same list \
+             (`quorate storage format --config FILE --cluster-id ID`, with no option for voters), and start it. Wait until it \
+             is ready: only then does it know the users and ACLs. Then set the same list \
              on the other controllers, and restart them one at a time, the leader last. Go on when `quorate quorum status` \
              shows a leader and MaxFollowerLag 0."
         ));
