@@ -5,8 +5,13 @@ use crate::support::running::AUTHORIZER;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Server, quorate, wait_for};
 use quorate_client::{Connection, Options};
-use quorate_protocol::messages::CreateAclsRequest;
+use quorate_config::Properties;
+use quorate_config::security::SecurityConfig;
+use quorate_protocol::ErrorCode;
+use quorate_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 use quorate_protocol::messages::create_acls_request::AclCreation;
+use quorate_protocol::messages::{AlterUserScramCredentialsRequest, CreateAclsRequest};
+use quorate_security::outgoing::ClientSecurity;
 
 fn format_three() -> Vec<Controller> {
     let settings = [
@@ -145,5 +150,48 @@ fn cluster_without_acls_elects_if_everyone_is_allowed() {
             log.is_ok_and(|bytes| bytes.windows(10).any(|it| it == b"CONTROLLER"))
         };
         wait_for("all have a registration", || controllers.iter().all(has_metadata).then_some(()));
+    }
+}
+
+/// Whichever of the two leads, it needs the other one for each commit.
+#[test]
+fn credentials_of_both_mechanisms_stay_during_a_roll() {
+    let user = |bits| format!("SCRAM-SHA-{bits}=[name=c,password=p]");
+    let jaas = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"c\" password=\"p\";";
+    let all = three_with(
+        &["--add-scram", &user(256), "--add-scram", &user(512)],
+        &[
+            "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
+            &format!("listener.name.controller.scram-sha-256.{jaas}"),
+            &format!("listener.name.controller.scram-sha-512.{jaas}"),
+        ],
+    );
+    let start = |at: usize, bits| {
+        all[at].start_with(&[format!("sasl.mechanism.controller.protocol=SCRAM-SHA-{bits}")])
+    };
+    let (_two, third) = ([start(0, 256), start(1, 512)], start(2, 512));
+    all.iter().for_each(Controller::await_ready);
+    drop(third);
+    let login = format!(
+        "controller.listener.names=C\nlistener.security.protocol.map=C:SASL_PLAINTEXT\n\
+         sasl.mechanism.controller.protocol=SCRAM-SHA-512\nlistener.name.c.scram-sha-512.{jaas}"
+    );
+    let login =
+        SecurityConfig::outgoing_of(&Properties::parse(login.as_bytes(), "client").unwrap())
+            .unwrap();
+    let options =
+        Options { security: ClientSecurity::load(&login).unwrap().into(), ..Options::default() };
+    for mechanism in [1, 2] {
+        let delete = |it: &Controller| {
+            let deletions =
+                vec![ScramCredentialDeletion { name: "c".into(), mechanism, ..Default::default() }];
+            let request = AlterUserScramCredentialsRequest { deletions, ..Default::default() };
+            let response =
+                Connection::connect(&it.address, options.clone()).ok()?.call(request).ok()?;
+            Some(response.results[0].error_code).filter(|it| *it != ErrorCode::NotController.code())
+        };
+        let code = wait_for("the leader responds", || all.iter().find_map(delete));
+        assert_eq!(code, ErrorCode::UnacceptableCredential.code());
     }
 }

@@ -1,7 +1,7 @@
 use crate::authorize::authorize;
 use crate::{
-    ControllerConfig, EnvelopeSender, Heartbeats, Operation, Permissions, Principal,
-    RequestContext, Resource, TokenSecrets,
+    ControllerConfig, EnvelopeSender, Heartbeats, Operation, OwnLogin, Permissions, RequestContext,
+    Resource, TokenSecrets,
 };
 use quorate_base::{Epoch, NodeId, Now, Prng};
 use quorate_metadata::Image;
@@ -79,6 +79,6 @@ pub struct RaftView {
     pub kraft_version: i16,
     /// The voters' ids.
     pub voters: Vec<NodeId>,
-    /// The users as which other voters fetched from this node, and the addresses from which they did.
-    pub users: Arc<BTreeMap<NodeId, (Principal, std::net::IpAddr)>>,
+    /// The logins with which other voters fetched from this node, and the addresses from which they did.
+    pub users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
 }

@@ -16,26 +16,21 @@ use std::net::{IpAddr, Ipv4Addr};
 /// How many addresses of one change are checked. Each check goes through all ACLs of the cluster. A change with more is refused.
 const HOSTS_MAX: usize = 100;
 
-/// How the controllers log in to each other, as this node's configuration has it.
+/// How a controller logs in to the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnLogin {
-    /// Their user.
+    /// Its user.
     pub user: Principal,
     /// The mechanism, if the credential is stored in the metadata.
     pub scram: Option<ScramMechanism>,
 }
 
-/// The users as which the controllers call each other: this node's own, and those that other voters were seen with.
-fn controllers_users<'a>(
+/// How the controllers log in to each other: this node's own login, and those that other voters were seen with.
+fn logins<'a>(
     config: &'a ControllerConfig,
     raft: &'a RaftView,
-) -> BTreeSet<&'a Principal> {
-    config
-        .own_login
-        .iter()
-        .map(|it| &it.user)
-        .chain(raft.users.values().map(|(user, _)| user))
-        .collect()
+) -> impl Iterator<Item = &'a OwnLogin> {
+    config.own_login.iter().chain(raft.users.values().map(|(login, _)| login))
 }
 
 /// Whether a change of ACLs denies a controller's user what the quorum needs, and did not before. Returns the reason, and what
@@ -47,7 +42,7 @@ pub(crate) fn acls_lock_out(
     after: &Image,
 ) -> Option<String> {
     let authorizer = config.authorizer.as_ref()?;
-    let mut users = controllers_users(config, raft).into_iter();
+    let mut users = BTreeSet::from_iter(logins(config, raft).map(|it| &it.user)).into_iter();
     let lost = users.find(|user| is_locked_out(authorizer, raft, user, before, after))?;
     Some(format!(
         "Controllers call each other as {lost}. This change may deny it. Then the quorum would stop, and nobody could take the \
@@ -136,9 +131,8 @@ pub(crate) fn credential_locks_out(
     user: &str,
     mechanism: ScramMechanism,
 ) -> Option<String> {
-    // All controllers use one mechanism, but each may have its own user.
-    let is_theirs = config.own_login.as_ref()?.scram == Some(mechanism)
-        && controllers_users(config, raft).iter().any(|it| it.name.as_str() == user);
+    let is_theirs =
+        logins(config, raft).any(|it| it.scram == Some(mechanism) && it.user.name.as_str() == user);
     is_theirs.then(|| {
         format!(
             "Controllers log in to each other as {user}. With another credential they would refuse each other, and nobody \

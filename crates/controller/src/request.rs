@@ -1,5 +1,5 @@
 use quorate_base::{NodeId, Time};
-use quorate_metadata::Str;
+use quorate_metadata::{ScramMechanism, Str};
 use quorate_protocol::messages::FetchRequest;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -65,6 +65,8 @@ pub struct RequestContext {
     pub api_version: i16,
     /// The sender; for a forwarded request the client's principal, not the broker's.
     pub principal: Principal,
+    /// The mechanism, if the sender has logged in at this node with SCRAM.
+    pub scram: Option<ScramMechanism>,
     /// The client id in the request header.
     pub client_id: Option<Str>,
     /// The sender's address; for a forwarded request the client's, not the broker's.
@@ -97,6 +99,7 @@ impl RequestContext {
         RequestContext {
             api_version,
             principal: Principal::anonymous(),
+            scram: None,
             client_id: None,
             client_address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             listener: Str::from("CONTROLLER"),

@@ -166,7 +166,8 @@ fn thousands_of_cluster_acls_are_checked_at_once() {
 #[test]
 fn address_from_which_controllers_call_is_not_denied() {
     let mut desk = with_controller_at("10.0.0.2");
-    let seen = (Principal::user("controller"), [192, 168, 0, 2].into());
+    let seen =
+        (OwnLogin { user: Principal::user("controller"), scram: None }, [192, 168, 0, 2].into());
     desk.users.insert(quorate_base::NodeId(2), seen);
     assert_eq!(allow(&mut desk, "controller", CLUSTER_ACTION).0, "NONE");
     for denied in ["192.168.0.2", "192.168.0.1"] {

@@ -8,7 +8,7 @@ use crate::tail::LogTail;
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Time};
 use quorate_controller::{
-    Action as ControllerAction, Controller, Event as ControllerEvent, Handler, Principal, ReadView,
+    Action as ControllerAction, Controller, Event as ControllerEvent, Handler, OwnLogin, ReadView,
     RequestContext, handler,
 };
 use quorate_metadata::Image;
@@ -41,8 +41,8 @@ pub struct Node {
     pub(crate) fatal: Option<String>,
     pub(crate) registration: Registration,
     pub(crate) forwarded: ForwardedChanges,
-    /// The users as which other voters fetched from this node, which may differ from this node's own, and their addresses.
-    pub(crate) voter_users: Arc<BTreeMap<NodeId, (Principal, std::net::IpAddr)>>,
+    /// The logins with which other voters fetched from this node, which may differ from this node's own, and their addresses.
+    pub(crate) voter_users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
     /// When a user of `quorate.controller.principals` last fetched with each id.
     pub(crate) controller_fetches: BTreeMap<NodeId, Time>,
     from_raft: VecDeque<RaftAction>,

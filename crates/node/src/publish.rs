@@ -3,7 +3,7 @@
 use crate::action::Action;
 use crate::node::Node;
 use quorate_base::{NodeId, Offset};
-use quorate_controller::{RaftView, ReadView, RequestContext, fetching_replica};
+use quorate_controller::{OwnLogin, RaftView, ReadView, RequestContext, fetching_replica};
 use quorate_protocol::ControllerRequest;
 use std::sync::Arc;
 
@@ -47,7 +47,8 @@ impl Node {
         }
         let ControllerRequest::Fetch(fetch) = request else { return };
         let id = fetching_replica(fetch);
-        let seen = (context.principal.clone(), context.client_address);
+        let login = OwnLogin { user: context.principal.clone(), scram: context.scram };
+        let seen = (login, context.client_address);
         let is_known = self.voter_users.get(&id) == Some(&seen);
         if !is_known && is_voter(&id) {
             Arc::make_mut(&mut self.voter_users).insert(id, seen);

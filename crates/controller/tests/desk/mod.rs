@@ -15,8 +15,7 @@ pub const NOW_MS: i64 = 1_700_000_000_000;
 
 pub struct Desk {
     /// The users and addresses of the other voters.
-    pub users:
-        std::collections::BTreeMap<NodeId, (quorate_controller::Principal, std::net::IpAddr)>,
+    pub users: std::collections::BTreeMap<NodeId, (quorate_controller::OwnLogin, std::net::IpAddr)>,
     pub image: Image,
     pub config: ControllerConfig,
     pub context: RequestContext,

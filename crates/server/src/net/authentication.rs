@@ -6,7 +6,7 @@ use crate::driver::clock::wall_ms;
 use crate::random;
 use quorate_base::Time;
 use quorate_controller::Principal;
-use quorate_metadata::Str;
+use quorate_metadata::{ScramMechanism, Str};
 use quorate_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -147,6 +147,16 @@ impl Authentication {
     /// Whether the client has logged in with this mechanism.
     pub fn is_logged_in_by(&self, mechanism: Mechanism) -> bool {
         matches!(&self.state, State::Known { session, .. } if session.mechanism == Some(mechanism))
+    }
+
+    /// The mechanism, if the client has logged in with SCRAM.
+    pub fn scram(&self) -> Option<ScramMechanism> {
+        let State::Known { session, .. } = &self.state else { return None };
+        match session.mechanism? {
+            Mechanism::ScramSha256 => Some(ScramMechanism::Sha256),
+            Mechanism::ScramSha512 => Some(ScramMechanism::Sha512),
+            _ => None,
+        }
     }
 
     /// Whether this request is allowed now. The error says why not; the connection must then be closed.

@@ -391,6 +391,7 @@ impl Connection {
                 .principal()
                 .cloned()
                 .unwrap_or_else(Principal::anonymous),
+            scram: self.authentication.scram(),
             client_id: frame.client_id.as_deref().map(Str::from),
             client_address: self.from.ip().to_canonical(),
             listener: self.listener.clone(),

@@ -47,6 +47,7 @@ pub fn unwrap(
     let context = RequestContext {
         api_version: frame.version,
         principal,
+        scram: None,
         client_id: frame.client_id.as_deref().map(Str::from),
         client_address: address,
         listener: outer.listener.clone(),
