@@ -66,12 +66,13 @@ fn check_and_run(parsed: &Parsed) -> Result<(), Failure> {
 }
 
 /// Checks what a start checks of the settings alone, without the files and programs that they name.
-pub fn check_settings(properties: &Properties) -> Result<(), quorate_config::ConfigError> {
+pub fn check_settings(
+    properties: &Properties,
+) -> Result<ServerConfig, quorate_config::ConfigError> {
     let without_flag = without_leftover_flag(properties);
     let properties = without_flag.as_ref().unwrap_or(properties);
     let combined = split(properties)?;
     ServerConfig::from_properties(combined.as_ref().map_or(properties, |it| &it.controller))
-        .map(drop)
 }
 
 /// The usual lock is in the log directory. If the log's folder is a link, a copy of that directory has its own lock, and the same log.

@@ -21,6 +21,7 @@ mod history;
 mod hostile_requests;
 mod http;
 mod migrate;
+mod next_start;
 mod other_cluster;
 mod output;
 mod quorum;

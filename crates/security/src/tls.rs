@@ -134,7 +134,7 @@ fn subject(chain: &[CertificateDer<'_>]) -> Option<String> {
 }
 
 /// Runs a handshake in memory between a client and a listener at `host` that both have these settings. Reads the stores.
-pub(crate) fn check_for_peers(settings: &TlsSettings, host: &str) -> Result<(), TlsError> {
+pub fn check_for_peers(settings: &TlsSettings, host: &str) -> Result<(), TlsError> {
     let (client, server) = (client(settings)?.config, server(settings)?.config);
     let handshake = || -> Result<(), Box<dyn std::error::Error>> {
         let name = ServerName::try_from(host.to_owned())?;

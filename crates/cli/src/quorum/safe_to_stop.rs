@@ -7,15 +7,17 @@ use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum};
-use quorate_config::StorageConfig;
+use quorate_config::{ServerConfig, StorageConfig};
 use quorate_controller::ControllerConfig;
 use quorate_ops::stop_node::{brokers_min_insync_replicas, may_stop_broker, own_brokers};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
+use quorate_server::survey::next_start::TrialStart;
 use quorate_storage::{
     FileDisk, LOCK, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
     lock_holder, read_properties,
 };
 use serde_json::json;
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -34,6 +36,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
             .try_for_each(|it| it.check(&observed, id))
             .and_then(|()| may_stop(&observed, id, args.has("accept-outage")))
             .and_then(|text| {
+                next_configs.iter().try_for_each(|it| it.try_out(&quorum, &observed, id))?;
                 Ok(text
                     + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?
                     + &doubts)
@@ -60,8 +63,10 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
 struct NextStart {
     file: String,
     config: StorageConfig,
-    /// Why a server would refuse it.
-    refusal: Option<String>,
+    /// Its settings for a server, or why that would refuse them.
+    server: Result<ServerConfig, String>,
+    /// Opened once, because that may log in at a KDC.
+    trial: OnceCell<Result<TrialStart, String>>,
     /// What its metadata directory is on this machine. `None` if that cannot be read, and `Some(None)` if it is not formatted.
     meta: Option<Option<MetaProperties>>,
 }
@@ -70,9 +75,9 @@ impl NextStart {
     fn read(file: &str) -> Result<NextStart, Failure> {
         let properties = read_properties(Path::new(file))?;
         let config = StorageConfig::from_properties(&properties)?;
-        let refusal = crate::server::check_settings(&properties).err().map(|it| it.to_string());
+        let server = crate::server::check_settings(&properties).map_err(|it| it.to_string());
         let meta = MetaProperties::load(&FileDisk, &config.metadata_dir).ok();
-        Ok(NextStart { file: file.to_owned(), config, refusal, meta })
+        Ok(NextStart { file: file.to_owned(), config, server, trial: OnceCell::new(), meta })
     }
 
     /// Why the node would not come back as the voter that it is.
@@ -82,7 +87,7 @@ impl NextStart {
         let Some(voter) = observed.voters.get(&id).filter(|_| self.config.node_id == id) else {
             return Ok(());
         };
-        if let Some(why) = &self.refusal {
+        if let Err(why) = &self.server {
             return Err(format!(
                 "with {file}, Quorate would not start (if Kafka will run that file, leave out --config): {why}"
             ));
@@ -108,6 +113,26 @@ impl NextStart {
                 meta.cluster_id
             )),
         }
+    }
+
+    /// The same for what only the node's own machine shows.
+    fn try_out(
+        &self,
+        quorum: &Quorum,
+        observed: &ObservedQuorum,
+        id: NodeId,
+    ) -> Result<(), String> {
+        let is_here = self.meta.iter().flatten().any(|it| it.node_id == id)
+            && observed.voters.contains_key(&id);
+        let Some(config) = self.server.iter().find(|it| is_here && it.node_id == id) else {
+            return Ok(());
+        };
+        let trial = self.trial.get_or_init(|| TrialStart::open(config.clone(), observed));
+        let tried =
+            trial.as_ref().map_err(String::clone).and_then(|it| it.call_voters(quorum, observed));
+        tried.map_err(|why| {
+            format!("with {}, node {id} would not work as a voter: {why}", self.file)
+        })
     }
 
     /// A sentence to append if the file may not be the one for the node's next start. It may only say how to connect, or come from

@@ -75,6 +75,12 @@ impl VoterCalls {
         Some(host_port(&at.host, at.port))
     }
 
+    /// Calls a voter on this thread. Returns why that fails, if it does.
+    pub(crate) fn failure_at(&self, address: &str, id: NodeId) -> Option<String> {
+        refusal(address, self.options.clone(), &self.cluster_id, id)
+            .unwrap_or_else(|error| Some(error.to_string()))
+    }
+
     /// Why the call to this voter fails, if it does. An error means that no call was made.
     pub(super) async fn failure(
         &self,
@@ -85,13 +91,12 @@ impl VoterCalls {
         let Some(address) = self.address(voter) else {
             return Ok(Some(format!("that voter has no listener {}", self.listener)));
         };
-        let (to, options) = (address.clone(), self.options.clone());
-        let cluster_id = self.cluster_id.clone();
+        let (to, calls) = (address.clone(), self.clone());
         let on_own_thread = async {
             let turn = self.turns.clone().acquire_owned().await;
             let (done, result) = oneshot::channel();
             let call = move || {
-                let _ = done.send(refusal(&to, options, &cluster_id, id));
+                let _ = done.send(calls.failure_at(&to, id));
                 std::thread::sleep(PAUSE);
                 drop(turn);
             };
@@ -103,7 +108,7 @@ impl VoterCalls {
             // Lookups that hang may have taken all turns, so this does not count as unknown.
             return Ok(Some(format!("{address} does not respond, or too many such calls wait")));
         };
-        Ok(called?.unwrap_or_else(|error| Some(error.to_string())))
+        called
     }
 }
 

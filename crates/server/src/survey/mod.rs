@@ -1,6 +1,7 @@
 //! Asks the controllers of a running quorum about themselves, as a client. The commands and `/safe-to-stop` share this, so
 //! they give the same answers. These functions block.
 
+pub mod next_start;
 pub mod observe;
 pub mod questions;
 pub(crate) mod stop_checks;

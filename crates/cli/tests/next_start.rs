@@ -1,0 +1,94 @@
+//! `safe-to-stop --config` tries the file for a voter's next start.
+
+use crate::support::running::{Running, alone, start};
+use crate::support::{Answer, Node, free_ports, quorate, wait_until};
+use std::net::TcpListener;
+
+/// The answer for the node's own file with these lines.
+fn ask(it: &Running, lines: &str) -> Answer {
+    let (file, client) = (it.node.file() + ".next", it.node.file() + ".client");
+    let text = std::fs::read_to_string(it.node.file()).unwrap();
+    std::fs::write(&file, format!("{text}\n{lines}")).unwrap();
+    std::fs::write(&client, "security.protocol=PLAINTEXT").unwrap();
+    let line = ["quorum", "-b", &it.address, "--command-config", &client, "safe-to-stop"];
+    quorate(&[&line[..], &["1", "--accept-outage", "-c", &file]].concat())
+}
+
+fn refuses(it: &Running, lines: &str, why: &str) {
+    wait_until(why, || ask(it, lines), |it| it.out.contains(why)).assert_out(3, why);
+}
+
+fn accepts(it: &Running, lines: &str) {
+    wait_until("the answer is yes", || ask(it, lines), |it| it.exit_code == 0);
+}
+
+const TLS: &str =
+    "listener.security.protocol.map=CONTROLLER:SSL\nssl.keystore.type=PEM\nssl.truststore.type=PEM";
+
+#[test]
+fn stores_and_ports_are_opened() {
+    let it = alone(&[]);
+    accepts(&it, "");
+    refuses(
+        &it,
+        &format!("{TLS}\nssl.keystore.location=/missing.pem\nssl.truststore.location=/missing.pem"),
+        "/missing.pem",
+    );
+    refuses(&it, "listeners=CONTROLLER://192.0.2.1:9093", "cannot listen");
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    refuses(
+        &it,
+        &format!("listeners=CONTROLLER://{}", taken.local_addr().unwrap()),
+        "cannot listen",
+    );
+}
+
+#[test]
+fn only_static_voter_needs_the_second_one_and_the_right_certificate() {
+    let ports = free_ports(2);
+    let one = format!("1@127.0.0.1:{}", ports[0]);
+    let both = format!("{one},2@127.0.0.1:{}", ports[1]);
+    let first = start(Node::voter(1, &one), &[], ports[0], &[]);
+    first.await_ready();
+    let next = format!("controller.quorum.voters={both}");
+    refuses(&first, &next, "cannot call voter 2");
+    let second = start(Node::voter(2, &both), &[], ports[1], &[]);
+    second.await_ready();
+    accepts(&first, &next);
+
+    let own = rcgen::generate_simple_self_signed(["elsewhere".to_owned()]).unwrap();
+    let (keys, trust) = (first.node.file() + ".keys", first.node.file() + ".trust");
+    std::fs::write(&keys, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
+    std::fs::write(&trust, own.cert.pem()).unwrap();
+    let stores =
+        format!("{next}\n{TLS}\nssl.keystore.location={keys}\nssl.truststore.location={trust}");
+    refuses(&first, &stores, "its certificate is not for 127.0.0.1");
+}
+
+#[test]
+fn second_listener_is_called_before_it_becomes_the_first() {
+    let [leader, follower, unused] = free_ports(3)[..] else { panic!("three ports") };
+    let start = |id, port, format, more: &str| {
+        let (node, address, ports) =
+            (Node::dynamic(id), format!("127.0.0.1:{port}"), free_ports(2));
+        let (text, new, http) = (std::fs::read_to_string(node.file()).unwrap(), ports[0], ports[1]);
+        let listeners = format!("listeners=CONTROLLER://{address},NEW://127.0.0.1:{new}");
+        let text = format!(
+            "{text}{listeners}\ncontroller.listener.names=CONTROLLER,NEW\nquorate.http.listener=127.0.0.1:{http}\n\
+             listener.security.protocol.map=CONTROLLER:PLAINTEXT,NEW:PLAINTEXT\n\
+             controller.quorum.bootstrap.servers=127.0.0.1:{leader}\n{more}"
+        );
+        std::fs::write(node.file(), text).unwrap();
+        let node = node.formatted(&[format]);
+        let it = Running { server: node.spawn(&[listeners]), node, address, http };
+        it.await_ready();
+        it
+    };
+    let first = start(1, leader, "--standalone", "");
+    let wrong = format!("advertised.listeners=NEW://127.0.0.1:{unused}");
+    let second = start(2, follower, "--no-initial-controllers", &wrong);
+    quorate(&["quorum", "-b", &first.address, "-c", &second.node.file(), "add-controller"])
+        .assert_out(0, "");
+    accepts(&first, "");
+    refuses(&first, "controller.listener.names=NEW,CONTROLLER", "cannot call voter 2");
+}

@@ -1,0 +1,141 @@
+//! Tries the settings for a voter's next start, on its machine and while it still runs: its key stores, its ports, and its calls
+//! to the other voters.
+
+use super::questions::{ask, at_once, connect};
+use crate::driver::core::PublishedImage;
+use crate::net::credentials::{ImageCredentials, LocalCredentials};
+use crate::net::security::{Security, SharedCredentials};
+use crate::net::voter_calls::VoterCalls;
+use quorate_base::NodeId;
+use quorate_client::{Quorum, host_port};
+use quorate_config::ServerConfig;
+use quorate_metadata::Image;
+use quorate_ops::names::printable;
+use quorate_ops::report::Question;
+use quorate_ops::{ObservedQuorum, majority, stop_controller};
+use quorate_security::settings::TlsSettings;
+use quorate_security::tls::check_for_peers;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long files and name lookups may take.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Settings with which a controller can start on this machine.
+pub struct TrialStart {
+    config: ServerConfig,
+    calls: VoterCalls,
+}
+
+impl TrialStart {
+    /// Opens what a start opens, except for the log. The error says what would fail.
+    pub fn open(config: ServerConfig, observed: &ObservedQuorum) -> Result<TrialStart, String> {
+        let (observed, (done, result)) = (observed.clone(), mpsc::channel());
+        std::thread::spawn(move || drop(done.send(TrialStart::open_here(config, &observed))));
+        let hangs =
+            |_| format!("its files and host names were not read in {} s", TIMEOUT.as_secs());
+        result.recv_timeout(TIMEOUT).map_err(hangs)?
+    }
+
+    fn open_here(config: ServerConfig, observed: &ObservedQuorum) -> Result<TrialStart, String> {
+        let (_, empty) = watch::channel(PublishedImage { image: Image::empty(), offset: 0 });
+        let users: SharedCredentials =
+            Arc::new(ImageCredentials::new(empty, LocalCredentials::nothing(), None));
+        let security = Security::load(&config.security, &users).map_err(|why| {
+            format!("{why}. If only the server can read that, run this command as its user, in its working directory")
+        })?;
+        check_ports(&config, observed)?;
+        if observed.voters.len().max(config.static_voters.len()) > 1 {
+            wrong_certificate(&config).map_or(Ok(()), Err)?;
+        }
+        let calls = VoterCalls::new(&config, &observed.cluster_id, security.outgoing);
+        Ok(TrialStart { config, calls })
+    }
+
+    /// Fails if the node would lose a working voter, or cannot call the new voters that the next election needs.
+    pub fn call_voters(&self, quorum: &Quorum, observed: &ObservedQuorum) -> Result<(), String> {
+        let id = self.config.node_id;
+        let working = stop_controller(observed, id).caught_up;
+        let addresses = self.addresses(quorum, observed)?;
+        let is_new = |it: &NodeId| !observed.voters.contains_key(it);
+        let called = addresses.iter().filter(|(it, _)| working.contains(it) || is_new(it));
+        let failures = at_once(called, |(voter, address)| {
+            let unknown =
+                || Some("that voter lacks the first of controller.listener.names".to_owned());
+            (*voter, address.as_ref().map_or_else(unknown, |it| self.calls.failure_at(it, *voter)))
+        });
+        let reached = 1 + failures.values().filter(|it| it.is_none()).count();
+        let needs_new = observed.leader_id == id && reached < majority(addresses.len());
+        // The restart that repairs one node must not wait for the repair of another.
+        let fails_today = |voter: NodeId| {
+            let mut node =
+                connect(&observed.controllers.get(&id)?.address, quorum.options()).ok()?;
+            ask::<Option<String>>(&mut node, Question::Call { voter }).ok()?
+        };
+        let matters = |it: NodeId| if is_new(&it) { needs_new } else { fails_today(it).is_none() };
+        match failures.into_iter().find(|(voter, why)| why.is_some() && matters(*voter)) {
+            Some((voter, Some(why))) => {
+                Err(format!("it cannot call voter {voter}: {}", printable(&why)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Where the node would call each voter. `None` if a voter lacks its listener.
+    fn addresses(
+        &self,
+        quorum: &Quorum,
+        observed: &ObservedQuorum,
+    ) -> Result<BTreeMap<NodeId, Option<String>>, String> {
+        if observed.is_static() {
+            let listed = self.config.static_voters.iter();
+            return Ok(listed.map(|it| (it.id, Some(host_port(&it.host, it.port)))).collect());
+        }
+        let nodes = quorum.describe().map_err(|why| why.to_string())?.nodes;
+        let first = self.config.controller_listener_names.first().map_or("", String::as_str);
+        let addresses = nodes.iter().map(|node| {
+            let listener = node.listeners.iter().find(|it| it.name.eq_ignore_ascii_case(first));
+            (NodeId(node.node_id), listener.map(|it| host_port(&it.host, it.port)))
+        });
+        Ok(addresses.filter(|(id, _)| observed.voters.contains_key(id)).collect())
+    }
+}
+
+/// The running node still has its own ports. It never shows the one for HTTP, and the others only to some users.
+fn check_ports(config: &ServerConfig, observed: &ObservedQuorum) -> Result<(), String> {
+    let running =
+        observed.info(config.node_id).and_then(|it| it.settings.get("listeners")?.value.as_deref());
+    let may_be_own = |port: u16| {
+        let has_it = |it: &str| it.ends_with(&format!(":{port}")) || it.ends_with(":0");
+        config.http.iter().any(|it| it.port == port)
+            || running.is_none_or(|all| quorate_config::parts(all).any(has_it))
+    };
+    for listener in config.listeners.iter().chain(&config.http) {
+        let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
+        let port = if may_be_own(listener.port) { 0 } else { listener.port };
+        // The server may have more privileges than this process.
+        if let Err(why) = TcpListener::bind((host, port))
+            && why.kind() != ErrorKind::PermissionDenied
+        {
+            return Err(format!("it cannot listen on {listener}: {why}"));
+        }
+    }
+    Ok(())
+}
+
+/// Why the others would refuse this node's certificate for its name. They may trust other authorities, so nothing else counts.
+fn wrong_certificate(config: &ServerConfig) -> Option<String> {
+    let name = config.controller_listener_names.first()?;
+    let tls = config.security.listeners.get(name)?.tls.as_ref()?;
+    check_for_peers(&TlsSettings { verifies_names: false, ..tls.clone() }, "localhost").ok()?;
+    let advertised =
+        config.advertised_listeners.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    let listed = config.static_voters.iter().find(|it| it.id == config.node_id).map(|it| &it.host);
+    let host = listed.or(advertised.map(|it| &it.host)).filter(|it| !it.is_empty())?;
+    let why = check_for_peers(tls, host).err()?;
+    Some(format!("its certificate is not for {host}: {why}"))
+}
