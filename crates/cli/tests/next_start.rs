@@ -35,6 +35,7 @@ fn stores_and_ports_are_opened() {
         "/missing.pem",
     );
     refuses(&it, "listeners=CONTROLLER://192.0.2.1:9093", "cannot listen");
+    refuses(&it, &format!("quorate.http.listener={}", it.address), "cannot listen on both");
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     refuses(
         &it,
@@ -56,13 +57,18 @@ fn only_static_voter_needs_the_second_one_and_the_right_certificate() {
     second.await_ready();
     accepts(&first, &next);
 
-    let own = rcgen::generate_simple_self_signed(["elsewhere".to_owned()]).unwrap();
     let (keys, trust) = (first.node.file() + ".keys", first.node.file() + ".trust");
-    std::fs::write(&keys, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
-    std::fs::write(&trust, own.cert.pem()).unwrap();
     let stores =
         format!("{next}\n{TLS}\nssl.keystore.location={keys}\nssl.truststore.location={trust}");
-    refuses(&first, &stores, "its certificate is not for 127.0.0.1");
+    for (host, last_year) in [("elsewhere", 2090), ("127.0.0.1", 2001)] {
+        let mut params = rcgen::CertificateParams::new([host.to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = params.self_signed(&key).unwrap().pem();
+        std::fs::write(&keys, key.serialize_pem() + &certificate).unwrap();
+        std::fs::write(&trust, certificate).unwrap();
+        refuses(&first, &stores, "cannot call it at 127.0.0.1");
+    }
 }
 
 #[test]
@@ -91,4 +97,6 @@ fn second_listener_is_called_before_it_becomes_the_first() {
         .assert_out(0, "");
     accepts(&first, "");
     refuses(&first, "controller.listener.names=NEW,CONTROLLER", "cannot call voter 2");
+    let only_new = format!("controller.listener.names=NEW\nlisteners=NEW://127.0.0.1:{leader}");
+    refuses(&first, &only_new, "voter 2 still calls the listener CONTROLLER");
 }

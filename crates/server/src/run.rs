@@ -257,15 +257,19 @@ fn snapshot_written_ms(path: &Path) -> Option<i64> {
     i64::try_from(since.as_millis()).ok()
 }
 
-/// The listeners that other nodes connect to. If no host is configured, uses the machine's host name. If port 0 is
-/// configured, uses the actual port.
+/// The listener's host, or the machine's host name if it has none.
+pub(crate) fn advertised_host(listener: &Listener) -> String {
+    if !listener.host.is_empty() {
+        return listener.host.clone();
+    }
+    let name = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
+    name.unwrap_or_else(|| "localhost".to_owned())
+}
+
+/// The listeners that other nodes connect to. If port 0 is configured, uses the actual port.
 fn advertised(config: &ServerConfig, bound: &[BoundListener]) -> Vec<Listener> {
     let complete = |(listener, bound): (&Listener, &BoundListener)| {
-        let mut listener = listener.clone();
-        if listener.host.is_empty() {
-            let name = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
-            listener.host = name.unwrap_or_else(|| "localhost".to_owned());
-        }
+        let mut listener = Listener { host: advertised_host(listener), ..listener.clone() };
         if listener.port == 0 {
             listener.port = bound.address.port();
         }

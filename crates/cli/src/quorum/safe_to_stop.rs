@@ -65,8 +65,8 @@ struct NextStart {
     config: StorageConfig,
     /// Its settings for a server, or why that would refuse them.
     server: Result<ServerConfig, String>,
-    /// Opened once, because that may log in at a KDC.
-    trial: OnceCell<Result<TrialStart, String>>,
+    /// Kept once it is open, because opening it may log in at a KDC.
+    trial: OnceCell<TrialStart>,
     /// What its metadata directory is on this machine. `None` if that cannot be read, and `Some(None)` if it is not formatted.
     meta: Option<Option<MetaProperties>>,
 }
@@ -127,9 +127,13 @@ impl NextStart {
         let Some(config) = self.server.iter().find(|it| is_here && it.node_id == id) else {
             return Ok(());
         };
-        let trial = self.trial.get_or_init(|| TrialStart::open(config.clone(), observed));
-        let tried =
-            trial.as_ref().map_err(String::clone).and_then(|it| it.call_voters(quorum, observed));
+        let trial = match self.trial.get() {
+            Some(trial) => Ok(trial),
+            None => {
+                TrialStart::open(config.clone(), observed).map(|it| self.trial.get_or_init(|| it))
+            }
+        };
+        let tried = trial.and_then(|it| it.call_voters(quorum, observed));
         tried.map_err(|why| {
             format!("with {}, node {id} would not work as a voter: {why}", self.file)
         })

@@ -6,6 +6,7 @@ use crate::driver::core::PublishedImage;
 use crate::net::credentials::{ImageCredentials, LocalCredentials};
 use crate::net::security::{Security, SharedCredentials};
 use crate::net::voter_calls::VoterCalls;
+use crate::run::advertised_host;
 use quorate_base::NodeId;
 use quorate_client::{Quorum, host_port};
 use quorate_config::ServerConfig;
@@ -13,7 +14,6 @@ use quorate_metadata::Image;
 use quorate_ops::names::printable;
 use quorate_ops::report::Question;
 use quorate_ops::{ObservedQuorum, majority, stop_controller};
-use quorate_security::settings::TlsSettings;
 use quorate_security::tls::check_for_peers;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -42,16 +42,20 @@ impl TrialStart {
     }
 
     fn open_here(config: ServerConfig, observed: &ObservedQuorum) -> Result<TrialStart, String> {
+        check_ports(&config, observed)?;
+        missing_listener(&config, observed).map_or(Ok(()), Err)?;
+        let of_files = |why: String| {
+            format!(
+                "{why}. If only the server can read a file, run this command as its user, in its working directory"
+            )
+        };
+        wrong_certificate(&config, observed).map(of_files).map_or(Ok(()), Err)?;
+        // This comes last, because it may log in at a KDC, and a trial that fails may be repeated.
         let (_, empty) = watch::channel(PublishedImage { image: Image::empty(), offset: 0 });
         let users: SharedCredentials =
             Arc::new(ImageCredentials::new(empty, LocalCredentials::nothing(), None));
-        let security = Security::load(&config.security, &users).map_err(|why| {
-            format!("{why}. If only the server can read that, run this command as its user, in its working directory")
-        })?;
-        check_ports(&config, observed)?;
-        if observed.voters.len().max(config.static_voters.len()) > 1 {
-            wrong_certificate(&config).map_or(Ok(()), Err)?;
-        }
+        let security =
+            Security::load(&config.security, &users).map_err(|why| of_files(why.to_string()))?;
         let calls = VoterCalls::new(&config, &observed.cluster_id, security.outgoing);
         Ok(TrialStart { config, calls })
     }
@@ -114,6 +118,15 @@ fn check_ports(config: &ServerConfig, observed: &ObservedQuorum) -> Result<(), S
         config.http.iter().any(|it| it.port == port)
             || running.is_none_or(|all| quorate_config::parts(all).any(has_it))
     };
+    if let Some(http) = config.http.as_ref().filter(|it| it.port != 0) {
+        let is_any = |host: &str| ["", "0.0.0.0", "::"].contains(&host);
+        let overlaps = |host: &str| host == http.host || is_any(host) || is_any(&http.host);
+        if let Some(other) =
+            config.listeners.iter().find(|it| it.port == http.port && overlaps(&it.host))
+        {
+            return Err(format!("it cannot listen on both {http} and {other}"));
+        }
+    }
     for listener in config.listeners.iter().chain(&config.http) {
         let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
         let port = if may_be_own(listener.port) { 0 } else { listener.port };
@@ -127,15 +140,40 @@ fn check_ports(config: &ServerConfig, observed: &ObservedQuorum) -> Result<(), S
     Ok(())
 }
 
-/// Why the others would refuse this node's certificate for its name. They may trust other authorities, so nothing else counts.
-fn wrong_certificate(config: &ServerConfig) -> Option<String> {
+/// Names a working voter of a dynamic quorum that calls a listener which these settings lack.
+fn missing_listener(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
+    let working = stop_controller(observed, config.node_id).caught_up;
+    working.into_iter().filter(|_| !observed.is_static()).find_map(|id| {
+        let names =
+            observed.info(id)?.settings.get("controller.listener.names")?.value.as_deref()?;
+        let called = quorate_config::parts(names).next()?;
+        let has_it =
+            config.controller_listener_names.iter().any(|it| it.eq_ignore_ascii_case(called));
+        (!has_it).then(|| {
+            format!(
+                "voter {id} still calls the listener {}. Remove it only when no voter has it first",
+                printable(called)
+            )
+        })
+    })
+}
+
+/// Why other voters with the same stores could not call this node.
+fn wrong_certificate(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
+    let listed = if observed.is_static() { &config.static_voters[..] } else { &[] };
+    if observed.voters.len().max(listed.len()) < 2 {
+        return None;
+    }
     let name = config.controller_listener_names.first()?;
     let tls = config.security.listeners.get(name)?.tls.as_ref()?;
-    check_for_peers(&TlsSettings { verifies_names: false, ..tls.clone() }, "localhost").ok()?;
     let advertised =
-        config.advertised_listeners.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-    let listed = config.static_voters.iter().find(|it| it.id == config.node_id).map(|it| &it.host);
-    let host = listed.or(advertised.map(|it| &it.host)).filter(|it| !it.is_empty())?;
-    let why = check_for_peers(tls, host).err()?;
-    Some(format!("its certificate is not for {host}: {why}"))
+        config.advertised_listeners.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
+    let host = match listed.iter().find(|it| it.id == config.node_id) {
+        Some(own) => own.host.clone(),
+        None => advertised_host(advertised),
+    };
+    let why = check_for_peers(tls, &host).err()?;
+    Some(format!(
+        "voters with the same stores cannot call it at {host} (if theirs differ, leave out --config): {why}"
+    ))
 }
