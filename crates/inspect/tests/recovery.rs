@@ -573,6 +573,7 @@ fn no_directory_is_left_out_silently() {
 #[test]
 fn recovering_voter_makes_no_majority() {
     let golden = KILLED.map(Golden::new);
+    mark_all_committed(&golden[1], None);
     let state = ElectionState { epoch: 1, recovering: true, ..ElectionState::default() };
     let votes = VoteStore::new(Arc::new(FileDisk), &golden[1].root, &golden[1].dir);
     votes.save(&state, QuorumStateVersion::V1).expect("can be written");

@@ -3,6 +3,7 @@
 //! Its certificate may name another host, or a firewall may block its port. It can still ask for votes, and win. But nobody could
 //! fetch from it, so its term would be wasted. It only waits for a while: a voter that has moved may be the only one that can lead.
 
+use crate::mutant::mutated;
 use crate::raft::Raft;
 use quorate_base::{Epoch, Time};
 
@@ -22,6 +23,7 @@ impl Raft {
     pub(crate) fn lets_others_go_first(&mut self, now: Time) -> bool {
         match self.calls {
             Calls::Arrive => false,
+            _ if mutated!(self, WaitsForMovedLeader) => false,
             Calls::Waits { epoch, until } if epoch == self.epoch => now < until,
             Calls::Missing | Calls::Waits { .. } => {
                 // By then, each of them has started an election.

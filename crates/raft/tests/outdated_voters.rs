@@ -168,6 +168,8 @@ fn mark_shows_that_the_list_was_edited() {
     let mut recovered = node.disk.recover(&Default::default());
     recovered.leader_voters.clear();
     recovered.quorum_state.as_mut().expect("it has voted").voters.clear();
+    // An earlier release kept no copy of the list.
+    recovered.committed.as_mut().expect("a mark").vote_limits.static_voters.clear();
     let (now, mut actions) = (Now { time: world.now, wall_ms: 0 }, Vec::new());
     let raft = Raft::new(node.config.clone(), recovered, now, &mut actions);
     assert!(format!("{actions:?}").contains("elected by [1, 2, 3]"), "{actions:?}");
