@@ -259,11 +259,12 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                     id.unwrap_or_else(|| it.address.clone())
                 ));
             }
-            Answer::KnowsNoLeader(why) | Answer::Silent(why)
+            Answer::KnowsNoLeader(why) | Answer::Silent(why) | Answer::NotChecked(why)
                 if !is_ignored(&it.address) && !id.as_deref().is_some_and(is_ignored) =>
             {
                 let state = match &it.answer {
                     Answer::Silent(_) => "accepts connections, but does not respond. It may be frozen, and lead when it continues",
+                    Answer::NotChecked(_) => "may be running, but DNS gives no answer",
                     _ => "is running without a leader",
                 };
                 out.push(format!(

@@ -137,6 +137,16 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if let Some(fault) = &restored.clock_fault {
         outln!("\n{}", clock_warning(fault, restored.target.offset));
     }
+    if let Some(dir) = config.as_ref().and_then(|it| it.1.combined.as_ref()?.broker_dirs.first())
+        && let end = inspect(&InspectOptions::of(dir)).log.end
+        && end > restored.backup_end
+    {
+        outln!(
+            "\nWARNING: the broker's metadata log in {} goes on until {end}. To keep its later changes, do not start this node, but \
+             see \"The broker has newer metadata\" in docs/guide/combined.md",
+            dir.display()
+        );
+    }
     let clock = crate::wall_clock::doubt(parsed, attempt, Some(restored.timestamp_ms));
     if parsed.has("dry-run") {
         if let Some(why) = clock {
@@ -358,6 +368,10 @@ fn check_nobody_is_alive(
             Answer::KnowsNoLeader(why) => format!(
                 "a controller is running at {} without a leader ({why}). Stop all controllers until each \
                  is restored; or add --no-probe if that one was restored from this backup",
+                it.address
+            ),
+            Answer::NotChecked(why) => format!(
+                "a controller may run at {}, which cannot be looked up ({why}). Repair DNS, or add --no-probe if none runs",
                 it.address
             ),
             Answer::Silent(why) => format!(

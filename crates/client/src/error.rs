@@ -109,6 +109,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Whether the address was never tried, because DNS gave no answer.
+    pub fn is_name_server_failure(&self) -> bool {
+        matches!(self, ClientError::Connect { source, .. } if quorate_security::names::is_name_server_failure(source))
+    }
+
     /// Converts an error code of a response to an error. `what` describes the request.
     pub fn check(
         what: impl FnOnce() -> String,

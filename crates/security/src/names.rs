@@ -60,6 +60,15 @@ pub fn ask_system(name: &str) -> io::Result<Vec<IpAddr>> {
     Ok((name, 0).to_socket_addrs()?.map(|it| it.ip()).collect())
 }
 
+/// Whether a lookup has failed without saying that the name is unknown. The standard library reports `EAI_AGAIN` only as the
+/// text of glibc or musl.
+pub fn is_name_server_failure(error: &io::Error) -> bool {
+    let text = error.to_string();
+    ["the name server", "Temporary failure in name resolution", "information: Try again"]
+        .iter()
+        .any(|it| text.contains(it))
+}
+
 impl<O: Outcome> LookUps<O> {
     /// Looks up at most `running_max` names at a time. Repetitions can take as many threads again.
     pub fn new(
@@ -286,6 +295,7 @@ pub(crate) mod tests {
         for address in ["a:1", "a:2", "b:1", "a:1", "c:1", "d:1"] {
             let error = names.addresses(address, SHORT, Fallback::None).unwrap_err();
             assert!(error.to_string().contains("does not respond"), "{error}");
+            assert!(is_name_server_failure(&error), "{error}");
         }
         assert_eq!(names.0.state().running.len(), 2);
         assert!(names.addresses("[::1]:1", SHORT, Fallback::None).is_ok());

@@ -72,6 +72,12 @@ pub fn check(
                 );
                 continue;
             }
+            Answer::NotChecked(why) => {
+                eprintln!(
+                    "WARNING: this cluster may have a quorum already, but DNS gives no answer: {why}"
+                );
+                continue;
+            }
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
             _ if is_static => return Ok(true),
             Answer::Leader { address, epoch } => (address, epoch),

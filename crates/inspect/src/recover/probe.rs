@@ -25,6 +25,8 @@ pub struct ProbeResult {
 pub enum Answer {
     /// There is no response.
     NoAnswer(String),
+    /// DNS gives no answer, so a controller may well run there.
+    NotChecked(String),
     /// A quorum of this cluster has a leader, at this address.
     Leader { address: String, epoch: Epoch },
     /// A node rejects this client's login. It may be the leader, or know it.
@@ -41,6 +43,7 @@ impl fmt::Display for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Answer::NoAnswer(why) => write!(f, "no controller responds ({why})"),
+            Answer::NotChecked(why) => write!(f, "NOT CHECKED ({why})"),
             Answer::Leader { address, epoch } => {
                 write!(f, "A LEADER EXISTS: {address}, in epoch {epoch}")
             }
@@ -71,19 +74,21 @@ pub fn probe(
     addresses.iter().map(ask).collect()
 }
 
+/// If the connection is refused, no node is running there. A node that accepts it but does not respond may be a controller that hangs.
+fn without_connection(error: &ClientError) -> Answer {
+    let why = error.to_string();
+    match error {
+        _ if error.is_name_server_failure() => Answer::NotChecked(why),
+        ClientError::Connect { .. } => Answer::NoAnswer(why),
+        _ if error.is_configuration_error() => Answer::AccessDenied(why),
+        ClientError::Timeout { .. } => Answer::Silent(why),
+        _ => Answer::KnowsNoLeader(why),
+    }
+}
+
 fn ask(address: &str, cluster_id: &str, client: &Options) -> Answer {
-    // If the connection is refused, no node is running there. A node that accepts it but does not respond may be a
-    // controller that hangs.
-    match Connection::connect(address, client.clone()) {
-        Ok(_) => {}
-        Err(error @ ClientError::Connect { .. }) => {
-            return Answer::NoAnswer(error.to_string());
-        }
-        Err(error) if error.is_configuration_error() => {
-            return Answer::AccessDenied(error.to_string());
-        }
-        Err(error @ ClientError::Timeout { .. }) => return Answer::Silent(error.to_string()),
-        Err(error) => return Answer::KnowsNoLeader(error.to_string()),
+    if let Err(error) = Connection::connect(address, client.clone()) {
+        return without_connection(&error);
     }
     let mut log = LiveLog::new(LiveOptions {
         cluster_id: Some(cluster_id.to_owned()),
@@ -115,4 +120,17 @@ fn frozen_controller_is_silent() {
     let address = listener.local_addr().expect("bound").to_string();
     let found = probe(&[(None, address)], "cluster", &Options::default());
     assert!(matches!(found[0].answer, Answer::Silent(_)), "{found:?}");
+}
+
+#[cfg(test)]
+#[test]
+fn failure_of_dns_is_no_dead_controller() {
+    let of = |why| {
+        without_connection(&ClientError::Connect {
+            address: "c:1".into(),
+            source: std::io::Error::other(why),
+        })
+    };
+    assert!(matches!(of("Temporary failure in name resolution"), Answer::NotChecked(_)));
+    assert!(matches!(of("Name or service not known"), Answer::NoAnswer(_)));
 }
