@@ -2,14 +2,21 @@
 //! leader, and sets aside the partitions that the leader does not know.
 
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
-use quorate_base::{Epoch, Offset, RECOVERY_EPOCH_GAP};
+use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP};
 use std::path::{Path, PathBuf};
 
 /// What a broker would give up if it followed a quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BrokersCopy {
-    /// No change of the metadata, or only what `recover` or `restore` has given up.
+    /// No change of the metadata.
     NothingMore,
+    /// The whole log from before `recover` or `restore`. They may not have seen its end.
+    BeforeRebuild {
+        /// Where it ends.
+        end: OffsetAndEpoch,
+        /// Its newest snapshot, and the segments with later records.
+        files: Vec<PathBuf>,
+    },
     /// Changes that may have been committed. A broker also fetches uncommitted ones, and does not save which is which.
     Changes {
         /// The first offset that the quorum lacks.
@@ -32,7 +39,12 @@ impl BrokersCopy {
         }
         let own = inspect(&InspectOptions::of(controller_dir));
         if was_rebuilt_since(&own, copy.end.epoch) {
-            return BrokersCopy::NothingMore;
+            let snapshot = copy.snapshots.iter().max_by_key(|it| it.id.offset);
+            let from = snapshot.map_or(0, |it| it.id.offset);
+            let segments =
+                copy.segments.iter().filter(|it| it.end_offset > from).map(|it| &it.path);
+            let files = segments.chain(snapshot.map(|it| &it.path)).cloned().collect();
+            return BrokersCopy::BeforeRebuild { end: copy.end, files };
         }
         let own = own.log;
         match compare_logs(&copy, &own) {

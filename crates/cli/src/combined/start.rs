@@ -71,6 +71,15 @@ fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
             dir.display(),
             node.controller_dir.display()
         )),
+        BrokersCopy::BeforeRebuild { end, files } => {
+            let what = "the broker's metadata log is from before a recovery or restore, and may have changes that the quorum lacks";
+            // A broker that fails to start must not fill its disk with copies.
+            let prefix = format!("quorate.broker-log.{}-{}.", end.offset, end.epoch);
+            keep(&files, dir, &prefix).map_err(|why| {
+                format!("{what}. It cannot be copied to {}: {why}. {GUIDE}", dir.display())
+            })?;
+            Ok(Some(format!("{what}. It is kept in {}*. {GUIDE}", dir.join(prefix).display())))
+        }
         BrokersCopy::Changes { from, segments } => {
             let what = format!(
                 "the broker's metadata log has changes from offset {from} on that the quorum lacks"

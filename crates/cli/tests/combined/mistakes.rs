@@ -184,3 +184,18 @@ fn broker_follows_a_second_restore() {
         node.shell("mkdir -p more/late-0");
     }
 }
+
+#[test]
+fn restore_names_the_newer_log_of_the_broker_and_keeps_it() {
+    let node = Combined::formatted();
+    let [backup, file] = ["backup", "node"].map(|it| node.path(it));
+    node.run(|| {
+        says(quorate(&["backup", "-b", &node.address, "--to", &backup, "--once"]), 0, "");
+        node.create_late_topic();
+    });
+    node.shell("rm -r data-controller");
+    let restore = ["restore", "--from", &backup, "-c", &file, "--standalone", "--no-probe"];
+    says(quorate(&restore), 0, "To keep its later changes");
+    node.run(|| node.await_text("log", "It is kept in"));
+    node.shell("grep -q late data/quorate.broker-log.*");
+}
