@@ -368,3 +368,18 @@ fn leader_is_not_stopped_while_followers_list_only_themselves() {
         |it| it.exit_code == 3 && it.out.contains("also needs 2 of the leader's voters"),
     );
 }
+
+#[test]
+fn user_who_cannot_check_the_voters_gets_no_yes() {
+    let all = three_with(&[], &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let _servers: Vec<Server> = all.iter().map(Controller::start).collect();
+    all.iter().for_each(Controller::await_ready);
+    let (all_operations, describe_configs, deny, allow) = (2, 10, 2, 3);
+    let leader = create_acls(&all, &[(all_operations, allow), (describe_configs, deny)]);
+    let why = "needs DescribeConfigs";
+    for (line, code) in [(["quorum", "safe-to-stop"], 3), (["what-if", "--stop"], 1)] {
+        let ask = || quorate(&[&line[..], &["1", "-b", &leader.address]].concat());
+        wait_until(why, ask, |it| it.exit_code == 0 || it.out.contains(why)).assert_out(code, why);
+    }
+    assert_eq!(wait_until(why, || endpoint(&all, "1"), |it| it.1.contains(why)).0, 200);
+}

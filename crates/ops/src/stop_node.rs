@@ -42,6 +42,18 @@ pub fn enough_can_vote(reports: &Reports, voters: &[NodeId], needed: usize) -> R
     }
 }
 
+/// Fails if `id` is a voter, and a working voter has not shown its settings. Most checks would then pass without a result.
+pub fn voters_are_known(observed: &ObservedQuorum, id: NodeId) -> Result<(), String> {
+    let stop = crate::stop_controller(observed, id);
+    let is_hidden = |it: &NodeId| observed.info(*it).is_some_and(|it| it.settings.is_empty());
+    match stop.caught_up.into_iter().chain([observed.leader_id]).find(is_hidden) {
+        Some(voter) if !stop.is_observer => Err(format!(
+            "controller {voter} does not show its settings, so its vote cannot be checked. The user needs DescribeConfigs on the cluster"
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Fails if this controller could not start again.
 pub fn can_return(reports: &Reports, id: NodeId) -> Result<(), String> {
     let why = reports.get(&id).and_then(|it| it.as_ref().ok()?.report.unusable_file.as_ref());

@@ -9,7 +9,9 @@ use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum};
 use quorate_config::{ServerConfig, StorageConfig};
 use quorate_controller::ControllerConfig;
-use quorate_ops::stop_node::{brokers_min_insync_replicas, may_stop_broker, own_brokers};
+use quorate_ops::stop_node::{
+    brokers_min_insync_replicas, may_stop_broker, own_brokers, voters_are_known,
+};
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
 use quorate_server::survey::next_start::TrialStart;
 use quorate_storage::{
@@ -209,6 +211,7 @@ fn beyond_vote(
     id: NodeId,
     accept_outage: bool,
 ) -> Result<String, String> {
+    voters_are_known(observed, id)?;
     questions::check_stop(observed, quorum.options(), id)?;
     let brokers = own_brokers(observed, &observed.reports);
     let Some(&broker) = brokers.get(&id) else { return Ok(String::new()) };

@@ -14,7 +14,7 @@ use quorate_base::{NodeId, OffsetAndEpoch};
 use quorate_client::{LiveImage, LiveOptions, Options, Quorum};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
-use quorate_ops::stop_node::{doubtful_brokers, own_brokers};
+use quorate_ops::stop_node::{doubtful_brokers, own_brokers, voters_are_known};
 use quorate_ops::what_if::{InvalidQuestion, Upgrade, UpgradeQuorum};
 use quorate_ops::{ObservedQuorum, stop_controller};
 use serde_json::json;
@@ -146,7 +146,8 @@ impl State {
         };
         let observed = self.quorum.as_ref().ok_or_else(unknown)?;
         let mut answer = Answer::of_controller(&stop_controller(observed, id));
-        if let Err(why) = check_stop(observed, &self.client, id) {
+        if let Err(why) = check_stop(observed, &self.client, id).and(voters_are_known(observed, id))
+        {
             answer.fine = false;
             answer.text += &format!("BUT DO NOT STOP IT NOW: {why}\n");
             answer.json["obstacle"] = json!(why);

@@ -6,6 +6,7 @@ use crate::net::voter_calls::VoterCalls;
 use quorate_base::NodeId;
 use quorate_client::{ClientError, Options, Quorum};
 use quorate_ops::may_stop;
+use quorate_ops::stop_node::voters_are_known;
 use quorate_raft::QuorumView;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,7 +86,7 @@ fn check(
     }
     may_stop(&observed, id, false)?;
     check_stop(&observed, client, id)?;
-    Ok(String::new())
+    Ok(voters_are_known(&observed, id).err().map(|why| not_asked(&why)).unwrap_or_default())
 }
 
 /// The sentence to append to a yes that the other controllers have not confirmed.
