@@ -425,9 +425,10 @@ impl Answer {
         let stopped = fence(image, config, brokers)?;
         self.json["if_stopped_now"] = fence_json(&stopped);
         self.text += &format!(
-            "if they stopped now instead: {} partition(s) offline, {} below min.insync.replicas\n",
+            "if they stopped now instead: {} partition(s) offline, {} below min.insync.replicas, {} unclean election(s)\n",
             stopped.offline.len(),
-            stopped.under_min_isr.len()
+            stopped.under_min_isr.len(),
+            stopped.unclean.len()
         );
         Ok(())
     }

@@ -47,6 +47,10 @@ impl Node {
         }
         let ControllerRequest::Fetch(fetch) = request else { return };
         let id = fetching_replica(fetch);
+        if id == self.raft.config().node_id {
+            // No later fetch would replace this login, so its user could never be revoked.
+            return;
+        }
         let login = OwnLogin { user: context.principal.clone(), scram: context.scram };
         let seen = (login, context.client_address);
         let is_known = self.voter_users.get(&id) == Some(&seen);

@@ -398,6 +398,8 @@ fn acl_that_denies_another_controllers_user_is_refused() {
     pair.commit();
     let context = |principal| RequestContext { principal, ..RequestContext::internal(3) };
     let fetch = FetchRequest { replica_id: 3, ..Default::default() };
+    let forged = FetchRequest { replica_id: 1, ..Default::default() };
+    pair.ask_as(context(other.clone()), ControllerRequest::Fetch(forged));
     pair.ask_as(context(other), ControllerRequest::Fetch(fetch));
     // The first ACL on the cluster denies it to everybody else.
     let creation = AclCreation {

@@ -43,7 +43,8 @@ pub(super) fn check(
     let ignored = properties
         .iter()
         .filter(|it| table::is_ignored(&it.key) && !REPORTERS.contains(&it.key.as_str()));
-    let ignored: Vec<&str> = ignored.map(|it| it.key.as_str()).collect();
+    let is_unread = |key: &&str| !secures_listener(key, get("controller.listener.names"));
+    let ignored: Vec<&str> = ignored.map(|it| it.key.as_str()).filter(is_unread).collect();
     if !ignored.is_empty() {
         findings.add(
             Note,
@@ -153,6 +154,23 @@ fn escaped(text: &str) -> String {
         }
     }
     out
+}
+
+/// Whether this setting is for TLS or SASL on one of these listeners.
+fn secures_listener(key: &str, listeners: &str) -> bool {
+    let is_of = |name: &str| key.starts_with(&format!("listener.name.{}.", name.to_lowercase()));
+    quorate_config::parts(listeners).any(is_of) && (key.contains(".ssl.") || key.contains(".sasl."))
+}
+
+#[cfg(test)]
+#[test]
+fn security_of_own_listeners_has_an_effect() {
+    let is_read = |key| secures_listener(key, "CONTROLLER,NEW");
+    assert!(
+        is_read("listener.name.new.ssl.client.auth")
+            && is_read("listener.name.controller.plain.sasl.jaas.config")
+    );
+    assert!(!is_read("listener.name.clients.ssl.client.auth"));
 }
 
 #[cfg(test)]

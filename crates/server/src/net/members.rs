@@ -239,14 +239,16 @@ async fn look_up(
     done.extend(resolved);
 }
 
-/// Returns `None` if one of the lookups failed.
+/// Returns `None` if one of the lookups failed. It still makes the others, because the resolver remembers them for an election.
 async fn addresses(names: &Resolver, hosts: &BTreeSet<String>) -> Option<BTreeSet<IpAddr>> {
-    let mut all = BTreeSet::new();
+    let (mut all, mut is_complete) = (BTreeSet::new(), true);
     for host in hosts {
-        let found = tokio::time::timeout(LOOK_UP_TIMEOUT, names.addresses(host, 0)).await;
-        all.extend(found.ok()?.ok()?.iter().map(|it| it.ip().to_canonical()));
+        match tokio::time::timeout(LOOK_UP_TIMEOUT, names.addresses(host, 0)).await {
+            Ok(Ok(found)) => all.extend(found.iter().map(|it| it.ip().to_canonical())),
+            _ => is_complete = false,
+        }
     }
-    Some(all)
+    is_complete.then_some(all)
 }
 
 #[cfg(test)]
@@ -384,5 +386,16 @@ mod tests {
         }
         look_up(&names, BTreeMap::new(), &mut done, &found).await;
         assert!(seen.borrow().is_empty());
+    }
+
+    #[tokio::test]
+    async fn unknown_name_of_one_listener_hides_no_other() {
+        let (asked, seen) = std::sync::mpsc::channel();
+        let names = Resolver::with(3, move |name| {
+            asked.send(name.to_owned()).unwrap();
+            Err(std::io::Error::other("Name or service not known"))
+        });
+        assert_eq!(addresses(&names, &["a", "b"].map(str::to_owned).into()).await, None);
+        assert_eq!(Vec::from_iter(seen.try_iter()), ["a", "b"]);
     }
 }
