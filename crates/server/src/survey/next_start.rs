@@ -1,7 +1,7 @@
 //! Tries the settings for a voter's next start, on its machine and while it still runs: its key stores, its ports, and its calls
 //! to the other voters.
 
-use super::questions::{ask, at_once, connect};
+use super::questions::{at_once, failed_call};
 use crate::driver::core::PublishedImage;
 use crate::net::credentials::{ImageCredentials, LocalCredentials};
 use crate::net::security::{Security, SharedCredentials};
@@ -12,7 +12,6 @@ use quorate_client::{Quorum, host_port};
 use quorate_config::ServerConfig;
 use quorate_metadata::Image;
 use quorate_ops::names::printable;
-use quorate_ops::report::Question;
 use quorate_ops::{ObservedQuorum, majority, stop_controller};
 use quorate_security::tls::check_for_peers;
 use std::collections::BTreeMap;
@@ -75,11 +74,7 @@ impl TrialStart {
         let reached = 1 + failures.values().filter(|it| it.is_none()).count();
         let needs_new = observed.leader_id == id && reached < majority(addresses.len());
         // The restart that repairs one node must not wait for the repair of another.
-        let fails_today = |voter: NodeId| {
-            let mut node =
-                connect(&observed.controllers.get(&id)?.address, quorum.options()).ok()?;
-            ask::<Option<String>>(&mut node, Question::Call { voter }).ok()?
-        };
+        let fails_today = |voter| failed_call(observed, quorum.options(), id, voter);
         let matters = |it: NodeId| if is_new(&it) { needs_new } else { fails_today(it).is_none() };
         match failures.into_iter().find(|(voter, why)| why.is_some() && matters(*voter)) {
             Some((voter, Some(why))) => {

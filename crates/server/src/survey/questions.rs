@@ -43,14 +43,22 @@ pub(super) fn report(connection: &mut Connection) -> Result<TimedReport, String>
     Ok(TimedReport { report, asked_ms, received_ms: wall_ms() })
 }
 
+/// Why the running controller `from` cannot call this voter. `None` if it can, or does not say.
+pub(super) fn failed_call(
+    observed: &ObservedQuorum,
+    client: &Options,
+    from: NodeId,
+    voter: NodeId,
+) -> Option<String> {
+    let mut connection = connect(&observed.controllers.get(&from)?.address, client).ok()?;
+    ask::<Option<String>>(&mut connection, Question::Call { voter }).ok()?
+}
+
 /// Lets the followers that have caught up call each other.
 pub fn failed_calls(observed: &ObservedQuorum, client: &Options) -> FailedCalls {
     let electors = electors(observed);
     let pairs = electors.iter().flat_map(|from| electors.iter().map(move |to| (*from, *to)));
-    let failure = |(from, voter): (NodeId, NodeId)| {
-        let mut connection = connect(&observed.controllers.get(&from)?.address, client).ok()?;
-        ask::<Option<String>>(&mut connection, Question::Call { voter }).ok()?
-    };
+    let failure = |(from, voter)| failed_call(observed, client, from, voter);
     let all = at_once(pairs.filter(|(from, to)| from != to), |pair| (pair, failure(pair)));
     all.into_iter().filter_map(|(pair, why)| Some((pair, printable(&why?)))).collect()
 }
