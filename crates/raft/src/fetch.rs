@@ -3,7 +3,7 @@
 use crate::handler::AsLeader;
 use crate::log_view::FetchPosition;
 use crate::pass::Pass;
-use crate::raft::Cx;
+use crate::raft::{Cx, Raft};
 use crate::responses::{TOPIC, respond};
 use crate::uncounted::{lacks_pass, voter_without_pass};
 use crate::voter_set::known_directory;
@@ -121,10 +121,7 @@ impl AsLeader<'_> {
         let whole = |error: ErrorCode| {
             AnyResponse::Fetch(FetchResponse { error_code: error.code(), ..Default::default() })
         };
-        let id = match request.replica_state.replica_id {
-            id if id >= 0 => id,
-            _ => request.replica_id,
-        };
+        let id = replica_id(&request);
         if !self.is_our_cluster(request.cluster_id.as_ref()) {
             self.report_other_cluster(cx, NodeId::known(id), request.cluster_id.as_ref());
             return respond(cx, token, whole(ErrorCode::InconsistentClusterId));
@@ -339,6 +336,24 @@ impl AsLeader<'_> {
     pub(crate) fn cancel(&mut self, token: RequestId) {
         self.parked_mut().remove(token);
         self.cancel_voter_change(token);
+    }
+}
+
+impl Raft {
+    /// The voter that has sent this fetch, as far as this leader can prove it (`pass.rs`). Any process can name a voter.
+    pub fn fetching_voter(&self, request: &FetchRequest) -> Option<NodeId> {
+        let (id, pass) =
+            (NodeId(replica_id(request)), Pass::read(&only_partition(request)?.unknown_tags));
+        let is_voter = self.is_leader() && self.voters().get(id).is_some();
+        (is_voter && self.passes.allows(id, pass)).then_some(id)
+    }
+}
+
+/// Version 15 has moved this field. It is negative in an anonymous fetch.
+fn replica_id(request: &FetchRequest) -> i32 {
+    match request.replica_state.replica_id {
+        id if id >= 0 => id,
+        _ => request.replica_id,
     }
 }
 

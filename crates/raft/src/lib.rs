@@ -42,6 +42,7 @@ mod quorum;
 mod raft;
 mod recovered_quorum;
 mod recovery;
+mod reported_address;
 mod resignation;
 mod responses;
 mod role;

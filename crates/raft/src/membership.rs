@@ -6,7 +6,7 @@ use crate::peers::{Outstanding, Purpose};
 use crate::raft::Cx;
 use crate::role::RoleState;
 use crate::same_quorum::{describe_request, described_partition};
-use crate::{PeerAddress, PeerRequest, PeerResponse, RpcFailure};
+use crate::{PeerAddress, PeerRequest, PeerResponse, RpcFailure, Voter};
 use quorate_base::{Incident, NodeId};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::{
@@ -27,12 +27,7 @@ impl AsFollower<'_> {
         }
         let (update_due, join_due) = (state.update_voter_at <= now, state.join_at <= now);
         if self.is_voter() {
-            if update_due && self.is_entry_outdated() {
-                let request = self.update_request();
-                self.send(cx, to.clone(), Purpose::UpdateVoter, request);
-                return true;
-            }
-            return false;
+            return update_due && self.report_entry(cx, to);
         }
         let may_join = self.config.auto_join && self.kraft_version() > 0 && !self.was_voter;
         if !may_join || !join_due || !self.is_caught_up() || self.broker_has_own_id {
@@ -107,25 +102,40 @@ impl AsFollower<'_> {
         self.high_watermark == Some(self.log.end().offset)
     }
 
+    /// Reports this voter's entry if the leader lacks it. True if it did.
+    fn report_entry(&mut self, cx: &mut Cx, to: &PeerAddress) -> bool {
+        self.call_own_addresses(cx);
+        let entry = self.entry_to_report();
+        if !self.leader_lacks(&entry) {
+            return false;
+        }
+        let request = self.update_request(&entry);
+        if let Some(state) = self.state_mut() {
+            (state.reported, state.updated_leader) = (entry.listeners, false);
+        }
+        self.send(cx, to.clone(), Purpose::UpdateVoter, request);
+        true
+    }
+
     /// At kraft.version 0 only the leader's memory holds the report, so each new leader gets one.
-    fn is_entry_outdated(&self) -> bool {
+    fn leader_lacks(&self, entry: &Voter) -> bool {
         let RoleState::Follower(state) = &self.role else {
             return false;
         };
-        if self.config.listeners.is_empty() {
+        if entry.listeners.is_empty() {
             return false;
         }
         if self.kraft_version() == 0 {
-            !state.updated_leader
+            !state.updated_leader || state.reported != entry.listeners
         } else {
-            self.voters().get(self.config.node_id) != Some(&self.own_voter())
+            self.voters().get(self.config.node_id) != Some(entry)
         }
     }
 
-    fn update_request(&self) -> PeerRequest {
+    fn update_request(&self, entry: &Voter) -> PeerRequest {
         let (min, max) = self.config.kraft_version_range;
         let level = |level: u16| i16::try_from(level).unwrap_or(i16::MAX);
-        let mut listeners = Vec::from_iter(&self.config.listeners);
+        let mut listeners = Vec::from_iter(&entry.listeners);
         if self.kraft_version() == 0 {
             // The upgrade checks that all voters have the first one.
             listeners

@@ -52,6 +52,9 @@ impl Raft {
             }
             Purpose::ProbeVoter => self.as_leader().handle_probe_response(cx, &call, result),
             Purpose::ProbeAddress => self.as_leader().handle_address_response(cx, &call, &result),
+            Purpose::ProbeReportedAddress => {
+                self.as_follower().handle_reported_address_response(cx, &call, &result)
+            }
             Purpose::ProbeOwnAddress => {
                 self.as_leader().handle_own_address_response(cx, &call, &result)
             }

@@ -132,7 +132,7 @@ impl AsLeader<'_> {
 }
 
 /// Kafka before 4.4 responds to a probe for any node, but does not have the newest version of it.
-fn is_own_response(result: &Result<PeerResponse, RpcFailure>) -> bool {
+pub(crate) fn is_own_response(result: &Result<PeerResponse, RpcFailure>) -> bool {
     let Ok(PeerResponse::ApiVersions(response)) = result else { return false };
     let (key, newest) = (ApiKey::ApiVersions.id(), *ApiKey::ApiVersions.versions().end());
     let is_older = response.api_keys.iter().any(|it| it.api_key == key && it.max_version < newest);

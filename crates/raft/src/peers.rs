@@ -41,6 +41,8 @@ pub(crate) enum Purpose {
     ProbeAddress,
     /// The leader calls itself, to see which of its addresses works (`own_address.rs`).
     ProbeOwnAddress,
+    /// A follower of Kafka's leader does the same (`reported_address.rs`).
+    ProbeReportedAddress,
 }
 
 impl Purpose {
@@ -60,7 +62,10 @@ impl Purpose {
             Purpose::UpdateVoter => "UpdateRaftVoter",
             Purpose::JoinAdd => "AddRaftVoter",
             Purpose::JoinRemove => "RemoveRaftVoter",
-            Purpose::ProbeVoter | Purpose::ProbeAddress | Purpose::ProbeOwnAddress => "ApiVersions",
+            Purpose::ProbeVoter
+            | Purpose::ProbeAddress
+            | Purpose::ProbeOwnAddress
+            | Purpose::ProbeReportedAddress => "ApiVersions",
         }
     }
 }

@@ -119,8 +119,12 @@ pub(crate) struct Follower {
     pub download: Option<Download>,
     /// When to compare this replica's entry in the voter set with its configuration.
     pub update_voter_at: Time,
-    /// The leader of this epoch accepted this replica's endpoints.
+    /// The endpoints in the last report to this leader.
+    pub reported: Vec<crate::Endpoint>,
+    /// The leader has accepted that report.
     pub updated_leader: bool,
+    /// Only the advertised address reaches this voter (`reported_address.rs`).
+    pub has_moved: bool,
     /// Observer only: when to try to join the voter set.
     pub join_at: Time,
     /// Observer only: since when the voter with this node's id and another directory does not fetch.

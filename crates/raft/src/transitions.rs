@@ -311,7 +311,9 @@ impl Raft {
             compare_from_end: false,
             download: None,
             update_voter_at: now + self.config.fetch_timeout,
+            reported: Vec::new(),
             updated_leader: false,
+            has_moved: false,
             join_at: now + self.config.fetch_timeout,
             namesake_silent_since: None,
         };

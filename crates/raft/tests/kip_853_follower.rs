@@ -5,8 +5,9 @@ use crate::replica::*;
 use quorate_protocol::batch::encode_control_batch;
 use quorate_protocol::control::ControlRecord;
 use quorate_protocol::messages::{
-    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
-    UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response as update,
+    AddRaftVoterRequest, AddRaftVoterResponse, ApiVersionsResponse, RemoveRaftVoterRequest,
+    RemoveRaftVoterResponse, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
+    update_raft_voter_response as update,
 };
 use quorate_raft::{Voter, VoterSet};
 
@@ -21,13 +22,20 @@ struct Following {
     fetch: Option<RpcId>,
     /// The requests that it has sent since, except for fetches.
     others: Vec<(RpcId, PeerRequest)>,
+    /// The hosts at which it reaches itself.
+    own_hosts: Vec<&'static str>,
 }
 
 impl Following {
     fn start(setup: Setup) -> Following {
         let (replica, _) = Setup { state: Some(epoch(4)), ..setup }.start();
-        let mut following =
-            Following { replica, leader: NodeId(2), fetch: None, others: Vec::new() };
+        let mut following = Following {
+            replica,
+            leader: NodeId(2),
+            fetch: None,
+            others: Vec::new(),
+            own_hosts: Vec::new(),
+        };
         let (_, actions) = following.replica.begin(2, 5);
         let actions = following.replica.identify_leader(actions);
         following.take(&actions);
@@ -38,6 +46,13 @@ impl Following {
         for action in actions {
             match action {
                 Action::Send { rpc, request: PeerRequest::Fetch(_), .. } => self.fetch = Some(*rpc),
+                Action::Send { rpc, to, request: PeerRequest::ApiVersions(_), .. } => {
+                    let mut response = ApiVersionsResponse::default();
+                    if !self.own_hosts.contains(&to.host.as_str()) {
+                        response.error_code = ErrorCode::RebootstrapRequired.code();
+                    }
+                    self.respond(*rpc, PeerResponse::ApiVersions(response));
+                }
                 Action::Send { rpc, to, request, .. } => {
                     assert_eq!(to.node, Some(self.leader), "{request:?}");
                     self.others.push((*rpc, request.clone()));
@@ -496,6 +511,37 @@ fn saved_state_may_contradict_voter_set() {
                 matches!(it, Action::Send { request: PeerRequest::DescribeQuorum(_), .. })
             };
             assert!(actions.iter().any(requests), "{actions:?}");
+        }
+    }
+}
+
+/// This leader sends no pass, like Kafka's. The second listener is reported in any case.
+#[test]
+fn kafkas_leader_gets_a_new_address_only_if_the_voter_has_moved() {
+    let cases = [
+        ("new", vec!["n1"], "n1"),
+        ("new", vec![], "n1"),
+        ("new", vec!["n1", "new"], "n1"),
+        ("localhost", vec!["localhost"], "n1"),
+        ("new", vec!["new"], "new"),
+    ];
+    for dynamic in [false, true] {
+        for (host, own_hosts, expected) in cases.clone() {
+            let setup = Setup { host, dynamic, more_listeners: vec![second()], ..Setup::default() };
+            let mut voter = Following { own_hosts, ..Following::start(setup) };
+            let mut reported = Vec::new();
+            for _ in 0..10 {
+                voter.pass(3000);
+                if !voter.others.is_empty() {
+                    let (rpc, request) = voter.update();
+                    reported.push(request.listeners[0].host.to_string());
+                    voter.respond(rpc, updated(ErrorCode::None, 2, 5));
+                }
+            }
+            reported.dedup();
+            let mut expected = vec!["n1", expected];
+            expected.dedup();
+            assert_eq!(reported, expected, "{dynamic} {:?}", voter.own_hosts);
         }
     }
 }

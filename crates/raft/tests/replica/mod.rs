@@ -76,6 +76,8 @@ pub struct Setup {
     pub dynamic: bool,
     pub auto_join: bool,
     pub bootstrap_servers: Vec<(String, u16)>,
+    /// The advertised host of CONTROLLER.
+    pub host: &'static str,
     /// Own listeners in addition to CONTROLLER.
     pub more_listeners: Vec<Endpoint>,
     pub committed: Option<OffsetAndEpoch>,
@@ -106,6 +108,7 @@ impl Default for Setup {
             dynamic: false,
             auto_join: false,
             bootstrap_servers: Vec::new(),
+            host: "n1",
             more_listeners: Vec::new(),
             committed: None,
             known_voters: Vec::new(),
@@ -139,7 +142,7 @@ impl Setup {
             let address = |id: &NodeId| (*id, format!("n{id}"), 9093);
             config.static_voters = Some(self.voters.iter().map(address).collect());
         }
-        config.listeners = vec![endpoint(NodeId(1))];
+        config.listeners = vec![Endpoint { host: self.host.to_owned(), ..endpoint(NodeId(1)) }];
         config.listeners.extend(self.more_listeners);
         config.bootstrap_servers = self.bootstrap_servers;
         config.auto_join = self.auto_join;
