@@ -16,6 +16,7 @@ mod mutants;
 mod node;
 mod publish;
 mod registration;
+mod routing;
 mod tail;
 mod view;
 

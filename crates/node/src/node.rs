@@ -1,11 +1,10 @@
-use crate::action::{Action, LogAppend, LogLevel, PeerAddress};
+use crate::action::{Action, LogLevel};
 use crate::commit::{ReplayProgress, SnapshotSchedule};
 use crate::config::{NodeConfig, Recovered};
 use crate::event::{Event, RequestId};
 use crate::forwarded_changes::ForwardedChanges;
 use crate::registration::Registration;
 use crate::tail::LogTail;
-use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Time};
 use quorate_controller::{
     Action as ControllerAction, Controller, Event as ControllerEvent, Handler, OwnLogin, ReadView,
@@ -14,9 +13,7 @@ use quorate_controller::{
 use quorate_metadata::Image;
 use quorate_protocol::batch::encode_data_batch;
 use quorate_protocol::control::ControlRecord;
-use quorate_protocol::{
-    AnyRequest, AnyResponse, ControllerRequest, ErrorCode, MetadataRecord, Writer,
-};
+use quorate_protocol::{AnyRequest, AnyResponse, ControllerRequest, MetadataRecord, Writer};
 use quorate_raft::{
     Action as RaftAction, Event as RaftEvent, LogBatch, PeerRequest, PeerResponse, Raft, Role,
     RpcFailure,
@@ -36,7 +33,7 @@ pub struct Node {
     /// All records are applied that were committed when the node first learned a high watermark.
     pub(crate) has_caught_up: bool,
     /// Set while raft leads; `active` once the controller handles requests.
-    leading: Option<LeadershipState>,
+    pub(crate) leading: Option<LeadershipState>,
     /// Set if this node must stop, with the reason. After that it makes no more decisions.
     pub(crate) fatal: Option<String>,
     pub(crate) registration: Registration,
@@ -52,10 +49,10 @@ pub struct Node {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct LeadershipState {
-    epoch: Epoch,
-    start_offset: Offset,
-    active: bool,
+pub(crate) struct LeadershipState {
+    pub epoch: Epoch,
+    pub start_offset: Offset,
+    pub active: bool,
 }
 
 /// A node's role and progress, for logs, metrics and health checks.
@@ -404,119 +401,8 @@ impl Node {
         true
     }
 
-    fn on_raft_action(&mut self, now: Now, action: RaftAction, out: &mut Vec<Action>) {
-        match action {
-            RaftAction::PersistElectionState(state) => {
-                out.push(Action::PersistElectionState(state))
-            }
-            RaftAction::SaveCommitted(mark) => out.push(Action::SaveCommitted(mark)),
-            RaftAction::AppendLog { batch } => {
-                let append = LogAppend {
-                    base_offset: batch.base_offset,
-                    end_offset: batch.end_offset,
-                    epoch: batch.epoch,
-                    append_time_ms: batch.append_time_ms,
-                    bytes: batch.bytes,
-                };
-                self.tail.push(append.clone(), self.applied.end);
-                out.push(Action::AppendLog(append));
-            }
-            RaftAction::TruncateLog { to } => {
-                assert!(to.offset >= self.applied.end, "applied records are never truncated");
-                self.tail.truncate(to.offset);
-                out.push(Action::TruncateLog { to });
-            }
-            RaftAction::Send { rpc, to, request, timeout } => out.push(Action::Send {
-                rpc: rpc.0,
-                to: PeerAddress { node: to.node, host: to.host, port: to.port },
-                request: request.into(),
-                timeout,
-            }),
-            RaftAction::Respond { token, response } => {
-                out.push(Action::Respond { token: token.0, response })
-            }
-            RaftAction::RespondFetch { token, mut response, read } => {
-                match self.tail.read(read.from, read.end, read.max_bytes as usize) {
-                    Some(bytes) => {
-                        set_records(&mut response, bytes);
-                        let response = AnyResponse::Fetch(response);
-                        out.push(Action::Respond { token: token.0, response });
-                    }
-                    None => out.push(Action::RespondFetchFromLog {
-                        token: token.0,
-                        response,
-                        from: read.from,
-                        end: read.end,
-                        max_bytes: read.max_bytes,
-                    }),
-                }
-            }
-            RaftAction::RespondSnapshotChunk { token, response, read } => {
-                out.push(Action::RespondSnapshotChunk {
-                    token: token.0,
-                    response,
-                    id: read.id,
-                    position: read.position,
-                    max_bytes: read.max_bytes,
-                })
-            }
-            RaftAction::HighWatermark { offset } => {
-                assert!(self.high_watermark.is_none_or(|before| before <= offset));
-                self.high_watermark = Some(offset);
-            }
-            RaftAction::LeaderChanged { .. } => self.role_changed(out),
-            RaftAction::BecameLeader { epoch, start_offset } => {
-                assert!(self.leading.is_none(), "a leader resigns before it leads again");
-                self.leading = Some(LeadershipState { epoch, start_offset, active: false });
-                self.role_changed(out);
-            }
-            RaftAction::LostLeadership { epoch } => self.lost_leadership(now, epoch, out),
-            RaftAction::WriteSnapshotChunk { id, position, bytes } => {
-                out.push(Action::SnapshotDownload { id, position, bytes })
-            }
-            RaftAction::InstallSnapshot { id } => out.push(Action::SnapshotInstall { id }),
-            RaftAction::DiscardSnapshot { id } => out.push(Action::SnapshotDiscard { id }),
-            RaftAction::KraftVersionUpgrade { token, error, message } => {
-                self.on_kraft_version_upgrade(now, token.0, error, message)
-            }
-            RaftAction::Log { level, message } => out.push(Action::Log { level, message }),
-            RaftAction::Stop { reason } => self.fail(reason, out),
-            RaftAction::ShutdownComplete => out.push(Action::ShutdownComplete),
-        }
-    }
-
-    fn on_controller_action(&mut self, now: Now, action: ControllerAction, out: &mut Vec<Action>) {
-        match action {
-            // Raft may have resigned earlier in this step. The controller has then dropped the decision and sent its
-            // response.
-            ControllerAction::Append { .. } if !self.is_active() => {}
-            ControllerAction::Append { records } => self.append(now, &records),
-            ControllerAction::Respond { token, response } => {
-                if let Some(response) = self.await_broker(now, token, response) {
-                    out.push(Action::Respond { token, response });
-                }
-            }
-            ControllerAction::Resign { why } => {
-                let message = format!("resigning as leader: {why}");
-                out.push(Action::Log { level: LogLevel::Error, message });
-                self.step_raft(now, RaftEvent::TransferLeader { to: None });
-            }
-            ControllerAction::HandOver { to } => {
-                self.step_raft(now, RaftEvent::TransferLeader { to: Some(to) })
-            }
-            ControllerAction::Explain { token, why } => out.push(Action::Explain { token, why }),
-            ControllerAction::Resume { token } => out.push(Action::Resume { token }),
-            ControllerAction::Log { level, message } => out.push(Action::Log { level, message }),
-            ControllerAction::Fatal { message } => self.fail(message, out),
-            ControllerAction::UpgradeKraftVersion { token, level, validate_only } => {
-                let token = quorate_raft::RequestId(token);
-                self.step_raft(now, RaftEvent::UpgradeKraftVersion { token, level, validate_only });
-            }
-        }
-    }
-
     /// Appends the controller's records as one batch at the end of raft's log.
-    fn append(&mut self, now: Now, records: &[(MetadataRecord, i16)]) {
+    pub(crate) fn append(&mut self, now: Now, records: &[(MetadataRecord, i16)]) {
         assert!(self.is_active(), "only the active controller appends");
         // One buffer for all records: there may be ten thousand.
         let (mut all, mut ends) = (Writer::new(), Vec::with_capacity(records.len()));
@@ -558,7 +444,7 @@ impl Node {
         ready
     }
 
-    fn lost_leadership(&mut self, now: Now, epoch: Epoch, out: &mut Vec<Action>) {
+    pub(crate) fn lost_leadership(&mut self, now: Now, epoch: Epoch, out: &mut Vec<Action>) {
         let leading = self.leading.take().expect("only a leader loses leadership");
         assert_eq!(leading.epoch, epoch, "leadership ends in the epoch in which it began");
         if leading.active {
@@ -571,17 +457,7 @@ impl Node {
         self.role_changed(out);
     }
 
-    fn on_kraft_version_upgrade(
-        &mut self,
-        now: Now,
-        token: RequestId,
-        error: ErrorCode,
-        message: Option<String>,
-    ) {
-        self.step_controller(now, ControllerEvent::KraftVersionUpgraded { token, error, message });
-    }
-
-    fn role_changed(&mut self, out: &mut Vec<Action>) {
+    pub(crate) fn role_changed(&mut self, out: &mut Vec<Action>) {
         let status = self.status();
         out.push(Action::RoleChanged {
             role: status.role,
@@ -603,10 +479,4 @@ fn role_name(raft: &Raft) -> &'static str {
         Role::Leader => "leader",
         Role::Resigned => "resigned",
     }
-}
-
-/// Puts records into the only partition of a response to a fetch of the metadata log.
-fn set_records(response: &mut quorate_protocol::messages::FetchResponse, bytes: Bytes) {
-    let partition = response.responses.first_mut().and_then(|topic| topic.partitions.first_mut());
-    partition.expect("raft responds for the one partition").records = Some(bytes);
 }

@@ -3,7 +3,7 @@
 use crate::action::Action;
 use crate::node::Node;
 use quorate_base::{NodeId, Offset};
-use quorate_controller::{OwnLogin, RaftView, ReadView, RequestContext, fetching_replica};
+use quorate_controller::{OwnLogin, RaftView, ReadView, RequestContext};
 use quorate_protocol::ControllerRequest;
 use std::sync::Arc;
 
@@ -46,15 +46,12 @@ impl Node {
             Arc::make_mut(&mut self.voter_users).retain(|id, _| is_voter(id));
         }
         let ControllerRequest::Fetch(fetch) = request else { return };
-        let id = fetching_replica(fetch);
-        if id == self.raft.config().node_id {
-            // No later fetch would replace this login, so its user could never be revoked.
-            return;
-        }
+        // The user of a forged fetch could not be revoked.
+        let Some(id) = self.raft.fetching_voter(fetch) else { return };
         let login = OwnLogin { user: context.principal.clone(), scram: context.scram };
         let seen = (login, context.client_address);
         let is_known = self.voter_users.get(&id) == Some(&seen);
-        if !is_known && is_voter(&id) {
+        if !is_known {
             Arc::make_mut(&mut self.voter_users).insert(id, seen);
         }
     }

@@ -397,10 +397,12 @@ fn acl_that_denies_another_controllers_user_is_refused() {
     pair.win();
     pair.commit();
     let context = |principal| RequestContext { principal, ..RequestContext::internal(3) };
-    let fetch = FetchRequest { replica_id: 3, ..Default::default() };
-    let forged = FetchRequest { replica_id: 1, ..Default::default() };
-    pair.ask_as(context(other.clone()), ControllerRequest::Fetch(forged));
-    pair.ask_as(context(other), ControllerRequest::Fetch(fetch));
+    let epoch = pair.node.status().epoch;
+    let fetch_of = |id| ControllerRequest::Fetch(fetch(id, 0, epoch, 0, -1));
+    pair.ask_as(context(other.clone()), fetch_of(1));
+    pair.ask_as(context(other), fetch_of(3));
+    let forged = FetchRequest { replica_id: 3, ..Default::default() };
+    pair.ask_as(context(Principal::user("forger")), ControllerRequest::Fetch(forged));
     // The first ACL on the cluster denies it to everybody else.
     let creation = AclCreation {
         resource_type: 4,
