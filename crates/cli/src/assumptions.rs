@@ -82,6 +82,10 @@ impl Assumptions {
         Ok(Assumptions { config, is_given, is_of_controller })
     }
 
+    fn is_given_for_brokers(&self) -> bool {
+        self.is_given && !self.is_of_controller
+    }
+
     /// Asks the cluster for what the file lacks. Returns a sentence if the value stays uncertain.
     pub fn complete(
         &mut self,
@@ -89,13 +93,14 @@ impl Assumptions {
         brokers: &NamedBrokers,
         of_controllers: impl FnOnce() -> Option<i32>,
     ) -> Option<String> {
-        if self.is_given || !needs_default(image) {
+        if self.is_given_for_brokers() || !needs_default(image) {
             return None;
         }
         // A broker refuses acks=all by the value in its own file.
         let of_brokers = brokers.min_insync_replicas(image).pop_last();
         let least = &mut self.config.settings.min_insync_replicas;
-        *least = of_brokers.or_else(of_controllers).unwrap_or(*least);
+        let of_file = self.is_given.then_some(*least);
+        *least = of_brokers.or_else(|| of_controllers().max(of_file)).unwrap_or(*least);
         of_brokers.is_none().then(|| {
             format!(
                 "this assumes {MIN_ISR}={least} for topics without their own value. {NAME_A_BROKER}"
@@ -123,7 +128,7 @@ impl Assumptions {
         let mut values = BTreeSet::new();
         if of_cluster.is_none() {
             values = brokers.min_insync_replicas(image);
-            let is_of_broker = self.is_given && !self.is_of_controller;
+            let is_of_broker = self.is_given_for_brokers();
             values.extend(is_of_broker.then_some(self.config.settings.min_insync_replicas));
         }
         let is_known = of_cluster.is_some() || !values.is_empty();

@@ -5,6 +5,7 @@ mod start;
 pub use start::{check_next_start, check_start};
 
 use crate::failure::Failure;
+use quorate_base::OffsetAndEpoch;
 use quorate_config::combined::{
     CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, controller_id, default_controller_dir,
     overlap,
@@ -83,6 +84,17 @@ pub fn check_recovery(request: &Request, plan: &Plan) -> Result<(), Failure> {
              left, format one with --no-initial-controllers and --ignore-formatted"
         ))),
     }
+}
+
+/// A warning if this is the file of a combined node whose broker has records after `kept`.
+pub fn newer_log_of_broker(config: &StorageConfig, kept: OffsetAndEpoch) -> Option<String> {
+    let dir = config.combined.as_ref()?.broker_dirs.first()?;
+    let end = inspect(&InspectOptions::of(dir)).log.end;
+    (end > kept).then(|| format!(
+        "WARNING: the broker's metadata log in {} goes on until {end}. To keep its later changes, do not start this node, but \
+         see \"The broker has newer metadata\" in docs/guide/combined.md",
+        dir.display()
+    ))
 }
 
 /// Refuses a controller's directory inside the broker's, and a default one that may not last.

@@ -9,6 +9,7 @@ use crate::{lockout, peers, stale_brokers, wall_clock};
 use clap::Command;
 use quorate_base::{Attempt, NodeId};
 use quorate_client::Options;
+use quorate_config::StorageConfig;
 use quorate_config::address::{parse_host_port, parse_listener};
 use quorate_inspect::recover::{
     Answer, EndpointChange, ExecuteError, Plan, PlanError, ProbeResult, Refusal, Request, execute,
@@ -16,6 +17,7 @@ use quorate_inspect::recover::{
 };
 use quorate_server::audit::file::file_time;
 use quorate_server::driver::clock::wall_ms;
+use quorate_storage::read_properties;
 use std::path::{Path, PathBuf};
 
 /// Describes the command line.
@@ -87,6 +89,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let file = parsed.value("config").map(Path::new);
     if let Some(why) = file.zip(kept).and_then(|(file, it)| lockout::find(file, it, remedy)) {
         outln!("WARNING: {why}");
+    }
+    let config =
+        file.and_then(|it| StorageConfig::from_properties(&read_properties(it).ok()?).ok());
+    if let Some(warning) = config
+        .and_then(|it| crate::combined::newer_log_of_broker(&it, plan.source().inspection.log.end))
+    {
+        outln!("{warning}");
     }
     let against = refusals(parsed, &plan, &probed);
     let unaccepted = !plan.may_lose.is_empty() && !parsed.has("accept-loss");

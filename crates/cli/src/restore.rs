@@ -137,15 +137,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if let Some(fault) = &restored.clock_fault {
         outln!("\n{}", clock_warning(fault, restored.target.offset));
     }
-    if let Some(dir) = config.as_ref().and_then(|it| it.1.combined.as_ref()?.broker_dirs.first())
-        && let end = inspect(&InspectOptions::of(dir)).log.end
-        && end > restored.backup_end
+    if let Some(warning) = config
+        .as_ref()
+        .and_then(|it| crate::combined::newer_log_of_broker(&it.1, restored.backup_end))
     {
-        outln!(
-            "\nWARNING: the broker's metadata log in {} goes on until {end}. To keep its later changes, do not start this node, but \
-             see \"The broker has newer metadata\" in docs/guide/combined.md",
-            dir.display()
-        );
+        outln!("\n{warning}");
     }
     let clock = crate::wall_clock::doubt(parsed, attempt, Some(restored.timestamp_ms));
     if parsed.has("dry-run") {

@@ -13,7 +13,7 @@ use quorate_ops::StopController;
 use quorate_ops::stop_node::brokers_min_insync_replicas;
 use quorate_ops::what_if::{
     Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, decommission, fence,
-    memory, upgrade,
+    memory, unchecked_address, upgrade,
 };
 use quorate_protocol::features::Feature;
 use quorate_protocol::releases::BECOMES_DYNAMIC;
@@ -97,6 +97,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             let mut answer = Answer::of_decommission(&plan, limit);
             // A moved replica costs nobody a leader, but the brokers leave before the last one has moved.
             answer.add_fence(&state.image, &config, &plan.brokers)?;
+            state.add_leaving_voters(&mut answer, &plan.brokers);
             answer
         }
         _ => {
@@ -105,9 +106,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                 return Err(Failure::usage("--stop-controller takes one id"));
             };
             state.check_controller(*id)?;
-            match state.with_other_halves(&all).len() {
-                1 => state.answer_for_controller(*id)?,
-                _ => Answer::of_stop(&state, &config, &all, limit)?.with_controller_at_top(),
+            match stops_brokers {
+                false => state.answer_for_controller(*id)?,
+                true => Answer::of_stop(&state, &config, &all, limit)?.with_controller_at_top(),
             }
         }
     };
@@ -142,7 +143,8 @@ fn try_upgrade(
             None => notes.push("the leader was not asked whether all voters have reported to it. That needs --bootstrap, and the permission to alter the cluster".to_owned()),
         }
     }
-    let mut harm = None;
+    let mut harm =
+        state.quorum.as_ref().filter(|_| result.makes_dynamic).and_then(unchecked_address);
     if matches!(result.changes.get(Feature::EligibleLeaderReplicas.name()), Some((0, _))) {
         match assumed.check_one_value(
             &state.image,

@@ -364,6 +364,9 @@ fn safe_to_stop_considers_the_broker() {
         broker
     });
     says(ask("10001"), 0, "all partitions keep working");
+    let decommission = |id| quorate(&["what-if", "--decommission", id, "-b", &node.address]);
+    says(decommission("1"), 1, "the voters [10001] leave with them");
+    says(decommission("2"), 0, "0 unclean election(s)");
     let topic = NewTopic::assigned("orders", vec![vec![1, 2]]);
     Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
     says(ask("10001"), 0, "1 partition(s) would stop working, such as orders-0 (accepted");

@@ -108,3 +108,15 @@ fn plan_refuses_a_copy_of_the_directory() {
     let plan = ["migrate", "plan", "--to-kafka", "--accept-outage", "-b", &bootstrap, "-c", &file];
     quorate(&plan).assert_out(3, "no process has locked");
 }
+
+#[test]
+fn plan_opens_the_key_stores() {
+    let (node, _server, bootstrap) = lone();
+    let (file, client) = (node.file(), node.file() + ".client");
+    let stores = "listener.security.protocol.map=CONTROLLER:SSL\nssl.keystore.location=/missing.jks\nssl.keystore.password=secret";
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + stores).unwrap();
+    std::fs::write(&client, "security.protocol=PLAINTEXT").unwrap();
+    let plan = ["migrate", "plan", "--accept-outage", "-b", &bootstrap, "-c", &file];
+    quorate(&[&plan[..], &["--command-config", &client]].concat())
+        .assert_out(3, "Quorate would not start");
+}

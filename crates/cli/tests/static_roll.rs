@@ -27,6 +27,12 @@ fn endpoint(all: &[Controller], id: &str) -> (u16, String) {
 
 /// Creates ACLs on the cluster for the anonymous user, each with its operation and permission. Returns the leader.
 fn create_acls<'a>(all: &'a [Controller], acls: &[(i8, i8)]) -> &'a Controller {
+    let leader = all.iter().find(|it| it.id == all[0].leader()).expect("a voter");
+    create_acls_at(&leader.address, acls);
+    leader
+}
+
+fn create_acls_at(leader: &str, acls: &[(i8, i8)]) {
     let acl = |&(operation, permission_type): &(i8, i8)| AclCreation {
         resource_type: 4,
         resource_name: "kafka-cluster".into(),
@@ -39,12 +45,10 @@ fn create_acls<'a>(all: &'a [Controller], acls: &[(i8, i8)]) -> &'a Controller {
     };
     let request =
         CreateAclsRequest { creations: acls.iter().map(acl).collect(), ..Default::default() };
-    let leader = all.iter().find(|it| it.id == all[0].leader()).expect("a voter");
-    let mut connection = Connection::connect(&leader.address, Options::default()).expect("it runs");
+    let mut connection = Connection::connect(leader, Options::default()).expect("it runs");
     assert!(
         connection.call(request).expect("a response").results.iter().all(|it| it.error_code == 0)
     );
-    leader
 }
 
 #[test]
@@ -382,4 +386,14 @@ fn user_who_cannot_check_the_voters_gets_no_yes() {
         wait_until(why, ask, |it| it.exit_code == 0 || it.out.contains(why)).assert_out(code, why);
     }
     assert_eq!(wait_until(why, || endpoint(&all, "1"), |it| it.1.contains(why)).0, 200);
+}
+
+#[test]
+fn user_who_cannot_check_the_voters_removes_none() {
+    let leader =
+        crate::support::running::alone(&[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let (all_operations, describe_configs, deny, allow) = (2, 10, 2, 3);
+    create_acls_at(&leader.address, &[(all_operations, allow), (describe_configs, deny)]);
+    let line = ["quorum", "remove-controller", "--id=1", "--directory-id=MkU3OEVBNTcwNTJENDM2Qg"];
+    quorate(&[&line[..], &["-b", &leader.address]].concat()).assert_err(3, "needs DescribeConfigs");
 }

@@ -79,6 +79,10 @@ fn min_insync_replicas_may_be_in_a_brokers_file() {
     let answer = quorate(&[&ask[..], &["--config", file.to_str().unwrap()]].concat());
     answer.assert_out(1, "1 partition(s) below min.insync.replicas");
     assert!(!answer.out.contains("note:"), "{answer:?}");
+    let of_controller = std::fs::read_to_string(leader.node.file()).unwrap();
+    std::fs::write(&file, of_controller + "\nmin.insync.replicas=2\n").unwrap();
+    let answer = quorate(&[&ask[..], &["--config", file.to_str().unwrap()]].concat());
+    answer.assert_out(1, "note: this assumes min.insync.replicas=2");
 }
 
 #[test]

@@ -28,5 +28,5 @@ pub use findings::{Finding, Findings, Severity};
 pub use quorum::{Controller, ControllerInfo, ObservedQuorum, Program, Replica, Setting};
 pub use stop::{
     StopController, combined_node, failures_tolerated, keeps_vote, majority, may_stop,
-    stop_controller,
+    missing_listener, stop_controller,
 };

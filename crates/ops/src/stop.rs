@@ -1,8 +1,9 @@
 //! The rules for stopping a controller. The commands, the HTTP endpoints and the metrics use them.
 
+use crate::names::printable;
 use crate::quorum::{ObservedQuorum, Replica, list};
 use quorate_base::NodeId;
-use quorate_config::{StorageConfig, combined};
+use quorate_config::{ServerConfig, StorageConfig, combined};
 
 /// How many of the caught-up voters can fail before the quorum has no majority; negative if it has none now. While a static
 /// quorum changes its configured voters, a majority of each list is needed.
@@ -236,6 +237,24 @@ fn unknown_listener<'a>(observed: &ObservedQuorum, config: &'a StorageConfig) ->
     let lacks = |all| !quorate_config::parts(all).any(|it| it.eq_ignore_ascii_case(name));
     let mut others = observed.voters.keys().filter(|it| **it != config.node_id).peekable();
     (others.peek().is_some() && others.all(|id| names_of(id).is_some_and(lacks))).then_some(name)
+}
+
+/// Names a working voter of a dynamic quorum that calls a listener which these settings lack.
+pub fn missing_listener(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
+    let working = stop_controller(observed, config.node_id).caught_up;
+    working.into_iter().filter(|_| !observed.is_static()).find_map(|id| {
+        let names =
+            observed.info(id)?.settings.get("controller.listener.names")?.value.as_deref()?;
+        let called = quorate_config::parts(names).next()?;
+        let has_it =
+            config.controller_listener_names.iter().any(|it| it.eq_ignore_ascii_case(called));
+        (!has_it).then(|| {
+            format!(
+                "voter {id} still calls the listener {}. Remove it only when no voter has it first",
+                printable(called)
+            )
+        })
+    })
 }
 
 fn may_stop_observer(observed: &ObservedQuorum, id: NodeId) -> Result<String, String> {

@@ -79,12 +79,19 @@ pub fn own_brokers(observed: &ObservedQuorum, reports: &Reports) -> BTreeMap<Nod
     let of = |(id, report): (&NodeId, &Result<TimedReport, String>)| {
         let broker = match report {
             Ok(it) => it.report.own_broker,
-            Err(_) if observed.program(*id) == Program::Kafka => None,
+            Err(_) if observed.program(*id) == Program::Kafka => {
+                has_broker_role(observed, *id).then_some(*id)
+            }
             Err(_) => combined::broker_id(*id).filter(|it| observed.replica(*it).is_some()),
         };
         Some((*id, broker?))
     };
     reports.iter().filter_map(of).collect()
+}
+
+fn has_broker_role(observed: &ObservedQuorum, id: NodeId) -> bool {
+    let roles = observed.info(id).and_then(|it| it.settings.get("process.roles")?.value.as_deref());
+    roles.is_some_and(|all| quorate_config::parts(all).any(|it| it == "broker"))
 }
 
 /// The brokers that the metadata still lists as working, although they may have crashed or hang. The controller fences such a broker
@@ -208,6 +215,23 @@ mod tests {
             observed.controllers.insert(id, Controller { address: String::new(), info });
         }
         assert_eq!(brokers_min_insync_replicas(&observed), Some(2));
+    }
+
+    #[test]
+    fn kafkas_combined_node_has_one_id() {
+        let mut observed = quorum(&[]);
+        for (id, roles) in [(NodeId(1), "controller"), (NodeId(2), "controller, broker")] {
+            let setting = Setting { value: Some(roles.into()), in_file: true, default: None };
+            let settings = [("process.roles".into(), setting)].into();
+            let info = Ok(ControllerInfo {
+                program: Program::Kafka,
+                supported: BTreeMap::new(),
+                settings,
+            });
+            observed.controllers.insert(id, Controller { address: String::new(), info });
+            observed.reports.insert(id, Err("it runs Kafka".to_owned()));
+        }
+        assert_eq!(own_brokers(&observed, &observed.reports), [(NodeId(2), NodeId(2))].into());
     }
 
     /// The answer for the node with broker 1. The other combined node has broker 2.

@@ -15,6 +15,7 @@ pub mod net;
 mod node_config;
 mod observations;
 pub mod random;
+mod ready_line;
 mod renewals;
 pub mod risks;
 pub mod run;

@@ -23,10 +23,12 @@ use crate::net::credentials::{ImageCredentials, LocalCredentials};
 use crate::net::members::{CLIENT_ID_PREFIX, Members};
 use crate::net::peer::Peers;
 use crate::net::questions::Questions;
+use crate::net::resolver::Resolver;
 use crate::net::security::{Security, SecurityError, SharedCredentials, load_tls};
 use crate::net::voter_calls::VoterCalls;
 use crate::node_config::{authorizer_config, node_config, topic_defaults};
 use crate::observations::{ObservationsFile, ObservationsWriter};
+use crate::ready_line::print_when_ready;
 use crate::renewals::{self, SettingsFile};
 use crate::risks::Risks;
 use crate::runtimes::Runtimes;
@@ -43,7 +45,6 @@ use quorate_storage::{
     Disk, FileDisk, LogConfig, METADATA_DIR, NodeDir, NodeDirConfig, Retention, StorageError,
     open_node_dir, read_properties,
 };
-use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -239,14 +240,15 @@ async fn bind_all(config: &ServerConfig) -> Result<Vec<BoundListener>, StartErro
     Ok(all)
 }
 
-async fn bind_http(config: &ServerConfig) -> Result<Option<(BoundListener, HttpTls)>, StartError> {
+/// The task that opens the socket, and the certificates.
+type HttpListener = (tokio::task::JoinHandle<BoundListener>, HttpTls);
+
+async fn bind_http(config: &ServerConfig) -> Result<Option<HttpListener>, StartError> {
     let Some(listener) = &config.http else { return Ok(None) };
     let security = config.security.listeners.get(&listener.name);
     let tls = load_tls(&listener.name, security.and_then(|it| it.tls.as_ref()))?;
-    let bound = http::bind(listener).await;
+    let bound = accept::bind_soon(listener.clone(), http::SOCKET_SIZES, Resolver::new(1)).await;
     let bound = bound.map_err(|why| StartError::Listen { listener: listener.clone(), why })?;
-    let address = bound.address;
-    tracing::info!(%address, "health, status and metrics are served over HTTP");
     Ok(Some((bound, tls.map(Arc::new))))
 }
 
@@ -299,7 +301,7 @@ impl Server {
         settings: SettingsFile,
         dir: NodeDir,
         advertised: &[Listener],
-        http: Option<(BoundListener, HttpTls)>,
+        http: Option<HttpListener>,
         runtimes: &Runtimes,
         prng: &mut Prng,
     ) -> Result<Server, StartError> {
@@ -347,7 +349,12 @@ impl Server {
             }
             runtimes.http.spawn(state.clone().follow_leaders());
             runtimes.http.spawn(state.clone().keep_hashing());
-            runtimes.http.spawn(http::serve(bound, tls, state.clone(), HttpLimits::default()));
+            let state = state.clone();
+            runtimes.http.spawn(async move {
+ let Ok(bound) = bound.await else { return };
+ tracing::info!(address = %bound.address, "health, status and metrics are served over HTTP");
+ http::serve(bound, tls, state, HttpLimits::default()).await;
+});
         }
         let recovered = quorate_node_io::recover(&dir)?;
         if recovered.image_id.offset > 0 {
@@ -540,37 +547,4 @@ fn join_in_time(thread: JoinHandle<()>) -> Option<std::thread::Result<()>> {
         std::thread::sleep(Duration::from_millis(5));
     }
     Some(thread.join())
-}
-
-/// Prints the one line on standard output, once this node is the leader or has fetched from it. A node that should be
-/// a voter but is only an observer does not print it.
-async fn print_when_ready(
-    mut views: watch::Receiver<Option<Arc<CoreView>>>,
-    node_id: NodeId,
-    listeners: String,
-) {
-    let ready = |view: &Option<Arc<CoreView>>| {
-        view.as_ref().is_some_and(|view| {
-            let it = &view.node.status;
-            view.node.quorum.missing_vote.is_none()
-                && (it.active
-                    || view.node.quorum.following.is_some_and(|it| it.last_fetch.is_some()))
-        })
-    };
-    let status = match views.wait_for(ready).await {
-        Ok(view) => view.as_ref().map(|view| view.node.status),
-        Err(_) => None,
-    };
-    if let Some(it) = status {
-        let (role, epoch) = (it.role, it.epoch);
-        // Standard output may be a pipe that no process reads.
-        std::thread::spawn(move || {
-            // A controller does not need this output, so a write error (for example, a full disk) is ignored.
-            let _ = writeln!(
-                std::io::stdout(),
-                "quorate ready: node {node_id}, listeners {listeners}, time {}, role {role}, epoch {epoch}",
-                quorate_base::utc_text(wall_ms())
-            );
-        });
-    }
 }

@@ -61,7 +61,9 @@ impl TestHttp {
             StateSources { views: views_seen, published: published_seen, waiting: queue.waiting() };
         let board = Arc::new(HttpState::new(identity, telemetry, dialects.to_vec(), windows));
         let listener = Listener { name: "HTTP".into(), host: "127.0.0.1".into(), port: 0 };
-        let bound = runtime.block_on(http::bind(&listener)).expect("a port");
+        let bound = runtime
+            .block_on(quorate_server::net::accept::bind(&listener, http::SOCKET_SIZES))
+            .expect("a port");
         let address = bound.address;
         runtime.spawn(http::serve(bound, tls, board.clone(), limits));
         TestHttp { address, board, views, _published: published, runtime }
@@ -260,7 +262,9 @@ fn connections_that_arrive_together_all_get_responses() {
     // One thread accepts the connections and serves them.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let listener = Listener { name: "HTTP".into(), host: "127.0.0.1".into(), port: 0 };
-    let bound = runtime.block_on(http::bind(&listener)).expect("a port");
+    let bound = runtime
+        .block_on(quorate_server::net::accept::bind(&listener, http::SOCKET_SIZES))
+        .expect("a port");
     let connect = |_| {
         let mut stream = TcpStream::connect(bound.address).expect("the port accepts");
         stream.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n").expect("sent");

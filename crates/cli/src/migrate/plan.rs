@@ -11,6 +11,7 @@ use quorate_ops::ObservedQuorum;
 use quorate_ops::migration::{Method, NodeFile, Plan, ReadMetadata, Request, Step, plan};
 use quorate_server::driver::clock::wall_ms;
 use quorate_server::risks::{Risks, first_certificate_expires};
+use quorate_server::survey::next_start::TrialStart;
 use quorate_storage::read_properties;
 use serde_json::json;
 use std::path::Path;
@@ -45,6 +46,10 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         }
     }
     let to_kafka = args.has("to-kafka");
+    for file in files.iter_mut().filter(|it| !to_kafka && it.is_formatted()) {
+        file.failed_trial =
+            file.config.clone().and_then(|it| TrialStart::open(it, &observed).err());
+    }
     let plan = plan(Request {
         observed: &observed,
         files,

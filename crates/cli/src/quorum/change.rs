@@ -11,7 +11,7 @@ use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
-use quorate_ops::stop_node::enough_can_vote;
+use quorate_ops::stop_node::{enough_can_vote, voters_are_known};
 use quorate_ops::voter_changes::{has_own_id, leader_removes_unchecked, may_add, may_remove};
 use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::add_raft_voter_request::Listener;
@@ -278,6 +278,8 @@ fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Resu
         return Ok(());
     }
     let needed = majority(observed.voters.len() - 1);
+    voters_are_known(observed, id)
+        .map_err(|why| Failure { message: format!("refused: {why}"), exit_code: 3 })?;
     questions::check_rest(observed, quorum.options(), id, needed).map_err(|why| Failure {
         message: format!("refused, because the quorum needs controller {id}: {why}"),
         exit_code: 3,

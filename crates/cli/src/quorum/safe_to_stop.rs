@@ -12,7 +12,7 @@ use quorate_controller::ControllerConfig;
 use quorate_ops::stop_node::{
     brokers_min_insync_replicas, may_stop_broker, own_brokers, voters_are_known,
 };
-use quorate_ops::{ObservedQuorum, keeps_vote, may_stop};
+use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
 use quorate_server::survey::next_start::TrialStart;
 use quorate_storage::{
     FileDisk, LOCK, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
@@ -93,6 +93,9 @@ impl NextStart {
             return Err(format!(
                 "with {file}, Quorate would not start (if Kafka will run that file, leave out --config): {why}"
             ));
+        }
+        if let Some(why) = self.server.iter().find_map(|it| missing_listener(it, observed)) {
+            return Err(format!("with {file}, node {id} would not work as a voter: {why}"));
         }
         let is_other = |it: &&MetaProperties| {
             let is_other_disk =

@@ -140,6 +140,23 @@ impl State {
         ids.iter().copied().chain(known).collect()
     }
 
+    /// Judges the voters that leave with these brokers, as parts of combined nodes.
+    pub fn add_leaving_voters(&self, answer: &mut Answer, brokers: &[NodeId]) {
+        let mut leaving = self.with_other_halves(brokers);
+        leaving.retain(|id| self.voters().any(|it| it == *id));
+        let (Some(observed), Some(first)) = (&self.quorum, leaving.first()) else { return };
+        let mut rest = stop_controller(observed, *first);
+        rest.caught_up.retain(|id| !leaving.contains(id));
+        answer.json["leaving_voters"] = json!(leaving);
+        answer.text += &format!(
+            "the voters {leaving:?} leave with them. First add others, and remove these with `quorate quorum remove-controller`\n"
+        );
+        if !rest.keeps_majority() {
+            answer.fine = false;
+            answer.text += "BLOCKED: without these voters, the quorum has no majority\n";
+        }
+    }
+
     pub fn answer_for_controller(&self, id: NodeId) -> Result<Answer, InvalidQuestion> {
         let unknown = || {
             InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned())

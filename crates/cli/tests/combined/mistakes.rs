@@ -199,3 +199,13 @@ fn restore_names_the_newer_log_of_the_broker_and_keeps_it() {
     node.run(|| node.await_text("log", "It is kept in"));
     node.shell("grep -q late data/quorate.broker-log.*");
 }
+
+#[test]
+fn recovery_names_the_newer_log_of_the_broker() {
+    let node = Combined::with_old_directory();
+    let [data, own, file] = ["data", "data-controller", "node"].map(|it| node.path(it));
+    let line = ["recover", "--ignore-majority", "-c", &file, &own];
+    says(quorate(&line), 0, "To keep its later changes");
+    let with_both = quorate(&[&line[..], &[&data]].concat());
+    assert!(!with_both.out.contains("To keep its later changes"), "{with_both:?}");
+}

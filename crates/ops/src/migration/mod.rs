@@ -46,6 +46,8 @@ pub struct NodeFile {
     pub directories: BTreeMap<PathBuf, Directory>,
     /// What a server with this file would warn of when it starts.
     pub risks: Vec<String>,
+    /// Why a trial of its key stores and ports has failed on this machine.
+    pub failed_trial: Option<String>,
 }
 
 impl NodeFile {
@@ -68,10 +70,12 @@ impl NodeFile {
             config,
             directories: BTreeMap::new(),
             risks: Vec::new(),
+            failed_trial: None,
         })
     }
 
-    fn is_formatted(&self) -> bool {
+    /// Whether its metadata directory is on this machine, and formatted.
+    pub fn is_formatted(&self) -> bool {
         let directory = self.config.as_ref().and_then(|it| self.directories.get(&it.metadata_dir));
         directory.is_some_and(|it| matches!(it.identity, Ok(Some(_))))
     }
@@ -255,6 +259,9 @@ fn check_id(image: &Image, file: &NodeFile, findings: &mut Findings) {
 fn check_file(observed: &ObservedQuorum, file: &NodeFile, findings: &mut Findings) {
     let subject = format!("node {}", file.id);
     settings::check(&file.properties, true, &subject, findings);
+    if let Some(why) = &file.failed_trial {
+        findings.add(Refusal, &subject, format!("Quorate would not start: {why}"));
+    }
     file.risks.iter().for_each(|it| findings.add(Warning, &subject, it));
     if let Some(info) = observed.info(file.id).filter(|info| !info.settings.is_empty()) {
         settings::compare_with_running(&file.properties, info, &subject, findings);

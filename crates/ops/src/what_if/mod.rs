@@ -8,7 +8,7 @@ mod upgrade;
 pub use decommission::{Decommission, Move, UnplaceablePartition, brokers_named, decommission};
 pub use fence::{Fence, fence};
 pub use memory::{Memory, memory};
-pub use upgrade::{IncompatibleNode, Upgrade, UpgradeQuorum, upgrade};
+pub use upgrade::{IncompatibleNode, Upgrade, UpgradeQuorum, unchecked_address, upgrade};
 
 use quorate_base::NodeId;
 use quorate_metadata::Image;

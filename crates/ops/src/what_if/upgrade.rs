@@ -1,6 +1,7 @@
 //! Another `metadata.version`, with the feature levels that go with it: which nodes do not support them.
 
 use super::InvalidQuestion;
+use crate::{ObservedQuorum, Program};
 use quorate_base::{NodeId, Now, Prng};
 use quorate_controller::decide::features::update_features;
 use quorate_controller::{
@@ -194,4 +195,32 @@ fn refusal(
         update_features(&mut env, &mut draft, &RequestContext::internal(1), &request).response;
     (answer.error_code != ErrorCode::None.code())
         .then(|| answer.error_message.map(|it| it.to_string()).unwrap_or_default())
+}
+
+/// Why a static quorum should not become dynamic under Kafka's leader, which writes each voter's advertised address unchecked.
+pub fn unchecked_address(observed: &ObservedQuorum) -> Option<String> {
+    if observed.program(observed.leader_id) == Program::Quorate {
+        return None;
+    }
+    observed.voters.keys().find_map(|id| {
+        let (address, why) = observed.unreachable_reason(*id)?;
+        Some(format!(
+            "voter {id} does not respond at {address} ({why}), and Kafka's leader does not check the addresses that it writes into \
+             the voter set. Check advertised.listeners of that node"
+        ))
+    })
+}
+
+#[cfg(test)]
+#[test]
+fn voter_that_nobody_reaches_stops_an_upgrade() {
+    let mut observed = crate::quorum::tests::quorum(&[1, 2].map(|id| (NodeId(id), Some(0))));
+    assert_eq!(unchecked_address(&observed), None);
+    let absent =
+        crate::Controller { address: "typo:1".to_owned(), info: Err("refused".to_owned()) };
+    observed.controllers.insert(NodeId(2), absent);
+    assert!(
+        unchecked_address(&observed)
+            .is_some_and(|it| it.contains("voter 2 does not respond at typo:1"))
+    );
 }

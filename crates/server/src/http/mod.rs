@@ -16,7 +16,7 @@ pub mod state;
 mod status;
 
 pub use request::Request;
-pub use server::{HttpLimits, HttpTls, bind, serve};
+pub use server::{HttpLimits, HttpTls, SOCKET_SIZES, serve};
 
 use crate::driver::meter::CoreView;
 use crate::survey::stop_checks::not_asked;

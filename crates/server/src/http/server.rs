@@ -2,7 +2,7 @@
 
 use super::state::HttpState;
 use super::{Answer, Request, answer};
-use crate::net::accept::{self, BoundListener};
+use crate::net::accept::BoundListener;
 use crate::net::crowd::{Crowd, Place};
 use crate::net::logins::{Logins, first_message};
 use crate::net::memory::{Holder, Trust};
@@ -15,7 +15,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use quorate_config::SocketSizes;
-use quorate_config::address::{Listener, network};
+use quorate_config::address::network;
 use quorate_security::ReloadingTlsConfig;
 use std::convert::Infallible;
 use std::io;
@@ -62,12 +62,9 @@ impl Default for HttpLimits {
 /// The certificates of the listener, if it uses TLS.
 pub type HttpTls = Option<Arc<ReloadingTlsConfig<ServerConfig>>>;
 
-/// Opens the socket.
-pub async fn bind(listener: &Listener) -> io::Result<BoundListener> {
-    let buffer = Some(102_400);
-    let sizes = SocketSizes { backlog: 64, receive_buffer: buffer, send_buffer: buffer };
-    accept::bind(listener, sizes).await
-}
+/// The queue and the buffers of the HTTP listener's sockets.
+pub const SOCKET_SIZES: SocketSizes =
+    SocketSizes { backlog: 64, receive_buffer: Some(102_400), send_buffer: Some(102_400) };
 
 /// Serves until its task is dropped. The caller reloads `tls`.
 pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, limits: HttpLimits) {

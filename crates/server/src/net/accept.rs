@@ -1,18 +1,27 @@
 //! Listening sockets.
 
+use super::resolver::Resolver;
 use super::{ConnectionContext, connection};
 use quorate_config::SocketSizes;
 use quorate_config::address::Listener;
 use quorate_metadata::Str;
+use quorate_security::names::is_name_server_failure;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
 
 /// The minimum length of the system's accept queue, even if `socket.listen.backlog.size` is lower (Kafka's default is
 /// 50). If the queue is full, new clients retry after a second, and one of them may be another controller.
 const BACKLOG_MIN: u32 = 1024;
+
+/// After this time without a response from DNS, a start logs what it waits for.
+const DNS_PATIENCE: Duration = Duration::from_secs(2);
+/// After this time, it gives up.
+const DNS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A listener with an open socket.
 pub struct BoundListener {
@@ -30,10 +39,57 @@ impl BoundListener {
     }
 }
 
-/// Opens the socket of a listener.
+/// Opens the socket of a listener that the node cannot work without.
 pub async fn bind(listener: &Listener, sizes: SocketSizes) -> io::Result<BoundListener> {
+    let (names, deadline) = (Resolver::new(1), Instant::now() + DNS_TIMEOUT);
+    loop {
+        match bind_once(listener, sizes, &names).await {
+            Err(why) if why.kind() == io::ErrorKind::TimedOut && Instant::now() < deadline => {
+                tracing::warn!(
+                    "cannot listen on {listener} yet: {why}. An IP address needs no DNS"
+                );
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Opens the socket of any other listener. While DNS gives no answer, the returned task keeps trying.
+pub(crate) async fn bind_soon(
+    listener: Listener,
+    sizes: SocketSizes,
+    names: Resolver,
+) -> io::Result<JoinHandle<BoundListener>> {
+    let mut result = match bind_once(&listener, sizes, &names).await {
+        Err(why) if !is_name_server_failure(&why) => return Err(why),
+        result => result,
+    };
+    Ok(tokio::spawn(async move {
+        let mut logged = String::new();
+        loop {
+            let why = match result {
+                Ok(bound) => return bound,
+                Err(why) => why.to_string(),
+            };
+            if why != logged {
+                tracing::warn!(
+                    "cannot listen on {listener} yet: {why}. The controller runs without it, and keeps trying"
+                );
+                logged = why;
+            }
+            sleep(DNS_PATIENCE).await;
+            result = bind_once(&listener, sizes, &names).await;
+        }
+    }))
+}
+
+async fn bind_once(
+    listener: &Listener,
+    sizes: SocketSizes,
+    names: &Resolver,
+) -> io::Result<BoundListener> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-    for address in addresses(listener).await? {
+    for address in addresses(listener, names).await? {
         match open(address, sizes) {
             Ok(socket) => {
                 let address = socket.local_addr()?;
@@ -46,13 +102,15 @@ pub async fn bind(listener: &Listener, sizes: SocketSizes) -> io::Result<BoundLi
 }
 
 /// All interfaces: an IPv6 socket that also accepts IPv4, or only IPv4 if the system has no IPv6.
-async fn addresses(listener: &Listener) -> io::Result<Vec<SocketAddr>> {
+async fn addresses(listener: &Listener, names: &Resolver) -> io::Result<Vec<SocketAddr>> {
     let any_v4 = IpAddr::from([0, 0, 0, 0]);
     if listener.host.is_empty() {
         let any_v6 = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
         return Ok([any_v6, any_v4].map(|ip| SocketAddr::new(ip, listener.port)).to_vec());
     }
-    Ok(lookup_host((listener.host.as_str(), listener.port)).await?.collect())
+    let found = timeout(DNS_PATIENCE, names.addresses(&listener.host, listener.port)).await;
+    found
+        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the name server does not respond"))?
 }
 
 fn open(address: SocketAddr, sizes: SocketSizes) -> io::Result<TcpListener> {
@@ -81,7 +139,7 @@ pub async fn accept(context: Arc<ConnectionContext>, bound: BoundListener) {
                 context
                     .rate_limited_log
                     .warn(format_args!("cannot accept on {name}: {error}; trying again"));
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                sleep(Duration::from_millis(100)).await;
             }
         }
     }
@@ -125,4 +183,18 @@ async fn accepted_sockets_have_limited_buffers() {
     // Linux doubles a size that was set, and does not change it afterwards.
     assert_eq!(accepted.recv_buffer_size().unwrap(), 100_000);
     assert_eq!(accepted.send_buffer_size().unwrap(), 120_000);
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn optional_listener_opens_when_dns_is_back() {
+    let is_back = Arc::new(std::sync::OnceLock::new());
+    let address = is_back.clone();
+    let names = Resolver::with(1, move |_| Ok(vec![*address.wait()]));
+    let listener = Listener { name: "HTTP".into(), host: "monitoring".into(), port: 0 };
+    let opening =
+        bind_soon(listener, crate::http::SOCKET_SIZES, names).await.expect("the start continues");
+    assert!(!opening.is_finished());
+    is_back.set(IpAddr::from([127, 0, 0, 1])).unwrap();
+    assert!(opening.await.unwrap().address.ip().is_loopback());
 }

@@ -42,7 +42,6 @@ impl TrialStart {
 
     fn open_here(config: ServerConfig, observed: &ObservedQuorum) -> Result<TrialStart, String> {
         check_ports(&config, observed)?;
-        missing_listener(&config, observed).map_or(Ok(()), Err)?;
         let of_files = |why: String| {
             format!(
                 "{why}. If only the server can read a file, run this command as its user, in its working directory"
@@ -133,24 +132,6 @@ fn check_ports(config: &ServerConfig, observed: &ObservedQuorum) -> Result<(), S
         }
     }
     Ok(())
-}
-
-/// Names a working voter of a dynamic quorum that calls a listener which these settings lack.
-fn missing_listener(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
-    let working = stop_controller(observed, config.node_id).caught_up;
-    working.into_iter().filter(|_| !observed.is_static()).find_map(|id| {
-        let names =
-            observed.info(id)?.settings.get("controller.listener.names")?.value.as_deref()?;
-        let called = quorate_config::parts(names).next()?;
-        let has_it =
-            config.controller_listener_names.iter().any(|it| it.eq_ignore_ascii_case(called));
-        (!has_it).then(|| {
-            format!(
-                "voter {id} still calls the listener {}. Remove it only when no voter has it first",
-                printable(called)
-            )
-        })
-    })
 }
 
 /// Why other voters with the same stores could not call this node.
