@@ -250,3 +250,12 @@ fn log_that_lacks_later_voters_needs_their_addresses() {
     quorate(&line).assert_err(3, "may lack later voters");
     quorate(&[&line[..], &["--probe", &second.address]].concat()).assert_out(3, "RUNNING");
 }
+
+#[test]
+fn advice_to_start_names_a_directory_that_needs_a_repair() {
+    let (node, _) = crate::support::running::alone(&[]).stop();
+    let ask = || quorate(&["recover", node.dir().to_str().expect("text"), "--no-probe"]);
+    assert!(!text(&ask()).contains("may not start"));
+    fs::write(node.dir().join("__cluster_metadata-0/quorum-state"), "{").expect("writable");
+    ask().assert_err(3, "node 1 may not start before a repair");
+}
