@@ -2,7 +2,8 @@
 //! addresses take turns, however many connections each of them opens. Within an address, the newest client goes
 //! first: in a flood, the oldest ones have given up, or soon will. A client that is overtaken for too long is
 //! refused, and can reconnect as the newest one. No address gets all permits, because a flood may come from the
-//! address of a trusted client.
+//! address of a trusted client. And a level without any permit goes before those that have one: each user who has
+//! logged in has more trust than the administrator who is about to.
 
 use super::memory::{Holder, Trust};
 use std::cmp::Reverse;
@@ -195,7 +196,9 @@ impl Shared {
     /// client.
     fn serve_next(shared: &Arc<Shared>) -> bool {
         let mut state = shared.lock();
-        for trust in Trust::ALL.into_iter().rev() {
+        let mut levels = Trust::ALL;
+        levels.sort_by_key(|it| (state.taken[*it as usize] > 0, Reverse(*it)));
+        for trust in levels {
             if shared.has_room(&state, trust)
                 && let Some(Served { who, next, overtaken }) =
                     state.next(trust, shared.of_one_address)
@@ -311,6 +314,20 @@ mod tests {
         assert_eq!(order, expected);
         let state = turns.shared.lock();
         assert_eq!((state.waiting, state.lines.len(), state.order.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn known_clients_do_not_keep_all_places() {
+        let turns = Turns::new([1, 2, 3], 2);
+        let take = |name, who| (name, Box::pin(turns.take(who)) as Take<'_>);
+        let mut all = Vec::from_iter((1..9).map(|last| take("flood", who(Trust::Known, last))));
+        all.extend([9, 10].map(|last| take("administrator", who(Trust::Stranger, last))));
+        let mut held = served(&mut all);
+        for next in ["administrator", "flood", "administrator"] {
+            held.remove(0);
+            held.extend(served(&mut all));
+            assert_eq!(held[1].0, next);
+        }
     }
 
     #[test]
