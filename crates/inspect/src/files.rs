@@ -3,13 +3,12 @@
 use bytes::Bytes;
 use quorate_base::Offset;
 use quorate_protocol::batch::{Batch, BatchErrorKind, BatchHeader, HEADER_LEN};
+use quorate_storage::{BATCH_BYTES_MAX, find_whole_batch};
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Kafka's batches are never larger than 8 MiB. A batch that claims to be larger than this is not read.
-const BATCH_BYTES_MAX: u64 = 100 * 1024 * 1024;
 const CHUNK_BYTES: u64 = 1024 * 1024;
 /// Small files have some kilobytes. No more than this is read.
 const SMALL_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -155,34 +154,9 @@ impl BatchReader {
 
     /// Finds the first complete batch after the current position with an offset of at least `min_offset`.
     pub fn find_batch_behind(&self, min_offset: Offset) -> io::Result<Option<u64>> {
-        let file = self.file.get_ref();
-        let mut position = self.position + 1;
-        while position + HEADER_LEN as u64 <= self.size {
-            let mut chunk = vec![0; CHUNK_BYTES.min(self.size - position) as usize];
-            file.read_exact_at(&mut chunk, position)?;
-            let starts = chunk.len().saturating_sub(HEADER_LEN - 1);
-            if starts == 0 {
-                break;
-            }
-            for at in 0..starts {
-                // Check the magic byte first, because it excludes nearly every position.
-                if chunk[at + 16] != 2 {
-                    continue;
-                }
-                let Ok(header) = BatchHeader::parse(&chunk[at..]) else { continue };
-                let (here, size) = (position + at as u64, header.size() as u64);
-                if header.base_offset < min_offset || size > (self.size - here).min(BATCH_BYTES_MAX)
-                {
-                    continue;
-                }
-                let mut bytes = vec![0; size as usize];
-                file.read_exact_at(&mut bytes, here)?;
-                if Batch::parse(&Bytes::from(bytes), here).is_ok_and(|batch| batch.is_valid_crc()) {
-                    return Ok(Some(here));
-                }
-            }
-            position += starts as u64;
-        }
-        Ok(None)
+        find_whole_batch(self.position + 1..self.size, min_offset, |at, length| {
+            let mut bytes = vec![0; length as usize];
+            self.file.get_ref().read_exact_at(&mut bytes, at).map(|()| Bytes::from(bytes))
+        })
     }
 }

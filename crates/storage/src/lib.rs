@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod after_kafka;
+mod batch_search;
 mod bootstrap;
 mod committed;
 mod disk;
@@ -38,6 +39,7 @@ mod snapshot_writer;
 mod vote;
 
 pub use after_kafka::has_kafka_run;
+pub use batch_search::{BATCH_BYTES_MAX, find_whole_batch};
 pub use bootstrap::{BOOTSTRAP_CHECKPOINT, BootstrapRecords, load_bootstrap};
 pub use committed::{COMMITTED, CommittedStore, parse_committed};
 pub use disk::{Disk, DiskFile, DiskLock, replace_file};

@@ -1,12 +1,11 @@
 //! One `.log` file: the positions of its batches, and a check that all of them are whole.
 
+use crate::batch_search::find_whole_batch;
 use crate::disk::{Disk, DiskFile, read_at};
 use crate::error::{At, StorageError};
 use bytes::Bytes;
 use quorate_base::{Epoch, Offset};
-use quorate_protocol::batch::{
-    Batch, BatchErrorKind, BatchHeader, HEADER_LEN, LENGTH_PREFIX_LEN, batches_at,
-};
+use quorate_protocol::batch::{BatchErrorKind, BatchHeader, HEADER_LEN, batches_at};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -138,7 +137,9 @@ impl Segment {
                 }
                 let why = problem.kind.to_string();
                 let whole_batch_at =
-                    self.find_batch_after(self.size + 1, scan.end_offset, file_len)?;
+                    find_whole_batch(self.size + 1..file_len, scan.end_offset, |at, length| {
+                        self.read(at, length)
+                    })?;
                 scan.tail = Tail::Broken { why, whole_batch_at };
                 return Ok(scan);
             }
@@ -172,42 +173,6 @@ impl Segment {
             }
             _ => None,
         }
-    }
-
-    /// Position of the first whole batch that has at least `min_offset` and starts at `from` or later.
-    fn find_batch_after(
-        &self,
-        from: u64,
-        min_offset: Offset,
-        file_len: u64,
-    ) -> Result<Option<u64>, StorageError> {
-        let mut position = from;
-        while position + HEADER_LEN as u64 <= file_len {
-            let chunk = self.read(position, SCAN_CHUNK_BYTES.min(file_len - position))?;
-            let starts = chunk.len().saturating_sub(HEADER_LEN - 1);
-            if starts == 0 {
-                break;
-            }
-            for at in 0..starts {
-                // Compares the magic byte first, which excludes nearly every position.
-                if chunk[at + LENGTH_PREFIX_LEN + 4] != 2 {
-                    continue;
-                }
-                let Ok(header) = BatchHeader::parse(&chunk[at..]) else { continue };
-                let here = position + at as u64;
-                let size = header.size() as u64;
-                if header.base_offset < min_offset || size > file_len - here {
-                    continue;
-                }
-                if let Ok(batch) = Batch::parse(&self.read(here, size)?, here)
-                    && batch.is_valid_crc()
-                {
-                    return Ok(Some(here));
-                }
-            }
-            position += starts as u64;
-        }
-        Ok(None)
     }
 
     /// Records a new batch at the end.
