@@ -412,3 +412,14 @@ fn controller_never_describes_tokens() {
     assert_eq!(name(response.error_code), "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED");
     assert!(response.tokens.is_empty());
 }
+
+#[test]
+fn user_with_a_huge_name_gets_a_response() {
+    let mut desk = desk();
+    desk.ask_as(&"a".repeat(80_000));
+    let (response, _) = create(&mut desk, CreateDelegationTokenRequest::default());
+    assert_eq!(name(response.error_code), "INVALID_REQUEST");
+    assert!(
+        response.principal_name.is_empty() && response.token_requester_principal_name.is_empty()
+    );
+}

@@ -277,6 +277,10 @@ pub(crate) mod tests {
         asked: AtomicUsize,
     }
 
+    pub fn resolving_to(addresses: Vec<IpAddr>) -> BlockingResolver {
+        BlockingResolver(LookUps::new(1, move |_| Ok(addresses.clone())))
+    }
+
     pub fn name_server(running_max: usize) -> (Arc<NameServer>, BlockingResolver) {
         let server = Arc::<NameServer>::default();
         let shared = server.clone();

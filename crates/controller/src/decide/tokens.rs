@@ -52,14 +52,18 @@ pub fn create_delegation_token(
         },
         None => requester.clone(),
     };
+    // A certificate or a token can have a longer name than any response can hold.
+    let shown = |name: &Str| {
+        if i16::try_from(name.len()).is_ok() { KStr::from(name) } else { KStr::default() }
+    };
     let mut response = CreateDelegationTokenResponse {
         principal_type: KStr::from(&owner.kind),
-        principal_name: KStr::from(&owner.name),
+        principal_name: shown(&owner.name),
         ..Default::default()
     };
     if context.api_version >= FIRST_VERSION_WITH_REQUESTER {
         response.token_requester_principal_type = KStr::from(&requester.kind);
-        response.token_requester_principal_name = KStr::from(&requester.name);
+        response.token_requester_principal_name = shown(&requester.name);
     }
     let refused = check_requester(env, draft.image(), context, &owner).inspect_err(|_| {
         response.issue_timestamp_ms = -1;

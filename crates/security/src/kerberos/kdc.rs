@@ -39,6 +39,8 @@ pub(super) struct Kdc {
     realm: String,
     addresses: Vec<String>,
     names: BlockingResolver,
+    /// Where the last response came from. One name may have several addresses.
+    responded: Option<SocketAddr>,
 }
 
 /// A request for a ticket, without the proof of who asks.
@@ -53,7 +55,7 @@ struct Request<'a> {
 impl Kdc {
     pub fn of(conf: &Krb5Conf, realm: &str) -> Result<Kdc, String> {
         let names = BlockingResolver::of_process().clone();
-        Ok(Kdc { realm: realm.to_owned(), addresses: conf.kdcs(realm)?, names })
+        Ok(Kdc { realm: realm.to_owned(), addresses: conf.kdcs(realm)?, names, responded: None })
     }
 
     /// Gets a ticket-granting ticket with the newest key in a keytab.
@@ -88,7 +90,7 @@ impl Kdc {
             let elsewhere = || {
                 self.all_addresses().into_iter().find_map(|(at, host)| {
                     let ticket = open(&call(at, &request.encode(None)).ok()?).ok()??;
-                    self.prefer(&host);
+                    self.prefer(at, &host);
                     Some(ticket)
                 })
             };
@@ -122,7 +124,7 @@ impl Kdc {
             match call_any(&[at], message) {
                 Ok((_, response)) if record_verdict(refused, at, &response) => {}
                 Ok((_, response)) => {
-                    self.prefer(&host);
+                    self.prefer(at, &host);
                     return Ok(Some(response));
                 }
                 Err(error) if refused.has_accepted(at) => silent = Some(format!("{host}: {error}")),
@@ -160,7 +162,10 @@ impl Kdc {
         let mut failures = Vec::new();
         for _ in 0..self.addresses.len() {
             match self.look_up(&self.addresses[0]).and_then(|all| call_any(&all, message)) {
-                Ok(response) => return Ok(response),
+                Ok((at, response)) => {
+                    self.responded = Some(at);
+                    return Ok((at, response));
+                }
                 Err(error) => failures.push(format!("{}: {error}", self.addresses[0])),
             }
             self.addresses.rotate_left(1);
@@ -178,12 +183,15 @@ impl Kdc {
     }
 
     /// Later requests go to this KDC first. One that lacks the client's new key may also lack that of the service.
-    fn prefer(&mut self, host: &str) {
+    fn prefer(&mut self, at: SocketAddr, host: &str) {
+        self.responded = Some(at);
         self.addresses.sort_by_key(|it| it != host);
     }
 
     fn look_up(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
-        self.names.addresses(host, LOOK_UP_TIMEOUT, Fallback::LastKnown)
+        let mut all = self.names.addresses(host, LOOK_UP_TIMEOUT, Fallback::LastKnown)?;
+        all.sort_by_key(|it| Some(*it) != self.responded);
+        Ok(all)
     }
 }
 
@@ -374,7 +382,7 @@ fn call(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::names::tests::{LONG, name_server};
+    use crate::names::tests::{LONG, name_server, resolving_to};
 
     #[test]
     fn kdc_is_reached_while_the_lookup_of_its_name_hangs() {
@@ -390,7 +398,13 @@ mod tests {
             stream.write_all(&frame)?;
             io::copy(&mut stream, &mut io::sink())
         });
-        let mut kdc = Kdc { realm: "TEST".to_owned(), addresses: vec![host], names };
+        let mut kdc =
+            Kdc { realm: "TEST".to_owned(), addresses: vec![host], names, responded: None };
         assert_eq!(kdc.send(b"request").map(|it| it.1), Ok(reply));
+
+        // The address that has responded is tried first from now on.
+        let [hanging, working] = [2, 1].map(|last| [127, 0, 0, last].into());
+        kdc.names = resolving_to(vec![hanging, working]);
+        assert_eq!(kdc.all_addresses()[0].0.ip(), working);
     }
 }
