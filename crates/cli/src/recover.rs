@@ -331,11 +331,13 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                      others, add --ignore-majority",
                     here.len()
                 ));
-for it in plan.candidates.iter().filter(|it| it.is_voter) {
-if it.inspection.worst().is_some_and(|it| it.is_problem()) {
-let (id, dir) = (it.key.id, it.directory.display());
-out.push(format!("- but node {id} may not start before a repair: run `quorate fsck {dir}`"));
-}}}
+                for it in plan.candidates.iter().filter(|it| it.is_voter) {
+                    if it.inspection.worst().is_some_and(|it| it.is_problem()) {
+                        let (id, dir) = (it.key.id, it.directory.display());
+                        out.push(format!("- but node {id} may not start before a repair: run `quorate fsck {dir}`"));
+                    }
+                }
+            }
             Refusal::DataLossNotAccepted { .. } => {}
         }
     }

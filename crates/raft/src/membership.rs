@@ -27,6 +27,7 @@ impl AsFollower<'_> {
         }
         let (update_due, join_due) = (state.update_voter_at <= now, state.join_at <= now);
         if self.is_voter() {
+            self.call_own_addresses(cx);
             return update_due && self.report_entry(cx, to);
         }
         let may_join = self.config.auto_join && self.kraft_version() > 0 && !self.was_voter;
@@ -104,7 +105,6 @@ impl AsFollower<'_> {
 
     /// Reports this voter's entry if the leader lacks it. True if it did.
     fn report_entry(&mut self, cx: &mut Cx, to: &PeerAddress) -> bool {
-        self.call_own_addresses(cx);
         let entry = self.entry_to_report();
         if !self.leader_lacks(&entry) {
             return false;

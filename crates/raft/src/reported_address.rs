@@ -3,11 +3,14 @@
 //! Kafka's leader writes any reported address into the voter set. With a wrong `advertised.listeners` on a majority, the next
 //! election would fail. So the follower applies a leader's rule for its own address (`own_address.rs`): it keeps the listed
 //! one as long as that reaches it.
+//!
+//! In a static quorum, the listed address comes from this node's own file, and the others may call another one. So there the
+//! advertised address counts if it reaches this node.
 
 use crate::handler::AsFollower;
 use crate::own_address::is_own_response;
 use crate::peers::{Outstanding, Purpose};
-use crate::raft::Cx;
+use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::voter_update::probe_request;
 use crate::{PeerAddress, PeerResponse, RpcFailure, Voter};
@@ -16,7 +19,15 @@ use std::net::IpAddr;
 /// The listed address is gone after this many failed calls in a row.
 const FAILURES_MIN: u32 = 3;
 
-impl AsFollower<'_> {
+/// Which address a follower's own calls have confirmed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ConfirmedAddress {
+    Neither,
+    Listed,
+    Advertised,
+}
+
+impl Raft {
     /// This voter's entry for the voter set.
     pub(crate) fn entry_to_report(&self) -> Voter {
         match self.unchecked_addresses() {
@@ -30,12 +41,30 @@ impl AsFollower<'_> {
         let RoleState::Follower(state) = &self.role else { return None };
         let leader_checks =
             state.needs_pass_since.is_some() || self.passes.has_pass_of(state.leader, self.epoch);
-        if leader_checks || state.has_moved {
+        if leader_checks || state.confirmed == ConfirmedAddress::Advertised {
             return None;
         }
         self.differing_addresses()
     }
 
+    /// Why the others may be unable to call this voter in the next election, although Kafka's leader counts it.
+    pub(crate) fn why_address_is_missing(&self) -> Option<String> {
+        let RoleState::Follower(state) = &self.role else { return None };
+        let (listed, advertised) = match state.confirmed {
+            _ if self.kraft_version() == 0 || !state.has_fetched => None,
+            ConfirmedAddress::Neither => self.unchecked_addresses(),
+            ConfirmedAddress::Listed => None,
+            ConfirmedAddress::Advertised => self.differing_addresses(),
+        }?;
+        Some(format!(
+            "this voter has not reached itself at {}:{}, and the voter set does not have its new address {}:{} yet. If that lasts, \
+             check advertised.listeners, or let another Quorate controller lead. Stop no other controller before that",
+            listed.host, listed.port, advertised.host, advertised.port
+        ))
+    }
+}
+
+impl AsFollower<'_> {
     /// Calls both addresses now and then.
     pub(crate) fn call_own_addresses(&mut self, cx: &mut Cx) {
         let Some((listed, advertised)) = self.unchecked_addresses() else { return };
@@ -61,20 +90,30 @@ impl AsFollower<'_> {
         }
         let again = now + self.config.fetch_timeout;
         self.peers_mut().pause(&call.to, again);
+        let failures = self.peers.failures_in_a_row(&listed);
+        let is_static = self.kraft_version() == 0;
+        let Some(state) = self.state_mut() else { return };
+        if call.to == listed {
+            state.confirmed =
+                if is_reached { ConfirmedAddress::Listed } else { ConfirmedAddress::Neither };
+        }
         if call.to != advertised {
             return;
         }
-        let is_listed_gone = self.peers.failures_in_a_row(&listed) >= FAILURES_MIN;
-        let why = match (is_local(&listed.host), is_local(&advertised.host)) {
-            _ if !is_reached => "the new one does not reach this node",
-            (false, true) => "the new one works only on this machine",
-            (false, false) | (true, true) if !is_listed_gone => "that one seems to work still",
-            _ => {
-                if let Some(state) = self.state_mut() {
-                    state.has_moved = true;
-                }
-                return;
-            }
+        let why = if !is_reached {
+            "the new one does not reach this node"
+        } else if is_local(&advertised.host) && !is_local(&listed.host) {
+            "the new one works only on this machine"
+        } else if is_static
+            || failures >= FAILURES_MIN
+            || (is_local(&listed.host) && !is_local(&advertised.host))
+        {
+            state.confirmed = ConfirmedAddress::Advertised;
+            return;
+        } else if state.confirmed == ConfirmedAddress::Listed {
+            "that one still works"
+        } else {
+            return;
         };
         let why = format!(
             "advertised.listeners names {}:{}, but this voter keeps its address {}:{}, because {why}. The leader runs Kafka, and \

@@ -1,5 +1,6 @@
 use crate::leader::LeaderState;
 use crate::log_comparison::LeaderLog;
+use crate::reported_address::ConfirmedAddress;
 use crate::resignation::TermEnd;
 use quorate_base::{Epoch, NodeId, OffsetAndEpoch, ReplicaKey, Time};
 use std::collections::BTreeSet;
@@ -123,8 +124,8 @@ pub(crate) struct Follower {
     pub reported: Vec<crate::Endpoint>,
     /// The leader has accepted that report.
     pub updated_leader: bool,
-    /// Only the advertised address reaches this voter (`reported_address.rs`).
-    pub has_moved: bool,
+    /// Under Kafka's leader: where this voter has reached itself.
+    pub confirmed: ConfirmedAddress,
     /// Observer only: when to try to join the voter set.
     pub join_at: Time,
     /// Observer only: since when the voter with this node's id and another directory does not fetch.

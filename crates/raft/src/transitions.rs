@@ -4,6 +4,7 @@ use crate::election_reason::ElectionReason;
 use crate::log_comparison::LeaderLog;
 use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
+use crate::reported_address::ConfirmedAddress;
 use crate::resignation::TermEnd;
 use crate::role::{Election, Follower, Resigned, RoleState, Unattached};
 use crate::{Action, ElectionState, Endpoint, PeerAddress};
@@ -313,7 +314,7 @@ impl Raft {
             update_voter_at: now + self.config.fetch_timeout,
             reported: Vec::new(),
             updated_leader: false,
-            has_moved: false,
+            confirmed: ConfirmedAddress::Neither,
             join_at: now + self.config.fetch_timeout,
             namesake_silent_since: None,
         };

@@ -121,7 +121,10 @@ impl Raft {
             role: self.role(),
             is_voter: self.is_voter(),
             missing_vote: self.missing_vote(),
-            uncounted: self.why_uncounted().or_else(|| self.why_anonymous()),
+            uncounted: self
+                .why_uncounted()
+                .or_else(|| self.why_anonymous())
+                .or_else(|| self.why_address_is_missing()),
             epoch: self.epoch,
             voted: self.voted,
             leader: self.leader().map(|(leader, _)| leader),

@@ -518,12 +518,13 @@ fn saved_state_may_contradict_voter_set() {
 /// This leader sends no pass, like Kafka's. The second listener is reported in any case.
 #[test]
 fn kafkas_leader_gets_a_new_address_only_if_the_voter_has_moved() {
+    // The advertised host, those that work, and the reports in a static and in a dynamic quorum.
     let cases = [
-        ("new", vec!["n1"], "n1"),
-        ("new", vec![], "n1"),
-        ("new", vec!["n1", "new"], "n1"),
-        ("localhost", vec!["localhost"], "n1"),
-        ("new", vec!["new"], "new"),
+        ("new", vec!["n1"], ["n1", "n1"]),
+        ("new", vec![], ["n1", "n1"]),
+        ("new", vec!["n1", "new"], ["new", "n1"]),
+        ("localhost", vec!["localhost"], ["n1", "n1"]),
+        ("new", vec!["new"], ["new", "n1 new"]),
     ];
     for dynamic in [false, true] {
         for (host, own_hosts, expected) in cases.clone() {
@@ -532,6 +533,9 @@ fn kafkas_leader_gets_a_new_address_only_if_the_voter_has_moved() {
             let mut reported = Vec::new();
             for _ in 0..10 {
                 voter.pass(3000);
+                // This leader writes no report, so only the listed address can make the voter ready.
+                let is_ready = voter.replica.raft.view().uncounted.is_none();
+                assert_eq!(is_ready, !dynamic || voter.own_hosts.contains(&"n1"));
                 if !voter.others.is_empty() {
                     let (rpc, request) = voter.update();
                     reported.push(request.listeners[0].host.to_string());
@@ -539,9 +543,12 @@ fn kafkas_leader_gets_a_new_address_only_if_the_voter_has_moved() {
                 }
             }
             reported.dedup();
-            let mut expected = vec!["n1", expected];
-            expected.dedup();
-            assert_eq!(reported, expected, "{dynamic} {:?}", voter.own_hosts);
+            assert_eq!(
+                reported.join(" "),
+                expected[usize::from(dynamic)],
+                "{dynamic} {:?}",
+                voter.own_hosts
+            );
         }
     }
 }

@@ -351,10 +351,11 @@ impl Server {
             runtimes.http.spawn(state.clone().keep_hashing());
             let state = state.clone();
             runtimes.http.spawn(async move {
- let Ok(bound) = bound.await else { return };
- tracing::info!(address = %bound.address, "health, status and metrics are served over HTTP");
- http::serve(bound, tls, state, HttpLimits::default()).await;
-});
+                let Ok(bound) = bound.await else { return };
+                let address = bound.address;
+                tracing::info!(%address, "health, status and metrics are served over HTTP");
+                http::serve(bound, tls, state, HttpLimits::default()).await;
+            });
         }
         let recovered = quorate_node_io::recover(&dir)?;
         if recovered.image_id.offset > 0 {

@@ -205,7 +205,7 @@ pub fn unchecked_address(observed: &ObservedQuorum) -> Option<String> {
     observed.voters.keys().find_map(|id| {
         let (address, why) = observed.unreachable_reason(*id)?;
         Some(format!(
-            "voter {id} does not respond at {address} ({why}), and Kafka's leader does not check the addresses that it writes into \
+            "voter {id} does not respond at {address} ({why}). A leader that runs Kafka does not check the addresses that it writes into \
              the voter set. Check advertised.listeners of that node"
         ))
     })

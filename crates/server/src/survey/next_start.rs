@@ -4,7 +4,7 @@
 use super::questions::{at_once, failed_call};
 use crate::driver::core::PublishedImage;
 use crate::net::credentials::{ImageCredentials, LocalCredentials};
-use crate::net::security::{Security, SharedCredentials};
+use crate::net::security::{Security, SharedCredentials, load_tls};
 use crate::net::voter_calls::VoterCalls;
 use crate::run::advertised_host;
 use quorate_base::NodeId;
@@ -148,6 +148,9 @@ fn wrong_certificate(config: &ServerConfig, observed: &ObservedQuorum) -> Option
         Some(own) => own.host.clone(),
         None => advertised_host(advertised),
     };
+    if let Err(why) = load_tls(name, Some(tls)) {
+        return Some(why.to_string());
+    }
     let why = check_for_peers(tls, &host).err()?;
     Some(format!(
         "voters with the same stores cannot call it at {host} (if theirs differ, leave out --config): {why}"
