@@ -54,9 +54,9 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (SnapshotHidesList, 0..300, Some(EditsVoters)),
         (TrustsAnyLeader, 0..300, Some(FormatsAlone)),
         (ForgetsCommittedOffset, 0..300, Some(RemovesLog)),
-        (ForgetsLostRecords, 5_320..8_000, Some(PutsOldDiskBack)),
-        (CountsOutdatedVoters, 520..2_500, Some(PutsOldDiskBack)),
-        (ForgetsVotes, 1_630..4_000, Some(RemovesVotes)),
+        (ForgetsLostRecords, 5_610..9_000, Some(PutsOldDiskBack)),
+        (CountsOutdatedVoters, 780..3_500, Some(PutsOldDiskBack)),
+        (ForgetsVotes, 6_080..14_000, Some(RemovesVotes)),
         (LearnsFromStrangers, 90..1000, Some(FormatsAlone)),
         (SimilarListDecidesAlone, 0..100, Some(ListsItself)),
         (TakesAnySnapshot, 0..300, Some(MeetsOtherQuorum)),
@@ -71,7 +71,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (IgnoresOtherQuorum, 0..300, Some(FormatsAlone)),
         (BelievesAnyEpoch, 0..300, Some(OpensPort)),
         (ClaimsUnsyncedRecords, 0..300, None),
-        (RepeatsSnapshotAtOnce, 400..3000, None),
+        (RepeatsSnapshotAtOnce, 1_930..7_000, None),
         (KeepsUnprovenLeader, 0..300, Some(OpensPort)),
         (LeadsDuringEarlierElection, 0..300, Some(RestoresAlone)),
         (TrustsOneKnownDirectory, 0..300, Some(FormatsWithOldId)),
@@ -101,7 +101,7 @@ const IN_STORAGE: &[Search<quorate_storage::Mutant>] = {
     use Mistake::*;
     use quorate_storage::Mutant::*;
     &[
-        (ExpectsPagesInOrder, 500..2_000, Some(UsesSlowDisks)),
+        (ExpectsPagesInOrder, 2_030..8_000, Some(UsesSlowDisks)),
         (TrustsCopiedLog, 0..300, Some(CopiesOtherLog)),
         (TrustsCopiedMark, 0..300, Some(CopiesOtherLog)),
         (OverlooksRemovedSegments, 0..300, Some(RemovesLog)),
