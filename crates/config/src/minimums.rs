@@ -3,6 +3,7 @@
 
 use crate::server::{ControllerSettings, NetworkConfig, QuorumConfig};
 use crate::values::Values;
+use std::time::Duration;
 
 /// Reports each value that is too low.
 pub(crate) fn check(
@@ -26,8 +27,20 @@ pub(crate) fn check(
         (
             "controller.quorum.fetch.timeout.ms",
             quorum.fetch_timeout,
+            1000,
+            "a fetch waits 500 ms for new records, so the voters would give up each idle leader",
+        ),
+        (
+            "controller.quorum.request.timeout.ms",
+            quorum.request_timeout,
             100,
-            "the voters would give up each leader",
+            "no other controller would respond in time",
+        ),
+        (
+            "connections.max.idle.ms",
+            network.max_idle.unwrap_or(Duration::MAX),
+            1000,
+            "the voters would lose their connections all the time (-1 means never)",
         ),
         (
             "broker.session.timeout.ms",

@@ -85,7 +85,9 @@ fn settings_that_fail_only_in_an_election_are_rejected() {
         ("max.connections", [0, 2, 15], 16),
         ("max.connections.per.ip", [0, 2, 3], 4),
         ("broker.session.timeout.ms", [1, 9, 99], 100),
-        ("controller.quorum.fetch.timeout.ms", [1, 2, 99], 100),
+        ("controller.quorum.fetch.timeout.ms", [2, 250, 999], 1000),
+        ("controller.quorum.request.timeout.ms", [0, 2, 99], 100),
+        ("connections.max.idle.ms", [0, 600, 999], 1000),
         ("queued.max.request.bytes", [1, 500, 1_000_000], 1 << 20),
     ] {
         for value in wrong {
