@@ -39,7 +39,10 @@ impl Raft {
             _ => {
                 let why = self.leaderless_text(cx.now.time);
                 let mut refusal = refuse_partitions(request, ErrorCode::NotLeaderOrFollower, why);
-                self.add_known_voters(request, &mut refusal);
+                // Earlier versions have no place for directories.
+                if version >= 2 {
+                    self.add_known_voters(request, &mut refusal);
+                }
                 refusal
             }
         };

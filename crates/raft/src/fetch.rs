@@ -159,6 +159,11 @@ impl AsLeader<'_> {
         let mut decision = self.decide_fetch(&requested);
         if let Some(replica) = requested.replica {
             match decision {
+                Decision::Snapshot(_) if self.has_run_through_recovery(replica, &requested) => {
+                    self.ask_for_restart(cx, replica.id);
+                    // Kafka tries again after this error, and logs nothing.
+                    decision = Decision::Refuse(ErrorCode::BrokerNotAvailable);
+                }
                 Decision::Records | Decision::Nothing => {
                     self.note_fetch(cx, replica, requested.pass, requested.offset);
                     // That may have moved the high watermark, or ended this leader's term.
@@ -196,6 +201,23 @@ impl AsLeader<'_> {
         let synced = self.log.persisted();
         let is_growing = self.voters().len() > 1 && self.voters_at(synced).len() == 1;
         if is_growing { synced } else { self.log.end().offset }
+    }
+
+    /// Whether this observer has been running since before `recover` or `restore`, and may know lost topics. With a snapshot, Kafka's
+    /// broker would delete their data. After a restart it only sets that aside, and has no high watermark at first. Brokers before
+    /// 4.1 never send theirs, which reads as the highest offset.
+    fn has_run_through_recovery(&self, replica: ReplicaKey, requested: &FetchParams) -> bool {
+        (1..Offset::MAX).contains(&requested.high_watermark)
+            && !self.voters().contains(replica)
+            && self.has_forgotten_recovery_since(requested.last_epoch)
+    }
+
+    fn ask_for_restart(&mut self, cx: &mut Cx, id: NodeId) {
+        let why = format!(
+            "node {id} seems to have been running since before this quorum was recovered or restored. It gets no metadata, because \
+             a running broker would delete the data of lost topics. Restart it"
+        );
+        self.warn_once_a_minute(cx, id, why);
     }
 
     fn decide_fetch(&self, requested: &FetchParams) -> Decision {

@@ -133,7 +133,11 @@ impl Raft {
             log_start_offset: self.log.start(),
             partition_max_bytes: 0,
             replica_directory_id: directory,
-            high_watermark: self.high_watermark.unwrap_or(-1),
+            // Otherwise the leader takes this replica for a broker that must be restarted (`fetch.rs`).
+            high_watermark: self
+                .high_watermark
+                .filter(|_| !self.was_recovered_since(from.epoch))
+                .unwrap_or(-1),
             unknown_tags: self.pass_for_fetch(replica_id.is_some()),
         };
         PeerRequest::Fetch(FetchRequest {

@@ -77,6 +77,11 @@ impl LogView {
         OffsetAndEpoch { offset: self.end, epoch: self.last_epoch() }
     }
 
+    /// The earliest epoch that this log knows, which may be that of the record before its start.
+    pub fn first_epoch(&self) -> Epoch {
+        self.base_epoch.or(self.epochs.first().map(|(epoch, _)| *epoch)).unwrap_or(0)
+    }
+
     pub fn last_epoch(&self) -> Epoch {
         self.epochs.last().map(|(epoch, _)| *epoch).or(self.base_epoch).unwrap_or(0)
     }

@@ -17,7 +17,7 @@ use crate::handler::AsFollower;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_base::{Epoch, RECOVERY_EPOCH_GAP, epoch_limit};
+use quorate_base::{Epoch, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_MARGIN, epoch_limit};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 
@@ -52,9 +52,16 @@ impl Raft {
         match &self.role {
             RoleState::Follower(state) => state
                 .last_recovery
+                // A node without a saved value reports the epoch of its first start. No recovery has such a low one.
+                .filter(|it| *it >= RESTORE_EPOCH_MARGIN)
                 .filter(|it| *it > self.log.last_epoch() && *it != self.last_recovery()),
             _ => None,
         }
+    }
+
+    /// Whether this quorum was recovered after that epoch, and this log no longer shows which records were kept.
+    pub(crate) fn has_forgotten_recovery_since(&self, epoch: Epoch) -> bool {
+        self.last_recovery().min(self.log.first_epoch()).saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
     }
 
     /// Whether this quorum was recovered after that epoch.

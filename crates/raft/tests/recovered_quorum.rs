@@ -241,3 +241,44 @@ fn batch_across_the_start_of_the_leaders_log_is_truncated() {
         assert_eq!(truncated(&follow_and_fetch(&mut one, Some(0), response)), expected);
     }
 }
+
+/// Seed 88229: the leader was killed before it saved its first mark, and a wrong restore raised the epoch later.
+#[test]
+fn low_epoch_is_no_recovery() {
+    let actions = follow_with_snapshot(&mut restarted(Some(0)), Some(9));
+    assert!(!warnings(&actions).contains("was recovered"), "{actions:?}");
+}
+
+/// This leader has joined after the recovery, with a snapshot.
+#[test]
+fn broker_that_ran_through_a_recovery_gets_a_snapshot_only_after_its_restart() {
+    for (last_recovery, high_watermark, is_refused) in
+        [(LATER, 10, true), (LATER, -1, false), (0, 10, false)]
+    {
+        let (mut one, _) = Setup {
+            state: Some(epoch(LATER)),
+            log: quorate_raft::LogSummary {
+                start: 50,
+                end: at(60, LATER),
+                epoch_starts: vec![(LATER, 50)],
+            },
+            snapshots: vec![at(50, LATER)],
+            committed: Some(at(50, LATER)),
+            last_recovery: Some(last_recovery),
+            ..Setup::default()
+        }
+        .start();
+        one.lead();
+        one.synced();
+        one.fetched(2, one.raft.log_end().offset);
+        let mut fetch = fetch_by(key(11), one.raft.epoch(), 10, 4);
+        fetch.topics[0].partitions[0].high_watermark = high_watermark;
+        let actions = one.ask(18, PeerRequest::Fetch(fetch));
+        let AnyResponse::Fetch(response) = answered(&actions) else { panic!("{actions:?}") };
+        assert_eq!(
+            response.responses[0].partitions[0].snapshot_id.end_offset,
+            if is_refused { -1 } else { 50 }
+        );
+        assert_eq!(warnings(&actions).contains("Restart it"), is_refused);
+    }
+}
