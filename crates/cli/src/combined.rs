@@ -14,7 +14,7 @@ use quorate_config::{Properties, StorageConfig};
 use quorate_inspect::recover::{Plan, Request};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_server::broker::BROKER_PROPERTIES;
-use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties, read_properties};
+use quorate_storage::{FileDisk, LOCK, METADATA_DIR, MetaProperties, lock_holder, read_properties};
 use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -95,6 +95,16 @@ pub fn newer_log_of_broker(config: &StorageConfig, kept: OffsetAndEpoch) -> Opti
          see \"The broker has newer metadata\" in docs/guide/combined.md",
         dir.display()
     ))
+}
+
+/// Refuses while the broker runs. It can outlive a killed controller by minutes.
+pub fn check_broker_is_stopped(node: &CombinedNode) -> Result<(), Failure> {
+    let dir = &node.broker_dirs[0];
+    let Ok(Some(holder)) = lock_holder(&dir.join(LOCK)) else { return Ok(()) };
+    Err(refused(format!(
+        "{} is in use by {holder}. A running broker would delete its newer metadata, and the data of later topics. Stop it first",
+        dir.display()
+    )))
 }
 
 /// Refuses a controller's directory inside the broker's, and a default one that may not last.

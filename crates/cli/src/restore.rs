@@ -478,6 +478,7 @@ fn write(
 
 fn check_directories(config: &StorageConfig) -> Result<(), Failure> {
     config.combined.iter().try_for_each(crate::combined::check_places)?;
+    config.combined.iter().try_for_each(crate::combined::check_broker_is_stopped)?;
     for dir in &config.log_dirs {
         if MetaProperties::load(&FileDisk, dir)?.is_some() {
             return Err(refused(format!("{} is formatted already", dir.display())));

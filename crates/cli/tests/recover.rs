@@ -259,3 +259,12 @@ fn advice_to_start_names_a_directory_that_needs_a_repair() {
     fs::write(node.dir().join("__cluster_metadata-0/quorum-state"), "{").expect("writable");
     ask().assert_err(3, "node 1 may not start before a repair");
 }
+
+#[test]
+fn log_that_an_interrupted_exchange_has_renamed_is_not_overlooked() {
+    let temp = TempDir::new().expect("a temporary folder");
+    let root = voter(&temp, "node", (1, 'Q'));
+    let log = root.join("__cluster_metadata-0");
+    fs::rename(&log, log.with_extension("replaced")).expect("it exists");
+    quorate(&["recover", root.to_str().expect("text"), "--no-probe"]).assert_err(2, "Rename it to");
+}

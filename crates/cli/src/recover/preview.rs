@@ -235,6 +235,12 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
     }
     let removed = old(&|it| !ids.contains(it));
     writeln!(out, "\nNext:")?;
+    if !plan.may_lose.is_empty() {
+        writeln!(
+            out,
+            "  First stop all brokers. One that keeps running can delete the data of lost topics."
+        )?;
+    }
     for (number, step) in (1..).zip(next_steps(plan, &removed)) {
         writeln!(out, "  {number}. {step}")?;
     }

@@ -3,6 +3,7 @@
 use super::*;
 use quorate_ops::health::TimedReport;
 use quorate_ops::stop_node::enough_can_vote;
+use quorate_storage::{Disk, FileDisk};
 
 impl Combined {
     fn shell(&self, script: &str) {
@@ -195,6 +196,9 @@ fn restore_names_the_newer_log_of_the_broker_and_keeps_it() {
     });
     node.shell("rm -r data-controller");
     let restore = ["restore", "--from", &backup, "-c", &file, "--standalone", "--no-probe"];
+    let of_broker = FileDisk.lock(node.path("data/.lock").as_ref()).unwrap();
+    says(quorate(&restore), 3, "Stop it first");
+    drop(of_broker);
     says(quorate(&restore), 0, "To keep its later changes");
     node.run(|| node.await_text("log", "It is kept in"));
     node.shell("grep -q late data/quorate.broker-log.*");

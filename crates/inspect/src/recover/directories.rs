@@ -1,7 +1,7 @@
 //! Reads the directories that a recovery is given.
 
 use super::backup::COPY_INFIX;
-use super::new_log::real_log_dir;
+use super::new_log::{interrupted_exchange, real_log_dir};
 use super::plan::{Candidate, Plan, PlanError, Request, old_voters};
 use crate::behind_damage;
 use crate::finding::Kind;
@@ -18,6 +18,9 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
     let is_named = |target: &&PathBuf| request.directories.iter().any(|it| same_path(it, target));
     directories.extend(request.target.iter().filter(|it| !is_named(it)));
     for directory in directories {
+        if let Some(why) = interrupted_exchange(directory) {
+            return Err(PlanError::Wrong(why));
+        }
         let found = read(directory);
         let Some(meta) = found.meta().filter(|_| !hides_log(&found)) else {
             useless.push(why_useless(directory, &found));

@@ -20,6 +20,21 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The extension of the old directory during an exchange that takes three steps.
+const SET_ASIDE: &str = "replaced";
+
+/// What to do if a recovery has ended between these steps.
+pub(super) fn interrupted_exchange(root: &Path) -> Option<String> {
+    let log = root.join(METADATA_DIR);
+    let log = fs::read_link(&log).map_or(log, |target| root.join(target));
+    let aside = log.with_added_extension(SET_ASIDE);
+    let remedy = match log.exists() {
+        true => "The new log is in place, so move that folder out of the log directory".to_owned(),
+        false => format!("Rename it to {}", log.display()),
+    };
+    aside.is_dir().then(|| format!("an interrupted recovery has left the old log in {}. {remedy}, and run this command again", aside.display()))
+}
+
 /// The new directory until it is complete. After the exchange, the old one until it is deleted.
 pub(crate) fn unfinished(root: &Path) -> PathBuf {
     real_log_dir(root).with_added_extension("recovering")
@@ -192,7 +207,7 @@ fn exchange(new: &Path, old: &Path) -> io::Result<()> {
         // The kept log comes from a broker, and this voter never had one.
         Err(Errno::NOENT) => fs::rename(new, old),
         Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => {
-            let aside = new.with_extension("replaced");
+            let aside = new.with_extension(SET_ASIDE);
             fs::rename(old, &aside)?;
             fs::rename(new, old)?;
             fs::rename(&aside, new)
