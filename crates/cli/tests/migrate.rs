@@ -113,10 +113,13 @@ fn plan_refuses_a_copy_of_the_directory() {
 fn plan_opens_the_key_stores() {
     let (node, _server, bootstrap) = lone();
     let (file, client) = (node.file(), node.file() + ".client");
-    let stores = "listener.security.protocol.map=CONTROLLER:SSL\nssl.keystore.location=/missing.jks\nssl.keystore.password=secret";
+    let stores = "listener.security.protocol.map=CONTROLLER:SSL\nssl.keystore.location=/missing.jks\nssl.keystore.password=secret\n\
+                  ssl.truststore.location=/missing.jks\nssl.truststore.password=secret";
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + stores).unwrap();
     std::fs::write(&client, "security.protocol=PLAINTEXT").unwrap();
     let plan = ["migrate", "plan", "--accept-outage", "-b", &bootstrap, "-c", &file];
-    quorate(&[&plan[..], &["--command-config", &client]].concat())
-        .assert_out(3, "Quorate would not start");
+    let answer = quorate(&[&plan[..], &["--command-config", &client]].concat());
+    answer.assert_out(3, "Quorate would not start");
+    // Invalid settings get the same words, without any file being opened.
+    answer.assert_out(3, "If only the server can read a file");
 }
