@@ -7,7 +7,7 @@ use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, Patch, PatchParam
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::GroupVersionKind;
 use kube::{Client, Config};
-use quorate_interop::{DEADLINE, Failure, TestResult, wait_for};
+use quorate_interop::{DEADLINE, Failure, TestResult, ensure, wait_for};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -117,6 +117,7 @@ impl Objects {
                 .map_err(|it| Failure(format!("{it}\n{}", server.log())))?;
         }
         for kind in kinds {
+            objects.await_established(&kind.resource().plural)?;
             wait_for(&format!("{kind:?} is served"), DEADLINE, || objects.list(kind).map(drop))?;
         }
         objects.install_operator()?;
@@ -171,6 +172,22 @@ impl Objects {
         let uri = format!("{DEFINITIONS}/{plural}.kafka.strimzi.io");
         wait_for(&format!("the definition of {plural} is installed"), DEADLINE, || {
             self.apply_text(&uri, definition.clone())
+        })
+    }
+
+    /// Waits for Kubernetes' last change of a new definition. It serves the resource before that.
+    fn await_established(&self, plural: &str) -> TestResult<()> {
+        wait_for(&format!("the definition of {plural} is established"), DEADLINE, || {
+            let request = http::Request::get(format!("{DEFINITIONS}/{plural}.kafka.strimzi.io"));
+            let request = request.body(Vec::new()).map_err(|error| Failure(error.to_string()))?;
+            let definition: Value = self.run(self.client.request(request))?;
+            let conditions = &definition["status"]["conditions"];
+            let is_established = |it: &Value| it["type"] == "Established" && it["status"] == "True";
+            ensure!(
+                conditions.as_array().into_iter().flatten().any(is_established),
+                "{conditions}"
+            );
+            Ok(())
         })
     }
 
