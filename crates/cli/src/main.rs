@@ -26,6 +26,7 @@ mod profile;
 mod quorum;
 mod recover;
 mod restore;
+mod running_brokers;
 mod server;
 mod shadow;
 mod split_config;

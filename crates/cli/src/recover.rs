@@ -5,7 +5,7 @@ mod preview;
 use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::{lockout, peers, stale_brokers, wall_clock};
+use crate::{lockout, peers, running_brokers, stale_brokers, wall_clock};
 use clap::Command;
 use quorate_base::{Attempt, NodeId};
 use quorate_client::Options;
@@ -52,7 +52,7 @@ pub fn command() -> Command {
             repeated("ignore-voter", "ID,...", "Continue although this voter is running (an id, or HOST:PORT)"),
             flag(
                 "no-probe",
-                "Contact no controller: you know that there is no leader and that no voter will return. The output says \
+                "Contact no controller or broker: you know that there is no leader and that no voter will return. The output says \
                  what was not checked",
             ),
             flag(
@@ -115,6 +115,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let backup_dir = parsed.value("backup-dir").map(Path::new);
     let done = execute(&plan, backup_dir, &file_time(now_ms), now_ms)?;
     out!("{}", preview::done_text(&plan, &done));
+    if let Some(image) = kept.filter(|_| !plan.may_lose.is_empty() && !parsed.has("no-probe")) {
+        running_brokers::warn(image);
+    }
     Ok(())
 }
 

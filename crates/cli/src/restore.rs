@@ -1,6 +1,5 @@
 //! `quorate restore`: create a new quorum from a backup.
 
-mod running_brokers;
 mod summary;
 
 use crate::args::{Parsed, command_config, flag, option, repeated};
@@ -8,7 +7,7 @@ use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::shadow::arguments::{election_rules, fresh_uuid, seed, wall_ms};
 use crate::storage_tool::{initial_voters, scram};
-use crate::{lockout, peers, stale_brokers};
+use crate::{lockout, peers, running_brokers, stale_brokers};
 use clap::Command;
 use quorate_base::{Attempt, NodeId, Offset, Prng, ReplicaKey, utc_text};
 use quorate_client::Options;

@@ -1,4 +1,4 @@
-//! Looks for brokers that were not stopped. They would delete the data of topics that the restored metadata lacks.
+//! Looks for brokers that were not stopped for `restore` or `recover`. They would delete the data of topics that the new metadata lacks.
 
 use quorate_client::host_port;
 use quorate_metadata::Image;
@@ -35,7 +35,7 @@ pub fn warn(image: &Image) {
     if !running.is_empty() {
         outln!(
             "\nWARNING: these brokers seem to be running: {}. Stop them BEFORE you start a controller, or they delete the data of \
-             topics that the restored metadata lacks",
+             topics that the new metadata lacks",
             Vec::from_iter(running.into_values()).join(", ")
         );
     }

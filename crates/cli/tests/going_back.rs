@@ -101,15 +101,9 @@ fn stale_broker_does_not_lead_after_restore_or_recovery() {
             fs::remove_dir_all(node.dir()).unwrap();
         }
         says(run("13"), 2, "has no broker 13");
-        says(
-            run("11"),
-            0,
-            if is_restore {
-                "seem to be running: 11 at"
-            } else {
-                "[11] leave the in-sync replicas"
-            },
-        );
+        let done = run("11");
+        assert!(is_restore || done.out.contains("[11] leave the in-sync replicas"), "{}", done.out);
+        says(done, 0, "seem to be running: 11 at");
 
         // The sessions of a recovered quorum must end before the brokers can register.
         fs::write(&file, fs::read_to_string(&file).unwrap().replace("=600000", "=2000")).unwrap();

@@ -510,3 +510,22 @@ fn history_and_diff_report_a_missing_segment() {
     assert!(source.load(None, Default::default()).is_err());
     assert!(source.load(Some(log[5].base_offset()), Default::default()).is_ok());
 }
+
+/// The first run is killed after it has replaced the log, so that log no longer lists the other two.
+#[test]
+fn repeated_recovery_marks_the_voters_that_the_first_one_removed() {
+    let golden = three();
+    let first = plan(&request(&golden[..1])).expect("a plan");
+    execute(&first, None, "first", 1000).expect("can be written");
+    // Node 3 has a record that the kept log lacks. With a mark, it would give that up.
+    let end = look(&golden[2]).log_end();
+    let mut bytes = fs::read(golden[2].dir.join(LOG)).expect("readable");
+    bytes.extend(encode_control_batch(end.offset, end.epoch, 0, &[ControlRecord::KRaftVersion(1)]));
+    fs::write(golden[2].dir.join(LOG), bytes).expect("can be written");
+
+    let second = plan(&Request { ignore_majority: true, ..request(&golden) }).expect("a plan");
+    assert_eq!(second.refusals, []);
+    execute(&second, None, "second", 2000).expect("can be written");
+    let marks = golden.each_ref().map(|it| look(it).refused_recovery);
+    assert_eq!(marks, [None, Some(second.epoch), None]);
+}

@@ -3,6 +3,7 @@
 use quorate_base::{NodeId, UtcDate};
 use quorate_inspect::recover::{NewVoters, Plan, ProbeResult, RecoveryResult};
 use quorate_protocol::control::Voter;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 /// What was found and what would be done.
@@ -220,8 +221,9 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
     }
     let ids = plan.new_voters.ids();
     let old = |is_asked: &dyn Fn(&NodeId) -> bool| {
-        let found = plan.old_voters.iter().map(|it| it.id).filter(is_asked);
-        found.map(|id| id.to_string()).collect::<Vec<_>>()
+        let all = plan.old_voters.iter().copied().chain(plan.removed().map(|it| it.key));
+        let found = BTreeSet::from_iter(all.map(|it| it.id).filter(is_asked));
+        found.iter().map(|id| id.to_string()).collect::<Vec<_>>()
     };
     let others = old(&|it| *it != id);
     if !others.is_empty() {

@@ -68,6 +68,7 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
             inspection: found,
             key,
             is_voter: false,
+            is_former_voter: false,
             had: None,
         });
     }

@@ -4,15 +4,16 @@ use super::plan::{Candidate, Plan, Refusal, old_voters};
 use crate::Inspection;
 use crate::copies::{Relation, compare_logs};
 use crate::log::LogState;
+use crate::vote::same_replica;
 use quorate_base::{Epoch, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Uuid};
 use std::collections::BTreeSet;
 
-/// Adds the losses and refusals that the other logs show.
+/// Adds the losses, refusals and former voters that the other logs show.
 pub(super) fn compare(plan: &mut Plan) {
     let source = plan.source();
     let (kept, kept_directory) = (&source.inspection.log, source.directory.clone());
-    let (mut refusals, mut losses) = (Vec::new(), Vec::new());
-    for (_, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
+    let (mut refusals, mut losses, mut former_voters) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
         let (end, mark) = (it.inspection.log_end(), it.inspection.committed);
         // A deleted log ended at least where its committed records did.
         let mut reached = mark.map_or(end, |it| it.max(end));
@@ -47,6 +48,9 @@ pub(super) fn compare(plan: &mut Plan) {
             _ => it.inspection.committed_end(),
         };
         let may_lack = committed > common.unwrap_or(0);
+        if !may_lack && !it.is_voter && takes_itself_for_voter(it) {
+            former_voters.push(index);
+        }
         // Voters that keep such a log could elect each other, and then the result is not the planned one.
         let can_vote = it.is_voter || it.inspection.refused_recovery.is_some();
         if (was_recovered && may_lack && can_vote) || has_refused(it, kept) {
@@ -87,6 +91,13 @@ pub(super) fn compare(plan: &mut Plan) {
     }
     plan.refusals.extend(refusals);
     plan.may_lose.extend(losses);
+    for index in former_voters {
+        plan.candidates[index].is_former_voter = true;
+    }
+}
+
+fn takes_itself_for_voter(it: &Candidate) -> bool {
+    old_voters(&it.inspection).iter().any(|voter| same_replica(*voter, it.key))
 }
 
 /// Any majority of the voters has each committed record. If only a node without a vote has one, their disks are old copies.

@@ -57,6 +57,8 @@ pub struct Candidate {
     pub key: ReplicaKey,
     /// Whether the node is a voter, according to the best log.
     pub is_voter: bool,
+    /// Whether it is a voter only by its own log, and loses nothing. An interrupted recovery may have removed it without marking it.
+    pub(super) is_former_voter: bool,
     /// If the directory is older than the node's last one: the offset up to which other directories know that it had records.
     pub(super) had: Option<Offset>,
     /// The process that uses the directory, if any.
@@ -210,7 +212,9 @@ impl Plan {
     }
 
     fn stays(&self, it: &Candidate) -> bool {
-        it.key.id != self.target().key.id && self.new_voters.ids().contains(&it.key.id)
+        it.is_voter
+            && it.key.id != self.target().key.id
+            && self.new_voters.ids().contains(&it.key.id)
     }
 
     pub(super) fn other_voters(&self) -> impl Iterator<Item = &Candidate> {
@@ -218,7 +222,7 @@ impl Plan {
         let others = self.candidates.iter().enumerate().filter(move |(i, _)| *i != target);
         // A voter with an empty disk has no vote to protect. With a vote file, it would count as a voter that has lost
         // nothing.
-        others.map(|(_, it)| it).filter(|it| it.is_voter && !it.is_empty())
+        others.map(|(_, it)| it).filter(|it| (it.is_voter || it.is_former_voter) && !it.is_empty())
     }
 }
 
