@@ -181,6 +181,12 @@ fn read_sasl(get: &dyn Fn(&str) -> Option<String>, problems: &mut Vec<Unusable>)
     };
     let max_receive_bytes = number("sasl.server.max.receive.size", 524_288);
     let delay_ms = number("connection.failed.authentication.delay.ms", 100);
+    if max_receive_bytes < 512 {
+        problems.push(Unusable::new(
+            "sasl.server.max.receive.size",
+            "the messages of a login may not fit. The value is in bytes: use at least 512",
+        ));
+    }
     SaslSettings {
         mechanisms,
         max_receive_bytes: usize::try_from(max_receive_bytes).unwrap_or(usize::MAX),

@@ -363,3 +363,16 @@ fn duration_must_fit_into_javas_seconds() {
     assert!(fits("P106751991167300DT15H30M7S"));
     assert!(!fits("P106751991167300DT15H30M8S") && !fits("P999999999999999D"));
 }
+
+#[test]
+fn limit_that_no_login_fits_into_is_rejected() {
+    let secured = "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\n\
+        sasl.enabled.mechanisms=PLAIN\nlistener.name.controller.plain.sasl.jaas.config=\
+        org.apache.kafka.common.security.plain.PlainLoginModule required username=\"b\" password=\"c\" user_b=\"c\";";
+    for prefix in ["", "listener.name.controller."] {
+        let with =
+            |bytes| load_with(&format!("{secured}\n{prefix}sasl.server.max.receive.size={bytes}"));
+        assert!(with(511).unwrap_err().contains("at least 512"));
+        with(512).expect("it is enough");
+    }
+}

@@ -158,7 +158,7 @@ const SECURITY: &[Setting] = &[
     list("sasl.enabled.mechanisms").default("GSSAPI").dynamic().doc("Mechanisms of SASL listeners: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512`, `OAUTHBEARER`, `GSSAPI` (Kerberos)."),
     text("sasl.mechanism.controller.protocol").default("GSSAPI").doc("The mechanism with which this node logs in to other controllers, as above. Unlike in Kafka, SCRAM is possible: until the quorum is running, credentials come from the local snapshot and log."),
     password("sasl.jaas.config").dynamic().doc("Login module: `username` and `password` for connecting to other controllers; `user_NAME=\"PASSWORD\"` for the users of PLAIN; `useKeyTab=true`, `keyTab` and `principal` for GSSAPI. As `listener.name.<name>.<mechanism>.sasl.jaas.config` for each mechanism, or once for all."),
-    int("sasl.server.max.receive.size").default("524288").at_least(0).doc("Largest request before authentication."),
+    int("sasl.server.max.receive.size").default("524288").at_least(0).doc("Largest request before authentication. A controller with SASL does not start with less than 512."),
     long("connections.max.reauth.ms").default("0").at_least(0).doc("Lifetime of SASL sessions. A client that has not authenticated again by then is disconnected. 0: as long as the connection (or the token) lasts."),
     int("connection.failed.authentication.delay.ms").default("100").at_least(0).doc("How long a connection stays open after its authentication failed."),
     text("sasl.kerberos.service.name").dynamic().doc("With GSSAPI, this node asks for tickets for `NAME/HOST` to log in to other controllers; by default `serviceName` of the login module."),
