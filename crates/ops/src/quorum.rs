@@ -87,9 +87,14 @@ pub struct ControllerInfo {
 }
 
 impl ControllerInfo {
+    /// The value of a setting; `None` if it has none, or this client may not see it.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.get(name)?.value.as_deref()
+    }
+
     /// The node's `min.insync.replicas`; `None` if this client may not see it.
     pub fn min_insync_replicas(&self) -> Option<i32> {
-        self.settings.get("min.insync.replicas")?.value.as_ref()?.parse().ok()
+        self.setting("min.insync.replicas")?.parse().ok()
     }
 }
 
@@ -129,9 +134,10 @@ pub struct Setting {
 impl ObservedQuorum {
     /// The controllers' addresses, and those at which they look for their quorum. Some may be listed twice.
     pub fn known_addresses(&self) -> impl Iterator<Item = String> {
-        let listed = self.controllers.keys().filter_map(|id| {
-            self.info(*id)?.settings.get("controller.quorum.bootstrap.servers")?.value.as_deref()
-        });
+        let listed = self
+            .controllers
+            .keys()
+            .filter_map(|id| self.info(*id)?.setting("controller.quorum.bootstrap.servers"));
         let own = self.controllers.values().map(|it| it.address.as_str());
         own.chain(listed.flat_map(quorate_config::parts)).map(str::to_owned)
     }

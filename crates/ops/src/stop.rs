@@ -231,9 +231,7 @@ pub fn keeps_vote(
 /// The listener that a node would call, if all other voters are known to lack it.
 fn unknown_listener<'a>(observed: &ObservedQuorum, config: &'a StorageConfig) -> Option<&'a str> {
     let name = &config.controller_listener.as_ref()?.name;
-    let names_of = |id: &NodeId| {
-        observed.info(*id)?.settings.get("controller.listener.names")?.value.as_deref()
-    };
+    let names_of = |id: &NodeId| observed.info(*id)?.setting("controller.listener.names");
     let lacks = |all| !quorate_config::parts(all).any(|it| it.eq_ignore_ascii_case(name));
     let mut others = observed.voters.keys().filter(|it| **it != config.node_id).peekable();
     (others.peek().is_some() && others.all(|id| names_of(id).is_some_and(lacks))).then_some(name)
@@ -243,8 +241,7 @@ fn unknown_listener<'a>(observed: &ObservedQuorum, config: &'a StorageConfig) ->
 pub fn missing_listener(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
     let working = stop_controller(observed, config.node_id).caught_up;
     working.into_iter().filter(|_| !observed.is_static()).find_map(|id| {
-        let names =
-            observed.info(id)?.settings.get("controller.listener.names")?.value.as_deref()?;
+        let names = observed.info(id)?.setting("controller.listener.names")?;
         let called = quorate_config::parts(names).next()?;
         let has_it =
             config.controller_listener_names.iter().any(|it| it.eq_ignore_ascii_case(called));

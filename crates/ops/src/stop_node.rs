@@ -90,7 +90,7 @@ pub fn own_brokers(observed: &ObservedQuorum, reports: &Reports) -> BTreeMap<Nod
 }
 
 fn has_broker_role(observed: &ObservedQuorum, id: NodeId) -> bool {
-    let roles = observed.info(id).and_then(|it| it.settings.get("process.roles")?.value.as_deref());
+    let roles = observed.info(id).and_then(|it| it.setting("process.roles"));
     roles.is_some_and(|all| quorate_config::parts(all).any(|it| it == "broker"))
 }
 

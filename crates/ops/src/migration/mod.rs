@@ -233,8 +233,8 @@ fn check_growth(
     );
     for id in old {
         let info = observed.info(*id);
-        let joins = info.and_then(|it| it.settings.get("controller.quorum.auto.join.enable"));
-        if joins.and_then(|it| it.value.as_deref()) == Some("true") {
+        let joins = info.and_then(|it| it.setting("controller.quorum.auto.join.enable"));
+        if joins == Some("true") {
             findings.add(
                 Warning,
                 &format!("node {id}"),
