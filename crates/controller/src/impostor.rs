@@ -3,7 +3,7 @@
 //! Brokers need CLUSTER_ACTION, and Kafka accepts every request of a controller from whoever has it. So the credentials of one
 //! broker are enough to vote, to lead, or to acknowledge records as a voter that is down.
 
-use crate::{ControllerConfig, RequestContext, fetching_replica};
+use crate::{ControllerConfig, RequestContext};
 use quorate_base::NodeId;
 use quorate_metadata::Image;
 use quorate_protocol::ControllerRequest;
@@ -42,7 +42,7 @@ fn is_of_controller(
         | ControllerRequest::EndQuorumEpoch(_)
         | ControllerRequest::UpdateRaftVoter(_)
         | ControllerRequest::ControllerRegistration(_) => true,
-        ControllerRequest::Fetch(it) => is_controller(fetching_replica(it)),
+        ControllerRequest::Fetch(it) => is_controller(it.fetching_replica()),
         ControllerRequest::FetchSnapshot(it) => is_controller(NodeId(it.replica_id)),
         _ => false,
     }

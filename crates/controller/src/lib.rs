@@ -70,8 +70,6 @@ pub use quorate_base::LogLevel;
 pub use quorate_config::FastFencing;
 pub use reads::{ReadView, is_read};
 pub use reference::apis_page;
-pub use request::{
-    EnvelopeSender, Operation, Principal, RequestContext, RequestId, Resource, fetching_replica,
-};
+pub use request::{EnvelopeSender, Operation, Principal, RequestContext, RequestId, Resource};
 pub use token_secrets::TokenSecrets;
 pub use zk_migration::TOPIC_SETTINGS_WITHOUT_ZOOKEEPER;

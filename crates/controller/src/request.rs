@@ -1,15 +1,9 @@
 use quorate_base::{NodeId, Time};
 use quorate_metadata::{ScramMechanism, Str};
-use quorate_protocol::messages::FetchRequest;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Identifies an incoming request. The driver assigns it, and never reuses it while the process runs.
 pub type RequestId = u64;
-
-/// The replica that fetches: newer versions name it in another field. -1 if it has no id.
-pub fn fetching_replica(request: &FetchRequest) -> NodeId {
-    NodeId(request.replica_id.max(request.replica_state.replica_id))
-}
 
 /// The sender of a request, from authentication or the envelope of a forwarded request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

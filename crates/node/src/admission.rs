@@ -6,7 +6,7 @@
 
 use crate::node::Node;
 use quorate_base::{NodeId, Time};
-use quorate_controller::{RequestContext, fetching_replica, is_from_controller};
+use quorate_controller::{RequestContext, is_from_controller};
 use quorate_metadata::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
@@ -26,7 +26,7 @@ impl Node {
         self.note_voter_user(context, request);
         match (request, is_from_controller(&self.config.controller, context)) {
             (ControllerRequest::Fetch(fetch), Some(true)) => {
-                self.controller_fetches.insert(fetching_replica(fetch), now);
+                self.controller_fetches.insert(fetch.fetching_replica(), now);
                 None
             }
             (ControllerRequest::AddRaftVoter(request), Some(false)) => {

@@ -7,11 +7,9 @@ use crate::quorum::list;
 use quorate_base::{NodeId, utc_text};
 use quorate_config::FastFencing;
 use quorate_protocol::UnknownTags;
+use quorate_protocol::own_tags::QUESTION;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The tagged field. Raft uses the numbers below it.
-pub const TAG: u32 = 20_483;
 
 /// This many right guesses without a wrong one are enough to recommend fast fencing.
 const RIGHT_GUESSES_NEEDED: u64 = 3;
@@ -20,14 +18,14 @@ const WRONG_NAMED: usize = 32;
 
 /// The content of the tagged field, if there is one.
 pub fn field(tags: &UnknownTags) -> Option<&[u8]> {
-    tags.iter().find(|(tag, _)| *tag == TAG).map(|(_, bytes)| &bytes[..])
+    tags.iter().find(|(tag, _)| *tag == QUESTION).map(|(_, bytes)| &bytes[..])
 }
 
 /// Tagged fields with this question or response. A response is a `Result` whose error is a text for people.
 pub fn tagged(content: &impl Serialize) -> UnknownTags {
     let mut tags = UnknownTags::default();
     // Only maps whose keys are not texts cannot be written, and there are none.
-    tags.insert(TAG, serde_json::to_vec(content).unwrap_or_default().into());
+    tags.insert(QUESTION, serde_json::to_vec(content).unwrap_or_default().into());
     tags
 }
 

@@ -1,5 +1,7 @@
 use crate::KStr;
 use crate::generated::api::{APIS, ApiInfo, CONTROLLER_LISTENER_APIS};
+use crate::messages::FetchRequest;
+use quorate_base::NodeId;
 use std::fmt;
 use std::ops::RangeInclusive;
 
@@ -19,6 +21,13 @@ pub trait ErrorResponse {
     /// The response to a request that failed. Without a message, its field has Kafka's default. Without such a field, the
     /// message is dropped.
     fn from_error(error_code: i16, message: Option<KStr>) -> Self;
+}
+
+impl FetchRequest {
+    /// The replica that fetches, or a negative id if the fetch is anonymous. Version 15 has moved this field.
+    pub fn fetching_replica(&self) -> NodeId {
+        NodeId(self.replica_id.max(self.replica_state.replica_id))
+    }
 }
 
 impl ApiKey {

@@ -17,6 +17,7 @@ mod generated;
 pub mod header;
 mod kstr;
 pub mod mutants;
+pub mod own_tags;
 mod principal;
 mod record;
 pub mod releases;

@@ -121,9 +121,9 @@ impl AsLeader<'_> {
         let whole = |error: ErrorCode| {
             AnyResponse::Fetch(FetchResponse { error_code: error.code(), ..Default::default() })
         };
-        let id = replica_id(&request);
+        let id = NodeId::known(request.fetching_replica().0);
         if !self.is_our_cluster(request.cluster_id.as_ref()) {
-            self.report_other_cluster(cx, NodeId::known(id), request.cluster_id.as_ref());
+            self.report_other_cluster(cx, id, request.cluster_id.as_ref());
             return respond(cx, token, whole(ErrorCode::InconsistentClusterId));
         }
         // Below version 13, topics have names instead of ids. Kafka's raft layer rejects those versions too.
@@ -134,7 +134,7 @@ impl AsLeader<'_> {
         let requested = FetchParams {
             listener,
             version,
-            replica: (id >= 0).then_some(ReplicaKey { id: NodeId(id), directory_id }),
+            replica: id.map(|id| ReplicaKey { id, directory_id }),
             pass: Pass::read(&partition.unknown_tags),
             without_pass: voter_without_pass(&partition.unknown_tags),
             epoch: partition.current_leader_epoch,
@@ -365,17 +365,9 @@ impl Raft {
     /// The voter that has sent this fetch, as far as this leader can prove it (`pass.rs`). Any process can name a voter.
     pub fn fetching_voter(&self, request: &FetchRequest) -> Option<NodeId> {
         let (id, pass) =
-            (NodeId(replica_id(request)), Pass::read(&only_partition(request)?.unknown_tags));
+            (request.fetching_replica(), Pass::read(&only_partition(request)?.unknown_tags));
         let is_voter = self.is_leader() && self.voters().get(id).is_some();
         (is_voter && self.passes.allows(id, pass)).then_some(id)
-    }
-}
-
-/// Version 15 has moved this field. It is negative in an anonymous fetch.
-fn replica_id(request: &FetchRequest) -> i32 {
-    match request.replica_state.replica_id {
-        id if id >= 0 => id,
-        _ => request.replica_id,
     }
 }
 

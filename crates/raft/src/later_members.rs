@@ -17,13 +17,9 @@ use bytes::{Buf, Bytes};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
+use quorate_protocol::own_tags::{ALONE_SINCE, SEVERAL_UNTIL};
 use std::time::Duration;
 
-/// In a DescribeQuorum response of an only voter: the offset after the last change of the voters, as an i64.
-const ALONE_SINCE: u32 = 20_486;
-/// In the same response of any other replica, if it has committed a set of several voters: its committed offset and epoch, as an i64
-/// and an i32.
-const SEVERAL_UNTIL: u32 = 20_487;
 /// The minimum time between two queries, however often this replica is called.
 const ASK_AT_MOST: Duration = Duration::from_secs(1);
 /// How long a candidate with a longer log is remembered.

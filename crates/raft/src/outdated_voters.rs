@@ -17,11 +17,8 @@ use crate::role::{Election, RoleState};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_base::{NodeId, Offset, OffsetAndEpoch};
 use quorate_protocol::UnknownTags;
+use quorate_protocol::own_tags::ACKNOWLEDGED;
 use std::collections::BTreeMap;
-
-/// In a fetch response for a voter: each voter's id and acknowledged offset. In a vote response: the offset and epoch at the end of the
-/// voter's log, and the ids of the voters whose logs it has checked. Kafka numbers its tagged fields from 0.
-const ACKNOWLEDGED: u32 = 20_484;
 
 impl Raft {
     /// For each voter, the offset below which it has acknowledged records that are committed in this log.

@@ -14,11 +14,8 @@ use crate::raft::Cx;
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Prng};
 use quorate_protocol::UnknownTags;
+use quorate_protocol::own_tags::PASS;
 use std::collections::BTreeMap;
-
-/// In BeginQuorumEpoch requests and in fetches: the pass. The response to a fetch repeats it if it is the right one. In other
-/// responses, it is empty and means that the pass was received. In EndQuorumEpoch requests: the pass. Kafka numbers its tagged fields from 0.
-const PASS: u32 = 20_482;
 
 /// A random number that only a leader and one of its voters know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -20,9 +20,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use quorate_base::{Epoch, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_MARGIN, epoch_limit};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
-
-/// In a DescribeQuorum request: send the last recovery. In a response: its epoch, as an i32.
-pub(crate) const LAST_RECOVERY: u32 = 20_481;
+use quorate_protocol::own_tags::LAST_RECOVERY;
 
 impl Raft {
     /// This log was not recovered in any epoch after this one.

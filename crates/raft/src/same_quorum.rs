@@ -12,7 +12,7 @@ use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
-use crate::recovered_quorum::{LAST_RECOVERY, told_recovery};
+use crate::recovered_quorum::told_recovery;
 use crate::role::RoleState;
 use crate::voter_set::known_directory;
 use crate::{Action, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
@@ -23,12 +23,10 @@ use quorate_protocol::messages::describe_quorum_response::{PartitionData, Replic
 use quorate_protocol::messages::{
     DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request as ask,
 };
+use quorate_protocol::own_tags::{LAST_RECOVERY, VOTER_DIRECTORIES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// In a request: send the directories of present and former voters. In a response: the directories, each as an id and a UUID. Kafka
-/// numbers its tagged fields from 0.
-const VOTER_DIRECTORIES: u32 = 20_480;
 /// How often a follower asks again once it knows all voters. Disks may be replaced.
 const ASK_AGAIN: Duration = Duration::from_secs(300);
 /// Limits for the voters, and the disks per voter, in memory.

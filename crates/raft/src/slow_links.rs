@@ -11,11 +11,10 @@ use crate::role::RoleState;
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset, Time};
 use quorate_protocol::UnknownTags;
+use quorate_protocol::own_tags::RECEIVING;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// In the response to BeginQuorumEpoch, without content: a response of this leader is arriving.
-const RECEIVING: u32 = 20_488;
 /// How long that counts while the voter's log does not grow. A server gives up a response after 30 s and starts again. By then,
 /// a leader whose own link is too slow must have resigned.
 const RECEIVING_MAX: Duration = Duration::from_secs(20);

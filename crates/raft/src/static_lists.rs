@@ -18,10 +18,8 @@ use crate::{Action, Config, LogLevel, RecoveredState};
 use quorate_base::{Epoch, NodeId, Offset};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
+use quorate_protocol::own_tags::CURRENT_LIST;
 use std::collections::BTreeMap;
-
-/// In a FetchSnapshot response at kraft.version 0: the ids in the leader's current list, each as an i32.
-const CURRENT_LIST: u32 = 20_489;
 
 /// The voter lists of past leaders that still count.
 #[derive(Clone, Debug, Default)]

@@ -9,9 +9,7 @@ use crate::uncalled::Calls;
 use bytes::Bytes;
 use quorate_base::NodeId;
 use quorate_protocol::UnknownTags;
-
-/// In a fetch, also an anonymous one: the id of a voter that has no pass, as an i32. The leader repeats it if that is one of its voters.
-const LACKS_PASS: u32 = 20_485;
+use quorate_protocol::own_tags::LACKS_PASS;
 
 /// The tagged fields which say that this voter has no pass.
 pub(crate) fn lacks_pass(voter: NodeId) -> UnknownTags {

@@ -11,7 +11,7 @@ use crate::driver::meter::CoreView;
 use quorate_base::NodeId;
 use quorate_config::address::network;
 use quorate_controller::{
-    AuthorizerConfig, Operation, Principal, RequestContext, Resource, authorize, fetching_replica,
+    AuthorizerConfig, Operation, Principal, RequestContext, Resource, authorize,
 };
 use quorate_metadata::Broker;
 use quorate_protocol::ControllerRequest;
@@ -111,7 +111,7 @@ impl Members {
     pub fn reader(&self, request: &ControllerRequest, context: &RequestContext) -> Holder {
         let (principal, address) = context.charged_to();
         let named = match request {
-            ControllerRequest::Fetch(it) => Some(fetching_replica(it)),
+            ControllerRequest::Fetch(it) => Some(it.fetching_replica()),
             ControllerRequest::FetchSnapshot(it) => Some(NodeId(it.replica_id)),
             _ => None,
         };
