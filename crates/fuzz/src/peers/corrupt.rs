@@ -117,6 +117,20 @@ fn fields(response: &mut AnyResponse) -> Vec<Field<'_>> {
         AnyResponse::EndQuorumEpoch(answer) => of_partitions!(
             answer.topics, it: Short(it.error_code), Int(it.leader_id), Int(it.leader_epoch),
         ),
+        AnyResponse::DescribeQuorum(answer) => {
+            let mut all = vec![Field::Short(&mut answer.error_code)];
+            for it in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                all.extend([Field::Short(&mut it.error_code), Field::Long(&mut it.high_watermark)]);
+                all.extend([Field::Int(&mut it.leader_id), Field::Int(&mut it.leader_epoch)]);
+                for it in &mut it.current_voters {
+                    all.extend([
+                        Field::Int(&mut it.replica_id),
+                        Field::Long(&mut it.log_end_offset),
+                    ]);
+                }
+            }
+            all
+        }
         AnyResponse::ApiVersions(answer) => {
             let mut all = vec![Field::Short(&mut answer.error_code)];
             for it in &mut answer.supported_features {

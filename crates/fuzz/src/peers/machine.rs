@@ -58,7 +58,8 @@ pub struct NodeUnderTest {
     promised: ElectionState,
     epoch: Epoch,
     committed: Offset,
-    next_token: u64,
+    /// The version of each request so far. Its token is the index.
+    versions: Vec<i16>,
     /// The node has stopped by itself, with a reason.
     pub stopped: bool,
 }
@@ -135,7 +136,7 @@ impl NodeUnderTest {
             promised,
             epoch,
             committed: 0,
-            next_token: 1,
+            versions: Vec::new(),
             stopped: false,
         };
         machine.execute(actions);
@@ -183,8 +184,8 @@ impl NodeUnderTest {
 
     /// Sends a request from a client with all permissions.
     pub fn ask(&mut self, version: i16, request: AnyRequest) {
-        let token = self.next_token;
-        self.next_token += 1;
+        let token = self.versions.len() as u64;
+        self.versions.push(version);
         let context = RequestContext::internal(version);
         let request = ControllerRequest::try_from(request).expect("controllers serve it");
         self.step(Event::Request { token, context, request });
@@ -280,7 +281,11 @@ impl NodeUnderTest {
                 self.news.push_back(Event::LogRead { from, batches });
             }
             Action::Fatal { .. } | Action::ShutdownComplete => self.stopped = true,
-            Action::Respond { response, .. } => {
+            Action::Respond { token, response, .. } => {
+                let version = self.versions[token as usize];
+                if let Err(error) = response.encode(version) {
+                    panic!("version {version} cannot carry {response:?}: {error}");
+                }
                 assert!(!matches!(response, AnyResponse::Envelope(_)), "nobody sent an envelope");
             }
             Action::Publish { .. }

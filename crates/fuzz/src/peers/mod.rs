@@ -4,6 +4,9 @@
 mod corrupt;
 mod fake_leader;
 mod machine;
+mod own_fields;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use corrupt::InputBytes;
@@ -39,6 +42,8 @@ pub mod step {
     pub const ORDER: u8 = 13;
     pub const RESTART: u8 = 14;
     pub const LOG: u8 = 15;
+    /// If all these bits are set, the step's request or response has Quorate's own tagged fields.
+    pub const OWN_FIELDS: u8 = 0x70;
 }
 
 /// Runs the steps in the input. The first byte selects the kind of quorum.
@@ -58,7 +63,7 @@ fn play(input: &[u8]) -> NodeUnderTest {
         let byte = dice.byte();
         match byte & 0xf {
             step::RESTART => machine = machine.restart(),
-            what => take(&mut machine, &mut voice, what, &mut dice),
+            _ => take(&mut machine, &mut voice, byte, &mut dice),
         }
         if byte < 0x80 {
             machine.rest();
@@ -68,10 +73,10 @@ fn play(input: &[u8]) -> NodeUnderTest {
     machine
 }
 
-fn take(machine: &mut NodeUnderTest, voice: &mut FakeLeader, what: u8, dice: &mut InputBytes<'_>) {
+fn take(machine: &mut NodeUnderTest, voice: &mut FakeLeader, byte: u8, dice: &mut InputBytes<'_>) {
     let landmarks = machine.landmarks();
-    match what {
-        step::ANSWER..step::PASS => answer(machine, voice, what, dice),
+    match byte & 0xf {
+        step::ANSWER..step::PASS => answer(machine, voice, byte, dice),
         step::PASS => machine.pass(Duration::from_millis(20 * u64::from(dice.byte()))),
         step::LEADER => {
             let leader = NodeId((dice.byte() % 4).into());
@@ -84,20 +89,28 @@ fn take(machine: &mut NodeUnderTest, voice: &mut FakeLeader, what: u8, dice: &mu
             voice.has(usize::from(byte & 0x7f));
         }
         step::REQUEST => {
-            let request = request(dice, &landmarks);
+            let mut request = request(dice, &landmarks);
+            if has_own_fields(byte) {
+                own_fields::add_to_request(&mut request, dice, &landmarks);
+            }
             machine.ask(*request.api_key().versions().end(), request);
         }
         _ => order(machine, dice),
     }
 }
 
+fn has_own_fields(byte: u8) -> bool {
+    byte & step::OWN_FIELDS == step::OWN_FIELDS
+}
+
 /// Sends a response to the oldest pending request, or lets the request fail.
-fn answer(machine: &mut NodeUnderTest, voice: &FakeLeader, what: u8, dice: &mut InputBytes<'_>) {
+fn answer(machine: &mut NodeUnderTest, voice: &FakeLeader, byte: u8, dice: &mut InputBytes<'_>) {
     machine.await_call();
     let Some(call) = machine.calls.pop_front() else { return };
     let asked = call.to.node.or_else(|| PEERS.into_iter().find(|id| host(*id) == call.to.host));
     let api = call.request.api_key();
     let version = *api.versions().end();
+    let what = byte & 0xf;
     let bytes = match what {
         step::FAIL => None,
         step::GARBAGE => {
@@ -108,6 +121,9 @@ fn answer(machine: &mut NodeUnderTest, voice: &FakeLeader, what: u8, dice: &mut 
             let mut response = voice.answer(asked.unwrap_or(PEERS[0]), &call.request);
             for _ in step::LIE..=what {
                 corrupt::tell(&mut response, dice, &machine.landmarks());
+            }
+            if has_own_fields(byte) {
+                own_fields::add_to_response(&mut response, dice, &machine.landmarks());
             }
             Some(response.encode(version).expect("its own version can carry it"))
         }
@@ -250,19 +266,4 @@ pub fn seeds() -> Vec<Vec<u8>> {
         [dynamic.clone(), dynamic.iter().map(slow).collect()]
     };
     all.iter().flat_map(other).chain(all.clone()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn seeds_get_as_far_as_a_controller_can() {
-        let ends: Vec<_> = seeds().iter().map(|seed| play(seed).status()).collect();
-        for role in ["follower", "observer", "leader", "resigned"] {
-            let far = ends.iter().any(|it| it.role == role && it.applied > 0);
-            assert!(far, "no {role} with committed records: {ends:#?}");
-        }
-        assert!(ends.iter().any(|it| it.active), "nobody was active: {ends:#?}");
-    }
 }
