@@ -93,7 +93,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let config =
         file.and_then(|it| StorageConfig::from_properties(&read_properties(it).ok()?).ok());
     if let Some(warning) = config
-        .and_then(|it| crate::combined::newer_log_of_broker(&it, plan.source().inspection.log.end))
+        .as_ref()
+        .and_then(|it| crate::combined::newer_log_of_broker(it, plan.source().inspection.log.end))
     {
         outln!("{warning}");
     }
@@ -101,6 +102,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let unaccepted = !plan.may_lose.is_empty() && !parsed.has("accept-loss");
     if !against.is_empty() {
         return Err(Failure { message: format!("refused:\n{}", against.join("\n")), exit_code: 3 });
+    }
+    if let Some(node) = config.and_then(|it| it.combined).filter(|_| !plan.may_lose.is_empty()) {
+        crate::combined::check_broker_is_stopped(&node)?;
     }
     if !parsed.has("execute") {
         let accept = if unaccepted { " --accept-loss" } else { "" };

@@ -8,6 +8,7 @@ use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
 use quorate_server::driver::clock::wall_ms;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -84,7 +85,10 @@ fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
             let what = format!(
                 "the broker's metadata log has changes from offset {from} on that the quorum lacks"
             );
-            let prefix = format!("quorate.broker-log.{}.", wall_ms());
+            // The same log gets the same name again.
+            let written = segments.last().and_then(|it| it.metadata().ok());
+            let written_ms = written.map(|it| it.mtime() * 1000 + it.mtime_nsec() / 1_000_000);
+            let prefix = format!("quorate.broker-log.{}.", written_ms.unwrap_or_else(wall_ms));
             keep(&segments, dir, &prefix).map_err(|why| {
                 format!("{what}, and they cannot be copied to {}: {why}. {GUIDE}", dir.display())
             })?;

@@ -73,7 +73,14 @@ fn broker_with_the_last_copy_waits_for_a_recovery() {
 #[test]
 fn changes_that_may_be_uncommitted_are_kept_and_stop_no_broker() {
     let node = Combined::with_old_directory();
-    node.run(|| node.await_text("log", "They are kept in"));
+    node.run(|| {
+        node.await_text("log", "They are kept in");
+        // A broker that keeps failing must not fill its disk with copies.
+        node.shell("ls data > before");
+        signal("-KILL", node.await_broker(0));
+        node.await_broker(1);
+        node.shell("ls data | cmp - before");
+    });
     node.shell("grep -q late data/quorate.broker-log.*");
 }
 
@@ -212,4 +219,19 @@ fn recovery_names_the_newer_log_of_the_broker() {
     says(quorate(&line), 0, "To keep its later changes");
     let with_both = quorate(&[&line[..], &[&data]].concat());
     assert!(!with_both.out.contains("To keep its later changes"), "{with_both:?}");
+    let _of_broker = FileDisk.lock(node.path("data/.lock").as_ref()).unwrap();
+    says(quorate(&line), 3, "Stop it first");
+}
+
+/// The quorum can lose records while this node runs. Kafka's broker exits then, and would delete them at its next start.
+#[test]
+fn broker_that_ends_with_the_last_copy_is_not_started_again() {
+    let node = Combined::with_old_directory();
+    node.shell("mv data/__cl* .");
+    let _server = node.start();
+    let broker = node.await_broker(0);
+    node.shell("mv __cl* data; mkdir more/late-0");
+    signal("-KILL", broker);
+    node.await_text("log", "the broker has created partition late-0");
+    assert_eq!(node.read("starts").lines().count(), 1);
 }

@@ -13,7 +13,6 @@ use process::BrokerFiles;
 use quorate_base::Incident;
 use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM};
 use quorate_storage::{LOCK, META_PROPERTIES, lock_holder};
-use std::cell::RefCell;
 use std::io;
 use std::process::Child;
 use std::sync::Arc;
@@ -34,7 +33,7 @@ const OTHER_BROKERS: Duration = Duration::from_secs(10);
 /// The pause before a [`BrokerCheck`] that has failed is repeated. It reads whole logs.
 const CHECK_AGAIN: Duration = Duration::from_secs(15);
 
-/// Must pass once before the broker is started. It runs when the controller has caught up, and may block. It returns a warning,
+/// Must pass before each start of the broker. It runs when the controller has caught up, and may block. It returns a warning,
 /// or why the broker must wait.
 pub type BrokerCheck = Box<dyn Fn(&CombinedNode) -> Result<Option<String>, String> + Send>;
 
@@ -76,7 +75,7 @@ impl SupervisedBroker {
         telemetry.supervised_broker.get_or_init(|| broker);
         let supervisor = Supervisor {
             node,
-            check: check.into(),
+            check,
             cluster_id,
             session_timeout,
             files,
@@ -113,10 +112,19 @@ fn next_pause(last: Duration, ran_for: Duration) -> Duration {
     if ran_for >= STABLE_AFTER { PAUSE_MIN } else { (last * 2).clamp(PAUSE_MIN, PAUSE_MAX) }
 }
 
+/// Whether this controller's log shows what the broker will fetch. A follower also names a leader while it compares their logs,
+/// and may still refuse it.
+fn has_log_of_leader(view: &CoreView) -> bool {
+    let (quorum, end) = (&view.node.quorum, view.node.status.log_end);
+    match &quorum.following {
+        Some(following) => following.leader_high_watermark.is_some_and(|it| it <= end),
+        None => view.node.status.active,
+    }
+}
+
 struct Supervisor {
     node: CombinedNode,
-    /// `None` once it has passed.
-    check: RefCell<Option<BrokerCheck>>,
+    check: Option<BrokerCheck>,
     cluster_id: String,
     session_timeout: Duration,
     files: BrokerFiles,
@@ -196,7 +204,7 @@ impl Supervisor {
         let (mut broker, mut refusal) = (None, None);
         self.wait(Order::Run, || {
             let checked = self.check_directories().and_then(|()| self.check_quorum());
-            let checked = checked.and_then(|()| self.check_once(&mut refusal));
+            let checked = checked.and_then(|()| self.run_check(&mut refusal));
             if !self.is(Order::Run) {
                 return true;
             }
@@ -221,19 +229,17 @@ impl Supervisor {
     }
 
     /// Runs the [`BrokerCheck`]. `refusal` is its last result, with the time.
-    fn check_once(&self, refusal: &mut Option<(String, Instant)>) -> Result<(), String> {
+    fn run_check(&self, refusal: &mut Option<(String, Instant)>) -> Result<(), String> {
         if let Some((why, _)) = refusal.as_ref().filter(|(_, at)| at.elapsed() < CHECK_AGAIN) {
             return Err(why.clone());
         }
-        let mut due = self.check.borrow_mut();
-        let Some(check) = due.as_ref() else { return Ok(()) };
-        if self.views.borrow().as_ref().is_none_or(|it| it.caught_up.is_none()) {
+        let Some(check) = &self.check else { return Ok(()) };
+        if self.views.borrow().as_ref().is_none_or(|it| !has_log_of_leader(it)) {
             return Err(NO_LEADER.to_owned());
         }
         let warning =
             check(&self.node).inspect_err(|why| *refusal = Some((why.clone(), Instant::now())))?;
         warning.inspect(|it| tracing::warn!("{it}"));
-        *due = None;
         Ok(())
     }
 
