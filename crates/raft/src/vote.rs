@@ -432,6 +432,13 @@ impl AsCandidate<'_> {
     /// Kafka 3.9 knows no pre-vote: start the election at once.
     fn pre_vote_unsupported(&mut self, cx: &mut Cx, voter: NodeId) {
         self.no_pre_vote_mut().insert(voter);
+        // Each election would depose the refused leader in vain. If that leader fails, Kafka's voter starts the next epoch itself.
+        if self.refused_in_epoch.as_ref().is_some_and(|it| it.epoch == self.epoch)
+            && let Some(election) = self.election(true)
+        {
+            election.rejected.insert(voter);
+            return self.check_tally(cx);
+        }
         match &self.role {
             RoleState::Prospective(election) if election.only_suspicion => self.election_over(cx),
             RoleState::Prospective(_) => self.pre_vote_won(cx),
