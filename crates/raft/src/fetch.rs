@@ -8,7 +8,7 @@ use crate::responses::{TOPIC, respond};
 use crate::uncounted::{lacks_pass, voter_without_pass};
 use crate::voter_set::known_directory;
 use crate::{Action, LogRead, RequestId};
-use quorate_base::{NodeId, Offset, ReplicaKey, Time, Uuid};
+use quorate_base::{NodeId, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::fetch_request::FetchPartition;
 use quorate_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -103,8 +103,8 @@ struct FetchParams {
 
 enum Decision {
     Refuse(ErrorCode),
-    Snapshot(quorate_base::OffsetAndEpoch),
-    Diverging(quorate_base::OffsetAndEpoch),
+    Snapshot(OffsetAndEpoch),
+    Diverging(OffsetAndEpoch),
     Records,
     Nothing,
 }
@@ -161,8 +161,10 @@ impl AsLeader<'_> {
             match decision {
                 Decision::Snapshot(_) if self.has_run_through_recovery(replica, &requested) => {
                     self.ask_for_restart(cx, replica.id);
-                    // Kafka tries again after this error, and logs nothing.
-                    decision = Decision::Refuse(ErrorCode::BrokerNotAvailable);
+                    // Kafka exits rather than truncate below its high watermark. After an error, it would keep leading its
+                    // partitions by its old metadata.
+                    let (offset, epoch) = (requested.high_watermark - 1, requested.last_epoch);
+                    decision = Decision::Diverging(OffsetAndEpoch { offset, epoch });
                 }
                 Decision::Records | Decision::Nothing => {
                     self.note_fetch(cx, replica, requested.pass, requested.offset);
@@ -215,7 +217,7 @@ impl AsLeader<'_> {
     fn ask_for_restart(&mut self, cx: &mut Cx, id: NodeId) {
         let why = format!(
             "node {id} seems to have been running since before this quorum was recovered or restored. It gets no metadata, because \
-             a running broker would delete the data of lost topics. Restart it"
+             a running broker would delete the data of lost topics. A broker exits now, with a message about truncation. Restart it"
         );
         self.warn_once_a_minute(cx, id, why);
     }

@@ -258,7 +258,7 @@ impl LogView {
     }
 
     /// Checks a replica that was not part of a recovery (`quorate recover`) and has all records that were kept, or
-    /// more.
+    /// lost ones.
     ///
     /// First it has to truncate the lost records. A broker that has committed some of them exits because of that. With
     /// a snapshot instead, it would delete the data of every topic that the snapshot lacks. After the truncation it
@@ -271,7 +271,9 @@ impl LogView {
             Some(kept) => self.epochs[kept].0,
             None => self.base_epoch?,
         };
-        if epoch.saturating_sub(kept_epoch) < RECOVERY_EPOCH_MARGIN || end < kept_end {
+        // A shorter log with a later epoch has lost records too: the kept log ends with records that were not committed.
+        let is_behind = end < kept_end && last_epoch <= kept_epoch;
+        if epoch.saturating_sub(kept_epoch) < RECOVERY_EPOCH_MARGIN || is_behind {
             return None;
         }
         if end > kept_end || last_epoch != kept_epoch {
@@ -379,6 +381,8 @@ mod tests {
         assert_eq!(log.validate_offset_and_epoch(11, 10_002), FetchPosition::Valid);
         // A replica that lacks some of the kept records has none of the lost ones.
         assert_eq!(log.validate_offset_and_epoch(8, 2), FetchPosition::Snapshot(at(15, 10_002)));
+        // Unless the kept log ends with records that a later leader had replaced.
+        assert_eq!(log.validate_offset_and_epoch(8, 3), FetchPosition::Diverging(at(10, 2)));
         // The result is the same while the log starts where the kept log ended.
         log.move_start(10);
         assert_eq!(log.validate_offset_and_epoch(10, 2), FetchPosition::Snapshot(at(15, 10_002)));

@@ -57,9 +57,10 @@ impl Raft {
         }
     }
 
-    /// Whether this quorum was recovered after that epoch, and this log no longer shows which records were kept.
+    /// Whether this quorum was recovered after that epoch, and this log no longer shows which records were kept. The epochs of two
+    /// restores can be close to each other.
     pub(crate) fn has_forgotten_recovery_since(&self, epoch: Epoch) -> bool {
-        self.last_recovery().min(self.log.first_epoch()).saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
+        self.last_recovery().min(self.log.first_epoch()) > epoch.max(RECOVERY_EPOCH_GAP)
     }
 
     /// Whether this quorum was recovered after that epoch.

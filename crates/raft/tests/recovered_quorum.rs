@@ -252,9 +252,14 @@ fn low_epoch_is_no_recovery() {
 /// This leader has joined after the recovery, with a snapshot.
 #[test]
 fn broker_that_ran_through_a_recovery_gets_a_snapshot_only_after_its_restart() {
-    for (last_recovery, high_watermark, is_refused) in
-        [(LATER, 10, true), (LATER, -1, false), (0, 10, false)]
-    {
+    // The last case is a second restore, a few seconds after the first.
+    for (last_recovery, last_epoch, high_watermark, is_refused) in [
+        (LATER, 4, 10, true),
+        (LATER, 4, -1, false),
+        (0, 4, 10, false),
+        (LATER, LATER, 10, false),
+        (LATER, LATER - 9, 10, true),
+    ] {
         let (mut one, _) = Setup {
             state: Some(epoch(LATER)),
             log: quorate_raft::LogSummary {
@@ -271,7 +276,7 @@ fn broker_that_ran_through_a_recovery_gets_a_snapshot_only_after_its_restart() {
         one.lead();
         one.synced();
         one.fetched(2, one.raft.log_end().offset);
-        let mut fetch = fetch_by(key(11), one.raft.epoch(), 10, 4);
+        let mut fetch = fetch_by(key(11), one.raft.epoch(), 10, last_epoch);
         fetch.topics[0].partitions[0].high_watermark = high_watermark;
         let actions = one.ask(18, PeerRequest::Fetch(fetch));
         let AnyResponse::Fetch(response) = answered(&actions) else { panic!("{actions:?}") };
@@ -279,6 +284,32 @@ fn broker_that_ran_through_a_recovery_gets_a_snapshot_only_after_its_restart() {
             response.responses[0].partitions[0].snapshot_id.end_offset,
             if is_refused { -1 } else { 50 }
         );
+        let truncates_at = response.responses[0].partitions[0].diverging_epoch.end_offset;
+        assert_eq!((0..high_watermark).contains(&truncates_at), is_refused, "that ends a broker");
         assert_eq!(warnings(&actions).contains("Restart it"), is_refused);
     }
+}
+
+/// Kafka 3.9 has no pre-vote.
+#[test]
+fn refused_leader_is_not_deposed_because_a_voter_has_no_pre_vote() {
+    let role_after_pre_vote = |one: &mut Replica| {
+        let (rpc, _) = sent_votes(&one.until(Role::Prospective)).pop().expect("it asks");
+        one.step(Event::Response { rpc, result: Err(RpcFailure::UnsupportedVersion) });
+        one.raft.role()
+    };
+    let mut one = restarted(Some(0));
+    let (rpc, _) = one.follow(2, 5);
+    let diverging_epoch = EpochEndOffset { epoch: 4, end_offset: 5, ..Default::default() };
+    let actions =
+        one.respond_to_fetch(rpc, PartitionData { diverging_epoch, ..from(NodeId(2), 5) });
+    assert!(warnings(&actions).contains("keeps its log"), "{actions:?}");
+    assert_ne!(role_after_pre_vote(&mut one), Role::Candidate);
+    one.follow(3, 6);
+    for _ in 0..5 {
+        if role_after_pre_vote(&mut one) == Role::Candidate {
+            return;
+        }
+    }
+    panic!("it must replace a later leader that does not respond");
 }
