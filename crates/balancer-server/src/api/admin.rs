@@ -39,7 +39,7 @@ pub(crate) async fn admin(
     let moves_per_broker = query.positive("concurrent_partition_movements_per_broker")?;
     let disk_moves = query.positive("concurrent_intra_broker_partition_movements")?;
     let leader_moves = query.positive("concurrent_leader_movements")?;
-    let throttle = query.positive("replication_throttle")?;
+    let throttle = query.throttle()?;
     let mut changes = Vec::new();
     let mut note = |what: &str, value: Option<u64>| {
         changes.extend(value.map(|value| format!("{what}: {value}")));

@@ -79,7 +79,7 @@ pub(crate) fn parameters(
         moves_per_broker: query.positive("concurrent_partition_movements_per_broker")?,
         disk_moves_per_broker: query.positive("concurrent_intra_broker_partition_movements")?,
         leader_moves: query.positive("concurrent_leader_movements")?,
-        throttle_bytes_per_second: query.positive("replication_throttle")?.filter(|_| moves_data),
+        throttle_bytes_per_second: query.throttle()?.filter(|_| moves_data),
     };
     Ok(Parameters {
         request,
@@ -322,6 +322,7 @@ mod tests {
             (E::Rebalance, "kafka_assigner=true"),
             (E::Rebalance, "excluded_topics=("),
             (E::Rebalance, "replication_throttle=0"),
+            (E::Rebalance, "replication_throttle=9223372036854775808"),
             (E::Rebalance, "concurrent_leader_movements=-1"),
             (E::TopicConfiguration, "topic=a"),
             (E::TopicConfiguration, "topic=a&replication_factor=0"),

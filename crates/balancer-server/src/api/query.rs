@@ -97,6 +97,11 @@ impl Query {
         Ok(number)
     }
 
+    /// `replication_throttle`, in bytes per second. It must fit into the brokers' setting, a signed number.
+    pub(crate) fn throttle(&self) -> Result<Option<u64>, ApiError> {
+        Ok(self.positive("replication_throttle")?.map(i64::unsigned_abs))
+    }
+
     /// A comma-separated list. Its values may be escaped twice.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
         let values = self.text(name).unwrap_or_default().split(',').map(str::trim);
