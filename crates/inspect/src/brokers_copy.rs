@@ -19,6 +19,8 @@ pub enum BrokersCopy {
     },
     /// Changes that may have been committed. A broker also fetches uncommitted ones, and does not save which is which.
     Changes {
+        /// The wall time in the log's last batch.
+        written_ms: Option<i64>,
         /// The first offset that the quorum lacks.
         from: Offset,
         /// The files that hold them.
@@ -94,5 +96,9 @@ fn judge_end(dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
         }
     }
     let segments = copy.segments.iter().filter(|it| it.end_offset > from);
-    BrokersCopy::Changes { from, segments: segments.map(|it| it.path.clone()).collect() }
+    BrokersCopy::Changes {
+        written_ms: copy.written_ms(),
+        from,
+        segments: segments.map(|it| it.path.clone()).collect(),
+    }
 }

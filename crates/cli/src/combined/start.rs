@@ -8,7 +8,6 @@ use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
 use quorate_server::driver::clock::wall_ms;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -81,13 +80,11 @@ fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
             })?;
             Ok(Some(format!("{what}. It is kept in {}*. {GUIDE}", dir.join(prefix).display())))
         }
-        BrokersCopy::Changes { from, segments } => {
+        BrokersCopy::Changes { written_ms, from, segments } => {
             let what = format!(
                 "the broker's metadata log has changes from offset {from} on that the quorum lacks"
             );
             // The same log gets the same name again.
-            let written = segments.last().and_then(|it| it.metadata().ok());
-            let written_ms = written.map(|it| it.mtime() * 1000 + it.mtime_nsec() / 1_000_000);
             let prefix = format!("quorate.broker-log.{}.", written_ms.unwrap_or_else(wall_ms));
             keep(&segments, dir, &prefix).map_err(|why| {
                 format!("{what}, and they cannot be copied to {}: {why}. {GUIDE}", dir.display())
@@ -105,10 +102,18 @@ fn keep(segments: &[PathBuf], dir: &Path, prefix: &str) -> io::Result<()> {
     let copy_of = |it: &PathBuf| {
         dir.join(format!("{prefix}{}", it.file_name().unwrap_or_default().display()))
     };
-    let copied = segments.iter().try_for_each(|it| {
-        fs::copy(it, copy_of(it))?;
-        File::open(copy_of(it))?.sync_all()
-    });
-    copied.inspect_err(|_| segments.iter().for_each(|it| drop(fs::remove_file(copy_of(it)))))?;
+    let length = |it: &Path| it.metadata().ok().map(|it| it.len());
+    // An earlier start may have made the copy. A failure now must not destroy that.
+    let missing =
+        segments.iter().filter(|it| length(it).is_none() || length(&copy_of(it)) != length(it));
+    let (part, mut made) = (dir.join("quorate.broker-log.part"), Vec::new());
+    for it in missing {
+        let copied = fs::copy(it, &part).and_then(|_| File::open(&part)?.sync_all());
+        if let Err(error) = copied.and_then(|()| fs::rename(&part, copy_of(it))) {
+            made.iter().chain([&part]).for_each(|it| drop(fs::remove_file(it)));
+            return Err(error);
+        }
+        made.push(copy_of(it));
+    }
     File::open(dir)?.sync_all()
 }

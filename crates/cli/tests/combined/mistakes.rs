@@ -75,11 +75,11 @@ fn changes_that_may_be_uncommitted_are_kept_and_stop_no_broker() {
     let node = Combined::with_old_directory();
     node.run(|| {
         node.await_text("log", "They are kept in");
-        // A broker that keeps failing must not fill its disk with copies.
-        node.shell("ls data > before");
+        // A broker that keeps failing must not fill its disk with copies, or write one again.
+        node.shell("ls -i --full-time data/quorate.broker-log.* > before; touch data/__cl*/*.log");
         signal("-KILL", node.await_broker(0));
         node.await_broker(1);
-        node.shell("ls data | cmp - before");
+        node.shell("ls -i --full-time data/quorate.broker-log.* | cmp - before");
     });
     node.shell("grep -q late data/quorate.broker-log.*");
 }
