@@ -22,8 +22,9 @@ fn each_role_can_respond_to_each_version_of_each_request() {
     let frames = samples.map(|it| RequestFrame::decode(it.frame.into()).expect("a sample"));
     let frames = Vec::from_iter(frames.filter(|it| it.api != ApiKey::Envelope));
     for seed in seeds() {
-        let mut machine = play(&seed);
         for frame in &frames {
+            // An earlier request may have changed the role.
+            let mut machine = play(&seed);
             let mut request = frame.decode_body().expect("a sample");
             machine.ask(frame.version, request.clone());
             own_fields::add_to_request(&mut request, &mut InputBytes(&[]), &[]);
