@@ -1,11 +1,45 @@
 //! Regular expressions that clients send.
 
 use regex_lite::{Regex, RegexBuilder};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 /// A match needs memory for each group in each state of the expression.
 const GROUPS_MAX: usize = 16;
 /// The size of the compiled expression in bytes. It is enough for a list of a thousand topics.
 const SIZE_MAX: usize = 1 << 20;
+/// How long the expressions of one request may be compared with names. The worst one needs many milliseconds for each name.
+const SEARCH_MAX: Duration = Duration::from_secs(20);
+
+/// The search of one request. All of its expressions share one time limit.
+pub(crate) struct Search {
+    deadline: Instant,
+}
+
+impl Search {
+    pub(crate) fn begin() -> Search {
+        Search { deadline: Instant::now() + SEARCH_MAX }
+    }
+
+    /// The names that the expression matches as a whole. Returns why it is not usable, or that the time is up.
+    pub(crate) fn matching<'a>(
+        &self,
+        expression: &str,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Result<BTreeSet<&'a str>, String> {
+        let (regex, mut found) = (whole_name(expression)?, BTreeSet::new());
+        for name in names {
+            if Instant::now() >= self.deadline {
+                return Err(format!(
+                    "comparing the regular expression with all topics takes more than {} s: use a simpler one",
+                    SEARCH_MAX.as_secs()
+                ));
+            }
+            found.extend(regex.is_match(name).then_some(name));
+        }
+        Ok(found)
+    }
+}
 
 /// An expression that must match the whole name, as in Java. Returns why the text is not usable.
 pub(crate) fn whole_name(expression: &str) -> Result<Regex, String> {
@@ -24,6 +58,14 @@ pub(crate) fn whole_name(expression: &str) -> Result<Regex, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn search_ends_at_its_deadline() {
+        let names = || ["orders", "orders-eu", "users"].into_iter();
+        assert_eq!(Search::begin().matching(".*s", names()), Ok(["orders", "users"].into()));
+        let late = Search { deadline: Instant::now() };
+        assert!(late.matching(".*s", names()).unwrap_err().contains("use a simpler one"));
+    }
 
     #[test]
     fn expressions_that_need_much_memory_are_refused() {

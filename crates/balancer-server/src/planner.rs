@@ -3,7 +3,7 @@
 use crate::Settings;
 use crate::cluster::{ClusterState, Confidence, LoadMeter, to_model};
 use crate::own_replicas::Resized;
-use crate::pattern::whole_name;
+use crate::pattern::Search;
 use crate::rebuild::Rebuild;
 use crate::restarting::{assume_running, keeping_replicas, restarting_brokers};
 use quorate_balancer::{
@@ -237,9 +237,10 @@ fn exclusions(
     let mut exclusions = Exclusions::default();
     if let Some(pattern) = parameters.excluded_topics.as_ref().or(settings.excluded_topics.as_ref())
     {
-        let regex = whole_name(pattern).map_err(|why| format!("excluded_topics: {why}"))?;
-        let names = cluster.topics.iter().map(|it| &it.name);
-        exclusions.topics = names.filter(|it| regex.is_match(it)).cloned().collect();
+        let names = cluster.topics.iter().map(|it| it.name.as_str());
+        let found = Search::begin().matching(pattern, names);
+        let found = found.map_err(|why| format!("excluded_topics: {why}"))?;
+        exclusions.topics = found.into_iter().map(str::to_owned).collect();
     }
     exclusions.data_max_mb = parameters.data_max_mb.map(|it| it as f64);
     let wanted = &parameters.destination_brokers;

@@ -1,7 +1,8 @@
 //! Connections to the REST API: encryption, accounts, limits, and a shutdown without lost responses.
 
 use crate::common::client::read_response;
-use crate::common::{Fixture, settings};
+use crate::common::{Fixture, cluster, observation, settings};
+use quorate_balancer_server::Observation;
 use quorate_balancer_server::api::{ApiServer, ApiSettings};
 use quorate_config::connection::{StoreSource, TlsSettings};
 use rcgen::{CertifiedKey, KeyPair};
@@ -76,6 +77,34 @@ async fn clients_that_wait_for_operations_keep_nobody_out() {
     let cluster = "GET /kafkacruisecontrol/kafka_cluster_state?json=true";
     let response = timeout(Duration::from_secs(25), fixture.client.send(cluster)).await;
     assert_eq!(response.expect("others are served").expect("a response").status, 200);
+}
+
+#[tokio::test]
+async fn costly_patterns_delay_no_other_read() {
+    let mut settings = settings();
+    settings.metrics = Some(("127.0.0.1".into(), 0));
+    let fixture = Fixture::start(settings).await;
+    let names: Vec<String> = (0..12).map(|it| format!("z{it:0248}")).collect();
+    let many = Observation { cluster: cluster(&names), ..observation() };
+    fixture.observations.send_replace(Some(Arc::new(many)));
+    let costly = "GET /kafkacruisecontrol/kafka_cluster_state?json=true&topic=(?:.*){5000}x";
+    let head = fixture.client.head(costly, &[], "", "keep-alive");
+    let mut waiting = [connect(&fixture).await, connect(&fixture).await];
+    for stream in &mut waiting {
+        stream.write_all(head.as_bytes()).await.expect("sent");
+    }
+    let mut metrics = fixture.client.clone();
+    metrics.address = fixture.server.as_ref().and_then(ApiServer::metrics_address);
+    let both_arrived = async {
+        let count = "kafka_cluster_state_request_rate_count 2";
+        while !metrics.send("GET /metrics").await.expect("a response").text.contains(count) {}
+    };
+    timeout(Duration::from_secs(60), both_arrived).await.expect("the requests arrive");
+    let load = fixture.client.send("GET /kafkacruisecontrol/load?json=true").await;
+    assert_eq!(load.expect("a response").status, 200);
+    for stream in &waiting {
+        assert!(stream.try_read(&mut [0]).is_err(), "the read waited for a pattern");
+    }
 }
 
 #[tokio::test]

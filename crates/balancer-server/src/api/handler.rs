@@ -78,6 +78,8 @@ pub(crate) struct Api {
     fence: Fence,
     scores: ScoreCache,
     long_requests: Arc<Semaphore>,
+    /// A read with a pattern can take many seconds. It needs this permit first, so such reads leave room for the others.
+    pattern_reads: Arc<Semaphore>,
     /// Requests for plans have their own permits, so that Strimzi's operator does not wait for clients that only read.
     pub(crate) pattern_requests: Arc<Semaphore>,
 }
@@ -106,6 +108,7 @@ impl Api {
             fence: Fence::default(),
             scores: ScoreCache::default(),
             long_requests: Arc::new(Semaphore::new(LONG_REQUESTS_MAX)),
+            pattern_reads: Arc::new(Semaphore::new(1)),
             pattern_requests: Arc::new(Semaphore::new(1)),
         })
     }
@@ -160,13 +163,16 @@ impl Api {
             Endpoint::Load | Endpoint::PartitionLoad | Endpoint::KafkaClusterState => {
                 past::refuse(query, now_ms)?;
                 let stopped = || ApiError::Failed("the balancer is shutting down".into());
-                let turn = self.long_requests.clone().acquire_owned().await;
-                let turn = turn.map_err(|_| stopped())?;
+                let patterns = query.text("topic").map(|_| &self.pattern_reads);
+                let mut turns = Vec::new();
+                for permits in patterns.into_iter().chain([&self.long_requests]) {
+                    turns.push(permits.clone().acquire_owned().await.map_err(|_| stopped())?);
+                }
                 let (observation, query) = (self.observation()?, query.clone());
                 // This takes a while for a million partitions, and must not block other requests.
                 let body = spawn_blocking(move || {
-                    // This work continues if the client disconnects, so it holds the permit until it ends.
-                    let _turn = turn;
+                    // This work continues if the client disconnects, so it holds the permits until it ends.
+                    let _turns = turns;
                     match endpoint {
                         Endpoint::Load => Ok(broker_stats(&observation.cluster, &query)),
                         Endpoint::PartitionLoad => partition_load(&observation.cluster, &query),

@@ -1,7 +1,7 @@
 //! `GET kafka_cluster_state`: all replicas, and which of them are out of sync.
 
 use super::error::ApiError;
-use super::operation::regex;
+use super::operation::selected_topics;
 use super::query::Query;
 use crate::Observation;
 use quorate_balancer::{BrokerIndex, BrokerState};
@@ -15,7 +15,7 @@ pub(crate) fn kafka_cluster_state(
     query: &Query,
 ) -> Result<Value, ApiError> {
     let cluster = &observation.cluster;
-    let topic = query.text("topic").map(regex).transpose()?;
+    let topics = selected_topics(query, cluster)?;
     let id = |broker: BrokerIndex| cluster.brokers[usize::from(broker)].id;
     let zeros = || cluster.brokers.iter().map(|it| (it.id, 0_u64)).collect::<BTreeMap<_, _>>();
     let (mut leaders, mut replicas, mut behind, mut offline) = (zeros(), zeros(), zeros(), zeros());
@@ -28,7 +28,7 @@ pub(crate) fn kafka_cluster_state(
     };
     for partition in (0..).take(cluster.partitions()) {
         let (name, number) = cluster.name_of(partition);
-        if topic.as_ref().is_some_and(|topic| !topic.is_match(name)) {
+        if topics.as_ref().is_some_and(|it| !it.contains(name)) {
             continue;
         }
         let placed = cluster.placement.partition(partition);

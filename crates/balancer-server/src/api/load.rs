@@ -1,7 +1,7 @@
 //! `GET load` and `GET partition_load`: the load of brokers and partitions.
 
 use super::error::ApiError;
-use super::operation::regex;
+use super::operation::selected_topics;
 use super::query::{Query, wrong};
 use quorate_balancer::{BrokerIndex, BrokerState, Cluster, Figure, Load, Usage};
 use quorate_base::NodeId;
@@ -135,7 +135,7 @@ pub(crate) fn partition_load(cluster: &Cluster, query: &Query) -> Result<Value, 
             "there is no resource {name}; expected disk, cpu, networkInbound or networkOutbound"
         ))
     })?;
-    let topic = query.text("topic").map(regex).transpose()?;
+    let topics = selected_topics(query, cluster)?;
     let numbers = query.text("partition").map(partition_range).transpose()?;
     let brokers: Vec<NodeId> = query.parsed_list("brokerid")?;
     let entries = query.parsed("entries")?.unwrap_or(usize::MAX);
@@ -145,7 +145,7 @@ pub(crate) fn partition_load(cluster: &Cluster, query: &Query) -> Result<Value, 
         .filter(|(partition, _)| {
             let (name, number) = cluster.name_of(*partition);
             let replicas = cluster.placement.partition(*partition).replicas;
-            topic.as_ref().is_none_or(|topic| topic.is_match(name))
+            topics.as_ref().is_none_or(|it| it.contains(name))
                 && numbers.as_ref().is_none_or(|numbers| numbers.contains(&number))
                 && (brokers.is_empty() || replicas.iter().any(|it| brokers.contains(&id(*it))))
         })

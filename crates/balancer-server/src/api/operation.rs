@@ -3,12 +3,12 @@
 use super::endpoint::Endpoint;
 use super::error::ApiError;
 use super::query::{Query, wrong};
+use crate::pattern::{Search, whole_name};
 use quorate_balancer::{Cluster, Goal, Request};
 use quorate_base::NodeId;
 use quorate_operations::{MoveLimits, Parameters};
-use regex_lite::Regex;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The error text if the topics or their new replication factors are missing.
 pub(crate) const EXPECTED_TOPICS: &str = "expected topic and replication_factor, or a body such as \
@@ -72,7 +72,7 @@ pub(crate) fn parameters(
         _ => Request::Rebalance,
     };
     if let Some(expression) = query.text("excluded_topics") {
-        regex(expression)?;
+        whole_name(expression).map_err(wrong)?;
     }
     let moves_data = !matches!(request, Request::DemoteBrokers(_) | Request::PreferredLeaders);
     let limits = MoveLimits {
@@ -191,12 +191,12 @@ fn replication(
     let impossible = |factor: &str| {
         wrong(format!("{factor} is not a possible replication factor; expected 1 to 255"))
     };
-    let mut found = BTreeMap::new();
+    let (mut found, search) = (BTreeMap::new(), Search::begin());
     let mut add = |expression: &str, factor: u8| {
         if factor == 0 {
             return Err(impossible("0"));
         }
-        for topic in matching_topics(expression, cluster)? {
+        for topic in matching_topics(&search, expression, cluster)? {
             if found.insert(topic.clone(), factor).is_some_and(|other| other != factor) {
                 return Err(wrong(format!("{topic} cannot have two replication factors")));
             }
@@ -222,7 +222,11 @@ fn replication(
 
 /// A list of topics, separated by `|`. A plain name must match exactly, so that `a.b` does not match `a_b`. Anything
 /// else is a regular expression.
-fn matching_topics(expression: &str, cluster: Option<&Cluster>) -> Result<Vec<String>, ApiError> {
+fn matching_topics(
+    search: &Search,
+    expression: &str,
+    cluster: Option<&Cluster>,
+) -> Result<Vec<String>, ApiError> {
     let is_name = |text: &str| {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         !text.is_empty() && text.bytes().all(allowed)
@@ -230,7 +234,6 @@ fn matching_topics(expression: &str, cluster: Option<&Cluster>) -> Result<Vec<St
     if expression.split('|').all(is_name) {
         return Ok(expression.split('|').map(str::to_owned).collect());
     }
-    let regex = regex(expression)?;
     let cluster = cluster.ok_or_else(|| {
         let why = "The cluster's topics are not known yet. Repeat the request.";
         ApiError::Failed(super::error::not_enough_data(why))
@@ -239,12 +242,17 @@ fn matching_topics(expression: &str, cluster: Option<&Cluster>) -> Result<Vec<St
     // `.*` must not remove replicas of the topics that Kafka and the balancer need. A client can still list them by
     // name.
     let names = names.filter(|name| !name.starts_with("__"));
-    Ok(names.filter(|name| regex.is_match(name)).map(str::to_owned).collect())
+    let found = search.matching(expression, names).map_err(wrong)?;
+    Ok(found.into_iter().map(str::to_owned).collect())
 }
 
-/// A regular expression that must match the whole name.
-pub(crate) fn regex(expression: &str) -> Result<Regex, ApiError> {
-    crate::pattern::whole_name(expression).map_err(wrong)
+/// The topics that the parameter `topic` of a read selects. `None` without that parameter.
+pub(crate) fn selected_topics<'a>(
+    query: &Query,
+    cluster: &'a Cluster,
+) -> Result<Option<BTreeSet<&'a str>>, ApiError> {
+    let names = cluster.topics.iter().map(|topic| topic.name.as_str());
+    query.text("topic").map(|it| Search::begin().matching(it, names).map_err(wrong)).transpose()
 }
 
 #[cfg(test)]

@@ -88,7 +88,7 @@ pub fn observation() -> Observation {
         sizing: Default::default(),
         forecast_errors: None,
         compared: None,
-        cluster: cluster(),
+        cluster: cluster(&[]),
         observed_ms: 1_795_387_105_123,
         measured: 1.0,
         controller: Some(NodeId(1)),
@@ -98,7 +98,8 @@ pub fn observation() -> Observation {
     }
 }
 
-fn cluster() -> Cluster {
+/// The cluster of [`observation`], with one partition of each further topic.
+pub fn cluster(more_topics: &[String]) -> Cluster {
     let mut builder = ClusterBuilder::default();
     for id in 0..3 {
         let (rack, host) = (format!("rack{id}"), format!("host{id}"));
@@ -112,11 +113,13 @@ fn cluster() -> Cluster {
     }
     let load =
         |size_mb| Load { size_mb, in_kb: 10.0, out_kb: 20.0, leader_cpu: 8.0, follower_cpu: 4.0 };
-    for (topic, number, size_mb, replicas, disks) in [
+    let partitions = [
         ("orders", 0, 100.0, [0, 1], [0, 0]),
         ("orders", 1, 50.0, [1, 2], [0, 1]),
         ("users", 0, 10.0, [2, 0], [0, 1]),
-    ] {
+    ];
+    let more = more_topics.iter().map(|it| (it.as_str(), 0, 0.0, [0, 1], [0, 0]));
+    for (topic, number, size_mb, replicas, disks) in partitions.into_iter().chain(more) {
         let load = load(size_mb);
         let new = NewPartition {
             topic,
