@@ -6,6 +6,7 @@ use quorate_config::combined::CombinedNode;
 use quorate_inspect::BrokersCopy;
 use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
 use quorate_server::driver::clock::wall_ms;
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,9 +36,11 @@ pub fn check_start(node: &CombinedNode) -> Result<BrokerCheck, Failure> {
              broker waits for it".to_owned(),
         );
     }
+    let is_checked = Cell::new(is_checked);
     Ok(Box::new(move |node| {
-        if !is_checked {
+        if !is_checked.get() {
             super::check(node).map_err(|it| it.message)?;
+            is_checked.set(true);
         }
         protect_brokers_copy(node)
     }))

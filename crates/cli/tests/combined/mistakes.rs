@@ -4,6 +4,7 @@ use super::*;
 use quorate_ops::health::TimedReport;
 use quorate_ops::stop_node::enough_can_vote;
 use quorate_storage::{Disk, FileDisk};
+use std::time::{Duration, Instant};
 
 impl Combined {
     fn shell(&self, script: &str) {
@@ -82,6 +83,19 @@ fn changes_that_may_be_uncommitted_are_kept_and_stop_no_broker() {
         node.shell("ls -i --full-time data/quorate.broker-log.* | cmp - before");
     });
     node.shell("grep -q late data/quorate.broker-log.*");
+}
+
+/// Each attempt reads both logs, and repeats what it finds there.
+#[test]
+fn failed_start_of_the_broker_is_repeated_after_a_pause() {
+    let node = Combined::with_old_directory();
+    node.shell("ln -s absent/file data-controller/quorate.broker.stdin");
+    let began = Instant::now();
+    let _server = node.start();
+    node.await_text("log", "its files cannot be written");
+    node.shell("rm data-controller/quorate.broker.stdin");
+    node.await_broker(0);
+    assert!(began.elapsed() >= Duration::from_secs(15), "{}", node.read("log"));
 }
 
 #[test]

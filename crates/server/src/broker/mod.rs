@@ -30,7 +30,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(120);
 /// How long a stopping controller stays for the controlled shutdown of other brokers.
 const OTHER_BROKERS: Duration = Duration::from_secs(10);
 
-/// The pause before a [`BrokerCheck`] that has failed is repeated. It reads whole logs.
+/// The pause after a [`BrokerCheck`] or a start has failed. Each attempt reads whole logs.
 const CHECK_AGAIN: Duration = Duration::from_secs(15);
 
 /// Must pass before each start of the broker. It runs when the controller has caught up, and may block. It returns a warning,
@@ -201,15 +201,12 @@ impl Supervisor {
     /// `None` if the node stops first.
     fn start_when_possible(&self) -> Option<Child> {
         let mut reported = (String::new(), Instant::now());
-        let (mut broker, mut refusal) = (None, None);
+        let (mut broker, mut failure) = (None, None);
         self.wait(Order::Run, || {
             let checked = self.check_directories().and_then(|()| self.check_quorum());
-            let checked = checked.and_then(|()| self.run_check(&mut refusal));
-            if !self.is(Order::Run) {
-                return true;
-            }
-            match checked.and_then(|()| self.files.start(&self.node)) {
-                Ok(started) => broker = Some(started),
+            match checked.and_then(|()| self.try_start(&mut failure)) {
+                Ok(started) => broker = started,
+                Err(_) if !self.is(Order::Run) => {}
                 Err(why) if why == reported.0 && reported.1.elapsed() < REPORT_AGAIN => {}
                 Err(why) => {
                     // Every start begins without a leader.
@@ -228,19 +225,23 @@ impl Supervisor {
         broker
     }
 
-    /// Runs the [`BrokerCheck`]. `refusal` is its last result, with the time.
-    fn run_check(&self, refusal: &mut Option<(String, Instant)>) -> Result<(), String> {
-        if let Some((why, _)) = refusal.as_ref().filter(|(_, at)| at.elapsed() < CHECK_AGAIN) {
+    /// `failure` is the result of the last attempt, with its time.
+    fn try_start(&self, failure: &mut Option<(String, Instant)>) -> Result<Option<Child>, String> {
+        if let Some((why, _)) = failure.as_ref().filter(|(_, at)| at.elapsed() < CHECK_AGAIN) {
             return Err(why.clone());
         }
-        let Some(check) = &self.check else { return Ok(()) };
         if self.views.borrow().as_ref().is_none_or(|it| !has_log_of_leader(it)) {
             return Err(NO_LEADER.to_owned());
         }
-        let warning =
-            check(&self.node).inspect_err(|why| *refusal = Some((why.clone(), Instant::now())))?;
-        warning.inspect(|it| tracing::warn!("{it}"));
-        Ok(())
+        self.check_and_start().inspect_err(|why| *failure = Some((why.clone(), Instant::now())))
+    }
+
+    /// `None` if the node began to stop during the check.
+    fn check_and_start(&self) -> Result<Option<Child>, String> {
+        if let Some(check) = &self.check {
+            check(&self.node)?.inspect(|warning| tracing::warn!("{warning}"));
+        }
+        self.is(Order::Run).then(|| self.files.start(&self.node)).transpose()
     }
 
     /// An empty directory says nothing about the quorum that it joins, so this is checked at run time too.
