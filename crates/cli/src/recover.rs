@@ -13,7 +13,7 @@ use quorate_config::StorageConfig;
 use quorate_config::address::{parse_host_port, parse_listener};
 use quorate_inspect::recover::{
     Answer, EndpointChange, ExecuteError, Plan, PlanError, ProbeResult, Refusal, Request, execute,
-    plan, probe,
+    plan, probe, space_warnings,
 };
 use quorate_server::audit::file::file_time;
 use quorate_server::driver::clock::wall_ms;
@@ -98,6 +98,10 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     {
         outln!("{warning}");
     }
+    let backup_dir = parsed.value("backup-dir").map(Path::new);
+    for warning in space_warnings(&plan, backup_dir) {
+        outln!("WARNING: {warning}");
+    }
     let against = refusals(parsed, &plan, &probed);
     let unaccepted = !plan.may_lose.is_empty() && !parsed.has("accept-loss");
     if !against.is_empty() {
@@ -116,7 +120,6 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         return Err(Failure { message: why.to_owned(), exit_code: 3 });
     }
     let now_ms = wall_ms();
-    let backup_dir = parsed.value("backup-dir").map(Path::new);
     let done = execute(&plan, backup_dir, &file_time(now_ms), now_ms)?;
     out!("{}", preview::done_text(&plan, &done));
     if let Some(image) = kept.filter(|_| !plan.may_lose.is_empty() && !parsed.has("no-probe")) {
@@ -338,6 +341,22 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                      others, add --ignore-majority",
                     here.len()
                 ));
+                if plan.is_freshly_recovered() {
+                    out.push(
+                        "- a recovery has written this log, and nothing has been elected since. If that recovery may have lost metadata, stop \
+                         all brokers before you start a controller. docs/guide/recover.md has the other steps"
+                            .to_owned(),
+                    );
+                }
+                for it in plan.unmarked_voters() {
+                    out.push(format!(
+                        "- a recovery has removed node {}, but has left no note in {}. So the removed voters can still elect a leader \
+                         of their own: keep them stopped. If that recovery was interrupted, and you still want it, repeat its command \
+                         with --ignore-majority. Otherwise see \"A recovery was a mistake\" in docs/guide/recover.md",
+                        it.key.id,
+                        it.directory.display()
+                    ));
+                }
                 for it in plan.candidates.iter().filter(|it| it.is_voter) {
                     if it.inspection.worst().is_some_and(|it| it.is_problem()) {
                         let (id, dir) = (it.key.id, it.directory.display());
@@ -365,7 +384,9 @@ impl From<ExecuteError> for Failure {
         match error {
             ExecuteError::Storage(error) => error.into(),
             ExecuteError::Changed { .. } => Failure { message: error.to_string(), exit_code: 3 },
-            ExecuteError::Io { .. } => Failure::failed(error.to_string()),
+            ExecuteError::Io { .. }
+            | ExecuteError::NoSpace(_)
+            | ExecuteError::Unfinished { .. } => Failure::failed(error.to_string()),
         }
     }
 }

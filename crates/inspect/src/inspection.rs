@@ -482,8 +482,10 @@ fn read_log(
         let kind = Kind::SnapshotCoversDamage { snapshot: rest.snapshot };
         findings.push(Finding { place: Location::of(dir), kind });
     }
-    auxiliary_files::check_epochs(dir, &inspection.log, findings);
-    auxiliary_files::check_indexes(&sorted, &inspection.log, findings);
+    if !inspection.log.is_replaced {
+        auxiliary_files::check_epochs(dir, &inspection.log, findings);
+        auxiliary_files::check_indexes(&sorted, &inspection.log, findings);
+    }
     vote::check(root, dir, inspection.replica(), &inspection.vote, &inspection.log, findings);
     if inspection.is_recovering() {
         findings.push(Finding {

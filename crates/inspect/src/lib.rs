@@ -15,6 +15,7 @@ mod inspection;
 mod log;
 pub mod recover;
 mod rejoining;
+mod replaced_log;
 mod report;
 mod snapshots;
 mod vote;

@@ -2,6 +2,7 @@
 
 use crate::files::{BatchReader, Next};
 use crate::finding::{BatchFile, Finding, Kind, Location};
+use crate::replaced_log;
 use crate::snapshots::{self, SnapshotState};
 use crate::voters::{self, KRAFT_VERSION_MAX, VotersAt, voter_ids};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};
@@ -82,6 +83,9 @@ pub struct LogState {
     pub image: Option<ImageAt>,
     /// Where damage stopped the reading: the segment, and the position in it.
     pub damaged: Option<(PathBuf, u64)>,
+    /// Whether the next start replaces the segments by the newest snapshot, which contradicts them. The other fields then show the
+    /// log after that start. Of the segments, only the size is known.
+    pub is_replaced: bool,
 }
 
 impl LogState {
@@ -115,7 +119,9 @@ pub(crate) fn scan(
         findings,
     };
     scan.run(segments, skipped_bytes);
-    scan.state
+    let mut state = scan.state;
+    replaced_log::apply(&mut state, stop_at, committed, findings);
+    state
 }
 
 struct Replay {
@@ -500,6 +506,10 @@ impl Scan<'_> {
         while let Some((id, path)) = self.snapshots.pop_front() {
             let Some((state, image)) = self.read_snapshot(id, &path) else { continue };
             let place = Location::of(&path).offset(id.offset);
+            if id.epoch < end.epoch && self.state.damaged.is_none() {
+                self.note(place, Kind::SnapshotOtherHistory { snapshot: id, log: end.epoch });
+                continue;
+            }
             self.note(place, Kind::SnapshotAheadOfLog { snapshot: id, log_end: end });
             if id > end {
                 end = id;

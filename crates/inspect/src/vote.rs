@@ -6,7 +6,7 @@ use crate::log::LogState;
 use crate::voters::voter_ids;
 use quorate_base::{NodeId, ReplicaKey};
 use quorate_storage::{
-    ElectionState, QUORUM_STATE, VOTE, parse_quorum_state, parse_vote, vote_owner,
+    ElectionState, QUORUM_STATE, VOTE, parse_quorum_state, parse_vote, saved_voters, vote_owner,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,10 +29,10 @@ impl VoteState {
         kafka.max(self.own.as_ref().map(|state| state.epoch)).unwrap_or(0)
     }
 
-    /// The static voters. Only files with layout 0 contain them.
+    /// The static voters that the next start takes.
     pub fn static_voters(&self) -> Option<&[NodeId]> {
-        let (state, _) = self.kafka.as_ref()?;
-        (!state.voters.is_empty()).then_some(&state.voters)
+        let ids = saved_voters(self.kafka.as_ref().map(|(state, _)| state), self.own.as_ref());
+        (!ids.is_empty()).then_some(ids)
     }
 }
 

@@ -7,5 +7,6 @@ mod compare;
 mod copied_logs;
 mod damage;
 mod golden_directories;
+mod interruptions;
 mod recovery;
 mod recovery_of_bad_disks;

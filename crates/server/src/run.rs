@@ -217,6 +217,13 @@ fn log_recovery(dir: &NodeDir) {
     if let Some(id) = dir.recovery.restarted_at {
         tracing::warn!(%id, "the log ended before the newest snapshot; it now starts at the end of that snapshot");
     }
+    if let Some(id) = dir.recovery.replaced_by {
+        tracing::warn!(
+            "the snapshot up to {id} has replaced this node's metadata log. Its files are kept, with names that begin with {}. They \
+             are needed only if metadata is missing now: see \"A snapshot replaced the log\" in docs/guide/recover.md",
+            quorate_storage::replaced_prefix(id)
+        );
+    }
     if dir.recovery.has_lost_segments {
         tracing::warn!(
             "the segments (*.log) of the metadata log were deleted, and with them any records after {}. This node fetches \

@@ -267,7 +267,17 @@ pub enum StorageError {
     Poisoned,
 }
 
+/// Whether a write has failed because the disk is full, or a quota is used up.
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 impl StorageError {
+    /// See [`is_disk_full`].
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, StorageError::Io { source, .. } if is_disk_full(source))
+    }
+
     /// The exit code of a process that stops because of this error: 1 for a failed operation, 2 for wrong usage or
     /// configuration, 3 for a refusal that protects data.
     pub fn exit_code(&self) -> i32 {

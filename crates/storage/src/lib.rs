@@ -45,15 +45,15 @@ pub use committed::{COMMITTED, CommittedStore, parse_committed};
 pub use disk::{Disk, DiskFile, DiskLock, replace_file};
 pub use disk_space::DiskSpace;
 pub use epochs::{EpochCache, EpochStart};
-pub use error::StorageError;
+pub use error::{StorageError, is_disk_full};
 pub use file_disk::{FileDisk, lock_holder};
 pub use format::{
     DirRole, FormatSpec, FormattedDir, InitialVoters, check_format, check_log_has_properties,
     format, format_around_log,
 };
 pub use log::{
-    Appended, BYTES_PER_SYNC_MAX, COMPANION_SUFFIXES, LogConfig, LogReader, LogWriter, ReadAhead,
-    SAVED_SUFFIX,
+    Appended, BYTES_PER_SYNC_MAX, COMPANION_SUFFIXES, EPOCH_CHECKPOINT, LogConfig, LogReader,
+    LogWriter, ReadAhead, SAVED_SUFFIX,
 };
 pub use mem_disk::MemDisk;
 pub use meta_properties::{META_PROPERTIES, MetaProperties};
@@ -63,8 +63,8 @@ pub use node_dir::{
     COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories, open_node_dir,
 };
 pub use recovery::{
-    LogRecovery, PARTITION_METADATA, TornTail, ensure_partition_metadata, open_log,
-    remove_leftovers, segments_in,
+    LogRecovery, PARTITION_METADATA, SnapshotFit, TornTail, ensure_partition_metadata, open_log,
+    remove_leftovers, segments_in, snapshot_fit,
 };
 pub use replaced_log::{REPLACED_DIR, RESET_MARKER, replaced_prefix};
 pub use retention::{
@@ -80,5 +80,5 @@ pub use snapshot_reader::SnapshotReader;
 pub use snapshot_writer::{SnapshotBatches, SnapshotWriter};
 pub use vote::{
     ElectionState, QUORUM_STATE, QuorumStateVersion, VOTE, VoteStore, parse_quorum_state,
-    parse_vote, quorum_state_text, vote_owner,
+    parse_vote, quorum_state_text, saved_voters, vote_owner,
 };

@@ -19,7 +19,7 @@ use crate::disk::{Disk, DiskFile, read_at, read_text, remove_if_there, replace_f
 use crate::epochs::EpochCache;
 use crate::error::{At, StorageError};
 use crate::own_snapshots::OwnSnapshots;
-use crate::replaced_log::{begin_reset, finish_reset, keep_file, keep_snapshots};
+use crate::replaced_log::{begin_reset, finish_reset, keep_file};
 use crate::segment::{INDEX_INTERVAL_BYTES, Segment, file_name};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Kafka's file of epochs and their first offsets. Kafka rebuilds it if it is missing.
-const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
+pub const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// Files that Kafka keeps for each segment. They are deleted with it.
 pub const COMPANION_SUFFIXES: [&str; 4] = ["index", "timeindex", "txnindex", "snapshot"];
 /// Kafka's index stores offsets relative to the segment's base in 32 bits.
@@ -248,8 +248,7 @@ impl LogWriter {
             }
             self.remove_segment(Some(segment))?;
         }
-        keep_snapshots(&self.disk, &self.dir, id)?;
-        shared.segments.push(finish_reset(self.disk.as_ref(), &self.dir, id.offset)?);
+        shared.segments.push(finish_reset(&self.disk, &self.dir, id)?);
         self.remove_stale_snapshots_of_java(id.offset)?;
         drop(shared);
         self.synced_end = id.offset;

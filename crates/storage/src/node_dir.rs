@@ -11,9 +11,10 @@ use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::mutant::mutated;
 use crate::own_snapshots::OwnSnapshots;
 use crate::recovery::{
-    LogRecovery, ensure_partition_metadata, lacks_segments, open_log, remove_deleted_copies,
-    remove_leftovers,
+    LogRecovery, ensure_partition_metadata, open_log, remove_deleted_copies, remove_leftovers,
+    resume_reset, segments_in,
 };
+use crate::replaced_log::has_replaced;
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VOTE, VoteStore};
 use quorate_base::{
@@ -147,18 +148,23 @@ pub fn open_node_dir(
         false => mark.as_ref().and_then(|it| voters_epoch(&election, it, local.id)),
     };
     check_not_mixed(root, last_epoch, newest_snapshot.map(|it| it.epoch))?;
+    let was_installing = match newest_snapshot.filter(|id| id.offset > 0) {
+        Some(id) => resume_reset(&disk, &dir, id)?,
+        None => false,
+    };
+    let lacks_segments = segments_in(disk.as_ref(), &dir)?.is_empty();
     // The mark lags. Raft notices the loss by itself only if the mark is past the snapshot.
     let has_lost_segments = match (newest_snapshot, &mark) {
         (Some(id), Some(mark))
             if id.offset >= mark.end.offset.max(1) && !mark.voters.is_empty() =>
         {
-            lacks_segments(disk.as_ref(), &dir, id)? && !mutated!(OverlooksRemovedSegments)
+            lacks_segments && !mutated!(OverlooksRemovedSegments)
         }
         // `restore` writes no segment, but it saves no leader or vote either.
         (Some(id), None)
             if id.offset > 0 && (election.leader_id.is_some() || election.voted.is_some()) =>
         {
-            lacks_segments(disk.as_ref(), &dir, id)?
+            lacks_segments
         }
         _ => false,
     };
@@ -179,6 +185,9 @@ pub fn open_node_dir(
     log.own_snapshots = OwnSnapshots::at_start(snapshots.list()?);
     let snapshots = snapshots.tracked_by(log.own_snapshots.clone());
     log.keep_newest_snapshot_open()?;
+    if let Some(id) = recovery.restarted_at.or(newest_snapshot.filter(|_| was_installing)) {
+        recovery.replaced_by = has_replaced(disk.as_ref(), &dir, id)?.then_some(id);
+    }
     recovery.damaged_mark = damaged_mark;
     recovery.has_lost_segments = has_lost_segments;
     if let Some(copied) = &mut mark {

@@ -27,7 +27,7 @@
 
 use crate::after_kafka::has_kafka_run;
 use crate::disk::{Disk, remove_if_there, replace_file};
-use crate::epochs::EpochCache;
+use crate::epochs::{EpochCache, EpochStart};
 use crate::error::{At, StorageError};
 use crate::log::{BYTES_PER_SYNC_MAX, LogConfig, LogWriter, Shared, copy_behind_damage};
 use crate::mutant::mutated;
@@ -53,6 +53,8 @@ pub struct LogRecovery {
     pub torn_tail: Option<TornTail>,
     /// The log ended before the newest snapshot, so it now starts at the end of that snapshot.
     pub restarted_at: Option<OffsetAndEpoch>,
+    /// This start has finished the installation of a snapshot, and the files of the replaced log are kept ([`crate::replaced_prefix`]).
+    pub replaced_by: Option<OffsetAndEpoch>,
     /// Why `quorate.committed` could not be read. The node starts without a mark.
     pub damaged_mark: Option<String>,
     /// All segments were deleted. They may have had records after the newest snapshot, although the mark shows none.
@@ -151,20 +153,13 @@ pub fn open_log(
         let why = format!("the log starts at offset {log_start}, and no snapshot reaches there");
         return Err(StorageError::Inconsistent { dir: dir.to_owned(), why });
     }
-    let last_epoch = epochs.last_epoch().unwrap_or(0);
-    let restart = newest_snapshot.filter(|id| {
-        // Without a mark, it is unknown what a wrong guess would remove.
-        let is_ahead = id.offset > log_end || id.epoch > last_epoch;
-        (is_ahead || committed.is_some()) && !is_part_of(*id, log_start..log_end, &epochs)
-    });
-    if let (Some(id), Some(mark)) = (restart, committed.map(|mark| mark.end))
-        && id.offset < mark.offset
-        && mark.offset <= log_end
-    {
+    let mark = committed.map(|mark| mark.end.offset);
+    let fit = newest_snapshot.map(|id| snapshot_fit(id, log_start..log_end, epochs.starts(), mark));
+    let restart = newest_snapshot.filter(|_| fit == Some(SnapshotFit::ReplacesLog));
+    if let (Some(id), Some(SnapshotFit::Foreign), Some(mark)) = (newest_snapshot, fit, mark) {
         let why = format!(
-            "the log is committed up to offset {}, but the snapshot with {id} belongs to another log. Move that \
-             snapshot's file to another directory",
-            mark.offset
+            "the log is committed up to offset {mark}, but the snapshot with {id} belongs to another log. Move that \
+             snapshot's file to another directory"
         );
         return Err(StorageError::Inconsistent { dir: dir.to_owned(), why });
     }
@@ -185,13 +180,48 @@ pub fn open_log(
     Ok((writer, recovery))
 }
 
+/// What a start does with the newest snapshot and the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SnapshotFit {
+    /// It keeps the log.
+    KeepsLog,
+    /// The installation of the snapshot was interrupted. The log starts again at its end.
+    ReplacesLog,
+    /// It refuses: the snapshot belongs to another log, and would remove committed records.
+    Foreign,
+}
+
+/// Compares the newest snapshot with a log that has these offsets and epochs. `committed` is the offset in the mark, if there is one.
+/// Tools that read a directory use this too, so that they see the same log as the next start.
+pub fn snapshot_fit(
+    id: OffsetAndEpoch,
+    log: Range<Offset>,
+    epochs: &[EpochStart],
+    committed: Option<Offset>,
+) -> SnapshotFit {
+    let (last_epoch, log_end) = (epochs.last().map_or(0, |it| it.epoch), log.end);
+    // Without a mark, it is unknown what a wrong guess would remove.
+    let is_ahead = id.offset > log_end || id.epoch > last_epoch;
+    let restarts = (is_ahead || committed.is_some()) && !is_part_of(id, log, epochs);
+    // No snapshot of the same quorum follows a committed record of a later epoch.
+    let is_older = |mark| epochs.iter().any(|it| it.start_offset < mark && it.epoch > id.epoch);
+    match committed {
+        _ if !restarts => SnapshotFit::KeepsLog,
+        Some(mark) if mark <= log_end && (id.offset < mark || is_older(mark)) => {
+            SnapshotFit::Foreign
+        }
+        _ => SnapshotFit::ReplacesLog,
+    }
+}
+
 /// Whether the log holds the last record of the snapshot, or starts right after it. If not, a crash happened between
 /// the snapshot's installation and the reset of the log.
-fn is_part_of(id: OffsetAndEpoch, log: Range<Offset>, epochs: &EpochCache) -> bool {
+fn is_part_of(id: OffsetAndEpoch, log: Range<Offset>, epochs: &[EpochStart]) -> bool {
     if id.offset == log.start {
-        return epochs.starts().first().is_none_or(|first| first.epoch >= id.epoch);
+        return epochs.first().is_none_or(|first| first.epoch >= id.epoch);
     }
-    id.offset <= log.end && epochs.epoch_at(id.offset - 1) == Some(id.epoch)
+    let last = epochs.iter().rfind(|it| it.start_offset < id.offset);
+    id.offset <= log.end && last.is_some_and(|it| it.epoch == id.epoch)
 }
 
 /// Base offsets of the segments in `dir`, ascending.
@@ -201,22 +231,19 @@ pub fn segments_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<Offset>, StorageEr
     Ok(names.iter().filter_map(|name| parse_file_name(name)).collect())
 }
 
-/// Whether the log has no segment, and no interrupted installation of `snapshot` explains that. Such an installation gets its segment
-/// here. Call this before [`remove_leftovers`].
-pub(crate) fn lacks_segments(
-    disk: &dyn Disk,
+/// Whether the installation of `snapshot` was interrupted. If it had moved all segments, this does the remaining steps. Otherwise
+/// [`open_log`] begins it again. Call this before [`remove_leftovers`].
+pub(crate) fn resume_reset(
+    disk: &Arc<dyn Disk>,
     dir: &Path,
     snapshot: OffsetAndEpoch,
 ) -> Result<bool, StorageError> {
-    if !segments_in(disk, dir)?.is_empty() {
-        return Ok(false);
-    }
     let marker = dir.join(RESET_MARKER);
     let was_interrupted = disk.len(&marker).at("look at", &marker)?.is_some();
-    if was_interrupted {
-        finish_reset(disk, dir, snapshot.offset)?;
+    if was_interrupted && segments_in(disk.as_ref(), dir)?.is_empty() {
+        finish_reset(disk, dir, snapshot)?;
     }
-    Ok(!was_interrupted)
+    Ok(was_interrupted)
 }
 
 /// Removes the temporary files of an interrupted change.

@@ -14,7 +14,7 @@ use crate::snapshot::parse_snapshot_file_name;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const PREFIX: &str = "quorate.replaced.";
@@ -32,13 +32,15 @@ pub(crate) fn begin_reset(disk: &dyn Disk, dir: &Path) -> Result<(), StorageErro
     disk.sync_dir(dir).at("sync", dir)
 }
 
-/// Creates the first segment of the new log, durably.
+/// The steps after the last segment is gone: moves the old snapshots, and creates the first segment of the new log, durably.
 pub(crate) fn finish_reset(
-    disk: &dyn Disk,
+    disk: &Arc<dyn Disk>,
     dir: &Path,
-    start: Offset,
+    by: OffsetAndEpoch,
 ) -> Result<Segment, StorageError> {
-    let segment = Segment::create(disk, dir, start)?;
+    keep_snapshots(disk, dir, by)?;
+    let disk = disk.as_ref();
+    let segment = Segment::create(disk, dir, by.offset)?;
     disk.sync_dir(dir).at("sync", dir)?;
     remove_if_there(disk, &dir.join(RESET_MARKER))?;
     disk.sync_dir(dir).at("sync", dir)?;
@@ -78,7 +80,7 @@ pub(crate) fn keep_file(
 }
 
 /// Moves the snapshots that belonged to the replaced log, and deletes one that was replaced before if there are more than three.
-pub(crate) fn keep_snapshots(
+fn keep_snapshots(
     disk: &Arc<dyn Disk>,
     dir: &Path,
     by: OffsetAndEpoch,
@@ -88,15 +90,7 @@ pub(crate) fn keep_snapshots(
             keep_file(disk, dir, &name, by)?;
         }
     }
-    let Some(root) = dir.parent() else { return Ok(()) };
-    let mut replaced = Vec::new();
-    for folder in [root, &dir.join(REPLACED_DIR)] {
-        let names = match disk.list(folder) {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            names => names.at("list", folder)?,
-        };
-        replaced.extend(names.iter().filter_map(|it| Some((replaced_by(it)?, folder.join(it)))));
-    }
+    let replaced = replaced_files(disk.as_ref(), dir)?;
     // After the directory was formatted again, or with a wrong quorum, this snapshot's offsets may be lower than those of
     // earlier ones.
     let this = (by.offset, by.epoch);
@@ -109,6 +103,31 @@ pub(crate) fn keep_snapshots(
         remove_if_there(disk.as_ref(), path)?;
     }
     Ok(())
+}
+
+/// Whether files of a log that this snapshot has replaced are kept.
+pub(crate) fn has_replaced(
+    disk: &dyn Disk,
+    dir: &Path,
+    by: OffsetAndEpoch,
+) -> Result<bool, StorageError> {
+    Ok(replaced_files(disk, dir)?.iter().any(|(it, _)| *it == (by.offset, by.epoch)))
+}
+
+/// A kept file, after the snapshot that has replaced it.
+type ReplacedFile = ((Offset, Epoch), PathBuf);
+
+fn replaced_files(disk: &dyn Disk, dir: &Path) -> Result<Vec<ReplacedFile>, StorageError> {
+    let mut replaced = Vec::new();
+    let Some(root) = dir.parent() else { return Ok(replaced) };
+    for folder in [root, &dir.join(REPLACED_DIR)] {
+        let names = match disk.list(folder) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            names => names.at("list", folder)?,
+        };
+        replaced.extend(names.iter().filter_map(|it| Some((replaced_by(it)?, folder.join(it)))));
+    }
+    Ok(replaced)
 }
 
 fn replaced_by(name: &str) -> Option<(Offset, Epoch)> {

@@ -158,7 +158,18 @@ impl VoteStore {
         state: &ElectionState,
         version: QuorumStateVersion,
     ) -> Result<(), StorageError> {
-        self.save_own(state)?;
+        self.save_for_new_log(state, version, &state.voters)
+    }
+
+    /// Like [`VoteStore::save`], for a metadata directory that has not replaced the old one yet. `quorate.vote` counts for both, so
+    /// it keeps the static voters of the old log. Next to the new log, those in its `quorum-state` count.
+    pub fn save_for_new_log(
+        &self,
+        state: &ElectionState,
+        version: QuorumStateVersion,
+        old_voters: &[NodeId],
+    ) -> Result<(), StorageError> {
+        self.save_own(&ElectionState { voters: old_voters.to_vec(), ..state.clone() })?;
         let text = quorum_state_text(state, version);
         // Kafka ignores fields that it does not know, and removes them when it writes the file.
         let text = text.replacen('{', &format!("{{{WRITTEN_BY},"), 1);
@@ -188,7 +199,11 @@ impl VoteStore {
 
     fn write(&self, path: &Path, text: String) -> Result<(), StorageError> {
         let result = replace_file(self.disk.as_ref(), path, text.as_bytes());
-        self.texts.borrow_mut().insert(path.to_owned(), text);
+        let mut texts = self.texts.borrow_mut();
+        // A failed write may have replaced the file. But if there has never been one, nobody has deleted it.
+        if result.is_ok() || texts.contains_key(path) {
+            texts.insert(path.to_owned(), text);
+        }
         result
     }
 }
@@ -203,13 +218,24 @@ pub(crate) fn mark_replaced_disk(
     replace_file(disk, &root.join(VOTE), vote_text(&state, Some(node_id)).as_bytes())
 }
 
+/// The static voters that count at a start, given the states in `quorum-state` and `quorate.vote`.
+pub fn saved_voters<'a>(
+    kafka: Option<&'a ElectionState>,
+    own: Option<&'a ElectionState>,
+) -> &'a [NodeId] {
+    let is_own_later = own.map(|it| it.epoch) > kafka.map(|it| it.epoch);
+    let states = if is_own_later { [own, kafka] } else { [kafka, own] };
+    let mut lists = states.into_iter().flatten().map(|it| it.voters.as_slice());
+    lists.find(|it| !it.is_empty()).unwrap_or_default()
+}
+
 /// The later of two states. For the same epoch, the two are merged. If both have a vote, that of `quorate.vote` counts:
 /// only Quorate writes it, and any vote prevents a second one.
 fn later_state(kafka: ElectionState, own: ElectionState) -> ElectionState {
+    let voters = saved_voters(Some(&kafka), Some(&own)).to_vec();
     if kafka.epoch != own.epoch {
         let ElectionState { recovering, votes_lost, voters_outdated, .. } = own;
-        let (later, earlier) = if kafka.epoch > own.epoch { (kafka, own) } else { (own, kafka) };
-        let voters = if later.voters.is_empty() { earlier.voters } else { later.voters };
+        let later = if kafka.epoch > own.epoch { kafka } else { own };
         return ElectionState { recovering, votes_lost, voters_outdated, voters, ..later };
     }
     // Version 0 of Kafka's file has no directory id; `quorate.vote` does.
@@ -217,7 +243,7 @@ fn later_state(kafka: ElectionState, own: ElectionState) -> ElectionState {
         epoch: own.epoch,
         leader_id: own.leader_id.or(kafka.leader_id),
         voted: own.voted.or(kafka.voted),
-        voters: if kafka.voters.is_empty() { own.voters } else { kafka.voters },
+        voters,
         recovering: own.recovering,
         votes_lost: own.votes_lost,
         voters_outdated: own.voters_outdated,

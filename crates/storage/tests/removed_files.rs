@@ -504,3 +504,14 @@ fn size_of_a_copied_snapshot_deletes_no_history() {
     clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert_eq!(node.reader.log_start(), 0);
 }
+
+#[test]
+fn vote_file_that_was_never_written_is_not_deleted() {
+    let disk = crate::support::formatted_disk();
+    let dir = crate::support::open_with(&disk, 1 << 20).unwrap();
+    let state = quorate_storage::ElectionState { epoch: 1, ..Default::default() };
+    disk.set_full(true);
+    assert!(dir.votes.save(&state, quorate_storage::QuorumStateVersion::V0).is_err());
+    disk.set_full(false);
+    assert!(dir.votes.put_back().unwrap().is_empty());
+}

@@ -1,14 +1,18 @@
 //! A leader's snapshot replaces the log. The snapshot may come from a wrong quorum.
 
+use crate::support::{ROOT, formatted_disk, open_with};
 use bytes::Bytes;
 use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::encode_data_batch;
 use quorate_storage::{
-    Disk, FormatSpec, LogConfig, MemDisk, NodeDir, NodeDirConfig, format, open_node_dir,
+    Disk, DiskFile, DiskLock, FormatSpec, LogConfig, MemDisk, NodeDir, NodeDirConfig,
+    SnapshotVoters, StorageError, format, open_node_dir,
 };
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 fn open(disk: &MemDisk, root: &Path) -> NodeDir {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -117,4 +121,108 @@ fn log_on_another_file_system_is_kept() {
     }
     assert_eq!(replaced_in(&folder), ["10-1", "30-3", "40-4"]);
     assert!(replaced_in(root).is_empty());
+}
+
+/// The disk of a process that ends after a number of steps. Each change of a directory is one.
+#[derive(Debug)]
+struct Ending {
+    disk: MemDisk,
+    steps: AtomicI64,
+}
+
+impl Ending {
+    fn step(&self) -> io::Result<&MemDisk> {
+        let is_alive = self.steps.fetch_sub(1, Ordering::Relaxed) > 0;
+        is_alive.then_some(&self.disk).ok_or_else(|| io::Error::other("the process has ended"))
+    }
+}
+
+impl Disk for Ending {
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        self.step()?.create_dir_all(dir)
+    }
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        self.disk.list(dir)
+    }
+    fn len(&self, path: &Path) -> io::Result<Option<u64>> {
+        self.disk.len(path)
+    }
+    fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.disk.open_read(path)
+    }
+    fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.disk.open_write(path)
+    }
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.step()?.create(path)
+    }
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.step()?.rename(from, to)
+    }
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.step()?.remove(path)
+    }
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.step()?.sync_dir(dir)
+    }
+    fn set_read_only(&self, path: &Path) -> io::Result<()> {
+        self.disk.set_read_only(path)
+    }
+    fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, StorageError> {
+        self.disk.lock(path)
+    }
+}
+
+/// The power fails at each step of the installation, and again at each step of the start that finishes it.
+#[test]
+fn interrupted_installation_keeps_the_whole_replaced_log() {
+    let (before, id) = (formatted_disk(), OffsetAndEpoch { offset: 50, epoch: 2 });
+    let mut dir = open_with(&before, 1).unwrap();
+    for offset in 0..2 {
+        dir.log.append(&encode_data_batch(offset, 1, 1, &[Bytes::from_static(b"x")]), 0).unwrap();
+    }
+    dir.log.sync().unwrap();
+    for id in [OffsetAndEpoch { offset: 1, epoch: 1 }, OffsetAndEpoch { offset: 2, epoch: 1 }, id] {
+        let writer = dir.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+        writer.unwrap().finish().unwrap();
+    }
+    drop(dir);
+    let config = NodeDirConfig {
+        root: ROOT.into(),
+        other_roots: Vec::new(),
+        node_id: 1.into(),
+        cluster_id: None,
+        log: LogConfig::default(),
+    };
+    // A start installs the snapshot with the same steps as a running node.
+    let start = |disk: &MemDisk, steps: i64| {
+        let disk = disk.fork();
+        let ending = Arc::new(Ending { disk: disk.clone(), steps: steps.into() });
+        let is_done = open_node_dir(ending, &config, &mut Prng::new(1), 0).is_ok();
+        disk.crash(&mut Prng::new(steps as u64));
+        (disk, is_done)
+    };
+    let kept = |disk: &MemDisk| {
+        let names = disk.list(Path::new(ROOT)).unwrap();
+        names.iter().filter(|it| it.starts_with("quorate.replaced.50-2.")).count()
+    };
+    for first in 0.. {
+        let (once, is_done) = start(&before, first);
+        let has_marker = once.len(&Path::new(ROOT).join("__cluster_metadata-0/quorate.reset.tmp"));
+        if has_marker.unwrap().is_some() || kept(&once) < 4 {
+            let recovery = open_with(&once.fork(), 1).unwrap().recovery;
+            assert_eq!(recovery.replaced_by, Some(id), "after {first} steps");
+        }
+        for second in 0.. {
+            let (twice, is_done) = start(&once, second);
+            let dir = open_with(&twice, 1).unwrap();
+            assert_eq!((dir.log_end, kept(&twice)), (id, 4), "after {first} and {second} steps");
+            if is_done {
+                break;
+            }
+        }
+        if is_done {
+            break;
+        }
+    }
 }

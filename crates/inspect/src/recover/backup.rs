@@ -1,6 +1,6 @@
 //! Copies a node's metadata before anything is changed.
 
-use super::execute::ExecuteError;
+use super::execute::{ExecuteError, discard};
 use super::new_log::real_log_dir;
 use super::plan::{Candidate, Plan};
 use quorate_storage::{COMMITTED, METADATA_DIR, REPLACED_DIR, VOTE};
@@ -19,6 +19,12 @@ pub(super) const WHOLE: Range<u64> = 0..u64::MAX;
 /// The files in the directory's root that are copied in addition to the metadata log.
 const ROOT_FILES: [&str; 4] = ["meta.properties", VOTE, COMMITTED, "bootstrap.checkpoint"];
 
+/// The folder in which the copy of a directory is made.
+pub(super) fn copy_parent(it: &Candidate, backup_dir: Option<&Path>) -> PathBuf {
+    let root = fs::canonicalize(&it.directory).unwrap_or_else(|_| it.directory.clone());
+    backup_dir.or(root.parent()).unwrap_or(Path::new(".")).to_owned()
+}
+
 /// Copies a directory's metadata log and small files next to it, with a list of the original files.
 pub(super) fn back_up(
     it: &Candidate,
@@ -29,10 +35,7 @@ pub(super) fn back_up(
     // A relative path may have no parent, and `.` has no name.
     let root = &fs::canonicalize(&it.directory).unwrap_or_else(|_| it.directory.clone());
     let name = root.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let parent = backup_dir.map_or_else(
-        || root.parent().map_or_else(|| PathBuf::from("."), Path::to_owned),
-        Path::to_owned,
-    );
+    let parent = copy_parent(it, backup_dir);
     // The directories of several nodes often have the same name.
     let is_shared = backup_dir.is_some() && plan.candidates.len() > 1;
     let place = plan.candidates.iter().position(|other| other.directory == it.directory);
@@ -54,7 +57,21 @@ pub(super) fn back_up(
     // Never write into an existing copy, because it belongs to an earlier recovery.
     // The log has credentials, and the parent may be open to everybody.
     fs::DirBuilder::new().mode(0o700).create(&to).map_err(|e| fail("create", &to, e))?;
-    fs::create_dir(to.join(METADATA_DIR)).map_err(|e| fail("create", &to, e))?;
+    // A part of a copy must not look like a way back.
+    fill(it, plan, stamp, &to, &parent).inspect_err(|_| discard(&to))?;
+    Ok(to)
+}
+
+/// Writes the files of a copy, and the list of them last.
+fn fill(
+    it: &Candidate,
+    plan: &Plan,
+    stamp: &str,
+    to: &Path,
+    parent: &Path,
+) -> Result<(), ExecuteError> {
+    let (root, fail) = (&it.directory, ExecuteError::io);
+    fs::create_dir(to.join(METADATA_DIR)).map_err(|e| fail("create", to, e))?;
     let mut files = Vec::new();
     let mut one = |from: PathBuf, name: String| -> Result<(), ExecuteError> {
         let (bytes, sha256) =
@@ -85,11 +102,10 @@ pub(super) fn back_up(
         file.write_all(format!("{manifest:#}\n").as_bytes())?;
         file.sync_all()?;
         File::open(to.join(METADATA_DIR))?.sync_all()?;
-        File::open(&to)?.sync_all()?;
-        File::open(&parent)?.sync_all()
+        File::open(to)?.sync_all()?;
+        File::open(parent)?.sync_all()
     };
-    write().map_err(|e| fail("write", &path, e))?;
-    Ok(to)
+    write().map_err(|e| fail("write", &path, e))
 }
 
 fn manifest(it: &Candidate, plan: &Plan, stamp: &str, files: &[Value]) -> Value {

@@ -4,9 +4,9 @@
 use super::backup::back_up;
 use super::bump::raise;
 use super::directories::read;
-use super::new_log::NewLog;
+use super::new_log::{NewLog, remove_unfinished};
 use super::owner::Owner;
-use super::plan::{NewVoters, Plan, is_whole};
+use super::plan::{Candidate, NewVoters, Plan, is_whole};
 use crate::finding::Kind;
 use bytes::Bytes;
 use quorate_base::{CommittedMark, Epoch, Offset, OffsetAndEpoch};
@@ -24,6 +24,9 @@ use std::sync::Arc;
 /// With this many records, a batch stays far below Kafka's limit of 8 MiB, for all kinds of records.
 const RECORDS_A_BATCH: usize = 1_000;
 
+/// What a recovery writes in the directory of a new voter.
+const WRITTEN: [&str; 3] = [METADATA_DIR, VOTE, COMMITTED];
+
 /// Why a recovery failed or was incomplete.
 #[derive(Debug, thiserror::Error)]
 pub enum ExecuteError {
@@ -31,17 +34,30 @@ pub enum ExecuteError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// A file operation failed.
-    #[error("cannot {doing} {}: {source}{}", path.display(), backup.as_ref().map(|it| format!(
-        ". What was there before is in {}", it.display())).unwrap_or_default())]
+    #[error("cannot {doing} {}: {source}", path.display())]
     Io {
         /// The operation.
         doing: &'static str,
         /// The file.
         path: PathBuf,
-        /// The copy of the old files, if it exists already.
-        backup: Option<PathBuf>,
         /// The error of the operating system.
         source: io::Error,
+    },
+    /// A disk has no room for the copies or the new log.
+    #[error(
+        "{0}. Nothing was changed, and the copies of this run were removed. Make room, or put the copies on another disk with --backup-dir"
+    )]
+    NoSpace(Box<ExecuteError>),
+    /// An error after the first change.
+    #[error(
+        "{cause}. The recovery has begun, but is not finished. Remove the cause, and run this command again. What was there before is in {}",
+        backups.iter().map(|it| it.display().to_string()).collect::<Vec<_>>().join(" and ")
+    )]
+    Unfinished {
+        /// What has failed.
+        cause: Box<ExecuteError>,
+        /// The copies of the old files.
+        backups: Vec<PathBuf>,
     },
     /// A directory has changed since the plan was made.
     #[error("{} has changed since the plan was made: its log ended with {planned}, now with {now}", directory.display())]
@@ -57,16 +73,14 @@ pub enum ExecuteError {
 
 impl ExecuteError {
     pub(super) fn io(doing: &'static str, path: &Path, source: io::Error) -> ExecuteError {
-        ExecuteError::Io { doing, path: path.to_owned(), backup: None, source }
+        ExecuteError::Io { doing, path: path.to_owned(), source }
     }
 
-    /// Adds the path of the copy to the error.
-    fn with_backup(self, copy: &Path) -> ExecuteError {
+    fn is_disk_full(&self) -> bool {
         match self {
-            ExecuteError::Io { doing, path, source, .. } => {
-                ExecuteError::Io { doing, path, backup: Some(copy.to_owned()), source }
-            }
-            other => other,
+            ExecuteError::Io { source, .. } => quorate_storage::is_disk_full(source),
+            ExecuteError::Storage(error) => error.is_disk_full(),
+            _ => false,
         }
     }
 }
@@ -100,32 +114,64 @@ pub fn execute(
         }
     }
     let mut done = RecoveryResult { backups: Vec::new(), written: Vec::new() };
-    for it in std::iter::once(plan.target()).chain(plan.other_voters()) {
-        let copy = back_up(it, plan, backup_dir, stamp)?;
-        Owner::of(&it.directory)?.take(&copy)?;
-        done.backups.push(copy);
+    let mut logs = Vec::new();
+    let mut prepare = || {
+        for it in plan.changed() {
+            let copy = back_up(it, plan, backup_dir, stamp)?;
+            done.backups.push(copy.clone());
+            Owner::of(&it.directory)?.take(&copy)?;
+        }
+        // Each voter gets the new log. With their old ones, the others could elect a leader before the target starts.
+        let after = Continuation::new(plan, now_ms);
+        for it in std::iter::once(plan.target()).chain(plan.others()) {
+            logs.push((it, NewLog::write(&disk, &it.directory, plan, &after, now_ms)?));
+        }
+        Ok::<_, ExecuteError>(())
+    };
+    if let Err(error) = prepare() {
+        // Nothing has changed yet. On a disk that these files have filled, no controller would start.
+        let folders = logs.iter().map(|(_, new)| new.dir());
+        folders.chain(done.backups.iter().map(PathBuf::as_path)).for_each(discard);
+        return Err(if error.is_disk_full() { ExecuteError::NoSpace(error.into()) } else { error });
     }
-    // Each voter gets the new log. With their old ones, the others could elect a leader before the target starts.
-    let (after, mut logs) = (Continuation::new(plan, now_ms), Vec::new());
-    for it in std::iter::once(plan.target()).chain(plan.others()) {
-        let new = NewLog::write(&disk, &it.directory, plan, &after, now_ms);
-        logs.push((it, new.map_err(|error| error.with_backup(&done.backups[0]))?));
+    match change(disk, plan, &logs, &mut done.written) {
+        Ok(()) => Ok(done),
+        Err(cause) => Err(ExecuteError::Unfinished { cause: cause.into(), backups: done.backups }),
     }
+}
+
+/// Removes a folder that this run has created, after an error. That error is reported, and not one of the removal.
+pub(super) fn discard(folder: &Path) {
+    let _ = std::fs::remove_dir_all(folder);
+}
+
+/// Changes the nodes' own files. After each step, the old voters can still elect a leader, or the new ones can.
+fn change(
+    disk: Arc<dyn Disk>,
+    plan: &Plan,
+    logs: &[(&Candidate, NewLog)],
+    written: &mut Vec<PathBuf>,
+) -> Result<(), ExecuteError> {
     // Save the votes first. From here on, none of these voters votes in an epoch below the new one.
-    for (it, new) in &logs {
+    let saved = logs.iter().try_for_each(|(it, new)| {
         // The marks that show a voter's lost records are replaced below, and the command may end before its log is.
-        save_vote(&disk, &it.directory, new.dir(), plan, !is_whole(it))?;
+        let (state, version) = new_vote(plan, !is_whole(it));
+        let old_voters = it.inspection.vote.static_voters().unwrap_or_default();
+        let votes = VoteStore::new(disk.clone(), &it.directory, new.dir());
+        votes.save_for_new_log(&state, version, old_voters)?;
         prepare_mark(&disk, &it.directory, plan)?;
-    }
+        Ok::<_, ExecuteError>(())
+    });
+    saved.inspect_err(|_| logs.iter().for_each(|(_, new)| new.empty()))?;
     for (it, new) in logs {
-        new.put_in_place().map_err(|error| error.with_backup(&done.backups[0]))?;
+        new.put_in_place()?;
         // The kept log counts as committed from now on, and nothing after it.
         mark_committed(&disk, &it.directory, plan.end, plan.epoch)?;
-        if !is_whole(it) {
-            // Now it has every record of the recovered quorum.
-            save_vote(&disk, &it.directory, &it.directory.join(METADATA_DIR), plan, false)?;
-        }
-        done.written.extend([METADATA_DIR, VOTE, COMMITTED].map(|name| it.directory.join(name)));
+        // Now it has the new voters, and every record of the recovered quorum.
+        let (state, version) = new_vote(plan, false);
+        votes_of(&disk, it).save(&state, version)?;
+        remove_unfinished(&it.directory)?;
+        written.extend(WRITTEN.map(|name| it.directory.join(name)));
     }
     // Last: if the recovery is interrupted before its end, the old voters must still be able to elect a leader.
     for it in plan.removed() {
@@ -137,26 +183,23 @@ pub fn execute(
             ..CommittedMark::default()
         };
         CommittedStore::new(disk.clone(), &it.directory).save(mark)?;
-        done.written.push(it.directory.join(COMMITTED));
+        written.push(it.directory.join(COMMITTED));
     }
-    Ok(done)
+    Ok(())
 }
 
-/// Saves the new epoch without a vote, in `root` and `dir`.
-fn save_vote(
-    disk: &Arc<dyn Disk>,
-    root: &Path,
-    dir: &Path,
-    plan: &Plan,
-    recovering: bool,
-) -> Result<(), ExecuteError> {
+fn votes_of(disk: &Arc<dyn Disk>, it: &Candidate) -> VoteStore {
+    VoteStore::new(disk.clone(), &it.directory, &it.directory.join(METADATA_DIR))
+}
+
+/// The new epoch without a vote.
+fn new_vote(plan: &Plan, recovering: bool) -> (ElectionState, QuorumStateVersion) {
     let (version, voters) = match &plan.new_voters {
         NewVoters::Static(ids) => (QuorumStateVersion::V0, ids.clone()),
         NewVoters::Dynamic { .. } => (QuorumStateVersion::V1, Vec::new()),
     };
     let state = ElectionState { epoch: plan.epoch, voters, recovering, ..ElectionState::default() };
-    VoteStore::new(disk.clone(), root, dir).save(&state, version)?;
-    Ok(())
+    (state, version)
 }
 
 /// Saves a mark that is right for the old log and for the new one, because the command may be interrupted on either side of their exchange.

@@ -16,14 +16,18 @@ mod backup;
 mod bump;
 mod directories;
 mod execute;
+mod interrupted;
+mod losses;
 mod new_log;
 mod other_logs;
 mod owner;
 mod plan;
 mod probe;
+mod space;
 
 pub use bump::{CounterBumps, LEADER_EPOCH_MARGIN, PRODUCER_ID_MARGIN};
 pub use execute::{ExecuteError, RecoveryResult, execute};
 pub(crate) use new_log::unfinished;
 pub use plan::{Candidate, EndpointChange, NewVoters, Plan, PlanError, Refusal, Request, plan};
 pub use probe::{Answer, ProbeResult, probe};
+pub use space::space_warnings;

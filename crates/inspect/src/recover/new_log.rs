@@ -1,7 +1,7 @@
 //! The new metadata directory of a recovery. It is written next to the old one, and then replaces it as a whole.
 
 use super::backup::{WHOLE, copy};
-use super::execute::{Continuation, ExecuteError};
+use super::execute::{Continuation, ExecuteError, discard};
 use super::owner::Owner;
 use super::plan::{NewVoters, Plan};
 use crate::{Inspection, Kind};
@@ -40,6 +40,15 @@ pub(crate) fn unfinished(root: &Path) -> PathBuf {
     real_log_dir(root).with_added_extension("recovering")
 }
 
+/// Removes the [`unfinished`] directory, if there is one.
+pub(super) fn remove_unfinished(root: &Path) -> Result<(), ExecuteError> {
+    let dir = unfinished(root);
+    match fs::remove_dir_all(&dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => at("remove", &dir, other),
+    }
+}
+
 /// `__cluster_metadata-0` may be a link to another disk, where the log must stay.
 pub(super) fn real_log_dir(root: &Path) -> PathBuf {
     let dir = root.join(METADATA_DIR);
@@ -60,7 +69,7 @@ fn check_subfolders(root: &Path) -> Result<(), ExecuteError> {
 }
 
 /// The snapshots that belong to the kept log.
-fn kept_snapshots(kept: &Inspection) -> Vec<(OffsetAndEpoch, PathBuf)> {
+pub(super) fn kept_snapshots(kept: &Inspection) -> Vec<(OffsetAndEpoch, PathBuf)> {
     let log = &kept.log;
     let contradicts = |path: &Path| {
         kept.findings.iter().any(|it| {
@@ -70,6 +79,9 @@ fn kept_snapshots(kept: &Inspection) -> Vec<(OffsetAndEpoch, PathBuf)> {
         })
     };
     let snapshots = log.snapshots.iter().filter(|it| {
+        if log.is_replaced {
+            return it.is_whole && [BOOTSTRAP_SNAPSHOT_ID, log.end].contains(&it.id);
+        }
         let fits = it.id.offset >= log.start || it.id == BOOTSTRAP_SNAPSHOT_ID;
         it.is_whole && fits && it.id.offset <= log.end.offset && !contradicts(&it.path)
     });
@@ -93,13 +105,24 @@ impl NewLog {
     ) -> Result<NewLog, ExecuteError> {
         check_subfolders(root)?;
         let new = NewLog { dir: unfinished(root), root: root.to_owned() };
-        new.remove()?;
+        remove_unfinished(root)?;
         at("create", &new.dir, fs::create_dir(&new.dir))?;
-        if let Ok(old) = fs::metadata(root.join(METADATA_DIR)) {
-            at("protect", &new.dir, fs::set_permissions(&new.dir, old.permissions()))?;
+        new.fill(disk, plan, after, now_ms).inspect_err(|_| discard(&new.dir))?;
+        Ok(new)
+    }
+
+    fn fill(
+        &self,
+        disk: &Arc<dyn Disk>,
+        plan: &Plan,
+        after: &Continuation,
+        now_ms: i64,
+    ) -> Result<(), ExecuteError> {
+        if let Ok(old) = fs::metadata(self.root.join(METADATA_DIR)) {
+            at("protect", &self.dir, fs::set_permissions(&self.dir, old.permissions()))?;
         }
-        new.copy_kept(plan)?;
-        let path = new.segment(plan.end.offset);
+        self.copy_kept(plan)?;
+        let path = self.segment(plan.end.offset);
         let write = || {
             // Use a new segment, so that the earlier ones stay unchanged.
             let mut file = File::create(&path)?;
@@ -109,9 +132,16 @@ impl NewLog {
         at("write", &path, write())?;
         if let Some(image) = &after.raised {
             let id = OffsetAndEpoch { offset: after.end, epoch: plan.epoch };
-            new.write_snapshot(disk, id, image, plan, now_ms)?;
+            self.write_snapshot(disk, id, image, plan, now_ms)?;
         }
-        Ok(new)
+        Ok(())
+    }
+
+    /// Frees its space after an error. The folder stays, and shows that the recovery has not finished.
+    pub fn empty(&self) {
+        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let _ = fs::remove_file(entry.path());
+        }
     }
 
     /// Its path until it replaces the old directory.
@@ -119,26 +149,18 @@ impl NewLog {
         &self.dir
     }
 
-    /// Replaces the old metadata directory, and deletes the old one.
-    pub fn put_in_place(self) -> Result<(), ExecuteError> {
+    /// Replaces the old metadata directory. That is then the [`unfinished`] one.
+    pub fn put_in_place(&self) -> Result<(), ExecuteError> {
         Owner::of(&self.root)?.take(&self.dir)?;
         at("sync", &self.dir, sync(&self.dir))?;
         let old = real_log_dir(&self.root);
         at("replace", &old, exchange(&self.dir, &old))?;
         let parent = old.parent().unwrap_or(&self.root);
-        at("sync", parent, sync(parent))?;
-        self.remove()
+        at("sync", parent, sync(parent))
     }
 
     fn segment(&self, base_offset: Offset) -> PathBuf {
         self.dir.join(format!("{base_offset:020}.log"))
-    }
-
-    fn remove(&self) -> Result<(), ExecuteError> {
-        match fs::remove_dir_all(&self.dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => at("remove", &self.dir, other),
-        }
     }
 
     fn copy_kept(&self, plan: &Plan) -> Result<(), ExecuteError> {

@@ -2,6 +2,7 @@
 
 use super::bump::CounterBumps;
 use super::directories::{check_distinct, check_is_controller, read_all};
+use super::losses::{losses, skipped_files};
 use super::other_logs::{compare, why_outdated};
 use crate::finding::{Kind, Severity};
 use crate::inspection::Inspection;
@@ -11,7 +12,7 @@ use quorate_base::{
     ReplicaKey,
 };
 use quorate_protocol::control::{Voter, VoterEndpoint};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// A new address of a voter.
@@ -209,6 +210,11 @@ impl Plan {
     /// new one too. They are marked as left behind by this recovery instead.
     pub fn removed(&self) -> impl Iterator<Item = &Candidate> {
         self.other_voters().filter(|it| !self.stays(it))
+    }
+
+    /// The directories that are copied before they are changed.
+    pub(super) fn changed(&self) -> impl Iterator<Item = &Candidate> {
+        std::iter::once(self.target()).chain(self.other_voters())
     }
 
     fn stays(&self, it: &Candidate) -> bool {
@@ -452,24 +458,6 @@ fn new_epoch(candidates: &[Candidate], attempt: Attempt) -> Result<Epoch, PlanEr
     })
 }
 
-/// The parts of the kept directory that are left out.
-fn skipped_files(kept: &Inspection) -> Vec<String> {
-    let mut out = Vec::new();
-    for segment in kept.log.segments.iter().filter(|it| it.whole_bytes < it.bytes) {
-        out.push(format!(
-            "{}: {} of {} bytes, after byte {}",
-            segment.path.display(),
-            segment.bytes - segment.whole_bytes,
-            segment.bytes,
-            segment.whole_bytes
-        ));
-    }
-    for snapshot in kept.log.snapshots.iter().filter(|it| !it.is_whole) {
-        out.push(format!("{}: it is not whole", snapshot.path.display()));
-    }
-    out
-}
-
 fn judge(request: &Request, plan: &mut Plan) {
     for it in &plan.candidates {
         if let Some(holder) = it.holder.clone() {
@@ -542,49 +530,4 @@ pub(super) fn is_whole(it: &Candidate) -> bool {
         !matches!(kind, Kind::TornTail { .. }) && kind.text().severity == Severity::Problem
     };
     it.inspection.log.damaged.is_none() || !it.inspection.findings.iter().any(|it| lost(&it.kind))
-}
-
-fn losses(plan: &Plan, here: &BTreeSet<NodeId>) -> Vec<String> {
-    let mut out = Vec::new();
-    let gone: Vec<String> = plan
-        .old_voters
-        .iter()
-        .filter(|key| !here.contains(&key.id))
-        .map(ToString::to_string)
-        .collect();
-    out.push(format!(
-        "every change of metadata after offset {} that only the missing voters have ({}): topics, \
-         partitions, leaders and in-sync replicas, configurations, ACLs, credentials",
-        plan.end.offset - 1,
-        gone.join(", ")
-    ));
-    for it in plan.candidates.iter().filter(|it| it.is_voter && !here.contains(&it.key.id)) {
-        out.extend(it.had.map(|had| {
-            format!(
-                "{} counts as missing: node {} acknowledged records up to offset {had}, and this directory lacks some of them. If \
-                 the node has a newer disk, give that one",
-                it.directory.display(),
-                it.key.id
-            )
-        }));
-    }
-    let by_end: BTreeMap<Epoch, &Candidate> =
-        plan.candidates.iter().map(|it| (it.inspection.epoch(), it)).collect();
-    if let Some((epoch, it)) = by_end.last_key_value()
-        && *epoch > plan.end.epoch
-    {
-        out.push(format!(
-            "there were elections up to epoch {epoch} (seen by node {}), the kept log ends in \
-             epoch {}: a leader of these epochs may have committed records that are not here",
-            it.key.id, plan.end.epoch
-        ));
-    }
-    if !plan.skipped_files.is_empty() {
-        out.push("the damaged part of the kept log, see above".to_owned());
-    }
-    out.push(
-        "records at the end of the kept log may never have been committed: they count from now on"
-            .to_owned(),
-    );
-    out
 }
