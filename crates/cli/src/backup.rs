@@ -9,7 +9,7 @@ use crate::shadow::quorums;
 use clap::Command;
 use quorate_base::Offset;
 use quorate_client::LiveLog;
-use quorate_shadow::{HistoryRetention, Mirror, Shadow};
+use quorate_shadow::{HistoryRetention, Mirror, Shadow, ShadowError};
 use quorate_storage::{FileDisk, replace_file};
 use std::fs;
 use std::io::ErrorKind;
@@ -75,6 +75,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let mut backup = Backup {
         source: mirror.follow(cluster)?,
         shadow: Shadow::open(mirror, None, HistoryRetention::Duration(keep))?,
+        reported: (0, 0),
     };
     let (mut looked, mut answered) = (None::<Instant>, Instant::now());
     let mut goal: Option<Offset> = None;
@@ -94,7 +95,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                 pause(&stop);
                 continue;
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(failure(error)),
         }
         if goal.is_none() {
             goal = backup.shadow.mirror().high_watermark();
@@ -168,15 +169,32 @@ impl Outage {
 struct Backup {
     shadow: Shadow,
     source: LiveLog,
+    /// How many of the compared snapshots, and of the damaged ones, have been reported.
+    reported: (usize, usize),
+}
+
+/// Adds what to do about a full disk.
+fn failure(error: ShadowError) -> Failure {
+    if !error.is_disk_full() {
+        return error.into();
+    }
+    Failure::failed(format!(
+        "{error}. The backup has nothing more that it may delete. Make room, or give a shorter --keep"
+    ))
 }
 
 impl Backup {
     fn look(&mut self) -> Result<(), Failure> {
-        let (compared, damaged) = (self.shadow.compared.len(), self.shadow.damaged.len());
         match self.shadow.check_leader_snapshot(&mut self.source) {
-            Err(error) if !error.is_transient() => return Err(error.into()),
-            _ => {}
+            Err(error) if !error.is_transient() => return Err(failure(error)),
+            _ => self.report(),
         }
+        Ok(())
+    }
+
+    fn report(&mut self) {
+        let all = (self.shadow.compared.len(), self.shadow.damaged.len());
+        let (compared, damaged) = std::mem::replace(&mut self.reported, all);
         for it in &self.shadow.compared[compared..] {
             let (id, records) = (it.id, it.comparison.records);
             match it.comparison.differences.first() {
@@ -190,10 +208,11 @@ impl Backup {
         for it in &self.shadow.damaged[damaged..] {
             eprintln!("SNAPSHOT {} IS DAMAGED: {}", it.id, it.why);
         }
-        Ok(())
     }
 
-    fn finish(self) -> Result<(), Failure> {
+    fn finish(mut self) -> Result<(), Failure> {
+        self.shadow.save_end().map_err(failure)?;
+        self.report();
         let (mirror, end) = (self.shadow.mirror(), self.shadow.tip().end());
         let snapshots = mirror.snapshots().list()?.len();
         outln!(

@@ -410,3 +410,29 @@ fn former_shadow_directory_becomes_a_backup() {
     let opens = |purpose| Mirror::open(home.path(), "cluster-A", purpose, 1, 0).is_ok();
     assert_eq!(["shadow", "backup", "shadow"].map(opens), [true, true, false]);
 }
+
+#[test]
+fn backup_that_cannot_save_its_end_fails() {
+    let (node, server) = lone_quorum(1);
+    let (to, address) = (node.dir().with_file_name("backup"), server.await_active());
+    fs::create_dir_all(to.join("quorate.committed.tmp")).unwrap();
+    let answer = backup(&address, &to);
+    answer.assert_err(1, "quorate.committed");
+    assert!(!answer.out.contains("everything committed"), "{answer:?}");
+}
+
+#[test]
+fn backup_on_a_full_disk_deletes_what_it_no_longer_keeps() {
+    let node = Node::standalone(1);
+    let (_server, mut shadow, mut source) = with_three_snapshots(&node);
+    let obstacle = shadow.mirror().dir().join("quorate.committed.tmp");
+    std::os::unix::fs::symlink("/dev/full", &obstacle).unwrap();
+    wait_for("it has made room", || {
+        let step = shadow.step(&mut source, quorate_server::driver::clock::wall_ms());
+        assert!(step.is_ok(), "{step:?}");
+        (!has_all_snapshots(&shadow)).then_some(())
+    });
+    fs::remove_file(obstacle).unwrap();
+    shadow.save_end().unwrap();
+    assert_eq!(shadow.tip().end(), shadow.mirror().end().unwrap());
+}

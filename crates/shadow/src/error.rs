@@ -114,6 +114,11 @@ impl ShadowError {
         ShadowError::LostHistory { leader, why }
     }
 
+    /// Whether the disk of the copy is full.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, ShadowError::Storage(error) if error.is_disk_full())
+    }
+
     /// Whether the error is temporary, so that the caller can try again after a pause.
     pub fn is_transient(&self) -> bool {
         matches!(self, ShadowError::Unreachable(_))

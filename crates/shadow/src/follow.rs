@@ -127,7 +127,8 @@ impl Shadow {
     /// Exchanges one request with the leader, and applies new committed records.
     pub fn step(&mut self, source: &mut LiveLog, now_ms: i64) -> Result<Step, ShadowError> {
         self.stepped_ms = now_ms;
-        let step = self.mirror.step(source, now_ms)?;
+        let step = self.mirror.step(source, now_ms);
+        let step = step.or_else(|error| self.make_room(error).map(|()| Step::Idle))?;
         match &step {
             Step::Idle => {}
             Step::Appended { .. } => self.apply()?,
@@ -147,10 +148,32 @@ impl Shadow {
             // A new leader may have an older one. It could not be verified, and so nothing would be deleted any more.
             && (self.base.end().offset..=self.tip.end().offset).contains(&id.offset)
             && !self.mirror.snapshots().list()?.contains(&id)
+            && let Err(error) = self.mirror.fetch_snapshot(source, id)
         {
+            self.make_room(error)?;
             self.mirror.fetch_snapshot(source, id)?;
         }
         self.compare_fetched()
+    }
+
+    /// Saves where the copy ends. Without that, a restore takes it for incomplete, or does not notice that its end is lost.
+    pub fn save_end(&mut self) -> Result<(), ShadowError> {
+        self.mirror.mark_committed().or_else(|error| {
+            self.make_room(error)?;
+            self.mirror.mark_committed()
+        })
+    }
+
+    /// After a write to a full disk, deletes the history that is no longer kept. Returns `error` if that has made no room.
+    fn make_room(&mut self, error: ShadowError) -> Result<(), ShadowError> {
+        if !error.is_disk_full() {
+            return Err(error);
+        }
+        let before = self.mirror.snapshots().list()?.len();
+        // The step may have appended records before it failed.
+        self.apply()?;
+        self.compare_fetched()?;
+        if self.mirror.snapshots().list()?.len() < before { Ok(()) } else { Err(error) }
     }
 
     /// Compares the snapshots in the copy that are new, and then deletes old ones.

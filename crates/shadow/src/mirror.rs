@@ -14,8 +14,8 @@ use quorate_base::{Offset, OffsetAndEpoch, Prng};
 use quorate_client::{Comparison, LiveLog, LiveOptions, Step as Fetched};
 use quorate_protocol::batch::BatchHeader;
 use quorate_storage::{
-    COPY_MANIFEST, CommittedStore, Disk, DiskLock, FileDisk, LOCK, LogConfig, LogReader, LogWriter,
-    METADATA_DIR, Snapshots, StorageError, open_log, remove_leftovers,
+    COPY_MANIFEST, CommittedStore, Disk, DiskLock, EPOCH_CHECKPOINT, FileDisk, LOCK, LogConfig,
+    LogReader, LogWriter, METADATA_DIR, Snapshots, StorageError, open_log, remove_leftovers,
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -127,6 +127,12 @@ impl Mirror {
             Err(StorageError::Corrupt { .. }) => {
                 open_log(&disk, &metadata, LOG, newest, mark.as_ref())?
             }
+            Err(error) if error.is_disk_full() => {
+                // The log writes this file again from its batches, and needs the room of the old one for that.
+                let _ = disk.remove(&metadata.join(EPOCH_CHECKPOINT));
+                remove_leftovers(disk.as_ref(), &metadata)?;
+                open_log(&disk, &metadata, LOG, newest, None)?
+            }
             opened => opened?,
         };
         log.remember_identity(dir.join(COPY_MANIFEST))?;
@@ -145,8 +151,11 @@ impl Mirror {
             snapshots,
             _lock: lock,
         };
-        mirror.mark_committed()?;
-        Ok(mirror)
+        match mirror.mark_committed() {
+            // Only an open copy can delete old snapshots. Later steps save the mark.
+            Err(error) if !error.is_disk_full() => Err(error),
+            _ => Ok(mirror),
+        }
     }
 
     /// The directory given to [`Mirror::open`].
@@ -218,7 +227,12 @@ impl Mirror {
             }
         }
         self.high_watermark = source.high_watermark();
-        let step = self.commit()?;
+        let step = self.commit();
+        if step.is_err() {
+            // The batches that were not written must be fetched again.
+            self.forget_pending(source)?;
+        }
+        let step = step?;
         if now_ms.saturating_sub(self.marked.0).unsigned_abs() >= MARK_INTERVAL_MS {
             self.marked.0 = now_ms;
             self.mark_committed()?;
@@ -248,8 +262,9 @@ impl Mirror {
 
     /// Deletes everything older than the snapshot `keep`: log segments and snapshots that end before it.
     pub fn forget_below(&mut self, keep: OffsetAndEpoch) -> Result<usize, ShadowError> {
-        let segments = self.log.advance_start(keep.offset.min(self.reader.log_end()))?;
-        Ok(segments + self.snapshots.remove_below(keep.offset)?.len())
+        // Snapshots first: the log writes a small file, for which a full disk has no room before.
+        let snapshots = self.snapshots.remove_below(keep.offset)?.len();
+        Ok(snapshots + self.log.advance_start(keep.offset.min(self.reader.log_end()))?)
     }
 
     /// Whether the log of this quorum contains the last batch of this copy. Also false if no leader responds.
@@ -322,7 +337,7 @@ impl Mirror {
     /// Saves that everything in this copy is committed, as controllers do for their own logs. `fsck` and `restore`
     /// need that. While the copy grows, the saved offset may be up to a
     /// second old. It never goes back: if the end of the copy is lost, only this shows it until that part is fetched again.
-    fn mark_committed(&mut self) -> Result<(), ShadowError> {
+    pub(crate) fn mark_committed(&mut self) -> Result<(), ShadowError> {
         let end = self.end()?;
         if self.marked.1.offset < end.offset {
             self.log.check_in_place()?;
@@ -373,7 +388,7 @@ impl Mirror {
 }
 
 impl Drop for Mirror {
-    /// Saves the latest committed offset. If that fails, the saved one is only slightly old.
+    /// Saves the latest committed offset. A command that reports success calls [`crate::Shadow::save_end`] before.
     fn drop(&mut self) {
         let _ = self.mark_committed();
     }
