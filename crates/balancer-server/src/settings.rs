@@ -196,6 +196,7 @@ fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
     let mut unusable = Vec::new();
     let security = OutgoingSettings::read(protocol, mechanism, &get, &mut unusable);
     problems.extend(unusable.into_iter().map(|it| describe(it, properties)));
+    problems.extend(gives_away_controllers_login(properties, &security));
     let mut options = Options {
         client_id: get("client.id").unwrap_or_else(|| "quorate-balancer".to_owned()),
         request_timeout: REQUEST_TIMEOUT,
@@ -208,6 +209,37 @@ fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
         }
     }
     options
+}
+
+/// Brokers choose where the balancer logs in. They learn a password or token there, and can relay a SCRAM login. A Kerberos ticket
+/// and a certificate are of no use to them.
+fn gives_away_controllers_login(
+    properties: &Tracked,
+    security: &OutgoingSettings,
+) -> Option<String> {
+    let listed = properties.get("quorate.controller.principals")?.value.trim();
+    let sasl = security.sasl.as_ref().filter(|it| it.kerberos.is_none() && !listed.is_empty())?;
+    let listener = properties.get("quorate.balancer.listener.name")?.value.trim().to_lowercase();
+    let prefix = format!("listener.name.{listener}.");
+    let jaas = format!("{prefix}{}.sasl.jaas.config", sasl.mechanism.name().to_lowercase());
+    let is_controller = match sasl.jaas.as_ref().and_then(|it| it.option("username")) {
+        Some(user) => {
+            listed.split(';').any(|it| it.trim().strip_prefix("User:") == Some(user.reveal()))
+        }
+        // Only the issuer knows the user of a token.
+        None => {
+            let own = ["token.endpoint.url", "client.credentials.client.id"]
+                .map(|it| format!("{prefix}sasl.oauthbearer.{it}"));
+            own.iter().chain([&jaas]).all(|it| properties.get(it).is_none())
+        }
+    };
+    is_controller.then(|| {
+        format!(
+            "{}: the balancer would log in to the brokers as a user of quorate.controller.principals, and each broker could then act \
+             as a controller. Give it a user of its own with {jaas}",
+            properties.file()
+        )
+    })
 }
 
 /// Describes a problem, and where the setting is.
@@ -318,6 +350,27 @@ mod tests {
         assert_eq!((read.plans.disk_max, read.plans.replicas_max), (0.6, 500));
         assert!((read.plans.band - 0.2).abs() < 1e-9);
         assert_eq!(read.plans.leader_in, LeaderInRule::Evenly);
+    }
+
+    #[test]
+    fn controllers_login_is_not_sent_to_brokers() {
+        let jaas = |listener, user| {
+            format!(
+                "listener.name.{listener}.scram-sha-256.sasl.jaas.config=M required username=\"{user}\" password=\"pw\";\n"
+            )
+        };
+        let file = "process.roles=controller\ncontroller.listener.names=C\nbootstrap.servers=a:1\nquorate.balancer.listener.name=B\n\
+                    security.protocol=SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=SCRAM-SHA-256\n";
+        let file = format!("{file}{}", jaas("c", "controller"));
+        settings(&file).unwrap();
+        let listed = format!("{file}quorate.controller.principals=User:a; User:controller\n");
+        assert!(
+            settings(&listed)
+                .err()
+                .unwrap()
+                .contains("listener.name.b.scram-sha-256.sasl.jaas.config")
+        );
+        settings(&format!("{listed}{}", jaas("b", "balancer"))).unwrap();
     }
 
     /// The pure crates have defaults too, for plans without a file.

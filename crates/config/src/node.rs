@@ -81,7 +81,16 @@ pub struct AuthorizerSettings {
 
 /// The authorizer and its settings; `None` if every operation is allowed.
 pub(super) fn read_authorizer(v: &mut Values<'_>) -> Option<AuthorizerSettings> {
-    let class = v.text("authorizer.class.name").filter(|class| !class.is_empty())?;
+    let Some(class) = v.text("authorizer.class.name").filter(|class| !class.is_empty()) else {
+        if !read_principals(v, "quorate.controller.principals").is_empty() {
+            let why = format!(
+                "it needs an authorizer. Without one, every client may act as a controller. Set \
+                 authorizer.class.name={STANDARD_AUTHORIZER}, or remove this setting"
+            );
+            v.wrong_named("quorate.controller.principals", &why);
+        }
+        return None;
+    };
     if class != STANDARD_AUTHORIZER {
         v.wrong_named(
             "authorizer.class.name",
@@ -126,7 +135,12 @@ pub(super) fn check_own_user(
     let jaas = outgoing.sasl.as_ref().and_then(|it| it.jaas.as_ref());
     let Some(user) = jaas.and_then(|it| it.option("username")) else { return };
     let user = user.reveal();
-    if !controllers.iter().any(|(kind, name)| kind == "User" && name == user) {
+    let by_token = jaas.and_then(|it| it.option("tokenauth"));
+    if by_token.is_some_and(|it| it.reveal().eq_ignore_ascii_case("true")) {
+        let why = "a login with a delegation token never counts as a controller's, because brokers can derive each token. Give \
+                   this controller a password, and remove tokenauth from sasl.jaas.config";
+        v.wrong_named("quorate.controller.principals", why);
+    } else if !controllers.iter().any(|(kind, name)| kind == "User" && name == user) {
         let why = format!(
             "expected User:{user} in the list: this controller logs in to the others as {user}, and they would refuse it"
         );

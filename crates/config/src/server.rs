@@ -547,5 +547,19 @@ fn unknown_names(properties: &Properties) -> Vec<String> {
         properties.iter().filter(|p| table::find(&p.key).is_none() && !table::is_ignored(&p.key));
     let hint =
         |key| table::meant(key).map(|it| format!("; did you mean {it}?")).unwrap_or_default();
-    unknown.map(|p| format!("{} ({}{})", p.key, p.source, hint(&p.key))).collect()
+    unknown.map(|p| format!("{} ({}{})", shown_name(&p.key), p.source, hint(&p.key))).collect()
+}
+
+/// If a backslash is missing in a value of several lines, such as a private key, the next line is read as a name.
+fn shown_name(name: &str) -> &str {
+    const WORD_MAX: usize = 32;
+    let is_word = |it: &str| {
+        it.len() <= WORD_MAX && it.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    };
+    let is_name = name.contains('.') && name.split('.').all(is_word);
+    if is_name || table::meant(name).is_some() {
+        name
+    } else {
+        "a line that may be part of a secret"
+    }
 }

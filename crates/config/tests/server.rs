@@ -225,6 +225,36 @@ fn settings_of_the_migration_may_have_any_value_without_it() {
 }
 
 #[test]
+fn list_of_controllers_needs_an_authorizer() {
+    let message = load_with("quorate.controller.principals=User:a").unwrap_err();
+    assert!(message.contains("Set authorizer.class.name="), "{message}");
+    // Kafka accepts super users without an authorizer.
+    assert!(load_with("super.users=User:a\nquorate.controller.principals=").is_ok());
+}
+
+#[test]
+fn listed_controllers_do_not_log_in_with_delegation_tokens() {
+    let lines = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                 quorate.controller.principals=User:id\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n\
+                 sasl.mechanism.controller.protocol=SCRAM-SHA-256\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
+                 sasl.jaas.config=M required username=\"id\" password=\"c\" tokenauth=\"true\";";
+    assert!(load_with(lines).unwrap_err().contains("remove tokenauth"));
+}
+
+#[test]
+fn stray_line_of_a_key_is_not_shown() {
+    let config = load_with("MIGHAgEAMBMGByqGSM49AgEGCCqG+M49AwEHBG0w\nq7Zw==\nlistners=x").unwrap();
+    assert_eq!(
+        config.unknown,
+        [
+            "a line that may be part of a secret (server.properties:7)",
+            "a line that may be part of a secret (server.properties:8)",
+            "listners (server.properties:9; did you mean listeners?)"
+        ]
+    );
+}
+
+#[test]
 fn only_unknown_settings_are_reported() {
     let config = load_with(
         "num.io.threads=8\nzookeeper.connect=x\nlistener.name.x.ssl.keystore.type=PEM\n\

@@ -236,15 +236,18 @@ impl Backlog {
         self.held.pop_front_if(is_free).map(|(_, request)| request)
     }
 
-    /// Forgets a request whose client has left, unless its job has begun. A late heartbeat would unfence a dead broker.
-    pub(crate) fn cancel(&mut self, token: RequestId) {
-        self.held.retain(|(_, it)| it.0 != token);
+    /// Removes a request whose client has left, unless its job has begun. A late heartbeat would unfence a dead broker.
+    pub(crate) fn cancel(&mut self, token: RequestId) -> Option<Waiting> {
+        if let Some(at) = self.held.iter().position(|(_, it)| it.0 == token) {
+            return self.held.remove(at).map(|(_, it)| Waiting::Request(it));
+        }
         let is_it = |it: &Waiting| matches!(it, Waiting::Request(request) if request.0 == token);
         for events in self.waiting.values_mut() {
             if let Some(at @ 1..) = events.iter().position(is_it) {
-                events.remove(at);
+                return events.remove(at);
             }
         }
+        None
     }
 
     pub(crate) fn into_waiting(self) -> impl Iterator<Item = Waiting> {

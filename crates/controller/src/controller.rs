@@ -233,6 +233,10 @@ impl Controller {
                 self.backlog.cancel(token);
                 self.timeline.cancel(token);
             }
+            Event::Withdrawn { token } => {
+                let waited = self.backlog.cancel(token);
+                self.refuse_waiting(step, waited, ErrorCode::RequestTimedOut);
+            }
             Event::Activated { epoch } => self.on_activated(step, epoch),
             Event::CaughtUp => self.acls_loaded = true,
             Event::Deactivated => self.on_deactivated(step),

@@ -114,7 +114,7 @@ pub(crate) fn decide(
         R::DeleteAcls(it) => acls::delete_acls(env, draft, it).into(),
         R::AlterClientQuotas(it) => quotas::alter_client_quotas(env, draft, context, it).into(),
         R::AlterUserScramCredentials(it) => {
-            scram::alter_user_scram_credentials(env, draft, it).into()
+            scram::alter_user_scram_credentials(env, draft, context, it).into()
         }
         R::CreateDelegationToken(it) => {
             tokens::create_delegation_token(env, draft, context, it).into()

@@ -23,6 +23,11 @@ pub enum Event {
         /// Id of the request.
         token: RequestId,
     },
+    /// The client has left, but the audit needs the response. The request is refused if it still waits for its turn.
+    Withdrawn {
+        /// The request.
+        token: RequestId,
+    },
     /// This node leads, the first record of its epoch is committed, and everything before is replayed. The controller
     /// is active from now on.
     Activated {

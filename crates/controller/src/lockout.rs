@@ -44,10 +44,20 @@ pub(crate) fn acls_lock_out(
     let authorizer = config.authorizer.as_ref()?;
     let mut users = BTreeSet::from_iter(logins(config, raft).map(|it| &it.user)).into_iter();
     let lost = users.find(|user| is_locked_out(authorizer, raft, user, before, after))?;
+    let warning = anonymous_warning(lost);
     Some(format!(
         "Controllers call each other as {lost}. This change may deny it. Then the quorum would stop, and nobody could take the \
-         change back. First add {lost} to super.users of all controllers."
+         change back. First add {lost} to super.users of all controllers{warning}."
     ))
+}
+
+/// The condition that must follow the advice to make this user a super user. It is empty for a user who has logged in.
+pub fn anonymous_warning(user: &Principal) -> &'static str {
+    if *user != Principal::anonymous() {
+        return "";
+    }
+    ", but only if everybody who can reach the listener may do everything: it has no authentication. If it should have one, \
+     correct listener.security.protocol.map or ssl.client.auth instead"
 }
 
 /// Whether the authorizer denies the controllers' user from every address. Returns the reason, and what to do.
@@ -70,7 +80,8 @@ pub fn controllers_are_denied(
         format!(
             "this controller calls the others as {user}, who is not in super.users, and no ACL that is known here allows it \
              ClusterAction on the cluster. Controllers with these settings deny each other, so the quorum stops when all of them \
-             have been restarted. Add {user} to super.users before you restart another one"
+             have been restarted. Add {user} to super.users before you restart another one{}",
+            anonymous_warning(user)
         )
     })
 }

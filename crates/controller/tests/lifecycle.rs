@@ -658,6 +658,8 @@ fn only_named_principals_may_act_as_controllers() {
         }),
         ..by("controller")
     };
+    let mut by_token = by("controller");
+    by_token.principal.token_authenticated = true;
     let fetch = |replica_id| {
         let replica_state = ReplicaState { replica_id, ..Default::default() };
         ControllerRequest::Fetch(FetchRequest { replica_state, ..Default::default() })
@@ -669,15 +671,16 @@ fn only_named_principals_may_act_as_controllers() {
         fetch(3),
     ] {
         assert_eq!(world.controller.deny(&by("controller"), &request, |_| true), None);
-        for impostor in [&by("broker"), &wrapped] {
+        for impostor in [&by("broker"), &wrapped, &by_token] {
             let denied = world.controller.deny(impostor, &request, |_| true).expect("denied");
             let code = ErrorCode::ClusterAuthorizationFailed.code();
             assert_eq!(denied.error_codes(), [code], "{request:?}");
         }
     }
     for request in [fetch(7), ControllerRequest::BrokerHeartbeat(Default::default())] {
-        assert_eq!(world.controller.deny(&by("broker"), &request, |_| true), None);
+        assert_eq!(world.controller.deny(&by("broker"), &request, |_| false), None);
     }
+    assert!(world.controller.deny(&by("broker"), &fetch(7), |_| true).is_some(), "any voter");
     // A broker may get the id of a removed controller, but not that of a voter or of a controller that joins.
     let may_fetch = |world: &World, is_voter| {
         world.controller.deny(&by("broker"), &fetch(3), |_| is_voter).is_none()

@@ -110,7 +110,7 @@ fn credential_of_controllers_is_neither_removed_nor_changed() {
             }];
         }
         let decided =
-            desk.decide(|env, draft, _| alter_user_scram_credentials(env, draft, &request));
+            desk.decide(|env, draft, by| alter_user_scram_credentials(env, draft, by, &request));
         name(decided.0.results[0].error_code)
     };
     for mechanism in [1, 2] {
@@ -119,6 +119,33 @@ fn credential_of_controllers_is_neither_removed_nor_changed() {
     assert_eq!(alter(false, "controller", 2), "UNACCEPTABLE_CREDENTIAL");
     assert_eq!(alter(true, "controller", 2), "UNACCEPTABLE_CREDENTIAL");
     assert_eq!(alter(true, "controller", 1), "NONE", "they log in with the other mechanism");
+}
+
+/// The controllers log in with certificates, and a listener also offers SCRAM.
+#[test]
+fn only_controllers_set_a_password_for_their_users() {
+    let mut desk = desk(None);
+    let mut set = |is_listed: bool, sender: &str, user: &str| {
+        let listed = Vec::from_iter(is_listed.then(|| Principal::user("controller")));
+        desk.config.authorizer.as_mut().expect("guarded").controllers = listed;
+        desk.context.principal = Principal::user(sender);
+        let upsertions = vec![ScramCredentialUpsertion {
+            name: user.into(),
+            mechanism: 1,
+            iterations: 4096,
+            salt: "salt".into(),
+            salted_password: "password".into(),
+            ..Default::default()
+        }];
+        let request = AlterUserScramCredentialsRequest { upsertions, ..Default::default() };
+        let decided =
+            desk.decide(|env, draft, by| alter_user_scram_credentials(env, draft, by, &request));
+        name(decided.0.results[0].error_code)
+    };
+    assert_eq!(set(true, "admin", "controller"), "UNACCEPTABLE_CREDENTIAL");
+    assert_eq!(set(true, "admin", "alice"), "NONE");
+    assert_eq!(set(true, "controller", "controller"), "NONE");
+    assert_eq!(set(false, "admin", "controller"), "NONE");
 }
 
 /// The address of a controller with a host name is not in the metadata.

@@ -40,7 +40,7 @@ fn alter(
 ) -> (Vec<Outcome>, Vec<MetadataRecord>) {
     let request = AlterUserScramCredentialsRequest { deletions, upsertions, ..Default::default() };
     let (response, records) =
-        desk.decide(|env, draft, _| alter_user_scram_credentials(env, draft, &request));
+        desk.decide(|env, draft, by| alter_user_scram_credentials(env, draft, by, &request));
     let outcomes = response
         .results
         .into_iter()

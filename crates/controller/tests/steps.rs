@@ -237,6 +237,18 @@ fn heartbeat_of_closed_connection_unfences_nobody() {
 }
 
 #[test]
+fn withdrawn_heartbeat_is_decided_only_if_its_work_has_begun() {
+    let mut world = large::world(&image(), STEP);
+    let tokens = [world.send(want_fence(&world, 1)), world.send(heartbeat(&world, 1).into())];
+    for token in tokens {
+        world.step(Event::Withdrawn { token });
+    }
+    world.settle();
+    assert!(is_fenced(&world, 1));
+    assert!(tokens.iter().all(|it| world.answers.contains_key(it)));
+}
+
+#[test]
 fn others_get_responses_between_steps() {
     let mut world = large::world(&image(), STEP);
     let fencing = world.send(want_fence(&world, 1));

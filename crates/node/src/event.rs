@@ -28,6 +28,8 @@ pub enum Event {
     },
     /// The connection of this request has closed: a parked fetch is forgotten, and no response is needed.
     Cancelled { token: RequestId },
+    /// The client has left, but the audit needs the response. The request is refused if it still waits for its turn.
+    Withdrawn { token: RequestId },
     /// The outcome of an [`crate::Action::Send`].
     PeerAnswered {
         /// The id given with the send.

@@ -130,6 +130,9 @@ impl Node {
             Event::Request { token, context, request } => {
                 self.on_request(now, token, context, request)
             }
+            Event::Withdrawn { token } => {
+                self.step_controller(now, ControllerEvent::Withdrawn { token })
+            }
             Event::Cancelled { token } => {
                 self.forget_forwarded_change(token);
                 self.step_controller(now, ControllerEvent::Cancelled { token });

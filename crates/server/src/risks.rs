@@ -264,15 +264,23 @@ fn hanging_snapshot(writes: &DiskJobs, now: Time) -> Option<String> {
 }
 
 fn shared_settings(config: &ServerConfig) -> BTreeMap<String, String> {
-    let authorizer = config.authorizer.as_ref().map_or("none".to_owned(), |it| {
+    let listed = |users: &[(String, String)]| {
         let users: BTreeSet<String> =
-            it.super_users.iter().map(|(kind, name)| format!("{kind}:{name}")).collect();
-        let (users, everyone) =
-            (Vec::from_iter(users).join(";"), it.allow_everyone_if_no_acl_found);
+            users.iter().map(|(kind, name)| format!("{kind}:{name}")).collect();
+        Vec::from_iter(users).join(";")
+    };
+    let authorizer = config.authorizer.as_ref().map_or("none".to_owned(), |it| {
+        let (users, everyone) = (listed(&it.super_users), it.allow_everyone_if_no_acl_found);
         format!("super.users={users}, allow.everyone.if.no.acl.found={everyone}")
     });
+    let controllers = config.authorizer.as_ref().map(|it| listed(&it.controllers));
+    let controllers = controllers.filter(|it| !it.is_empty());
+    // Not even a hash of the key is shown, because it would let a user test guesses.
+    let token_key = config.controller.delegation_tokens.secret_key.as_ref().map(|_| "set");
     let all = [
         ("authorizer", authorizer),
+        ("quorate.controller.principals", controllers.unwrap_or_else(|| "not set".to_owned())),
+        ("delegation.token.secret.key", token_key.unwrap_or("not set").to_owned()),
         ("rules for topics", config.controller.topic_policy.to_string()),
     ];
     all.into_iter().map(|(subject, it)| (subject.to_owned(), it)).collect()
@@ -433,5 +441,32 @@ mod tests {
             missing_broker(NodeId(id), &image, Duration::from_secs(seconds)).is_some()
         };
         assert_eq!([missing(7, 600), missing(8, 10), missing(8, 600)], [false, false, true]);
+    }
+
+    fn with_authorizer(lines: &str) -> Risks {
+        let file = format!(
+            "process.roles=controller\nnode.id=1\nlisteners=C://a:1\ncontroller.listener.names=C\ncontroller.quorum.voters=1@a:1\n\
+             log.dirs=/d\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n{lines}"
+        );
+        let properties = quorate_config::Properties::parse(file.as_bytes(), "file").unwrap();
+        Risks::of(&ServerConfig::from_properties(&properties).unwrap(), Arc::default())
+    }
+
+    #[test]
+    fn list_of_controllers_is_compared() {
+        let shared =
+            |name: &str, value: &str| with_authorizer(&format!("{name}={value}")).shared_settings;
+        let list = |value| shared("quorate.controller.principals", value);
+        assert_ne!(list("User:a;User:b"), list(""));
+        assert_eq!(list("User:a;User:b"), list("User:b;User:a"));
+        let key = |value| shared("delegation.token.secret.key", value);
+        assert_ne!(key("one"), list(""));
+        assert_eq!(key("one"), key("another"), "nothing about the key is shown");
+    }
+
+    #[test]
+    fn advice_for_anonymous_controllers_begins_with_authentication() {
+        let (_, why) = with_authorizer("").denied(&Image::empty()).expect("it is denied");
+        assert!(why.contains("listener.security.protocol.map"), "{why}");
     }
 }

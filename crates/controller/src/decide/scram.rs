@@ -1,8 +1,9 @@
 //! AlterUserScramCredentials and DescribeUserScramCredentials (KIP-554).
 
 use crate::decide::refusal::{ApiError, code_and_text};
+use crate::impostor::takes_controllers_name;
 use crate::lockout::credential_locks_out;
-use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP};
+use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, RequestContext};
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
 use quorate_metadata::{Image, ScramCredential, ScramMechanism};
@@ -33,6 +34,7 @@ const MAX_ITERATIONS: i32 = 16384;
 pub fn alter_user_scram_credentials(
     env: &mut Env<'_>,
     draft: &mut Draft,
+    context: &RequestContext,
     request: &AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let mut deletions: BTreeMap<&KStr, &ScramCredentialDeletion> = BTreeMap::new();
@@ -61,7 +63,7 @@ pub fn alter_user_scram_credentials(
             refused.insert(user, named_twice());
             continue;
         }
-        match check_upsertion(env, draft.image(), upsertion) {
+        match check_upsertion(env, draft.image(), context, upsertion) {
             Ok(()) => drop(upsertions.insert(user, upsertion)),
             Err(refusal) => drop(refused.insert(user, refusal)),
         }
@@ -149,6 +151,7 @@ fn check_own_credential(
 fn check_upsertion(
     env: &Env<'_>,
     image: &Image,
+    context: &RequestContext,
     upsertion: &ScramCredentialUpsertion,
 ) -> Result<(), ApiError> {
     check_user(image, &upsertion.name)?;
@@ -157,6 +160,9 @@ fn check_upsertion(
         check_own_credential(env, mechanism, &upsertion.name)?;
     }
     let unacceptable = |why: &str| Err(ApiError::new(ErrorCode::UnacceptableCredential, why));
+    if let Some(why) = takes_controllers_name(env.config, context, &upsertion.name) {
+        return unacceptable(&why);
+    }
     if upsertion.iterations < MIN_ITERATIONS {
         return unacceptable("Too few iterations");
     }

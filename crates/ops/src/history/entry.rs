@@ -274,6 +274,8 @@ fn request_text(value: &Value) -> String {
             "changesSuppressed" => {
                 let who = text("principal").unwrap_or("several principals");
                 let api = text("api").unwrap_or("several APIs");
+                let sender = value["forwardedBy"]["principal"].as_str();
+                let who = sender.map_or(who.to_owned(), |it| format!("the clients of {it}"));
                 let offsets = value
                     .get("offsets")
                     .map(|it| format!(", between offsets {} and {}", it["first"], it["last"]));

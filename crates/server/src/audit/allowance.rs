@@ -1,5 +1,5 @@
 //! Limits how many bytes of the audit files some lines may use, so that they cannot push out all other lines. There
-//! is a limit for refusals, which any client can cause, and one for the changes of a single user.
+//! is a limit for refusals, which any client can cause, and others for changes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,6 +13,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// One principal, or one address of unauthenticated clients, can use 1/N of the hourly bytes for refusals, where N is
 /// this number. The changes of one principal can use 1/N of the size of all files per day.
 const PART_OF_ONE: u64 = 4;
+/// The changes of all principals together have as much room as those of this many. A broker can create any number of users.
+const USERS_OF_CHANGES: u64 = 3;
 /// Names are compared up to this length.
 const NAME_CHARS_MAX: usize = 256;
 
@@ -36,29 +38,56 @@ impl Allowance {
 
     /// The allowance for changes, if the files have `total_bytes` together.
     pub fn of_changes(total_bytes: u64) -> Allowance {
-        Allowance::new(DAY, u64::MAX, (total_bytes / PART_OF_ONE).max(BYTES_MIN))
+        let one = (total_bytes / PART_OF_ONE).max(BYTES_MIN);
+        Allowance::new(DAY, USERS_OF_CHANGES * one, one)
+    }
+
+    /// The allowance for those who forward changes. Each has half of the room for changes, which one client cannot use up.
+    pub fn of_senders(total_bytes: u64) -> Allowance {
+        let all = Allowance::of_changes(total_bytes).all;
+        Allowance::new(DAY, all, all / 2)
     }
 
     fn new(period: Duration, all: u64, one: u64) -> Allowance {
         Allowance { period, all, one, started: None, taken: 0, by_cause: BTreeMap::new() }
     }
 
-    /// Reserves room for a line that `cause` caused. Returns false if the current period has no room left.
-    pub fn take(&mut self, cause: &str, bytes: usize, now: Instant) -> bool {
+    /// Whose room in the current period is too small for a line that `cause` caused.
+    pub fn shortage(&mut self, cause: &str, bytes: usize, now: Instant) -> Option<Shortage> {
         if self.started.is_none_or(|it| now.duration_since(it) >= self.period) {
             (self.started, self.taken) = (Some(now), 0);
             self.by_cause.clear();
         }
-        let bytes = bytes as u64;
-        let cause: String = cause.chars().take(NAME_CHARS_MAX).collect();
-        let own = self.by_cause.get(&cause).copied().unwrap_or(0) + bytes;
-        if self.taken + bytes > self.all || own > self.one {
+        let own = self.by_cause.get(compared(cause)).copied().unwrap_or(0);
+        if own + bytes as u64 > self.one {
+            return Some(Shortage::Own);
+        }
+        (self.taken + bytes as u64 > self.all).then_some(Shortage::All)
+    }
+
+    /// Reserves room for a line that `cause` caused. Returns false if the current period has no room left.
+    pub fn take(&mut self, cause: &str, bytes: usize, now: Instant) -> bool {
+        if self.shortage(cause, bytes, now).is_some() {
             return false;
         }
-        self.taken += bytes;
-        self.by_cause.insert(cause, own);
+        self.taken += bytes as u64;
+        *self.by_cause.entry(compared(cause).to_owned()).or_default() += bytes as u64;
         true
     }
+}
+
+/// The room that is used up.
+#[derive(Clone, Copy, Debug)]
+pub enum Shortage {
+    /// That of one cause.
+    Own,
+    /// That of all causes together.
+    All,
+}
+
+/// The part of a name that counts.
+pub fn compared(name: &str) -> &str {
+    name.char_indices().nth(NAME_CHARS_MAX).map_or(name, |(end, _)| &name[..end])
 }
 
 #[cfg(test)]

@@ -116,3 +116,39 @@ fn addresses_in_refused_envelopes_hide_no_other_denial() {
     desk.note_from(bob, look(), denied_look(1), None);
     assert!(desk.lines().iter().any(|it| it["principal"] == "User:bob"));
 }
+
+/// A broker chooses the users of the changes that it forwards. It can also create users, and log in as them.
+#[test]
+fn changes_under_many_names_push_no_others_out_of_the_files() {
+    let (principal, address) = (Principal::user("broker"), [10, 0, 0, 1].into());
+    let broker = EnvelopeSender { is_believed: true, principal, address, node_id: None };
+    let written = |first| Some(RecordRange { first, last: first, epoch: 5 });
+    let name = "x".repeat(5_000);
+    for envelope_sender in [Some(broker), None] {
+        let desk = desk();
+        let note = |context, offset| {
+            let created = created(&[(&name, ErrorCode::None)]);
+            desk.note_from(context, create_topics(&name), created, written(offset));
+        };
+        note(alice(), 40);
+        for n in 100..1_500 {
+            let principal = Principal::user(&format!("user-{n}"));
+            note(
+                RequestContext { principal, envelope_sender: envelope_sender.clone(), ..alice() },
+                n,
+            );
+        }
+        note(alice(), 2_000);
+        let lines = desk.lines();
+        let has = |offset: i64| lines.iter().any(|it| it["records"]["first"] == offset);
+        assert!(has(40), "the earlier change is there");
+        let text = desk.text();
+        let counts: Vec<&str> =
+            text.lines().filter(|it| it.contains("changesSuppressed")).collect();
+        assert!((1..200).contains(&counts.len()), "{} lines", counts.len());
+        if envelope_sender.is_some() {
+            assert!(has(2_000), "one broker leaves room for others");
+            assert!(counts.iter().any(|it| it.contains("User:broker")), "{counts:?}");
+        }
+    }
+}

@@ -23,6 +23,7 @@ mod writer;
 
 use crate::driver::queue::Reply;
 use crate::telemetry::AuditStats;
+use change_limiter::Author;
 use file::{AuditFiles, FileLimits};
 use line::Fields;
 use outcome::{DeniedRequest, Outcome};
@@ -80,6 +81,11 @@ pub struct PendingEntry {
 
 impl PendingEntry {
     /// Whether the audit needs the result of this request even if its client disconnects.
+    pub fn needs_result(&self) -> bool {
+        self.asked.is_some()
+    }
+
+    /// Whether this request is decided even if its client disconnects before its turn.
     pub fn is_change(&self) -> bool {
         self.class == RequestClass::Change
     }
@@ -159,7 +165,7 @@ impl Inner {
     fn line(&self, pending: PendingEntry, reply: Option<&Reply>, now_ms: i64) -> Option<Vec<u8>> {
         let Some(Reply { response, written, explanation, .. }) = reply else {
             let fields = self.fields(&pending, "unknown", now_ms);
-            let write = || self.change_line(&alike(&pending, false), fields, None, now_ms);
+            let write = || self.change_line(&pending, fields, None, now_ms);
             return (pending.class == RequestClass::Change).then(write).flatten();
         };
         let outcome = Outcome::of(response).explained_by(explanation.as_deref());
@@ -221,7 +227,7 @@ impl Inner {
                 let at = fields.iter().position(|(name, _)| *name == "parameters");
                 fields.insert(at.unwrap_or(fields.len()), ("accepted", outcome.accepted_json()));
             }
-            return self.change_line(&alike, fields, *written, now_ms);
+            return self.change_line(&pending, fields, *written, now_ms);
         }
         let line = line::write(fields, line::REFUSAL_BYTES_MAX);
         let has_room = self.counted(&self.queue.shared().limiter, |limiter| {
@@ -230,25 +236,25 @@ impl Inner {
         has_room.then_some(line)
     }
 
-    /// The line for a change. `None` if this principal has used up its room for the day.
+    /// The line for a change. `None` if the room for the day is used up.
     fn change_line(
         &self,
-        alike: &DenialKey,
+        pending: &PendingEntry,
         fields: Fields,
         written: Option<RecordRange>,
         now_ms: i64,
     ) -> Option<Vec<u8>> {
         let line = line::write(fields, line::CHANGE_BYTES_MAX);
-        let has_room = self.counted(&self.queue.shared().changes, |changes| {
-            changes.has_room(alike, line.len(), written, Instant::now())
+        let sender = pending.context.envelope_sender.is_some().then(|| alike(pending, true));
+        let author = Author { client: alike(pending, false), sender };
+        let shared = self.queue.shared();
+        let has_room = self.counted(&shared.changes, |changes| {
+            let Err(who) = changes.admit(&author, line.len(), written, Instant::now()) else {
+                return true;
+            };
+            shared.stats.last_counted_change.send_replace(Some((now_ms, who)));
+            false
         });
-        if !has_room {
-            self.queue
-                .shared()
-                .stats
-                .last_counted_change
-                .send_replace(Some((now_ms, alike.principal.clone())));
-        }
         has_room.then_some(line)
     }
 

@@ -79,7 +79,7 @@ impl Queue {
         let allowance = || Allowance::of_refusals(total);
         let shared = Arc::new(Shared {
             limiter: Mutex::new(RateLimiter::new(Limits::DENIALS, allowance())),
-            changes: Mutex::new(ChangeLimiter::new(Allowance::of_changes(total))),
+            changes: Mutex::new(ChangeLimiter::new(total)),
             strangers: Mutex::new(RateLimiter::new(failed_logins::LIMITS, allowance())),
             stats,
             lost: AtomicU64::new(0),

@@ -135,7 +135,7 @@ impl Lanes {
                 // The cancellation must not overtake its request. Otherwise the core would decide the request for a
                 // client that has left.
                 let is_done = match **event {
-                    Event::Cancelled { token } => {
+                    Event::Cancelled { token } | Event::Withdrawn { token } => {
                         self.quorum.cancel(token) || self.clients.cancel(token)
                     }
                     _ => false,

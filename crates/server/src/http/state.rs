@@ -165,7 +165,8 @@ impl HttpState {
             None => Ok(()),
             Some((user, _)) => Err(format!(
                 "its authorizer denies {user}, the principal that controllers use with each other. Add that user to super.users before you restart \
-                 another controller"
+                 another controller{}",
+                quorate_controller::anonymous_warning(&user)
             )),
         }
     }

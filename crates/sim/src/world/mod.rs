@@ -437,7 +437,7 @@ fn wall_ms(time: Time) -> i64 {
 fn describe(event: &Event) -> String {
     match event {
         Event::Request { token, request, .. } => format!("{} #{token}", request.api_key()),
-        Event::Cancelled { token } => format!("#{token} is cancelled"),
+        Event::Cancelled { token } | Event::Withdrawn { token } => format!("#{token} is cancelled"),
         Event::PeerAnswered { rpc, result } => {
             let rpc = rpc & !(1 << 63);
             match result {
