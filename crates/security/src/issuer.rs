@@ -96,7 +96,8 @@ fn agent(
 ) -> Result<ureq::Agent, String> {
     let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();
     let tls = tls.map_err(|error| error.to_string())?.unwrap_or_default();
-    let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT));
+    // Like Java, it ignores variables such as HTTPS_PROXY, which the library would use even for this machine.
+    let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT)).proxy(None);
     Ok(BlockingResolver::of_process().http_agent(
         config.tls_config(tls).build(),
         fallback,
@@ -140,4 +141,23 @@ fn pem(key: &rustls::pki_types::PrivateKeyDer<'_>) -> zeroize::Zeroizing<String>
     };
     let content = BASE64_STANDARD.encode(key.secret_der());
     format!("-----BEGIN {label}-----\n{content}\n-----END {label}-----\n").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proxy_variables_are_ignored() {
+        const PROXY: &str = "http://127.0.0.1:1";
+        if std::env::var("ALL_PROXY").is_ok_and(|it| it == PROXY) {
+            let agent = agent(&OauthSettings::default(), Fallback::None, 0).unwrap();
+            return assert!(agent.config().proxy().is_none());
+        }
+        // Other threads read the environment, so the test runs again in a process of its own.
+        let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+        let ran =
+            again.arg("proxy_variables_are_ignored").env("ALL_PROXY", PROXY).output().unwrap();
+        assert!(ran.status.success(), "{ran:?}");
+    }
 }

@@ -383,11 +383,16 @@ fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
         return Err("the token is empty".to_owned());
     }
     // Other nodes see only the token. A cache in front of the issuer repeats `expires_in` unchanged.
-    let lifetime = match jwt::expires(&text) {
+    let expires = jwt::expires(&text);
+    let lifetime = match expires {
         Some(ends) => ends.checked_sub(since_epoch()),
         None => stated,
     };
     let refresh = match place {
+        // The successor may arrive at the last moment, or late.
+        TokenUrl::File(_) if expires.is_some() => {
+            TOKEN_REFRESH.min(lifetime.unwrap_or_default() / 2)
+        }
         TokenUrl::File(_) => TOKEN_REFRESH,
         // Kafka's clients refresh at the same point (sasl.login.refresh.window.factor).
         TokenUrl::Http(_) => lifetime.map_or(TOKEN_REFRESH, |it| it / 10 * 8),
@@ -525,5 +530,19 @@ mod tests {
     fn messages_have_no_secrets_of_a_url() {
         assert_eq!(shown("https://me:pw@idp/a@b?key=secret"), "https://idp/a@b");
         assert_eq!(shown("file:/token"), "file:/token");
+    }
+
+    #[test]
+    fn token_file_is_read_more_often_near_the_end_of_its_token() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let pause = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            let place = TokenUrl::File(file.path().to_owned());
+            fetch_token(&place, &OauthSettings::default()).unwrap().1
+        };
+        let now = since_epoch().as_secs();
+        assert!(pause(&token(now + 6)) <= Duration::from_secs(3));
+        assert_eq!(pause(&token(now - 1)), Duration::ZERO);
+        assert_eq!([pause(&token(now + 3600)), pause("opaque")], [TOKEN_REFRESH; 2]);
     }
 }

@@ -1,7 +1,7 @@
 //! Secures outgoing connections: from a controller to other controllers, or from a tool to a quorum.
 
 use crate::kerberos::{Credential, TicketSource};
-use crate::sasl::{Login, Mechanism};
+use crate::sasl::{Credentials, Login, Mechanism};
 use crate::settings::MechanismSettings;
 use crate::tls;
 use crate::{ReloadingTlsConfig, Secret, TokenSource};
@@ -20,6 +20,8 @@ pub struct ClientSecurity {
     sasl: Option<MechanismSettings>,
     token: Option<TokenSource>,
     tickets: Option<TicketSource>,
+    /// The credentials in this node's metadata, if it is a controller that calls the others.
+    known: Option<Arc<dyn Credentials + Send + Sync>>,
 }
 
 impl ClientSecurity {
@@ -35,7 +37,12 @@ impl ClientSecurity {
         };
         let kerberos = settings.sasl.as_ref().and_then(|it| it.kerberos.as_ref());
         let tickets = kerberos.map(TicketSource::open).transpose()?;
-        Ok(ClientSecurity { tls, sasl: settings.sasl.clone(), token, tickets })
+        Ok(ClientSecurity { tls, sasl: settings.sasl.clone(), token, tickets, known: None })
+    }
+
+    /// For a controller that calls the others. It repeats a failed login without end, so each one must be cheap.
+    pub fn between_controllers(self, known: Arc<dyn Credentials + Send + Sync>) -> ClientSecurity {
+        ClientSecurity { known: Some(known), ..self }
     }
 
     /// Neither encryption nor authentication.
@@ -116,7 +123,11 @@ impl ClientSecurity {
         let ticket = self.tickets.as_ref().map(ticket).transpose()?;
         let mut random = [0; 24];
         SystemRandom::new().fill(&mut random).map_err(|_| "the system provides no random bytes")?;
-        Login::begin(sasl, token, ticket.as_deref(), &random).map(Some)
+        let (mut login, first) = Login::begin(sasl, token, ticket.as_deref(), &random)?;
+        if let Some(known) = &self.known {
+            login.expect_controller(sasl, known.as_ref());
+        }
+        Ok(Some((login, first)))
     }
 }
 

@@ -258,10 +258,11 @@ fn is_trusted_itself(
         })
 }
 
-/// If a certificate has no alternative names, its common name is compared, as in Java.
+/// If a certificate has no alternative names, its common name is compared with a host name, but never with an address, as in Java.
 fn has_common_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(leaf) else { return false };
-    if !matches!(certificate.subject_alternative_name(), Ok(None)) {
+    let is_address = matches!(name, ServerName::IpAddress(_));
+    if is_address || !matches!(certificate.subject_alternative_name(), Ok(None)) {
         return false;
     }
     let wanted = name.to_str().to_ascii_lowercase();
@@ -412,4 +413,21 @@ impl ClientCertVerifier for Clients {
     }
 
     signatures_as_by_inner!();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn common_name_does_not_stand_for_an_address() {
+        let matches = |common: &str, name: &'static str| {
+            let mut params = rcgen::CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::CommonName, common);
+            let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+            has_common_name(certificate.der(), &ServerName::try_from(name).unwrap())
+        };
+        assert!(matches("*.example.org", "c1.example.org"));
+        assert!(!matches("*.0.0.1", "127.0.0.1") && !matches("127.0.0.1", "127.0.0.1"));
+    }
 }

@@ -125,13 +125,26 @@ impl Write for Lines {
     }
 }
 
+/// Indents all lines but the first. A message may contain a name that a client chose, which must not begin an entry of its own.
+fn one_entry(message: &[u8]) -> String {
+    let text = String::from_utf8_lossy(message).replace('\r', "\\r");
+    let mut entry = String::with_capacity(text.len());
+    for line in text.split_inclusive('\n') {
+        if !entry.is_empty() && !line.starts_with([' ', '\n']) {
+            entry.push_str("  ");
+        }
+        entry.push_str(line);
+    }
+    entry
+}
+
 fn write_all(mut to: impl Write, waiting: &Receiver<Message>, counts: &Counts) {
     for message in waiting {
         match message {
             Message::Line(line) => {
                 counts.waiting.fetch_sub(1, Relaxed);
                 // If standard error is closed, there is no place to report that.
-                let _ = to.write_all(&line);
+                let _ = to.write_all(one_entry(&line).as_bytes());
             }
             Message::Flush(done) => {
                 let _ = to.flush();
@@ -187,6 +200,16 @@ mod tests {
         let all: String = written.try_iter().collect();
         assert!(all.starts_with("0\n"), "{all}");
         assert!(all.contains("lines of this log were dropped"), "{all}");
+    }
+
+    #[test]
+    fn no_name_begins_an_entry() {
+        let ((go, go_on), (text, written)) = (channel(), channel());
+        drop(go);
+        let mut lines = Lines::write_to(Pipe { go_on, text }, 8).expect("a thread");
+        lines.write_all(b"WARN of a\nERROR b\rc\n\n    command\n").expect("taken");
+        let entry = written.recv_timeout(Duration::from_secs(20)).expect("written");
+        assert_eq!(entry, "WARN of a\n  ERROR b\\rc\n\n    command\n");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 // Shared code.
 mod support;
 
+mod audit;
 mod certificates;
 mod crowds;
 mod deploy;

@@ -23,7 +23,9 @@ impl Credentials for Users {
 
     fn token(&self, id: &str) -> Option<TokenSecret> {
         let owner = ("User".to_owned(), "alice".to_owned());
-        (id == "token-1").then(|| TokenSecret::new(b"hmac", owner, i64::MAX))
+        let (_, ends) =
+            [("token-1", i64::MAX), ("expired", 1)].into_iter().find(|it| it.0 == id)?;
+        Some(TokenSecret::new(b"hmac", owner, ends))
     }
 }
 
@@ -116,6 +118,11 @@ fn a_delegation_token_lets_in_whom_it_was_made_for() {
     let context = TestEdge::start_guarded(limits(), listener);
     let wrong = security("SASL_PLAINTEXT", &by_token("aG1hYg==")).unwrap();
     assert_eq!(vote(&context, "localhost", &wrong).unwrap_err(), RpcFailure::Authentication);
+    let expired = security("SASL_PLAINTEXT", &by_token("aG1hYw==").replace("token-1", "expired"));
+    assert_eq!(
+        vote(&context, "localhost", &expired.unwrap()).unwrap_err(),
+        RpcFailure::Authentication
+    );
     // The token's HMAC is "hmac". The client gets the principal of the token's owner.
     let right = security("SASL_PLAINTEXT", &by_token("aG1hYw==")).unwrap();
     vote(&context, "localhost", &right).unwrap();
@@ -192,6 +199,74 @@ fn a_refused_password_is_told_and_ends_the_connection() {
     assert_eq!(error, ErrorCode::SaslAuthenticationFailed.code());
     assert_eq!(message.unwrap(), "Authentication failed: Invalid username or password");
     assert!(client.is_closed_by_server());
+}
+
+#[test]
+fn wrong_password_counts_if_the_client_does_not_wait() {
+    let lines = format!("{}connection.failed.authentication.delay.ms=1000\n", plain("pw"));
+    let context = TestEdge::start_guarded(limits(), security("SASL_PLAINTEXT", &lines).unwrap());
+    let stream = std::net::TcpStream::connect(context.address).unwrap();
+    let mut client = Client::over(stream.try_clone().unwrap());
+    let request = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+    client.send(&request.into(), 1, 7);
+    let guess =
+        SaslAuthenticateRequest { auth_bytes: b"\0node\0no"[..].into(), ..Default::default() };
+    client.send(&guess.into(), 2, 8);
+    // A socket that is closed with unread bytes resets the connection.
+    stream.peek(&mut [0]).unwrap();
+    drop((client, stream));
+    context.wait_until("the failure counts", || context.ended("authentication") == 1);
+}
+
+/// OAUTHBEARER with a key that has signed no token.
+fn with_bearer_tokens(folder: &std::path::Path) -> Security {
+    let (keys, modulus) = (folder.join("keys"), "_".repeat(341));
+    let set = format!(r#"{{"keys":[{{"kty":"RSA","kid":"a","n":"{modulus}w","e":"AQAB"}}]}}"#);
+    std::fs::write(&keys, set).unwrap();
+    let lines = format!(
+        "{}sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\nsasl.oauthbearer.expected.audience=kafka\n\
+         sasl.oauthbearer.jwks.endpoint.url=file://{}\n",
+        plain("pw"),
+        keys.display()
+    );
+    security("SASL_PLAINTEXT", &lines).unwrap()
+}
+
+#[test]
+fn rejected_bearer_token_counts_if_its_connection_must_make_room() {
+    let (folder, mut few) = (tempfile::tempdir().unwrap(), limits());
+    few.max_connections_per_ip = 1;
+    let context = TestEdge::start_guarded(few, with_bearer_tokens(folder.path()));
+    let mut silent = context.client();
+    handshake(&mut silent, "OAUTHBEARER", 1);
+    token(&mut silent, b"n,,\x01auth=Bearer a.b.c\x01\x01");
+    context.wait_until("a new connection takes its place", || {
+        drop(context.client());
+        context.ended("authentication") == 1
+    });
+}
+
+#[test]
+fn rejected_bearer_token_counts_if_the_client_does_not_acknowledge_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let context = TestEdge::start_guarded(limits(), with_bearer_tokens(folder.path()));
+    let mut attempts = 0;
+    for tries_again in [false, true] {
+        context.wait_until("the keys are read", || {
+            attempts += 1;
+            let mut client = context.client();
+            handshake(&mut client, "OAUTHBEARER", 1);
+            let is_challenged = token(&mut client, b"n,,\x01auth=Bearer a.b.c\x01\x01").0 == 0;
+            if is_challenged && tries_again {
+                let again =
+                    SaslHandshakeRequest { mechanism: "OAUTHBEARER".into(), ..Default::default() };
+                client.send(&again.into(), 1, 9);
+                assert!(client.is_closed_by_server());
+            }
+            is_challenged
+        });
+        context.wait_until("each failure counts", || context.ended("authentication") == attempts);
+    }
 }
 
 #[test]
@@ -301,4 +376,37 @@ fn what_could_let_anybody_in_stops_the_start() {
                  sasl.oauthbearer.jwks.endpoint.url=file:///absent\n";
     let error = security("SASL_PLAINTEXT", lines).err().expect("refused");
     assert!(error.contains("/absent"), "{error}");
+}
+
+/// Whoever listens at the address of a stopped voter chooses the number.
+#[test]
+fn controller_computes_no_more_iterations_than_its_credential_needs() {
+    struct FromZooKeeper;
+
+    impl Credentials for FromZooKeeper {
+        fn scram(&self, _: Hash, _: &str) -> Option<ScramSecret> {
+            let (salt, stored_key, server_key) = Default::default();
+            Some(ScramSecret { salt, stored_key, server_key, iterations: 20_000 })
+        }
+
+        fn token(&self, _: &str) -> Option<TokenSecret> {
+            None
+        }
+    }
+
+    let file = format!(
+        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://a:1\ncontroller.listener.names=CONTROLLER\nlog.dirs=/d\n\
+         controller.quorum.voters=1@a:1\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n{}",
+        scram(256, "password")
+    );
+    let computes = |node: &Security, iterations: u32| {
+        let (mut login, first) = node.outgoing.begin_login_now("a").unwrap().unwrap();
+        let first = String::from_utf8(first).unwrap();
+        let (_, nonce) = first.rsplit_once(",r=").unwrap();
+        login.answer(format!("r={nonce}x,s=AAAA,i={iterations}").as_bytes()).is_ok()
+    };
+    let usual = crate::support::security(&file, crate::support::NoUsers).unwrap();
+    assert!(computes(&usual, 16_384) && !computes(&usual, 16_385));
+    let migrated = crate::support::security(&file, FromZooKeeper).unwrap();
+    assert!(computes(&migrated, 20_000) && !computes(&migrated, 20_001));
 }

@@ -1,4 +1,6 @@
-use super::{AuthenticationFailed, Hash, Mechanism, OauthClient, PlainClient, ScramClient};
+use super::{
+    AuthenticationFailed, Credentials, Hash, Mechanism, OauthClient, PlainClient, ScramClient,
+};
 use crate::Secret;
 use crate::kerberos::{Credential, GssapiClient};
 use crate::settings::MechanismSettings;
@@ -68,6 +70,18 @@ impl Login {
 
     fn new(state: State) -> Login {
         Login { state, token: None }
+    }
+
+    /// Limits the work that the server can request to what a controller with the `known` credentials needs.
+    pub(crate) fn expect_controller(
+        &mut self,
+        settings: &MechanismSettings,
+        known: &dyn Credentials,
+    ) {
+        if let State::Challenged(client) = &mut self.state {
+            let user = settings.jaas.as_ref().and_then(|jaas| jaas.option("username"));
+            client.expect_controller(user.map_or("", |it| it.reveal()), known);
+        }
     }
 
     pub(crate) fn token(&self) -> Option<&Secret> {

@@ -20,6 +20,11 @@ impl OauthServer {
         self.key_is_unknown
     }
 
+    /// Why the token was rejected, until the client has acknowledged that.
+    pub fn refusal(&self) -> Option<&AuthenticationFailed> {
+        self.refused.as_ref()
+    }
+
     /// Handles the client's next message. `now_ms` is the time since the Unix epoch.
     pub fn step(
         &mut self,

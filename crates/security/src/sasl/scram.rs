@@ -16,6 +16,8 @@ use subtle::ConstantTimeEq;
 const MIN_ITERATIONS: u32 = 4096;
 /// The client rejects a higher number of iterations, because a hostile server could use it to keep the client busy.
 const MAX_ITERATIONS: u32 = 1 << 22;
+/// No controller creates a credential with more iterations. One from ZooKeeper can have more.
+const CREATED_ITERATIONS_MAX: u32 = 16_384;
 /// The channel-binding header for "neither supported nor used".
 const GS2: &str = "n,";
 /// The room for the nonce and the extensions in a client's first message.
@@ -115,6 +117,8 @@ enum ServerState {
 
 /// The state between the client's two messages.
 struct Challenge {
+    /// The user, or the id of the token.
+    user: String,
     secret: ScramSecret,
     identity: Identity,
     first_bare: String,
@@ -140,7 +144,7 @@ impl ScramServer {
         let text = std::str::from_utf8(token).map_err(|_| self.malformed("it is not UTF-8"))?;
         match state {
             ServerState::Start => self.first(text, known),
-            ServerState::Challenged(challenge) => self.last(text, *challenge),
+            ServerState::Challenged(challenge) => self.last(text, *challenge, known),
             ServerState::Over => Err(self.malformed("authentication has ended")),
         }
     }
@@ -202,7 +206,7 @@ impl ScramServer {
             (secret, identity)
         } else {
             let secret = known.scram(self.hash, &user).ok_or_else(denied)?;
-            (secret, Identity::user(user))
+            (secret, Identity::user(user.clone()))
         };
         if secret.iterations < MIN_ITERATIONS {
             return Err(denied());
@@ -211,13 +215,18 @@ impl ScramServer {
         let first = format!("r={nonce}{},s={salt},i={}", self.nonce, secret.iterations);
         let reply = first.clone().into_bytes();
         let first_bare = bare.to_owned();
-        let challenge = Challenge { secret, identity, first_bare, first, gs2 };
+        let challenge = Challenge { user, secret, identity, first_bare, first, gs2 };
         self.state = ServerState::Challenged(Box::new(challenge));
         Ok(SaslStep::Challenge(reply))
     }
 
-    fn last(&self, text: &str, challenge: Challenge) -> Result<SaslStep, AuthenticationFailed> {
-        let Challenge { secret, identity, first_bare, first, gs2 } = challenge;
+    fn last(
+        &self,
+        text: &str,
+        challenge: Challenge,
+        known: &dyn Credentials,
+    ) -> Result<SaslStep, AuthenticationFailed> {
+        let Challenge { user, secret, mut identity, first_bare, first, gs2 } = challenge;
         let nonce = first.split(',').next().and_then(|field| field.strip_prefix("r="));
         let (without_proof, proof) =
             text.rsplit_once(",p=").ok_or_else(|| self.malformed("no proof"))?;
@@ -241,6 +250,13 @@ impl ScramServer {
         if !bool::from(self.hash.hash(&client_key).ct_eq(&secret.stored_key)) {
             return Err(denied());
         }
+        // A client can keep its challenge for any time, and the credential may have been revoked since.
+        if identity.by_token {
+            identity.expires_at_ms = Some(known.token(&user).ok_or_else(denied)?.expires_at_ms);
+        } else if known.scram(self.hash, &user).is_none_or(|it| it.stored_key != secret.stored_key)
+        {
+            return Err(denied());
+        }
         let signature = self.hash.hmac(&secret.server_key, auth.as_bytes());
         let reply = format!("v={}", BASE64_STANDARD.encode(signature));
         Ok(SaslStep::Done(reply.into_bytes(), identity))
@@ -254,6 +270,7 @@ pub struct ScramClient {
     first_bare: String,
     nonce: String,
     server_signature: Option<Vec<u8>>,
+    iterations_max: u32,
 }
 
 impl ScramClient {
@@ -269,7 +286,20 @@ impl ScramClient {
         let nonce = BASE64_STANDARD.encode(random);
         let extension = if token { ",tokenauth=true" } else { "" };
         let first_bare = format!("n={},r={nonce}{extension}", saslname(user));
-        ScramClient { hash, password, first_bare, nonce, server_signature: None }
+        ScramClient {
+            hash,
+            password,
+            first_bare,
+            nonce,
+            server_signature: None,
+            iterations_max: MAX_ITERATIONS,
+        }
+    }
+
+    /// The server is a controller, which has the `known` credential of the user or a new one. So it needs no more iterations than those.
+    pub(super) fn expect_controller(&mut self, user: &str, known: &dyn Credentials) {
+        let stored = known.scram(self.hash, user).map_or(0, |it| it.iterations);
+        self.iterations_max = stored.clamp(CREATED_ITERATIONS_MAX, MAX_ITERATIONS);
     }
 
     /// The first message.
@@ -290,7 +320,7 @@ impl ScramClient {
         let salt = salt.ok_or_else(|| malformed("no salt"))?;
         let iterations: u32 = field("i=")
             .and_then(|number| number.parse().ok())
-            .filter(|number| (MIN_ITERATIONS..=MAX_ITERATIONS).contains(number))
+            .filter(|number| (MIN_ITERATIONS..=self.iterations_max).contains(number))
             .ok_or_else(|| malformed("too few or too many iterations"))?;
         let salted = self.hash.salted(self.password.reveal(), &salt, iterations);
         let client_key = self.hash.hmac(&salted, b"Client Key");
@@ -379,6 +409,35 @@ mod tests {
         assert_eq!((token.name.as_str(), token.by_token), ("alice", true));
         assert_eq!(token.expires_at_ms, Some(5));
         assert!(run(Hash::Sha256, "tid", "aGk=", false).is_err());
+    }
+
+    #[test]
+    fn credential_that_is_revoked_during_a_login_is_refused() {
+        struct Later(Option<&'static str>);
+        impl Credentials for Later {
+            fn scram(&self, hash: Hash, _: &str) -> Option<ScramSecret> {
+                Some(ScramSecret::of(hash, &Secret::new(self.0?), vec![7; 16]))
+            }
+
+            fn token(&self, _: &str) -> Option<TokenSecret> {
+                None
+            }
+        }
+        for (user, password, later, is_accepted) in [
+            ("a,l=i", "pw", Some("pw"), true),
+            ("a,l=i", "pw", Some("new"), false),
+            ("a,l=i", "pw", None, false),
+            ("tid", "aGk=", None, false),
+        ] {
+            let (hash, password) = (Hash::Sha256, Secret::new(password));
+            let mut client = ScramClient::new(hash, user, password, &[1; 16], user == "tid");
+            let mut server = ScramServer::new(hash, &[2; 16]);
+            let Ok(SaslStep::Challenge(first)) = server.step(&client.first(), &Known) else {
+                panic!()
+            };
+            let verdict = server.step(&client.prove(&first).unwrap(), &Later(later));
+            assert_eq!(verdict.is_ok(), is_accepted, "{user} {later:?}");
+        }
     }
 
     /// The example of RFC 7677, section 3.

@@ -1,6 +1,7 @@
 //! The server's side of authentication on one connection: which requests are allowed in each state, and who the
 //! client is (KIP-152, KIP-368).
 
+use super::logins::LOGIN_TIMEOUT;
 use super::security::{ListenerAuth, SaslAuth};
 use crate::driver::clock::wall_ms;
 use crate::random;
@@ -28,6 +29,7 @@ pub const SSL: &str = "SSL";
 pub struct Authentication {
     gate: Arc<ListenerAuth>,
     state: State,
+    failure: Option<AuthFailure>,
 }
 
 enum State {
@@ -50,6 +52,8 @@ struct Exchange {
     claimed: Option<String>,
     /// After a SaslHandshake of version 0, tokens have no request header.
     bare: bool,
+    /// When its first token arrived.
+    begun: Option<Time>,
     side: Side,
 }
 
@@ -61,7 +65,7 @@ enum Side {
 }
 
 /// A failed authentication.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct AuthFailure {
     /// The reason, for the log.
     pub why: String,
@@ -120,7 +124,7 @@ impl Authentication {
                 again: None,
             }
         };
-        Ok(Authentication { gate, state })
+        Ok(Authentication { gate, state, failure: None })
     }
 
     /// The client's principal; `None` before authentication.
@@ -159,8 +163,16 @@ impl Authentication {
         }
     }
 
+    /// The failed login of this connection. It counts however the connection ends: the client need not wait for the response.
+    pub fn take_failure(&mut self) -> Option<AuthFailure> {
+        self.failure.take()
+    }
+
     /// Whether this request is allowed now. The error says why not; the connection must then be closed.
     pub fn allows(&self, api: ApiKey, now: Time) -> Result<(), String> {
+        if self.failure.is_some() && api != ApiKey::SaslAuthenticate {
+            return Err(format!("{api} after a failed login"));
+        }
         if matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
             return Ok(());
         }
@@ -198,7 +210,7 @@ impl Authentication {
         };
         let mechanism = mechanism.expect("it was opened");
         let bare = version == 0;
-        let fresh = Some(Exchange { mechanism, claimed: None, bare, side });
+        let fresh = Some(Exchange { mechanism, claimed: None, bare, begun: None, side });
         match &mut self.state {
             State::Unknown { exchange } => *exchange = fresh,
             // KIP-368: a client must reauthenticate with the same mechanism, and with tokens that have headers.
@@ -212,6 +224,21 @@ impl Authentication {
 
     /// Handles a token. It never blocks, but may calculate for some milliseconds.
     pub fn authenticate(&mut self, request: &SaslAuthenticateRequest, now: Time) -> AuthStep {
+        let step = self.check_token(request, now);
+        self.failure = step.refused.clone().or_else(|| self.rejected_bearer());
+        step
+    }
+
+    /// OAUTHBEARER rejects a token with a challenge, and fails only after the client's next message.
+    fn rejected_bearer(&self) -> Option<AuthFailure> {
+        let (State::Unknown { exchange } | State::Known { again: exchange, .. }) = &self.state;
+        let Exchange { mechanism, claimed, side, .. } = exchange.as_ref()?;
+        let Side::Oauth { server, .. } = side else { return None };
+        let why = server.refusal()?.0.clone();
+        Some(AuthFailure { why, mechanism: Some(mechanism.name()), claimed: claimed.clone() })
+    }
+
+    fn check_token(&mut self, request: &SaslAuthenticateRequest, now: Time) -> AuthStep {
         let gate = self.gate.clone();
         let (exchange, is_known) = match &mut self.state {
             State::Unknown { exchange } => (exchange, false),
@@ -239,6 +266,11 @@ impl Authentication {
             *exchange = None;
             return AuthStep::denied(AuthenticationFailed(why), mechanism, None);
         }
+        // A mechanism may check the credential only at the first token. A first login has the deadline of its connection too.
+        if now > *running.begun.get_or_insert(now) + LOGIN_TIMEOUT {
+            let why = AuthenticationFailed("Authentication failed: it took too long".to_owned());
+            return AuthStep::denied(why, mechanism, running.claimed.clone());
+        }
         if running.claimed.is_none() {
             let claim = sasl.mechanism(mechanism).map_or("", |it| &it.oauth.subject_claim);
             running.claimed = claimed_name(mechanism, &request.auth_bytes, claim);
@@ -259,6 +291,11 @@ impl Authentication {
         };
         *exchange = None;
         let lifetime = lifetime(&identity, sasl, mechanism);
+        // The metadata keeps an expired token for a while. A client would read a lifetime of 0 as "no limit".
+        if identity.by_token && identity.expires_at_ms.is_some_and(|at| at <= wall_ms()) {
+            let why = "Authentication failed: the delegation token has expired".to_owned();
+            return AuthStep::denied(AuthenticationFailed(why), mechanism, claimed);
+        }
         let principal = Principal {
             kind: Str::from(identity.kind.as_str()),
             name: Str::from(identity.name.as_str()),
@@ -366,5 +403,56 @@ impl Side {
                 verdict
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::security::Security;
+    use quorate_security::Secret;
+    use quorate_security::sasl::{Credentials, ScramClient, ScramSecret, TokenSecret};
+
+    struct Anybody;
+
+    impl Credentials for Anybody {
+        fn scram(&self, hash: Hash, _: &str) -> Option<ScramSecret> {
+            Some(ScramSecret::of(hash, &Secret::new("pw"), vec![3; 16]))
+        }
+
+        fn token(&self, _: &str) -> Option<TokenSecret> {
+            None
+        }
+    }
+
+    #[test]
+    fn second_login_has_a_deadline() {
+        let file = "process.roles=controller\nnode.id=1\nlisteners=C://a:1\ncontroller.listener.names=C\nlog.dirs=/d\n\
+                    controller.quorum.voters=1@a:1\nlistener.security.protocol.map=C:SASL_PLAINTEXT\n\
+                    sasl.enabled.mechanisms=SCRAM-SHA-256\nsasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
+                    sasl.jaas.config=M required username=\"a\" password=\"pw\";";
+        let properties = quorate_config::Properties::parse(file.as_bytes(), "file").unwrap();
+        let config = quorate_config::ServerConfig::from_properties(&properties).unwrap();
+        let security = Security::load(&config.security, &(Arc::new(Anybody) as _)).unwrap();
+        let mut server = Authentication::begin(security.gate("C"), None).unwrap();
+        let mut log_in = |pause| {
+            let handshake =
+                SaslHandshakeRequest { mechanism: "SCRAM-SHA-256".into(), ..Default::default() };
+            server.handshake(&handshake, 1).unwrap();
+            let mut send = |token: Vec<u8>, now| {
+                server.authenticate(
+                    &SaslAuthenticateRequest { auth_bytes: token.into(), ..Default::default() },
+                    now,
+                )
+            };
+            let mut client =
+                ScramClient::new(Hash::Sha256, "a", Secret::new("pw"), &[1; 16], false);
+            let challenge = send(client.first(), Time::ZERO).response.auth_bytes;
+            send(client.prove(&challenge).unwrap(), Time::ZERO + pause).refused.is_none()
+        };
+        assert_eq!(
+            [LOGIN_TIMEOUT, LOGIN_TIMEOUT, LOGIN_TIMEOUT * 2].map(&mut log_in),
+            [true, true, false]
+        );
     }
 }

@@ -29,7 +29,7 @@ use quorate_base::NodeId;
 use quorate_controller::decide::api_versions::unsupported_api_versions;
 use quorate_controller::{Principal, RequestContext};
 use quorate_metadata::Str;
-use quorate_node::{Event, RequestId};
+use quorate_node::Event;
 use quorate_protocol::header::{RequestFrame, encode_response_chunks};
 use quorate_protocol::messages::{
     EnvelopeRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
@@ -67,22 +67,7 @@ pub async fn serve(
         Ok(Err(error)) => FrameError::Io(error).into(),
         Err(_) => CloseReason::NoRequest,
     };
-    let counts = &context.telemetry.connections;
-    counts.ended.increment(ended.reason());
-    if ended.is_parser_error() {
-        counts.parser_errors.increment(ended.reason());
-    }
-    if let Some(attempt) = ended.attempt(from) {
-        let now_ms = context.clock.now().wall_ms;
-        context.audit.log_failed_login(&attempt, &listener, &ended.to_string(), now_ms);
-    }
-    if ended.is_worth_a_line() {
-        context
-            .rate_limited_log
-            .warn(format_args!("closed a connection from {from} on {listener}: {ended}"));
-    } else {
-        tracing::debug!(%from, %listener, %ended, "connection ended");
-    }
+    ended.report(&context, from, &listener);
 }
 
 async fn handle_connection(
@@ -115,7 +100,8 @@ async fn handle_connection(
     };
     connection.count_for_principal();
     let ended = connection.run(login).await;
-    if let (Some(brokers), Some(company)) = (&connection.context.brokers, connection.watched_broker)
+    if let (Some(brokers), Some(company)) =
+        (&connection.context.brokers, connection.watched_broker.take())
         && ended.is_by_the_other_side()
     {
         brokers.on_disconnect(company);
@@ -152,6 +138,15 @@ struct Connection {
     place: Option<Place>,
 }
 
+impl Drop for Connection {
+    /// The task is aborted if a new connection needs its place.
+    fn drop(&mut self) {
+        if let Some(failure) = self.authentication.take_failure() {
+            CloseReason::Authentication(failure).report(&self.context, self.from, &self.listener);
+        }
+    }
+}
+
 impl Connection {
     async fn run(&mut self, mut login: Option<Login>) -> CloseReason {
         loop {
@@ -169,7 +164,8 @@ impl Connection {
                 },
             };
             if let Err(ended) = exchanged {
-                return ended;
+                let failure = self.authentication.take_failure();
+                return failure.map_or(ended, CloseReason::Authentication);
             }
         }
     }
@@ -458,7 +454,7 @@ impl Connection {
         }
         let reader = self.context.members.reader(&request, &context);
         let reply = match self.context.audit.begin(frame, &context, &request) {
-            Some(noted) if noted.is_change() => {
+            Some(noted) if noted.needs_result() => {
                 Box::pin(self.request_with_audit(noted, context, request, bytes)).await?
             }
             noted => {
@@ -479,7 +475,7 @@ impl Connection {
         Ok(response)
     }
 
-    /// Requests a change. The audit records its result even if the client disconnects first.
+    /// Sends a request that may change something. The audit records its result even if the client disconnects first.
     async fn request_with_audit(
         &mut self,
         noted: Box<PendingEntry>,
@@ -488,17 +484,21 @@ impl Connection {
         bytes: usize,
     ) -> Result<Reply, CloseReason> {
         let asked = self.context.core.request(context, request, bytes, self.memory()).await;
-        let (_token, answer) = asked.map_err(|_| CloseReason::Stopping)?;
+        let (token, answer) = asked.map_err(|_| CloseReason::Stopping)?;
         let context = self.context.clone();
+        let event = (!noted.is_change()).then_some(Event::Withdrawn { token });
+        let mut withdraw = TellOnDrop { context: &self.context, event };
         let noting = tokio::spawn(async move {
             let reply = answer.await.ok();
             context.audit.end(noted, reply.as_ref(), context.clock.now().wall_ms).await;
             reply
         });
-        tokio::select! {
-            reply = noting => reply.ok().flatten().ok_or(CloseReason::Stopping),
-            error = self.reader.watch_for_close(&mut self.stream) => Err(error.into()),
-        }
+        let reply = tokio::select! {
+            reply = noting => reply,
+            error = self.reader.watch_for_close(&mut self.stream) => return Err(error.into()),
+        };
+        withdraw.event = None;
+        reply.ok().flatten().ok_or(CloseReason::Stopping)
     }
 
     /// Responds to a read, or sends the request to the core thread, and cancels it if the client disconnects before the
@@ -522,27 +522,28 @@ impl Connection {
         }
         let asked = self.context.core.request(context, request, bytes, self.memory()).await;
         let (token, answer) = asked.map_err(|_| CloseReason::Stopping)?;
-        let mut cancel = CancelOnDrop { context: &self.context, token: Some(token) };
+        let mut cancel =
+            TellOnDrop { context: &self.context, event: Some(Event::Cancelled { token }) };
         let reply: Result<Reply, oneshot::error::RecvError> = tokio::select! {
             reply = answer => reply,
             error = self.reader.watch_for_close(&mut self.stream) => return Err(error.into()),
         };
-        cancel.token = None;
+        cancel.event = None;
         drop(cancel);
         reply.map_err(|_| CloseReason::Stopping)
     }
 }
 
-/// Cancels the request in the core thread, however the wait for the response ends (disconnect, panic, canceled task).
-struct CancelOnDrop<'a> {
+/// Tells the core thread that the client has left, however the wait for the response ends (disconnect, panic, canceled task).
+struct TellOnDrop<'a> {
     context: &'a ConnectionContext,
-    token: Option<RequestId>,
+    event: Option<Event>,
 }
 
-impl Drop for CancelOnDrop<'_> {
+impl Drop for TellOnDrop<'_> {
     fn drop(&mut self) {
-        if let Some(token) = self.token {
-            self.context.core.tell(Event::Cancelled { token });
+        if let Some(event) = self.event.take() {
+            self.context.core.tell(event);
         }
     }
 }

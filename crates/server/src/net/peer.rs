@@ -383,7 +383,8 @@ impl Shared {
         self.give_back(to, peer);
         if is_denied(&response) {
             let why = format!(
-                "the authorizer at {} denies its user. Add that to super.users there; the audit log there names it",
+                "the authorizer at {} denies its user. Add that to super.users there; the audit log there names it. \
+                 If it is User:ANONYMOUS, first check whether the listener should have authentication",
                 HostPort { host: &to.host, port: to.port }
             );
             // This is not recorded under the address, because the login of each new connection there succeeds.

@@ -30,7 +30,7 @@ impl RateLimitedLog {
             );
         }
         if allowed {
-            tracing::warn!("{line}");
+            tracing::warn!("{}", quorate_ops::names::printable(&line.to_string()));
         }
     }
 

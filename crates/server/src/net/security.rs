@@ -92,6 +92,7 @@ impl Security {
             listener: "for connections to other controllers".to_owned(),
             why,
         })?;
+        let outgoing = outgoing.between_controllers(credentials.clone());
         Ok(Security { gates, outgoing: Arc::new(outgoing), ..Security::none() })
     }
 

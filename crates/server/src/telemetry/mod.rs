@@ -208,7 +208,7 @@ impl EventKind {
     pub fn of(event: &Event) -> EventKind {
         match event {
             Event::Request { .. } => EventKind::Request,
-            Event::Cancelled { .. } => EventKind::Cancelled,
+            Event::Cancelled { .. } | Event::Withdrawn { .. } => EventKind::Cancelled,
             Event::PeerAnswered { .. }
             | Event::ResponseArriving { .. }
             | Event::PeerDown { .. }
@@ -443,6 +443,7 @@ impl AuditStats {
     /// Remembers a refusal for `quorate status`. It is not an incident, because unknown clients can cause it.
     pub fn note_refusal(&self, at_ms: i64, text: String) {
         const KEPT: usize = 4;
+        let text = quorate_ops::names::printable(&text);
         let mut all = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|(_, known)| *known != text);
         all.insert(0, (at_ms, text));

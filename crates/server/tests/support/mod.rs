@@ -17,6 +17,7 @@ use quorate_protocol::{
     AnyRequest, AnyResponse, ApiKey, ControllerRequest, ErrorCode, controller_listener_apis,
 };
 use quorate_security::sasl::{Credentials, Hash, ScramSecret, TokenSecret};
+use quorate_server::audit::{Audit, RecordRange};
 use quorate_server::driver::clock::Clock;
 use quorate_server::driver::queue::{CoreInbox, CoreQueue, DiskRead, Input, Reply, core_queue};
 use quorate_server::driver::source::LogSource;
@@ -123,6 +124,16 @@ impl TestEdge {
 
     /// Starts listening, with a security configuration for the listener CONTROLLER, in a quorum of these voters.
     pub fn start_with(limits: NetworkConfig, security: Security, voters: Addresses) -> TestEdge {
+        TestEdge::start_audited(limits, security, voters, Audit::default())
+    }
+
+    /// The same with an audit log.
+    pub fn start_audited(
+        limits: NetworkConfig,
+        security: Security,
+        voters: Addresses,
+        audit: Audit,
+    ) -> TestEdge {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -133,7 +144,8 @@ impl TestEdge {
         let answering = rote.clone();
         std::thread::spawn(move || answer_by_rote(&inbox, &answering));
         let source = Arc::new(RoteSource(rote.clone()));
-        let context = ConnectionContext::new(queue, source, Clock::start(), limits);
+        let context = ConnectionContext::new(queue, source, Clock::start(), limits)
+            .with_audit(Arc::new(audit));
         let context =
             Arc::new(context.with_security(Arc::new(security)).knowing(Members::fixed(voters)));
         let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -217,6 +229,14 @@ impl TestEdge {
                 written: None,
                 explanation: None,
             });
+        }
+    }
+
+    /// Responds to the parked requests, as if each had written a record.
+    pub fn commit_parked(&self, response: &AnyResponse) {
+        for reply in self.rote.parked.lock().unwrap().drain(..) {
+            let written = Some(RecordRange { first: 7, last: 7, epoch: 1 });
+            let _ = reply.send(Reply { written, ..Reply::of(response.clone()) });
         }
     }
 
@@ -332,7 +352,9 @@ fn answer(request: quorate_server::driver::queue::Request, rote: &Rote) {
             response.responses[0].partitions.push(Default::default());
             AnyResponse::Fetch(response)
         }
-        ControllerRequest::Fetch(_) => {
+        ControllerRequest::Fetch(_)
+        | ControllerRequest::BrokerHeartbeat(_)
+        | ControllerRequest::AlterPartition(_) => {
             rote.parked.lock().unwrap().push(request.reply);
             return;
         }
@@ -371,7 +393,10 @@ pub struct Client {
 
 impl Client {
     pub fn connect(address: SocketAddr) -> Client {
-        let stream = TcpStream::connect(address).expect("the port accepts");
+        Client::over(TcpStream::connect(address).expect("the port accepts"))
+    }
+
+    pub fn over(stream: TcpStream) -> Client {
         stream.set_read_timeout(Some(DEADLINE)).expect("a timeout");
         Client { stream }
     }

@@ -1,6 +1,7 @@
 //! Why connections close, for the log, metrics and the audit.
 
 use crate::audit::FailedLogin;
+use crate::net::ConnectionContext;
 use crate::net::authentication::{AuthFailure, SSL};
 use crate::net::frame::FrameError;
 use quorate_protocol::header::RequestError;
@@ -84,6 +85,26 @@ pub enum CloseReason {
 }
 
 impl CloseReason {
+    /// Counts it, and writes what the log and the audit need.
+    pub(super) fn report(&self, context: &ConnectionContext, from: SocketAddr, listener: &str) {
+        let counts = &context.telemetry.connections;
+        counts.ended.increment(self.reason());
+        if self.is_parser_error() {
+            counts.parser_errors.increment(self.reason());
+        }
+        if let Some(attempt) = self.attempt(from) {
+            let now_ms = context.clock.now().wall_ms;
+            context.audit.log_failed_login(&attempt, listener, &self.to_string(), now_ms);
+        }
+        if self.is_worth_a_line() {
+            context
+                .rate_limited_log
+                .warn(format_args!("closed a connection from {from} on {listener}: {self}"));
+        } else {
+            tracing::debug!(%from, %listener, ended = %self, "connection ended");
+        }
+    }
+
     /// The value of the `reason` label in metrics.
     pub(super) fn reason(&self) -> &'static str {
         match self {

@@ -1,0 +1,77 @@
+//! The audit log, with clients that leave before their response.
+
+use crate::support::{TestEdge, limits};
+use quorate_base::NodeId;
+use quorate_config::AuditConfig;
+use quorate_protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+};
+use quorate_protocol::{AnyRequest, AnyResponse, ApiKey};
+use quorate_server::audit::Audit;
+use quorate_server::audit::file::audit_files;
+use quorate_server::net::members::Addresses;
+use quorate_server::net::security::Security;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn start(dir: &Path) -> TestEdge {
+    let config = AuditConfig {
+        enabled: true,
+        dir: None,
+        file_bytes: 1 << 20,
+        file_age: Duration::from_secs(3600),
+        total_bytes: 1 << 22,
+        min_free_bytes: 0,
+        routine: true,
+    };
+    let audit = Audit::start(&config, NodeId(1), dir, true, Arc::default()).expect("a thread");
+    TestEdge::start_audited(limits(), Security::none(), Addresses::new(), audit)
+}
+
+#[test]
+fn change_of_a_broker_that_has_left_is_logged() {
+    let dir = tempfile::tempdir().unwrap();
+    let edge = start(dir.path());
+    let all: [(&str, AnyRequest, AnyResponse); 2] = [
+        (
+            "BrokerHeartbeat",
+            BrokerHeartbeatRequest::default().into(),
+            BrokerHeartbeatResponse::default().into(),
+        ),
+        (
+            "AlterPartition",
+            AlterPartitionRequest::default().into(),
+            AlterPartitionResponse::default().into(),
+        ),
+    ];
+    for ((api, request, response), version) in all.into_iter().zip([1, 3]) {
+        let mut client = edge.client();
+        client.send(&request, version, 1);
+        edge.wait_until("the request is decided", || edge.parked() == 1);
+        drop(client);
+        edge.wait_until("the connection is gone", || edge.open_connections() == 0);
+        edge.commit_parked(&response);
+        edge.wait_until("the change is logged", || {
+            let files = audit_files(dir.path()).unwrap();
+            files.iter().any(|it| std::fs::read_to_string(it).unwrap().contains(api))
+        });
+    }
+}
+
+/// A late heartbeat would unfence a dead broker.
+#[test]
+fn waiting_heartbeat_of_a_broker_that_has_left_is_not_decided() {
+    let dir = tempfile::tempdir().unwrap();
+    let edge = start(dir.path());
+    let (busy, mut other) = edge.hold_core();
+    let mut broker = edge.client();
+    broker.send(&BrokerHeartbeatRequest::default().into(), 1, 1);
+    edge.wait_until("the heartbeat waits", || edge.waiting_requests() == 2);
+    drop(broker);
+    edge.wait_until("the connection is gone", || edge.open_connections() == 1);
+    drop(busy);
+    other.receive(ApiKey::Vote, 2);
+    edge.wait_until("nothing waits", || edge.waiting_requests() == 0);
+    assert_eq!(edge.parked(), 0);
+}
