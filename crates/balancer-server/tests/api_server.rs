@@ -100,8 +100,11 @@ async fn costly_patterns_delay_no_other_read() {
         while !metrics.send("GET /metrics").await.expect("a response").text.contains(count) {}
     };
     timeout(Duration::from_secs(60), both_arrived).await.expect("the requests arrive");
-    let load = fixture.client.send("GET /kafkacruisecontrol/load?json=true").await;
-    assert_eq!(load.expect("a response").status, 200);
+    // A single read that has waited could overtake the response to the pattern.
+    for _ in 0..10 {
+        let load = fixture.client.send("GET /kafkacruisecontrol/load?json=true").await;
+        assert_eq!(load.expect("a response").status, 200);
+    }
     for stream in &waiting {
         assert!(stream.try_read(&mut [0]).is_err(), "the read waited for a pattern");
     }
