@@ -333,6 +333,18 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                  follow \"To go back\" in docs/guide/recover.md, and recover with all directories",
                 here.len()
             )),
+            Refusal::MajorityAvailable { .. } if !plan.unmarked_voters().is_empty() => {
+                for it in plan.unmarked_voters() {
+                    out.push(format!(
+                        "- a recovery has removed node {}, but has left no note in {}. So the removed voters can still elect a leader \
+                         of their own: keep them stopped. If that recovery was interrupted, and you still want it, repeat its command \
+                         with --ignore-majority. If it was complete and right, start its voters, and format this directory. \
+                         Otherwise see \"A recovery was a mistake\" in docs/guide/recover.md",
+                        it.key.id,
+                        it.directory.display()
+                    ));
+                }
+            }
             Refusal::MajorityAvailable { here, of } => {
                 out.push(format!(
                     "- these directories hold {} of {of} voters ({here:?}), which is a majority. Nothing is lost: \
@@ -347,15 +359,6 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                          all brokers before you start a controller. docs/guide/recover.md has the other steps"
                             .to_owned(),
                     );
-                }
-                for it in plan.unmarked_voters() {
-                    out.push(format!(
-                        "- a recovery has removed node {}, but has left no note in {}. So the removed voters can still elect a leader \
-                         of their own: keep them stopped. If that recovery was interrupted, and you still want it, repeat its command \
-                         with --ignore-majority. Otherwise see \"A recovery was a mistake\" in docs/guide/recover.md",
-                        it.key.id,
-                        it.directory.display()
-                    ));
                 }
                 for it in plan.candidates.iter().filter(|it| it.is_voter) {
                     if it.inspection.worst().is_some_and(|it| it.is_problem()) {

@@ -148,12 +148,12 @@ fn repeated_command_names_the_voters_that_are_not_marked() {
     let second = plan(&same).unwrap();
     assert!(matches!(second.refusals[..], [Refusal::MajorityAvailable { .. }]));
     assert!(second.is_freshly_recovered());
-    assert_eq!(Vec::from_iter(second.unmarked_voters().map(|it| it.key.id)), [ALL[1]]);
+    assert_eq!(Vec::from_iter(second.unmarked_voters().iter().map(|it| it.key.id)), [ALL[1]]);
 
     let advised = Request { ignore_majority: true, ..same.clone() };
     execute(&plan(&advised).unwrap(), None, "U", 2000).unwrap();
     assert!(look(&golden[1]).refused_recovery.is_some());
-    assert_eq!(plan(&same).unwrap().unmarked_voters().count(), 0);
+    assert_eq!(plan(&same).unwrap().unmarked_voters().len(), 0);
 }
 
 /// One bit raises the epoch of a batch before the snapshot. That is no interrupted installation.

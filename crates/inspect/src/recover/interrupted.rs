@@ -20,10 +20,11 @@ impl Plan {
 
     /// The directories of voters that an earlier recovery has removed, but not marked. It was interrupted, or they were not given.
     /// Nothing shows which, so the operator decides whether that recovery was right.
-    pub fn unmarked_voters(&self) -> impl Iterator<Item = &Candidate> {
-        self.candidates.iter().filter(|it| {
+    pub fn unmarked_voters(&self) -> Vec<&Candidate> {
+        let is_unmarked = |it: &&Candidate| {
             let has_log = it.inspection.log_end().offset > 0;
             it.is_former_voter && has_log && it.inspection.refused_recovery.is_none()
-        })
+        };
+        self.candidates.iter().filter(is_unmarked).collect()
     }
 }
