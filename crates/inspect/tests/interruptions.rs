@@ -176,7 +176,7 @@ fn snapshot_of_an_epoch_before_the_committed_one_replaces_nothing() {
     CommittedStore::new(Arc::new(FileDisk), &golden.root).save(committed).unwrap();
     let found = look(&golden);
     assert!(!found.is_clean() && found.log_end() == committed, "{}", found.to_text());
-    let error = start_first(&golden).err().expect("it refuses").to_string();
+    let error = start_first(&golden).expect_err("it refuses").to_string();
     assert!(error.contains("belongs to another log"), "{error}");
 }
 
