@@ -24,9 +24,6 @@ use std::sync::Arc;
 /// With this many records, a batch stays far below Kafka's limit of 8 MiB, for all kinds of records.
 const RECORDS_A_BATCH: usize = 1_000;
 
-/// What a recovery writes in the directory of a new voter.
-const WRITTEN: [&str; 3] = [METADATA_DIR, VOTE, COMMITTED];
-
 /// Why a recovery failed or was incomplete.
 #[derive(Debug, thiserror::Error)]
 pub enum ExecuteError {
@@ -169,9 +166,10 @@ fn change(
         mark_committed(&disk, &it.directory, plan.end, plan.epoch)?;
         // Now it has the new voters, and every record of the recovered quorum.
         let (state, version) = new_vote(plan, false);
-        votes_of(&disk, it).save(&state, version)?;
+        let votes = VoteStore::new(disk.clone(), &it.directory, &it.directory.join(METADATA_DIR));
+        votes.save(&state, version)?;
         remove_unfinished(&it.directory)?;
-        written.extend(WRITTEN.map(|name| it.directory.join(name)));
+        written.extend([METADATA_DIR, VOTE, COMMITTED].map(|name| it.directory.join(name)));
     }
     // Last: if the recovery is interrupted before its end, the old voters must still be able to elect a leader.
     for it in plan.removed() {
@@ -186,10 +184,6 @@ fn change(
         written.push(it.directory.join(COMMITTED));
     }
     Ok(())
-}
-
-fn votes_of(disk: &Arc<dyn Disk>, it: &Candidate) -> VoteStore {
-    VoteStore::new(disk.clone(), &it.directory, &it.directory.join(METADATA_DIR))
 }
 
 /// The new epoch without a vote.
