@@ -12,9 +12,10 @@
 use crate::handler::AsLeader;
 use crate::raft::Cx;
 use bytes::Bytes;
-use quorate_base::{Epoch, NodeId, Prng};
+use quorate_base::{Epoch, NodeId};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::own_tags::PASS;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// A random number that only a leader and one of its voters know.
@@ -44,12 +45,20 @@ pub(crate) struct ReceivedPass {
 /// The passes that a replica has issued as the leader, and the one that it has received as a voter.
 #[derive(Clone, Debug)]
 pub(crate) struct Passes {
-    prng: Prng,
+    secret: u64,
+    /// How many passes it has issued since its start.
+    count: u64,
     issued: BTreeMap<NodeId, IssuedPass>,
     received: Option<ReceivedPass>,
 }
 
 impl Pass {
+    /// The pass with this serial number. It is a hash, because one output of a `Prng` reveals all others.
+    fn derive(secret: u64, number: u64) -> Pass {
+        let hash = Sha256::digest([secret.to_be_bytes(), number.to_be_bytes()].concat());
+        Pass(std::array::from_fn(|index| hash[index]))
+    }
+
     /// Reads the pass from the tagged fields of a request.
     pub fn read(tags: &UnknownTags) -> Option<Pass> {
         let (_, bytes) = tags.iter().find(|(tag, _)| *tag == PASS)?;
@@ -74,8 +83,8 @@ fn has_pass(tags: &UnknownTags) -> bool {
 }
 
 impl Passes {
-    pub fn new(prng: Prng) -> Passes {
-        Passes { prng, issued: BTreeMap::new(), received: None }
+    pub fn new(secret: u64) -> Passes {
+        Passes { secret, count: 0, issued: BTreeMap::new(), received: None }
     }
 
     /// A new term begins: its voters get new passes.
@@ -85,11 +94,10 @@ impl Passes {
 
     /// The leader calls a voter: returns the tagged fields for the BeginQuorumEpoch request.
     pub fn issue(&mut self, voter: NodeId) -> UnknownTags {
-        let prng = &mut self.prng;
-        let issued = self.issued.entry(voter).or_insert_with(|| IssuedPass {
-            pass: Pass(prng.bytes_16()),
-            is_shown: None,
-            is_omitted: false,
+        let issued = self.issued.entry(voter).or_insert_with(|| {
+            self.count += 1;
+            let pass = Pass::derive(self.secret, self.count);
+            IssuedPass { pass, is_shown: None, is_omitted: false }
         });
         if issued.is_omitted { UnknownTags::default() } else { issued.pass.as_tag() }
     }

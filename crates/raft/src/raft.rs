@@ -189,7 +189,7 @@ impl Raft {
             reported_voters: BTreeMap::new(),
             proven: BTreeMap::new(),
             without_directory: BTreeSet::new(),
-            passes: crate::pass::Passes::new(Prng::new(config.secret_seed)),
+            passes: crate::pass::Passes::new(config.secret_seed),
             static_lists,
             recovery: None,
             recovery_due: None,

@@ -245,3 +245,25 @@ fn resignation_with_pass_counts_at_once() {
     assert_eq!(resigns(&mut voter, pass(8)), Role::Follower);
     assert_eq!(resigns(&mut voter, pass(7)), Role::Candidate);
 }
+
+/// The state of a `Prng` after this output.
+fn state_after(output: u64) -> u64 {
+    let unshift = |it: u64, by: u32| it ^ (it >> by) ^ (it >> (2 * by));
+    let it = unshift(output, 31).wrapping_mul(0x3196_42b2_d24d_8ec3);
+    unshift(unshift(it, 27).wrapping_mul(0x96de_1b17_3f11_9089), 30)
+}
+
+#[test]
+fn one_pass_does_not_reveal_the_next() {
+    let continued = |seen: &[u8]| {
+        let last = u64::from_be_bytes(seen[8..].try_into().expect("a pass has 16 bytes"));
+        quorate_base::Prng::new(state_after(last)).bytes_16()
+    };
+    let mut prng = quorate_base::Prng::new(7);
+    assert_eq!(continued(&prng.bytes_16()), prng.bytes_16(), "this predicts a plain generator");
+
+    let (_, issued) = leader(true);
+    let pass_of = |id| issued[&NodeId(id)].1.iter().next().expect("it has a pass").1.to_vec();
+    assert_ne!(pass_of(2), pass_of(3));
+    assert_ne!(pass_of(3), continued(&pass_of(2)));
+}
