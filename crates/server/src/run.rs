@@ -219,9 +219,8 @@ fn log_recovery(dir: &NodeDir) {
     }
     if let Some(id) = dir.recovery.replaced_by {
         tracing::warn!(
-            "the snapshot up to {id} has replaced this node's metadata log. Its files are kept, with names that begin with {}. They \
-             are needed only if metadata is missing now: see \"A snapshot replaced the log\" in docs/guide/recover.md",
-            quorate_storage::replaced_prefix(id)
+            "the snapshot up to {id} has replaced this node's metadata log. {}",
+            quorate_storage::describe_replaced(id)
         );
     }
     if dir.recovery.has_lost_segments {

@@ -66,7 +66,7 @@ pub use recovery::{
     LogRecovery, PARTITION_METADATA, SnapshotFit, TornTail, ensure_partition_metadata, open_log,
     remove_leftovers, segments_in, snapshot_fit,
 };
-pub use replaced_log::{REPLACED_DIR, RESET_MARKER, replaced_prefix};
+pub use replaced_log::{REPLACED_DIR, RESET_MARKER, describe_replaced, replaced_prefix};
 pub use retention::{
     CleanupResult, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,
 };

@@ -52,6 +52,15 @@ pub fn replaced_prefix(by: OffsetAndEpoch) -> String {
     format!("{PREFIX}{}-{}.", by.offset, by.epoch)
 }
 
+/// Tells an operator where the log is that this snapshot has replaced.
+pub fn describe_replaced(by: OffsetAndEpoch) -> String {
+    format!(
+        "Its files are kept, with names that begin with {}. They are needed only if metadata is missing now: see \
+         \"A snapshot replaced the log\" in docs/guide/recover.md",
+        replaced_prefix(by)
+    )
+}
+
 /// Moves a file of the replaced log. `dir` is the metadata log's folder, which the caller syncs.
 pub(crate) fn keep_file(
     disk: &Arc<dyn Disk>,

@@ -14,7 +14,7 @@ use quorate_node::{LogAppend, MemoryCopy};
 use quorate_node_io::RetentionResult;
 use quorate_storage::{
     BYTES_PER_SYNC_MAX, CommittedStore, LogWriter, Retention, Snapshots, StorageError,
-    replaced_prefix,
+    describe_replaced,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -256,10 +256,8 @@ fn work(
                 let reset = log.reset_to_snapshot(to);
                 if reset.is_ok() && end > 0 {
                     tracing::warn!(
-                        "the leader's snapshot up to {to} has replaced this node's metadata log, which ended at offset {end}. Its files \
-                         are kept, with names that begin with {}. They are needed only if metadata is missing now: see \"A snapshot replaced the \
-                         log\" in docs/guide/recover.md",
-                        replaced_prefix(to)
+                        "the leader's snapshot up to {to} has replaced this node's metadata log, which ended at offset {end}. {}",
+                        describe_replaced(to)
                     );
                 }
                 let _ = done.send(reset);
