@@ -344,6 +344,7 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                         it.directory.display()
                     ));
                 }
+                out.extend(before_a_start(plan));
             }
             Refusal::MajorityAvailable { here, of } => {
                 out.push(format!(
@@ -353,21 +354,30 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
                      others, add --ignore-majority",
                     here.len()
                 ));
-                if plan.is_freshly_recovered() {
-                    out.push(
-                        "- a recovery has written this log, and nothing has been elected since. If that recovery may have lost metadata, stop \
-                         all brokers before you start a controller. docs/guide/recover.md has the other steps"
-                            .to_owned(),
-                    );
-                }
-                for it in plan.candidates.iter().filter(|it| it.is_voter) {
-                    if it.inspection.worst().is_some_and(|it| it.is_problem()) {
-                        let (id, dir) = (it.key.id, it.directory.display());
-                        out.push(format!("- but node {id} may not start before a repair: run `quorate fsck {dir}`"));
-                    }
-                }
+                out.extend(before_a_start(plan));
             }
             Refusal::DataLossNotAccepted { .. } => {}
+        }
+    }
+    out
+}
+
+/// What an operator must know before following the advice to start the voters.
+fn before_a_start(plan: &Plan) -> Vec<String> {
+    let mut out = Vec::new();
+    if plan.is_freshly_recovered() {
+        out.push(
+            "- a recovery has written this log, and nothing has been elected since. If that recovery may have lost metadata, stop \
+             all brokers before you start a controller. docs/guide/recover.md has the other steps"
+                .to_owned(),
+        );
+    }
+    for it in plan.candidates.iter().filter(|it| it.is_voter) {
+        if it.inspection.worst().is_some_and(|it| it.is_problem()) {
+            let (id, dir) = (it.key.id, it.directory.display());
+            out.push(format!(
+                "- but node {id} may not start before a repair: run `quorate fsck {dir}`"
+            ));
         }
     }
     out

@@ -168,3 +168,16 @@ fn removal_of_a_part_is_refused() {
         quorate(&["balance", "run", "--remove", "1", "--max-data", "1", "--url", "127.0.0.1:1"]);
     assert!(refused.exit_code == 2 && refused.err.contains("use --relieve"), "{refused:?}");
 }
+
+#[test]
+fn proxy_of_the_environment_is_not_called() {
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", proxy.local_addr().unwrap());
+    let (called, calls) = std::sync::mpsc::channel();
+    std::thread::spawn(move || proxy.accept().map(|_| called.send(())));
+    let mut command = support::binary();
+    command.env("ALL_PROXY", address).env_remove("NO_PROXY").env_remove("no_proxy");
+    let ended = command.args(["balance", "run", "--url", "127.0.0.1:1"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&ended.stderr).contains("no response from"), "{ended:?}");
+    assert!(calls.try_recv().is_err());
+}

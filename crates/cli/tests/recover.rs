@@ -268,3 +268,23 @@ fn log_that_an_interrupted_exchange_has_renamed_is_not_overlooked() {
     fs::rename(&log, log.with_extension("replaced")).expect("it exists");
     quorate(&["recover", root.to_str().expect("text"), "--no-probe"]).assert_err(2, "Rename it to");
 }
+
+#[test]
+fn advice_after_an_interruption_leads_to_the_end_and_stops_brokers_first() {
+    let temp = TempDir::new().expect("a temporary folder");
+    let (first, second) = (voter(&temp, "first", (1, 'Q')), voter(&temp, "second", (2, 'g')));
+    let (target, other) = (first.to_str().expect("text"), second.to_str().expect("text"));
+    let line = ["recover", target, other, "--target", target, "--no-probe", "--trust-clock"];
+    let forced = [&line[..], &["--ignore-majority", "--accept-loss", "--execute"]].concat();
+    let obstacle = second.join("quorate.committed.tmp");
+    fs::create_dir(&obstacle).expect("can be made");
+    quorate(&forced).assert_err(1, "add --ignore-majority");
+    fs::remove_dir(&obstacle).expect("it exists");
+
+    let refused = quorate(&line);
+    refused.assert_err(3, "a recovery has removed node 2, but has left no note");
+    refused.assert_err(3, "stop all brokers before you start a controller");
+    let finished = quorate(&forced);
+    assert_eq!(finished.exit_code, 0, "{}", text(&finished));
+    assert!(!text(&quorate(&line)).contains("has left no note"));
+}

@@ -44,7 +44,8 @@ impl Remote {
                 Some(format!("Basic {user}"))
             }
         };
-        let config = ureq::Agent::config_builder();
+        // A proxy of the environment would read the password, and cannot reach the default address.
+        let config = ureq::Agent::config_builder().proxy(None);
         let config = config.timeout_global(Some(TIMEOUT)).http_status_as_error(false);
         let url = url.trim_end_matches('/').to_owned();
         Ok(Remote { url, authorization, agent: config.build().into() })

@@ -47,7 +47,8 @@ pub enum ExecuteError {
     NoSpace(Box<ExecuteError>),
     /// An error after the first change.
     #[error(
-        "{cause}. The recovery has begun, but is not finished. Remove the cause, and run this command again. What was there before is in {}",
+        "{cause}. The recovery has begun, but is not finished. Start no controller. Remove the cause, and run this command again. If it then \
+         finds a majority, add --ignore-majority. What was there before is in {}",
         backups.iter().map(|it| it.display().to_string()).collect::<Vec<_>>().join(" and ")
     )]
     Unfinished {
