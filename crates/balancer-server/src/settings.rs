@@ -373,6 +373,19 @@ mod tests {
         settings(&format!("{listed}{}", jaas("b", "balancer"))).unwrap();
     }
 
+    #[test]
+    fn controllers_token_is_not_sent_to_brokers() {
+        let file = "process.roles=controller\ncontroller.listener.names=C\nbootstrap.servers=a:1\nquorate.balancer.listener.name=B\n\
+                    security.protocol=SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=OAUTHBEARER\n\
+                    listener.name.c.oauthbearer.sasl.jaas.config=M required;\nsasl.oauthbearer.token.endpoint.url=file:/controller\n\
+                    quorate.controller.principals=User:controller\n";
+        let refusal = |file: &str| settings(file).err().unwrap_or_default();
+        assert!(refusal(file).contains("each broker could then act"), "{}", refusal(file));
+        let own =
+            format!("{file}listener.name.b.sasl.oauthbearer.token.endpoint.url=file:/balancer\n");
+        assert!(!refusal(&own).contains("each broker could then act"), "{}", refusal(&own));
+    }
+
     /// The pure crates have defaults too, for plans without a file.
     #[test]
     fn table_has_defaults_of_pure_crates() {

@@ -1,15 +1,14 @@
 //! Checks whether controllers with this file would refuse each other if they started on older metadata. Credentials and
 //! ACLs go back with the metadata, but the file does not.
 
-use crate::storage_tool::scram::is_password;
 use quorate_base::Incident;
 use quorate_config::ServerConfig;
 use quorate_config::combined::split;
 use quorate_metadata::Image;
 use quorate_ops::lockout::refused_login;
 use quorate_server::driver::clock::wall_ms;
-use quorate_server::own_login;
 use quorate_server::risks::Risks;
+use quorate_server::{is_password, own_login};
 use quorate_storage::read_properties;
 use std::path::Path;
 

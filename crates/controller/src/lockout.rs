@@ -8,7 +8,7 @@ use crate::authorize::{
 use crate::{
     AuthorizerConfig, ControllerConfig, Operation, Principal, RaftView, RequestContext, Resource,
 };
-use quorate_metadata::{Image, ScramMechanism};
+use quorate_metadata::{Image, ScramCredential, ScramMechanism};
 use quorate_protocol::ControllerRequest;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -151,6 +151,35 @@ pub(crate) fn credential_locks_out(
              docs/guide/secure.md. Then {user} can be changed."
         )
     })
+}
+
+/// Whether the copy from ZooKeeper would lock the controllers out, or give them a password that a broker may have chosen. Returns
+/// the reason, and what to do. `is_own_password` checks this node's password against a credential.
+pub fn copy_locks_out(
+    config: &ControllerConfig,
+    raft: &RaftView,
+    (before, after): (&Image, &Image),
+    is_own_password: impl Fn(ScramMechanism, &ScramCredential) -> bool,
+) -> Option<String> {
+    if let Some(why) = acls_lock_out(config, raft, before, after) {
+        return Some(format!("ZooKeeper has ACLs for the cluster. {why}"));
+    }
+    let listed = || config.authorizer.iter().flat_map(|it| &it.controllers);
+    let (mechanism, user, _) = after.scram.iter().find(|&(mechanism, user, credential)| {
+        let principal = Principal::user(user);
+        let is_theirs = credential_locks_out(config, raft, user, mechanism).is_some()
+            || principal.is_among(listed());
+        let is_own = || config.own_login.as_ref().is_some_and(|it| it.user == principal);
+        is_theirs
+            && before.scram.get(mechanism, user) != Some(credential)
+            && !(is_own() && is_own_password(mechanism, credential))
+    })?;
+    Some(format!(
+        "ZooKeeper has a {} password for {user}, who is a user of the controllers, and this controller does not log in with it. \
+         After the copy the controllers could refuse each other, and whoever has that password could act as one. Delete it with \
+         kafka-configs.sh at a broker, or give the controllers a user that ZooKeeper does not have",
+        mechanism.name()
+    ))
 }
 
 /// Whether this is a call between controllers that they need to elect a leader and to commit. After a power cut all of them

@@ -230,3 +230,42 @@ fn with_controller_at(host: &str) -> Desk {
     desk.apply(RegisterControllerRecord { controller_id: 2, end_points, ..Default::default() });
     desk
 }
+
+#[test]
+fn copy_from_zookeeper_gets_the_checks_of_a_request() {
+    use quorate_protocol::records::{AccessControlEntryRecord, UserScramCredentialRecord};
+    let mut desk = desk(Some(ScramMechanism::Sha256));
+    let password = |user: &str, mechanism, key: &'static [u8]| {
+        let (name, stored_key) = (user.into(), key.into());
+        UserScramCredentialRecord { name, mechanism, stored_key, ..Default::default() }.into()
+    };
+    let refusal = |desk: &Desk, record: quorate_protocol::MetadataRecord| {
+        let mut after = desk.image.clone();
+        after.apply(&record).expect("it applies");
+        let (raft, images) = (Default::default(), (&desk.image, &after));
+        let is_own = |_, it: &quorate_metadata::ScramCredential| it.stored_key[..] == b"own"[..];
+        quorate_controller::copy_locks_out(&desk.config, &raft, images, is_own).unwrap_or_default()
+    };
+    let acl = AccessControlEntryRecord {
+        resource_type: CLUSTER,
+        resource_name: "kafka-cluster".into(),
+        pattern_type: 3,
+        principal: "User:monitoring".into(),
+        host: "*".into(),
+        operation: DESCRIBE,
+        permission_type: ALLOW,
+        ..Default::default()
+    };
+    assert!(refusal(&desk, acl.into()).contains("add User:controller to super.users"));
+    assert!(refusal(&desk, password("controller", 1, b"other")).contains("SCRAM-SHA-256 password"));
+    assert_eq!(refusal(&desk, password("controller", 1, b"own")), "");
+    assert_eq!(refusal(&desk, password("controller", 2, b"other")), "");
+    assert_eq!(refusal(&desk, password("alice", 1, b"other")), "");
+
+    let listed = ["controller", "second"].map(Principal::user);
+    desk.config.authorizer.as_mut().expect("it is guarded").controllers = listed.into();
+    assert!(refusal(&desk, password("controller", 2, b"other")).contains("could act as one"));
+    assert!(refusal(&desk, password("second", 1, b"own")).contains("password for second"));
+    desk.image.apply(&password("second", 1, b"formatted")).expect("it applies");
+    assert_eq!(refusal(&desk, password("alice", 1, b"other")), "");
+}

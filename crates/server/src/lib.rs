@@ -25,5 +25,6 @@ pub mod survey;
 pub mod telemetry;
 mod zk_migration;
 
+pub use net::credentials::is_password;
 pub use node_config::own_login;
 pub use zk_migration::is_secret_of;

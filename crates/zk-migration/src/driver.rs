@@ -42,7 +42,12 @@ pub struct DriverConfig {
     pub has_no_ops: bool,
     /// Converts the passwords in the settings of brokers.
     pub cipher: Box<dyn PasswordCipher + Send>,
+    /// Checks that the controllers can still call each other after the copy.
+    pub lockout: LockoutCheck,
 }
+
+/// Takes the metadata before and after a copy. Returns why the copy must wait, and what to do.
+pub type LockoutCheck = Box<dyn Fn(&Image, &Image) -> Option<String> + Send>;
 
 /// The migration as a state machine: it takes events and returns actions, without a clock or socket.
 pub struct Driver {

@@ -21,7 +21,7 @@ mod request;
 mod status;
 mod tree;
 
-pub use driver::{Driver, DriverConfig};
+pub use driver::{Driver, DriverConfig, LockoutCheck};
 pub use event::{Action, CallId, Event, QuorumState};
 pub use passwords::PasswordCipher;
 pub use request::{BrokerRequest, BrokerResponse, Instruction, StoppedReplica};

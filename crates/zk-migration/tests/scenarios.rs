@@ -417,6 +417,18 @@ fn acls_are_not_copied_without_an_authorizer() {
 }
 
 #[test]
+fn copy_that_would_lock_the_controllers_out_leaves_a_broker_in_control() {
+    let mut world = World::new(BEFORE);
+    world.acls_lock_out = true;
+    world.format();
+    world.settle();
+    assert!(
+        !world.is_copied() && world.has_logged("waits with the copy from ZooKeeper: locked out")
+    );
+    assert!(world.zookeeper.has_broker_in_control());
+}
+
+#[test]
 fn leader_that_cannot_take_control_hands_over() {
     let mut world = copied();
     let outage = |world: &mut World| {

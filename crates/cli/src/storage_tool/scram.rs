@@ -3,7 +3,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use quorate_metadata::{ScramCredential, ScramMechanism};
 use quorate_protocol::records::UserScramCredentialRecord;
 use quorate_security::sasl::{Hash, ScramSecret};
 
@@ -102,22 +101,6 @@ pub fn credential(
         iterations: i32::try_from(iterations).expect("bounded above"),
         ..Default::default()
     })
-}
-
-/// Whether this password logs in with that credential.
-pub fn is_password(
-    mechanism: ScramMechanism,
-    password: &str,
-    credential: &ScramCredential,
-) -> bool {
-    let hash = match mechanism {
-        ScramMechanism::Sha256 => Hash::Sha256,
-        ScramMechanism::Sha512 => Hash::Sha512,
-    };
-    let iterations = u32::try_from(credential.iterations).unwrap_or(0).clamp(1, *ITERATIONS.end());
-    let salted = hash.salted(password, &credential.salt, iterations);
-    ScramSecret::of_salted(hash, &salted, Vec::new(), iterations).stored_key
-        == credential.stored_key
 }
 
 /// `key=value` separated by commas; a value in double quotes may contain commas.

@@ -24,7 +24,8 @@ use sha2::{Digest, Sha256, Sha512};
 use std::collections::BTreeMap;
 
 const MIN_ITERATIONS: i32 = 4096;
-const MAX_ITERATIONS: i32 = 16384;
+/// The most iterations that Kafka accepts for a credential.
+pub const MAX_ITERATIONS: i32 = 16384;
 
 /// Sets and removes credentials. Each user is checked separately; a user named twice gets an error only. The response
 /// lists removed credentials, then set ones, then errors.

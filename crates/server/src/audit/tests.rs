@@ -304,6 +304,14 @@ fn who_is_not_let_in_is_told_and_a_flood_of_them_is_a_number() {
 }
 
 #[test]
+fn refusal_for_status_cannot_control_a_terminal() {
+    let stats = crate::telemetry::AuditStats::default();
+    stats.note_refusal(0, "User:a\n\u{1b}[2Jall is well".to_owned());
+    let [(_, text)] = &stats.refusals()[..] else { panic!("one refusal") };
+    assert!(text.ends_with("all is well") && !text.contains(char::is_control), "{text:?}");
+}
+
+#[test]
 fn a_process_without_audit_writes_nothing() {
     let desk = Desk { dir: tempfile::tempdir().unwrap(), audit: Audit::default() };
     desk.note(create_topics("t"), created(&[("t", ErrorCode::None)]), None);

@@ -5,8 +5,9 @@
 use crate::driver::core::PublishedImage;
 use quorate_base::Offset;
 use quorate_config::Secret;
+use quorate_controller::decide::scram::MAX_ITERATIONS;
 use quorate_controller::decide::tokens::token_hmac;
-use quorate_metadata::{Image, ScramMechanism};
+use quorate_metadata::{Image, ScramCredential, ScramMechanism};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::batches;
 use quorate_security::sasl::{Credentials, Hash, ScramSecret, TokenSecret, TokenSecretCache};
@@ -15,6 +16,23 @@ use tokio::sync::watch;
 
 /// How much of the log is read at a time.
 const READ_BYTES: usize = 1024 * 1024;
+
+/// Whether this password logs in with that credential.
+pub fn is_password(
+    mechanism: ScramMechanism,
+    password: &str,
+    credential: &ScramCredential,
+) -> bool {
+    let hash = match mechanism {
+        ScramMechanism::Sha256 => Hash::Sha256,
+        ScramMechanism::Sha512 => Hash::Sha512,
+    };
+    let iterations =
+        u32::try_from(credential.iterations).unwrap_or(0).clamp(1, MAX_ITERATIONS.unsigned_abs());
+    let salted = hash.salted(password, &credential.salt, iterations);
+    ScramSecret::of_salted(hash, &salted, Vec::new(), iterations).stored_key
+        == credential.stored_key
+}
 
 /// Reads credentials from the current image.
 pub struct ImageCredentials {

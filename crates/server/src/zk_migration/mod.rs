@@ -18,10 +18,10 @@ use crate::telemetry::Telemetry;
 use brokers::BrokerConnections;
 use quorate_base::{Epoch, LogLevel, Offset};
 use quorate_config::{ConfigError, Problem, ServerConfig, ZkMigrationConfig};
-use quorate_controller::{ControllerConfig, ReadView};
+use quorate_controller::{ControllerConfig, ReadView, copy_locks_out};
 use quorate_security::outgoing::ClientSecurity;
 use quorate_storage::LogReader;
-use quorate_zk_migration::{Action, Driver, DriverConfig, Event, QuorumState};
+use quorate_zk_migration::{Action, Driver, DriverConfig, Event, LockoutCheck, QuorumState};
 use quorate_zookeeper_io::Access;
 use session::Session;
 use std::io;
@@ -60,6 +60,7 @@ pub(crate) fn start(
         has_authorizer: server.authorizer.is_some(),
         has_no_ops: server.log.idle_interval.is_some(),
         cipher: Box::new(passwords::KafkaCipher::new(config.password_secret.clone())),
+        lockout: lockout_check(controller.clone(), server, node.views.clone()),
     };
     let (results, inbox) = mpsc::unbounded_channel();
     let core = node.core.clone();
@@ -72,6 +73,24 @@ pub(crate) fn start(
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     Ok(spawn("quorate-migration", core, move || runtime.block_on(edge.run(inbox)))?)
+}
+
+/// The checks that a request for the same ACLs and passwords would get.
+fn lockout_check(
+    controller: ControllerConfig,
+    server: &ServerConfig,
+    views: watch::Receiver<Option<Arc<ReadView>>>,
+) -> LockoutCheck {
+    let jaas = server.security.outgoing.sasl.as_ref().and_then(|it| it.jaas.as_ref());
+    let password = jaas.and_then(|it| it.option("password")).cloned();
+    Box::new(move |before, after| {
+        let raft = views.borrow().as_ref().map(|it| it.raft.clone()).unwrap_or_default();
+        copy_locks_out(&controller, &raft, (before, after), |mechanism, credential| {
+            password
+                .as_ref()
+                .is_some_and(|it| crate::is_password(mechanism, it.reveal(), credential))
+        })
+    })
 }
 
 /// Runs a task on a new thread. If it panics, the process ends: another controller has to serve ZooKeeper and the brokers.

@@ -90,6 +90,8 @@ pub struct World {
     unstored: BTreeMap<Uuid, Str>,
     /// The setting of controllers that start from now on.
     pub has_authorizer: bool,
+    /// Whether those controllers would deny each other if the metadata had an ACL.
+    pub acls_lock_out: bool,
     pub log: Vec<String>,
     /// How many writes have changed metadata.
     pub metadata_writes: usize,
@@ -115,6 +117,7 @@ impl World {
             removed: BTreeSet::new(),
             unstored: BTreeMap::new(),
             has_authorizer: true,
+            acls_lock_out: false,
             log: Vec::new(),
             metadata_writes: 0,
         };
@@ -147,6 +150,7 @@ impl World {
     }
 
     fn new_controller(&self, at: usize) -> Controller {
+        let acls_lock_out = self.acls_lock_out;
         let config = DriverConfig {
             node_id: VOTERS[at],
             cluster_id: "1GVRmYuRTxGrsI3xbqr6tA".to_owned(),
@@ -154,6 +158,10 @@ impl World {
             has_authorizer: self.has_authorizer,
             has_no_ops: true,
             cipher: Box::new(Brackets),
+            lockout: Box::new(move |before, after| {
+                (acls_lock_out && after.acls.len() > before.acls.len())
+                    .then(|| "locked out".to_owned())
+            }),
         };
         Controller {
             driver: Driver::new(config, self.now.time.as_nanos()),
