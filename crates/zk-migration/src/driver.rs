@@ -402,7 +402,10 @@ impl Term {
             (stage, Err(error)) => {
                 let why = match error {
                     WriteError::Conflict { path } => format!("another client has changed {path}"),
-                    WriteError::Unknown(why) => why,
+                    WriteError::Unknown(why) => {
+                        self.on_unusable(step);
+                        why
+                    }
                     WriteError::Denied { path } => {
                         let text = format!(
                             "its ACL or quota does not allow this controller to change {path}. {LOG_IN}"

@@ -448,6 +448,19 @@ fn leader_that_cannot_take_control_hands_over() {
 }
 
 #[test]
+fn leader_that_can_only_read_hands_over() {
+    let mut world = copied();
+    world.elect(1);
+    for _ in 0..40 {
+        let next = world.controllers[1].to_zookeeper.front();
+        let is_read = matches!(next, Some(quorate_zk_migration::Action::Read { .. }));
+        world.serve_zookeeper(1, if is_read { Fate::Done } else { Fate::Lost });
+        world.wait(Duration::from_secs(1));
+    }
+    assert!(world.has_logged("hands over to 3002"));
+}
+
+#[test]
 fn change_by_another_client_is_undone_and_logged() {
     let mut world = copied();
     assert!(!world.has_logged("replaces"));

@@ -8,10 +8,12 @@ use quorate_client::{Options, Stream, addresses_of, first_of_name, tls_fault};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Far above ZooKeeper's limit for a znode, because a list of children has no limit.
 const RESPONSE_MAX_BYTES: u64 = 128 << 20;
+/// A large response may take longer than the timeout, if it arrives with at least 100 kB/s.
+const TIME_PER_BYTE: Duration = Duration::from_micros(10);
 /// The id of every ping.
 const PING_ID: i32 = -2;
 const SESSION_EXPIRED: i32 = -112;
@@ -32,6 +34,8 @@ pub(crate) struct Connection {
     last_id: i32,
     /// False after an error, when requests and responses may be out of step.
     is_usable: bool,
+    /// For each response.
+    timeout: Duration,
     /// The server's choice.
     pub(crate) session_timeout: Duration,
 }
@@ -80,6 +84,7 @@ impl Connection {
             stream: BufReader::new(stream),
             last_id: 0,
             is_usable: false,
+            timeout,
             session_timeout: timeout,
         };
         connection.start_session(timeout).map_err(with_hint)?;
@@ -187,18 +192,38 @@ impl Connection {
     }
 
     fn receive(&mut self) -> Result<Vec<u8>, Error> {
+        let allowed = Instant::now() + self.timeout;
+        let mut stream = Steady { stream: &mut self.stream, allowed };
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).map_err(|why| broken(&self.address, &why))?;
+        stream.read_exact(&mut length).map_err(|why| broken(&self.address, &why))?;
         let length = u64::from(u32::from_be_bytes(length));
         if length > RESPONSE_MAX_BYTES {
             return Err(self.malformed());
         }
         let mut frame = Vec::new();
-        match self.stream.by_ref().take(length).read_to_end(&mut frame) {
+        match stream.take(length).read_to_end(&mut frame) {
             Ok(read) if read as u64 == length => Ok(frame),
             Ok(_) => Err(broken(&self.address, &ErrorKind::UnexpectedEof.into())),
             Err(why) => Err(broken(&self.address, &why)),
         }
+    }
+}
+
+/// Reads one response. The socket's timeout begins again with each byte, so alone it would let a response take for ever.
+struct Steady<R> {
+    stream: R,
+    /// Until when more bytes are accepted.
+    allowed: Instant,
+}
+
+impl<R: Read> Read for Steady<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if Instant::now() > self.allowed {
+            return Err(ErrorKind::TimedOut.into());
+        }
+        let count = self.stream.read(into)?;
+        self.allowed += TIME_PER_BYTE * u32::try_from(count).unwrap_or(u32::MAX);
+        Ok(count)
     }
 }
 

@@ -192,6 +192,23 @@ mod tests {
     }
 
     #[test]
+    fn response_that_trickles_has_a_deadline() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let connect = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            for byte in wire::sized(&[1; 500]) {
+                stream.write_all(&[byte])?;
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            Ok::<_, std::io::Error>(())
+        });
+        let error =
+            Session::open(&connect, &Access::default(), Duration::from_secs(1)).unwrap_err();
+        assert!(error.to_string().contains("did not respond in time"), "{error}");
+    }
+
+    #[test]
     fn servers_get_the_default_port() {
         let (servers, chroot) = servers_and_chroot("a:1, b,[::1],[::1]:2/kafka/one/");
         assert_eq!(servers, ["a:1", "b:2181", "[::1]:2181", "[::1]:2"]);
