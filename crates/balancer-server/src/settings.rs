@@ -177,12 +177,15 @@ fn prefixes(properties: &Tracked) -> Vec<String> {
     names.map(|name| format!("listener.name.{}.", name.trim().to_lowercase())).collect()
 }
 
+/// The value with the first of these prefixes that has one, or without a prefix.
+fn prefixed(properties: &Tracked, prefixes: &[String], key: &str) -> Option<String> {
+    let named = prefixes.iter().find_map(|prefix| properties.get(&format!("{prefix}{key}")));
+    named.or_else(|| properties.get(key)).map(|it| it.value.trim().to_owned())
+}
+
 fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
     let prefixes = prefixes(properties);
-    let get = |key: &str| {
-        let named = prefixes.iter().find_map(|prefix| properties.get(&format!("{prefix}{key}")));
-        named.or_else(|| properties.get(key)).map(|it| it.value.trim().to_owned())
-    };
+    let get = |key: &str| prefixed(properties, &prefixes, key);
     let mechanism =
         if prefixes.is_empty() { "sasl.mechanism" } else { "sasl.mechanism.controller.protocol" };
     let protocol = match get("security.protocol") {
@@ -196,7 +199,6 @@ fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
     let mut unusable = Vec::new();
     let security = OutgoingSettings::read(protocol, mechanism, &get, &mut unusable);
     problems.extend(unusable.into_iter().map(|it| describe(it, properties)));
-    problems.extend(gives_away_controllers_login(properties, &security));
     let mut options = Options {
         client_id: get("client.id").unwrap_or_else(|| "quorate-balancer".to_owned()),
         request_timeout: REQUEST_TIMEOUT,
@@ -208,6 +210,7 @@ fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
             Err(why) => problems.push(format!("{}: {why}", properties.file())),
         }
     }
+    problems.extend(gives_away_controllers_login(properties, &security, &options.security));
     options
 }
 
@@ -216,30 +219,46 @@ fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
 fn gives_away_controllers_login(
     properties: &Tracked,
     security: &OutgoingSettings,
+    login: &ClientSecurity,
 ) -> Option<String> {
     let listed = properties.get("quorate.controller.principals")?.value.trim();
     let sasl = security.sasl.as_ref().filter(|it| it.kerberos.is_none() && !listed.is_empty())?;
     let listener = properties.get("quorate.balancer.listener.name")?.value.trim().to_lowercase();
     let prefix = format!("listener.name.{listener}.");
-    let jaas = format!("{prefix}{}.sasl.jaas.config", sasl.mechanism.name().to_lowercase());
-    let is_controller = match sasl.jaas.as_ref().and_then(|it| it.option("username")) {
-        Some(user) => {
-            listed.split(';').any(|it| it.trim().strip_prefix("User:") == Some(user.reveal()))
-        }
-        // Only the issuer knows the user of a token.
-        None => {
-            let own = ["token.endpoint.url", "client.credentials.client.id"]
-                .map(|it| format!("{prefix}sasl.oauthbearer.{it}"));
-            own.iter().chain([&jaas]).all(|it| properties.get(it).is_none())
-        }
+    let mut remedy = format!("{prefix}{}.sasl.jaas.config", sasl.mechanism.name().to_lowercase());
+    let is_listed =
+        |user: &str| listed.split(';').any(|it| it.trim().strip_prefix("User:") == Some(user));
+    let is_controller = if sasl.oauth.token_url.is_some() {
+        remedy += &format!(", or with {prefix}sasl.oauthbearer.token.endpoint.url for a file");
+        // The issuer may be down now, and the user of a token is not known before it has arrived.
+        let subject = login.token().and_then(|it| it.claim(&sasl.oauth.subject_claim));
+        subject.is_some_and(|it| is_listed(it.trim()))
+            || has_controllers_token(properties, security)
+    } else {
+        let user = sasl.jaas.as_ref().and_then(|it| it.option("username"));
+        user.is_none_or(|it| is_listed(it.reveal()))
     };
     is_controller.then(|| {
         format!(
             "{}: the balancer would log in to the brokers as a user of quorate.controller.principals, and each broker could then act \
-             as a controller. Give it a user of its own with {jaas}",
+             as a controller. Give it a user of its own with {remedy}",
             properties.file()
         )
     })
+}
+
+/// Whether these settings read the controller's token file, or call an issuer as the controller's client.
+fn has_controllers_token(properties: &Tracked, security: &OutgoingSettings) -> bool {
+    let prefixes = prefixes(properties);
+    let get = |key: &str| prefixed(properties, prefixes.get(1..).unwrap_or_default(), key);
+    let mechanism = "sasl.mechanism.controller.protocol";
+    let controller = OutgoingSettings::read(security.protocol, mechanism, &get, &mut Vec::new());
+    let source = |settings: &OutgoingSettings| {
+        let oauth = &settings.sasl.as_ref()?.oauth;
+        let file = oauth.token_url.as_ref()?.strip_prefix("file:");
+        file.map(str::to_owned).or_else(|| oauth.client_id.clone())
+    };
+    source(security) == source(&controller)
 }
 
 /// Describes a problem, and where the setting is.
@@ -375,15 +394,30 @@ mod tests {
 
     #[test]
     fn controllers_token_is_not_sent_to_brokers() {
+        use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+        let folder = tempfile::tempdir().unwrap();
+        let token = |file: &str, user: &str| {
+            let claims = BASE64_URL_SAFE_NO_PAD.encode(format!("{{\"sub\":\"{user}\"}}"));
+            let path = folder.path().join(file);
+            std::fs::write(&path, format!("header.{claims}.signature")).unwrap();
+            format!("sasl.oauthbearer.token.endpoint.url=file:{}\n", path.display())
+        };
+        // The controller's own user need not be the listed one: its source counts too.
         let file = "process.roles=controller\ncontroller.listener.names=C\nbootstrap.servers=a:1\nquorate.balancer.listener.name=B\n\
                     security.protocol=SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=OAUTHBEARER\n\
-                    listener.name.c.oauthbearer.sasl.jaas.config=M required;\nsasl.oauthbearer.token.endpoint.url=file:/controller\n\
-                    quorate.controller.principals=User:controller\n";
-        let refusal = |file: &str| settings(file).err().unwrap_or_default();
-        assert!(refusal(file).contains("each broker could then act"), "{}", refusal(file));
-        let own =
-            format!("{file}listener.name.b.sasl.oauthbearer.token.endpoint.url=file:/balancer\n");
-        assert!(!refusal(&own).contains("each broker could then act"), "{}", refusal(&own));
+                    listener.name.c.oauthbearer.sasl.jaas.config=M required;\nquorate.controller.principals=User:controller\n";
+        let file = format!("{file}{}", token("first", "first"));
+        let own = format!("listener.name.b.{}", token("own", "balancer"));
+        settings(&format!("{file}{own}")).unwrap();
+        for more in [
+            String::new(),
+            "listener.name.b.oauthbearer.sasl.jaas.config=M required;\n".to_owned(),
+            format!("listener.name.b.{}", token("copy", "controller")),
+            format!("{own}quorate.balancer.listener.name=C\n"),
+        ] {
+            let why = settings(&format!("{file}{more}")).err().unwrap_or_default();
+            assert!(why.contains("each broker could then act"), "{more}: {why}");
+        }
     }
 
     /// The pure crates have defaults too, for plans without a file.

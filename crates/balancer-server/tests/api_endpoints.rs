@@ -246,6 +246,9 @@ async fn topic_operator_gets_200_and_a_task() {
         line(&format!("GET user_tasks?user_task_ids={task}&fetch_completed_task=false&json=true"));
     let poll = fixture.client.send(&poll).await.expect("a response").json();
     assert_eq!(poll["userTasks"][0]["Status"], "Active");
+    let twice = line(&format!("GET user_tasks?user_task_ids={task},{task}&json=true"));
+    let twice = fixture.client.send(&twice).await.expect("a response").json();
+    assert_eq!(twice["userTasks"].as_array().map(Vec::len), Some(1));
     assert!(poll["userTasks"][0]["StartMs"].as_str().is_some_and(|it| it.parse::<i64>().is_ok()));
 }
 

@@ -13,6 +13,7 @@ use quorate_config::BalancerConfig;
 use quorate_config::connection::Protocol;
 use quorate_metadata::{Image, Listener};
 use quorate_raft::Role;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -30,6 +31,8 @@ const KAFKA_LEADS_FOR: Duration = Duration::from_secs(10);
 const LAST_RESPONSES: Duration = Duration::from_secs(10);
 /// The balancer finds all brokers if one of these responds.
 const SERVERS_MAX: usize = 20;
+/// A message shows at most this many names of listeners.
+const NAMES_SHOWN: usize = 10;
 
 /// How the balancer reaches the brokers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,13 +48,18 @@ pub struct BrokerAccess {
 /// Chooses the brokers' listener for the balancer: the one with this name, or the only one. The error says what is missing.
 pub fn broker_access(image: &Image, listener: Option<&str>) -> Result<BrokerAccess, String> {
     let running: Vec<_> = image.cluster.brokers().filter(|it| !it.fenced).collect();
-    let Some(first) = running.first() else { return Err("no broker runs".to_owned()) };
-    let names: Vec<&str> = first.listeners.iter().map(|it| it.name.as_str()).collect();
+    if running.is_empty() {
+        return Err("no broker runs".to_owned());
+    }
+    // The name decides the protocol and the login, so no single broker may choose it.
+    let names = image.cluster.brokers().flat_map(|it| &it.listeners).map(|it| it.name.as_str());
+    let names = Vec::from_iter(BTreeSet::from_iter(names));
     let name = match (listener, names.as_slice()) {
         (Some(name), _) => name,
         (None, [only]) => only,
         (None, _) => {
-            let names = names.join(", ");
+            let names =
+                quorate_ops::names::printable(&names[..names.len().min(NAMES_SHOWN)].join(", "));
             return Err(format!(
                 "the brokers have several listeners ({names}): set quorate.balancer.listener.name"
             ));
@@ -221,8 +229,17 @@ mod tests {
     use quorate_protocol::records::register_broker_record::BrokerEndpoint;
 
     fn register(image: &mut Image, broker_id: NodeId, protocol: Protocol, fenced: bool) {
+        register_as(image, broker_id, ("INTERNAL", protocol), fenced);
+    }
+
+    fn register_as(
+        image: &mut Image,
+        broker_id: NodeId,
+        (name, protocol): (&str, Protocol),
+        fenced: bool,
+    ) {
         let listener = BrokerEndpoint {
-            name: "INTERNAL".into(),
+            name: name.into(),
             host: format!("broker-{broker_id}").as_str().into(),
             port: 9092,
             security_protocol: protocol.number(),
@@ -250,5 +267,16 @@ mod tests {
         register(&mut image, NodeId(2), Protocol::SaslSsl, true);
         let why = broker_access(&image, None).expect_err("only the others are running");
         assert!(why.contains("INTERNAL with SASL_SSL"), "{why}");
+    }
+
+    #[test]
+    fn no_broker_chooses_the_listener() {
+        let mut image = Image::empty();
+        register_as(&mut image, NodeId(1), ("OTHER", Protocol::SaslPlaintext), false);
+        register(&mut image, NodeId(2), Protocol::SaslSsl, false);
+        let why = broker_access(&image, None).expect_err("they differ");
+        assert!(why.contains("(INTERNAL, OTHER): set quorate.balancer.listener.name"), "{why}");
+        let access = broker_access(&image, Some("internal")).expect("a listener");
+        assert_eq!(access.servers, ["broker-2:9092"]);
     }
 }

@@ -8,7 +8,7 @@ use super::fence::Fence;
 use super::kafka_state::kafka_cluster_state;
 use super::load::{broker_stats, partition_load};
 use super::metrics::{RequestCounts, ScoreCache, metrics};
-use super::query::{Query, wrong};
+use super::query::{Query, distinct, wrong};
 use super::reviews::{Parked, Reviews};
 use super::settings::ApiSettings;
 use super::state::state;
@@ -209,7 +209,7 @@ impl Api {
             parse_task(text).ok_or_else(|| wrong(format!("{text} is not the id of a task")))
         };
         let ids: Vec<TaskId> =
-            query.list("user_task_ids").iter().map(parse).collect::<Result<_, _>>()?;
+            distinct(query.list("user_task_ids").iter().map(parse).collect::<Result<_, _>>()?);
         query.parsed::<usize>("entries")?;
         let deadline = Instant::now() + self.settings.wait_max;
         let found = self.channel.tasks(&ids, MISSING_TASK_PATIENCE, deadline).await;

@@ -2,7 +2,7 @@
 
 use super::endpoint::Endpoint;
 use super::error::ApiError;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 const PARAMETERS_MAX: usize = 100;
@@ -109,14 +109,24 @@ impl Query {
         values.map(|it| decode(it, false).unwrap_or_else(|_| it.to_owned())).collect()
     }
 
-    /// A comma-separated list of parsed values.
-    pub(crate) fn parsed_list<T: FromStr>(&self, name: &str) -> Result<Vec<T>, ApiError> {
+    /// A comma-separated list of parsed values, each of them once.
+    pub(crate) fn parsed_list<T: FromStr + Ord + Copy>(
+        &self,
+        name: &str,
+    ) -> Result<Vec<T>, ApiError> {
         let parse = |value: String| {
             let parsed = value.parse();
             parsed.map_err(|_| wrong(format!("{name} contains {value}, which is not possible")))
         };
-        self.list(name).into_iter().map(parse).collect()
+        self.list(name).into_iter().map(parse).collect::<Result<_, _>>().map(distinct)
     }
+}
+
+/// Removes repetitions, and keeps the order. Each id of a request may add a large entry to the response.
+pub(crate) fn distinct<T: Ord + Copy>(mut values: Vec<T>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    values.retain(|it| seen.insert(*it));
+    values
 }
 
 pub(crate) fn wrong(why: impl Into<String>) -> ApiError {
@@ -157,6 +167,12 @@ mod tests {
         assert_eq!(query.list("goals"), ["A", "B", "c d"]);
         assert_eq!(query.text("json"), None);
         assert!(query.is_true("verbose", true));
+    }
+
+    #[test]
+    fn repeated_id_counts_once() {
+        let query = Query::parse("review_ids=7,0,00,7,0").expect("parses");
+        assert_eq!(query.parsed_list::<u64>("review_ids").ok(), Some(vec![7, 0]));
     }
 
     #[test]

@@ -3,6 +3,9 @@
 use serde_json::{Map, Value};
 use std::fmt::Write;
 
+/// One longer value does not widen the other rows. Rust panics for a width above 65,535.
+const PADDING_MAX: usize = 200;
+
 /// Lists of objects become tables. Anything else becomes lines in the format `name: value`.
 pub(crate) fn plain_text(value: &Value) -> String {
     let mut text = String::new();
@@ -51,7 +54,7 @@ fn write_table(rows: &[Value], indent: &str, text: &mut String) {
     lines.extend(rows.iter().map(|row| columns.iter().map(|name| cell(&row[*name])).collect()));
     let width =
         |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
+    let widths: Vec<usize> = (0..columns.len()).map(|it| width(it).min(PADDING_MAX)).collect();
     for line in &lines {
         text.push_str(indent);
         for (value, width) in line.iter().zip(&widths) {
@@ -90,5 +93,12 @@ mod tests {
         let expected =
             "brokers:\n  Broker    DiskMB\n       1     2.500\n      10  1000.000\nDone.\n\n";
         assert_eq!(plain_text(&value), expected);
+    }
+
+    #[test]
+    fn long_value_does_not_widen_other_rows() {
+        let long = "x".repeat(70_000);
+        let text = plain_text(&json!({ "tasks": [{ "Url": long }, { "Url": "short" }] }));
+        assert!(text.contains(&long) && text.len() < 71_000);
     }
 }
