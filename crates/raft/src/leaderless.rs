@@ -212,6 +212,9 @@ impl Raft {
         if self.voters_outdated {
             return format!("Its log {}", crate::recovery::OUTDATED_VOTERS);
         }
+        if self.log.persisted() < self.log.end().offset {
+            return "This node's disk has not synced its log, so it does not fetch. Check that disk first".to_owned();
+        }
         let missing =
             ids(&[None, Some(LastResponse::Silent), Some(LastResponse::ConnectionRefused)]);
         if !missing.is_empty() {

@@ -256,6 +256,7 @@ impl Raft {
                 if was_held_back {
                     self.as_leader().wake_voters(&mut cx);
                 }
+                self.as_leader().append_confirmed_change(&mut cx);
             }
             Event::SnapshotWritten { id } => {
                 assert!(

@@ -250,7 +250,7 @@ impl AsLeader<'_> {
     }
 
     /// Appends the new voter set once a majority of it works.
-    fn append_confirmed_change(&mut self, cx: &mut Cx) {
+    pub(crate) fn append_confirmed_change(&mut self, cx: &mut Cx) {
         let RoleState::Leader(state) = &self.role else { return };
         let Some(change) = state.change.as_ref().filter(|it| it.stage == Stage::Confirming) else {
             return;
@@ -275,7 +275,8 @@ impl AsLeader<'_> {
     ) -> Vec<NodeId> {
         let works = |key: ReplicaKey| {
             if key.id == self.config.node_id {
-                return true;
+                // The followers also commit without a leader whose disk hangs.
+                return self.log.persisted() >= change.committed;
             }
             let observer = state.observers.get(key);
             if !state.voters.contains_key(&key.id)
@@ -370,7 +371,11 @@ impl AsLeader<'_> {
             (Stage::Confirming, kind) => {
                 let set = self.new_set(kind);
                 let silent = self.silent_voters(state, change, &set);
-                kind.cannot_be_committed(&set, &silent)
+                let (code, mut why) = kind.cannot_be_committed(&set, &silent);
+                if silent.contains(&self.config.node_id) {
+                    why += ". The leader itself is behind, because its disk has not synced the log";
+                }
+                (code, why)
             }
             (Stage::Committing(_), _) => (
                 ErrorCode::RequestTimedOut,

@@ -128,6 +128,21 @@ fn removal_waits_for_majority_of_remaining_voters() {
     assert_eq!(code(&mut world, leader, request), ErrorCode::None);
 }
 
+#[test]
+fn leader_whose_disk_hangs_does_not_count_for_a_removal() {
+    let (mut world, leader) = settled(Kind::Dynamic, &[1, 2, 3].map(NodeId));
+    let follower = if leader == NodeId(1) { NodeId(2) } else { NodeId(1) };
+    world.stalled.insert(leader);
+    assert!(world.append(leader, 1));
+    let end = world.raft(leader).log_end().offset;
+    assert!(
+        world.run_until(Duration::from_secs(1), |w| w.raft(leader).high_watermark() == Some(end))
+    );
+    let request = PeerRequest::RemoveRaftVoter(remove_request(follower));
+    assert_eq!(code(&mut world, leader, request), ErrorCode::InvalidRequest);
+    assert_eq!(world.raft(leader).voters().len(), 3);
+}
+
 /// The address leads to a controller that works, but the directory id is that of its former disk.
 #[test]
 fn directory_that_no_longer_fetches_is_not_added() {

@@ -127,3 +127,19 @@ fn swapped_addresses_are_reported_while_there_is_a_leader() {
     let leads = format!("node {leader} leads at n{leader}:9093");
     assert!(said(&world, follower.0, &[&leads, "swapped"]), "{:?}", world.trace);
 }
+
+#[test]
+fn follower_whose_disk_hangs_does_not_blame_the_others() {
+    let (mut world, leader) = support::settled(Kind::Dynamic, &[1, 2, 3].map(NodeId));
+    let follower = if leader == NodeId(1) { 2 } else { 1 };
+    // The world then waits for a sync that it has never begun.
+    node(&mut world, follower).sync_pending = true;
+    assert!(world.append(leader, 1));
+    world.run(Duration::from_secs(20));
+    assert!(
+        said(&world, follower, &["This node's disk has not synced"]),
+        "{:?}",
+        world.last_lines()
+    );
+    assert!(!said(&world, follower, &["Start the nodes"]));
+}

@@ -43,7 +43,7 @@ pub struct Node {
     pub old_voter: bool,
     pub shut_down: bool,
     last_seen: String,
-    sync_pending: bool,
+    pub sync_pending: bool,
 }
 
 enum Happening {
