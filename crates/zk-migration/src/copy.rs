@@ -126,6 +126,15 @@ pub(crate) fn prepare(
                     it.partition_id
                 ));
             }
+            MetadataRecord::Partition(it)
+                if BTreeSet::from_iter(&it.replicas).len() < it.replicas.len() =>
+            {
+                let topic = image.topics.by_id(it.topic_id).map_or("", |it| it.name.as_str());
+                return Err(format!(
+                    "partition {topic}-{} has two replicas on one broker. Reassign it",
+                    it.partition_id
+                ));
+            }
             MetadataRecord::AccessControlEntry(it) => it.id = Uuid::random(prng),
             MetadataRecord::Config(it)
                 if it.resource_type == ConfigResourceKind::Broker.number()
@@ -139,9 +148,17 @@ pub(crate) fn prepare(
             }
             _ => {}
         }
-        let name = record.name();
-        let unfit =
-            |why: String| format!("a {name} from ZooKeeper does not fit into the log: {why}");
+        let unfit = |why: String| {
+            let what = match &*record {
+                MetadataRecord::Config(it) => format!(
+                    "the setting {:.250} of {:.250}",
+                    it.name.as_str(),
+                    it.resource_name.as_str()
+                ),
+                other => format!("a {}", other.name()),
+            };
+            format!("{what} from ZooKeeper does not fit into the log: {why}")
+        };
         let version = record_version(record, image.metadata_version());
         record.encode_framed(version).map_err(|why| unfit(why.to_string()))?;
         image.apply(record).map_err(|why| unfit(why.to_string()))?;

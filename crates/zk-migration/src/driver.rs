@@ -291,9 +291,9 @@ impl Term {
     }
 
     /// The cause may be this node's network, login or `zookeeper.connect`. A leader that already instructs brokers does not
-    /// resign: its successor would need ZooKeeper before it could instruct them.
+    /// resign: its successor would need ZooKeeper before it could instruct them. Before the first claim, a broker is in control.
     fn on_unusable(&mut self, step: &mut Step<'_>) {
-        if !self.is_copied() || self.brokers.is_some() {
+        if !(self.is_copied() || self.has_claimed) || self.brokers.is_some() {
             return;
         }
         let (now, me, voters) = (step.now.time, step.config.node_id, &self.quorum.voters);
@@ -377,6 +377,8 @@ impl Term {
         if let Some(writes) = control::release(tree, zookeeper) {
             self.stage = Stage::Release;
             self.write(step, writes);
+        } else {
+            self.status.behind_since = None;
         }
     }
 
@@ -428,6 +430,7 @@ impl Term {
                 let text =
                     format!("controls the cluster in ZooKeeper, with controller epoch {number}");
                 step.out.log(LogLevel::Info, text);
+                self.status.behind_since.get_or_insert(step.now.time);
                 if self.is_copied() {
                     self.instruct_brokers(claim);
                 }
@@ -440,6 +443,7 @@ impl Term {
                 self.stage = Stage::Mirror(it);
             }
             (_, Ok(())) => {
+                self.status.behind_since = None;
                 let text = "has returned control of the cluster to the brokers in ZooKeeper mode";
                 step.out.log(LogLevel::Info, text);
             }

@@ -448,6 +448,20 @@ fn leader_that_cannot_take_control_hands_over() {
 }
 
 #[test]
+fn leader_that_loses_zookeeper_before_its_copy_hands_over() {
+    let mut world = World::new(BEFORE);
+    for _ in 0..40 {
+        let has_claimed = world.has_logged("controls the cluster in ZooKeeper");
+        world.serve_zookeeper(0, if has_claimed { Fate::Lost } else { Fate::Done });
+        world.commit(vec![quorate_protocol::records::NoOpRecord::default().into()]);
+        world.publish(0);
+        world.wait(Duration::from_secs(1));
+    }
+    assert!(!world.is_copied() && world.has_logged("hands over to 3001"));
+    assert!(world.status().behind_since.is_some(), "the alert needs this");
+}
+
+#[test]
 fn leader_that_can_only_read_hands_over() {
     let mut world = copied();
     world.elect(1);

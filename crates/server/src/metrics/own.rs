@@ -189,7 +189,7 @@ pub static METRICS: &[Metric] = &[
     row("quorate_image_hash_offset", Gauge, "End offset of the metadata that was hashed.", |s| maybe(s.hash.map(|(offset, _)| offset as f64))),
 
     row("quorate_zookeeper_stage", Gauge, "1 for what the active controller does for a migration from ZooKeeper, 0 for the other stages. After the copy it should be `mirror`. Absent without a migration.", zk_migration::stages),
-    row("quorate_zookeeper_lag_seconds", Gauge, "How long ZooKeeper has lacked a committed change; on the active controller, from the copy to the end of a migration. +Inf if it runs without zookeeper.metadata.migration.enable.", zk_migration::lag_seconds),
+    row("quorate_zookeeper_lag_seconds", Gauge, "How long ZooKeeper has lacked a committed change, or has waited for the copy; on the active controller, from its claim to the end of a migration. +Inf if it runs without zookeeper.metadata.migration.enable.", zk_migration::lag_seconds),
     row("quorate_zookeeper_brokers_failing", Gauge, "Unfenced brokers in ZooKeeper mode whose updates fail; on the active controller, from the copy to the end of a migration.", zk_migration::failing_brokers),
 
     row("process_resident_memory_bytes", Gauge, "Memory in RAM.", |s| number(s.process.resident_bytes as f64)),

@@ -16,6 +16,9 @@ const RESPONSE_TIME_MAX: Duration = Duration::from_secs(120);
 /// An idle connection is closed after this long, before the broker or a firewall does it.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
+/// The thread of a broker that was disconnected keeps its request until it ends. A broker decides how often that happens.
+const THREADS_PER_BROKER_MAX: usize = 4;
+
 type Call = (CallId, String, Box<BrokerRequest>);
 
 /// The threads by broker.
@@ -23,6 +26,8 @@ pub(super) struct BrokerConnections {
     options: Options,
     results: Results,
     threads: BTreeMap<NodeId, mpsc::Sender<Call>>,
+    /// Each thread of a broker holds a clone, also after a disconnection.
+    running: BTreeMap<NodeId, Arc<()>>,
 }
 
 impl BrokerConnections {
@@ -33,7 +38,7 @@ impl BrokerConnections {
             security,
             ..Options::default()
         };
-        BrokerConnections { options, results, threads: BTreeMap::new() }
+        BrokerConnections { options, results, threads: BTreeMap::new(), running: BTreeMap::new() }
     }
 
     /// Sends a request in the background. `Event::Responded` always follows.
@@ -44,12 +49,24 @@ impl BrokerConnections {
         address: String,
         request: Box<BrokerRequest>,
     ) {
+        let running = self.running.entry(broker).or_default();
+        if !self.threads.contains_key(&broker)
+            && Arc::strong_count(running) > THREADS_PER_BROKER_MAX
+        {
+            let result = Err("it has not responded on its earlier connections".to_owned());
+            let _ = self.results.send(Event::Responded { call, broker, result });
+            return;
+        }
         let thread = self.threads.entry(broker).or_insert_with(|| {
+            let running = running.clone();
             let (calls, inbox) = mpsc::channel();
             let (options, results) = (self.options.clone(), self.results.clone());
             let thread = std::thread::Builder::new().name(format!("quorate-zk-{broker}"));
             // Without a thread the queue is closed, and the call fails below.
-            let _ = thread.spawn(move || serve(broker, &inbox, &options, &results));
+            let _ = thread.spawn(move || {
+                serve(broker, &inbox, &options, &results);
+                drop(running);
+            });
             calls
         });
         if thread.send((call, address, request)).is_err() {
@@ -62,6 +79,7 @@ impl BrokerConnections {
     /// The broker's thread ends after its current request.
     pub(super) fn disconnect(&mut self, broker: NodeId) {
         self.threads.remove(&broker);
+        self.running.retain(|_, it| Arc::strong_count(it) > 1);
     }
 }
 
@@ -102,4 +120,29 @@ fn exchange(
         response.map_err(|why| format!("the response of {address} is invalid: {why}"))?;
     *open = Some(connection);
     Ok(response)
+}
+
+#[cfg(test)]
+#[test]
+fn broker_that_comes_and_goes_holds_few_threads() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (results, mut inbox) = tokio::sync::mpsc::unbounded_channel();
+    let mut connections = BrokerConnections::new(NodeId(1), Arc::default(), results);
+    let request = Box::new(BrokerRequest {
+        controller: NodeId(1),
+        controller_epoch: 1,
+        broker_epoch: 1,
+        listener: "PLAINTEXT".into(),
+        image: quorate_metadata::Image::empty(),
+        instruction: quorate_zk_migration::Instruction::CreateLogs(Vec::new()),
+    });
+    for call in 0..20 {
+        let address = silent.local_addr().unwrap().to_string();
+        connections.send(call, NodeId(7), address, request.clone());
+        connections.disconnect(NodeId(7));
+    }
+    let Ok(Event::Responded { result: Err(why), .. }) = inbox.try_recv() else {
+        panic!("each call has its own thread")
+    };
+    assert!(why.contains("earlier connections"), "{why}");
 }
