@@ -2,7 +2,9 @@
 //! leader, and sets aside the partitions that the leader does not know.
 
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
-use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP};
+use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
+use quorate_storage::PARTITION_METADATA;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// What a broker would give up if it followed a quorum.
@@ -53,11 +55,14 @@ impl BrokersCopy {
             Relation::Different(at) => {
                 BrokersCopy::Committed(format!("it has another record at {at}"))
             }
-            Relation::Diverged(from) => judge_end(broker_dirs, &copy, from),
-            _ if copy.end.offset > own.end.offset => judge_end(broker_dirs, &copy, own.end.offset),
             _ if copy.end.epoch > own.end.epoch => {
                 BrokersCopy::Committed(format!("it has the later epoch {}", copy.end.epoch))
             }
+            Relation::Diverged(from) => match repeated_epoch(&copy, &own) {
+                Some(epoch) => BrokersCopy::Committed(format!("it has another epoch {epoch}")),
+                None => judge_end(broker_dirs, &copy, from),
+            },
+            _ if copy.end.offset > own.end.offset => judge_end(broker_dirs, &copy, own.end.offset),
             _ => BrokersCopy::NothingMore,
         }
     }
@@ -67,6 +72,24 @@ impl BrokersCopy {
 fn was_rebuilt_since(own: &Inspection, epoch: Epoch) -> bool {
     own.last_recovery.is_some_and(|it| it > epoch.max(RECOVERY_EPOCH_GAP))
         || own.log.end.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
+}
+
+/// An epoch that begins at different offsets in the two logs. Only a quorum that went back in time uses an epoch twice. Kafka's
+/// broker compares only the ends of epochs, so it would keep its own records, and never get the quorum's at these offsets.
+fn repeated_epoch(copy: &LogState, own: &LogState) -> Option<Epoch> {
+    // The first epoch of a log may have begun in a deleted segment.
+    let starts = |log: &LogState| -> BTreeMap<Epoch, Offset> {
+        let known = log.epochs.iter().filter(|it| it.start_offset > log.start);
+        known.map(|it| (it.epoch, it.start_offset)).collect()
+    };
+    let own = starts(own);
+    starts(copy).into_iter().find_map(|(epoch, at)| (*own.get(&epoch)? != at).then_some(epoch))
+}
+
+/// Whether the folder of a partition says that it belongs to this topic.
+fn is_of_topic(folder: &Path, id: Uuid) -> bool {
+    let text = std::fs::read_to_string(folder.join(PARTITION_METADATA));
+    text.is_ok_and(|it| it.contains(&id.to_string()))
 }
 
 /// Judges the records from an offset on. A broker takes snapshots and creates partitions only for committed records.
@@ -81,14 +104,15 @@ fn judge_end(dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
         let mut folders = folders.filter_map(|it| {
             let (id, index) = it.key;
             let name = &after.topics.by_id(id)?.name;
+            let is_name_reused = before.topics.by_name(name).is_some_and(|it| it.id != id);
+            let name = &format!("{name}-{index}");
             // The folder of an earlier topic with this name shows nothing.
-            before
-                .topics
-                .by_name(name)
-                .is_none_or(|it| it.id == id)
-                .then(|| format!("{name}-{index}"))
+            let is_new = |it: &PathBuf| {
+                it.join(name).is_dir() && (!is_name_reused || is_of_topic(&it.join(name), id))
+            };
+            dirs.iter().any(is_new).then(|| name.clone())
         });
-        if let Some(name) = folders.find(|name| dirs.iter().any(|it| it.join(name).is_dir())) {
+        if let Some(name) = folders.next() {
             return BrokersCopy::Committed(format!("the broker has created partition {name}"));
         }
         if differences(before, after).is_empty() {

@@ -31,16 +31,20 @@ impl Combined {
         Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();
     }
 
+    /// Copies the directory of the running controller. Not the whole folder: it creates and removes temporary files.
+    fn take_copy(&self) {
+        self.shell(
+            "mkdir old; cd data-controller; cp --parents meta.properties quorate.vote \
+             __cl*/*.log __cl*/*.checkpoint __cl*/quorum-state ../old",
+        );
+    }
+
     /// The broker's log has the topic `late`, and the controller's directory is a copy from before.
     fn with_old_directory() -> Combined {
         let node = Combined::formatted();
         node.run(|| ());
         node.run(|| {
-            // Not the whole folder: a running controller creates and removes temporary files.
-            node.shell(
-                "mkdir old; cd data-controller; cp --parents meta.properties quorate.vote \
-                 __cl*/*.log __cl*/*.checkpoint __cl*/quorum-state ../old",
-            );
+            node.take_copy();
             node.create_late_topic();
         });
         node.shell("rm -r data-controller; mv old data-controller");
@@ -69,6 +73,44 @@ fn broker_with_the_last_copy_waits_for_a_recovery() {
     let [data, own] = ["data", "data-controller"].map(|it| node.path(it));
     says(quorate(&["recover", &data, "--target", &own, "--execute", "--accept-loss"]), 0, "");
     node.run(|| node.shell("grep -rq late data-controller/__cl*"));
+}
+
+#[test]
+fn broker_does_not_follow_a_quorum_that_repeats_its_epochs() {
+    let node = Combined::formatted();
+    node.run(|| ());
+    node.run(|| {
+        node.take_copy();
+        node.create_late_topic();
+    });
+    (0..2).for_each(|_| node.run(|| ()));
+    node.shell("rm -r data-controller; mv old data-controller");
+    // Each start is an election, so the quorum reaches the broker's epoch and passes it.
+    for proof in ["it has the later epoch", "it has another epoch", "it has another epoch"] {
+        node.shell("rm log");
+        let _server = node.start();
+        node.await_text("log", proof);
+    }
+    assert_eq!(node.read("starts"), "");
+}
+
+#[test]
+fn topic_that_was_created_again_shows_the_last_copy() {
+    let node = Combined::formatted();
+    node.run(|| ());
+    node.run(|| {
+        node.create_late_topic();
+        node.take_copy();
+        let mut admin = Admin::connect(&node.address).unwrap();
+        admin.delete_topic("late").unwrap();
+        admin.create_topic(NewTopic::assigned("late", vec![vec![1]])).unwrap();
+    });
+    let log = quorate_inspect::inspect(&quorate_inspect::InspectOptions::of(node.path("data"))).log;
+    let id = log.image.unwrap().image.topics.by_name("late").unwrap().id;
+    node.shell("rm -r data-controller; mv old data-controller; mkdir more/late-0");
+    node.shell(&format!("printf 'version: 0\\ntopic_id: {id}' > more/late-0/partition.metadata"));
+    let _server = node.start();
+    node.await_text("log", "the broker has created partition late-0");
 }
 
 #[test]

@@ -112,11 +112,18 @@ fn next_pause(last: Duration, ran_for: Duration) -> Duration {
     if ran_for >= STABLE_AFTER { PAUSE_MIN } else { (last * 2).clamp(PAUSE_MIN, PAUSE_MAX) }
 }
 
+/// A sync that takes longer delays the start of the broker.
+const SYNC_OF_WORKING_DISK: Duration = Duration::from_secs(1);
+
 /// Whether this controller's log shows what the broker will fetch. A follower also names a leader while it compares their logs,
 /// and may still refuse it.
 fn has_log_of_leader(view: &CoreView) -> bool {
     let (quorum, end) = (&view.node.quorum, view.node.status.log_end);
+    // A follower whose disk hangs does not fetch, so its leader's high watermark is outdated.
+    let is_stuck =
+        view.unsynced_since.is_some_and(|it| view.at.time.since(it) > SYNC_OF_WORKING_DISK);
     match &quorum.following {
+        Some(_) if is_stuck => false,
         Some(following) => following.leader_high_watermark.is_some_and(|it| it <= end),
         None => view.node.status.active,
     }
