@@ -25,6 +25,8 @@ const PORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Runs the balancer until it receives SIGTERM or SIGINT. Without a file, it reads the configuration that Strimzi
 /// provides in Cruise Control's container. `overrides` are settings as `key=value`. Returns the exit code: 0 success, 1 failure, 2 invalid configuration.
 pub fn run(file: Option<&Path>, overrides: &[String]) -> i32 {
+    // First, because the read of a file may hang, and the child must end with its parent.
+    let is_child = supervisor::is_child();
     let settings = file.map_or_else(Settings::of_strimzi, |file| Settings::read(file, overrides));
     let settings = match settings {
         Ok(settings) => settings,
@@ -33,7 +35,7 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> i32 {
             return EXIT_USAGE;
         }
     };
-    if !supervisor::is_child() {
+    if !is_child {
         if let Err(why) = settings.api.check_accounts() {
             eprintln!("webserver.auth.credentials.file: {why}");
             return EXIT_USAGE;

@@ -181,3 +181,11 @@ fn proxy_of_the_environment_is_not_called() {
     assert!(String::from_utf8_lossy(&ended.stderr).contains("no response from"), "{ended:?}");
     assert!(calls.try_recv().is_err());
 }
+
+/// The read of a file may hang. A child that is not tied to its parent by then would outlive it.
+#[test]
+fn child_is_tied_to_its_parent_before_it_reads_a_file() {
+    let former = (quorate_config::BALANCER_PARENT, "0");
+    support::quorate_with(former, &["balancer", "/absent"])
+        .assert_err(1, "parent process 0 has ended");
+}
