@@ -31,6 +31,7 @@ mod request_limit;
 mod scram_quorum;
 mod secured;
 mod server;
+mod slow_checks;
 mod static_roll;
 mod steps;
 mod storage;

@@ -4,8 +4,9 @@
 use crate::files::{BatchReader, Next};
 use crate::log::{LogState, SegmentState};
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
-use quorate_client::{LiveError, LiveLog, LiveOptions, Step};
+use quorate_client::{Attempts, LiveError, LiveLog, LiveOptions, Step};
 use quorate_protocol::batch::BatchHeader;
+use std::time::{Duration, Instant};
 
 /// How two metadata logs are related.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,24 +108,42 @@ pub fn compare_logs(a: &LogState, b: &LogState) -> Relation {
 /// How many batches are requested from the running quorum before the logs are considered incomparable.
 const QUESTIONS_MAX: usize = 16;
 
+/// The pause before the next search for a leader.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Why a log was not compared with that of the quorum.
+#[derive(Debug, thiserror::Error)]
+pub enum NotCompared {
+    /// The quorum refuses the request.
+    #[error(transparent)]
+    Refused(#[from] LiveError),
+    /// No leader responded before the deadline.
+    #[error("no leader responds, so the logs cannot be compared, and nothing was changed: {0}")]
+    NoLeader(Attempts),
+}
+
 /// Looks for a directory's last batch in the log of the running quorum. If the end of the directory's log was never
 /// committed, it looks for earlier batches. It reads as an anonymous observer, which changes nothing.
 ///
 /// A directory with only a snapshot has no batch to compare. Then the quorum can only show that it lacks the snapshot's end.
-pub fn compare_with_quorum(log: &LogState, options: &LiveOptions) -> Result<Relation, LiveError> {
+pub fn compare_with_quorum(
+    log: &LogState,
+    options: &LiveOptions,
+    deadline: Instant,
+) -> Result<Relation, NotCompared> {
     let mut limit = Offset::MAX;
     for _ in 0..QUESTIONS_MAX {
         let Some((mark, epoch_before)) = last_below(log, limit) else {
             if limit < Offset::MAX {
                 break;
             }
-            return Ok(match read_at(start(log), log, options)? {
+            return Ok(match read_at(start(log), log, options, deadline)? {
                 Found::CommonEnd(offset) => Relation::Diverged(offset),
                 _ => Relation::Incomparable,
             });
         };
         let place = OffsetAndEpoch { offset: mark.base, epoch: epoch_before };
-        match read_at(place, log, options)? {
+        match read_at(place, log, options, deadline)? {
             Found::Batch(found) => match mark.compare(found) {
                 // A later leader has replaced the batches of this epoch.
                 Relation::Diverged(_) => {
@@ -174,7 +193,7 @@ enum Found {
     CommonEnd(Offset),
     /// The leader's log ends here.
     End,
-    /// The leader has only a snapshot of this part, or does not respond.
+    /// The leader has only a snapshot of this part.
     Nothing,
 }
 
@@ -182,13 +201,17 @@ fn read_at(
     place: OffsetAndEpoch,
     log: &LogState,
     options: &LiveOptions,
-) -> Result<Found, LiveError> {
+    deadline: Instant,
+) -> Result<Found, NotCompared> {
     let epochs = log.epochs.iter().filter(|it| it.start_offset < place.offset);
     let epochs = epochs.map(|it| (it.epoch, it.start_offset)).collect();
     let mut live = LiveLog::resume(options.clone(), start(log), place, epochs);
-    let step = match live.poll() {
-        Err(LiveError::OtherLog { header, .. }) => return Ok(Found::Batch(Mark::of(&header))),
-        step => step?,
+    let step = loop {
+        match live.poll() {
+            Err(LiveError::OtherLog { header, .. }) => return Ok(Found::Batch(Mark::of(&header))),
+            Ok(Step::NoLeader(_)) if Instant::now() < deadline => std::thread::sleep(PAUSE),
+            step => break step?,
+        }
     };
     Ok(match step {
         Step::Records(batches) => match BatchHeader::parse(&batches) {
@@ -201,6 +224,7 @@ fn read_at(
         Step::Snapshot(id) if id.offset <= place.offset && (1..id.epoch).contains(&place.epoch) => {
             Found::CommonEnd(id.offset - 1)
         }
-        Step::Snapshot(_) | Step::NoLeader(_) => Found::Nothing,
+        Step::Snapshot(_) => Found::Nothing,
+        Step::NoLeader(attempts) => return Err(NotCompared::NoLeader(attempts)),
     })
 }

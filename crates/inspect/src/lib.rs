@@ -24,7 +24,7 @@ mod voters;
 pub use advice::Text;
 pub use brokers_copy::BrokersCopy;
 pub use compare::{CompareError, Difference, Source, differences, load_pair};
-pub use copies::{Relation, compare_logs, compare_with_quorum};
+pub use copies::{NotCompared, Relation, compare_logs, compare_with_quorum};
 pub use finding::{BatchFile, Finding, Kind, Location, Severity};
 pub use inspection::{InspectOptions, Inspection, LogDirState, inspect};
 pub use log::{ImageAt, LeaderAt, LogState, SegmentState};

@@ -171,6 +171,19 @@ pub fn may_stop(
     ))
 }
 
+/// Why a yes for stopping `id` is outdated. `seen` is what it was based on, and `now` what the leader reports at the end.
+pub fn changed_since(seen: &ObservedQuorum, now: &ObservedQuorum, id: NodeId) -> Option<String> {
+    if (seen.leader_id, seen.leader_epoch) != (now.leader_id, now.leader_epoch) {
+        return Some("the leader has changed during this check; ask again".to_owned());
+    }
+    let still_counts = |it: &crate::Replica| {
+        it.key.id == now.leader_id || it.is_caught_up(now.high_watermark, seen.fetch_timeout())
+    };
+    let mut counted = seen.voters.values().filter(|it| it.key.id != id && seen.is_caught_up(it));
+    let lost = counted.find(|it| !now.voters.get(&it.key.id).is_some_and(still_counts))?;
+    Some(format!("node {} has fallen behind or stopped during this check; ask again", lost.key.id))
+}
+
 /// The broker and the controller of the combined node that `id` belongs to, if `exists` is true for the other id.
 pub fn combined_node(id: NodeId, exists: impl Fn(NodeId) -> bool) -> Option<(NodeId, NodeId)> {
     let mut others = [combined::broker_id(id), combined::controller_id(id)].into_iter().flatten();

@@ -1,7 +1,7 @@
 //! `quorate quorum safe-to-stop ID`: whether the quorum can do without a controller at this moment.
 
 use super::leader::quorum_of;
-use super::observe::observe;
+use super::observe::{confirm_stop, observe};
 use super::{questions, several, word_id};
 use crate::args::Parsed;
 use crate::failure::Failure;
@@ -21,7 +21,7 @@ use quorate_storage::{
 use serde_json::json;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Prints the answer, and ends with 3 if it is no.
 pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
@@ -31,6 +31,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(args)?;
     let mut live = LiveImage::new(quorum.observer());
     loop {
+        let began = Instant::now();
         let observed = observe(&quorum)?;
         several::check_one_cluster(&quorum, &observed.cluster_id)?;
         let verdict = next_configs
@@ -42,7 +43,8 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
                 Ok(text
                     + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?
                     + &doubts)
-            });
+            })
+            .and_then(|text| confirm_stop(&quorum, (&observed, began), id).map(|()| text));
         if verdict.is_err() && args.has("wait") && !quorum.is_over() {
             quorum.pause();
             continue;

@@ -25,6 +25,8 @@ const DEFAULT: i8 = 5;
 const FETCHES_WITHIN: Duration = Duration::from_secs(2);
 /// How long a controller that does not fetch has to accept a connection. Usually it is frozen, or its machine is off.
 const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
+/// A check that ends within this time needs no confirmation.
+const FRESH_FOR: Duration = Duration::from_secs(1);
 /// Why nothing is known about a controller, although its address responds.
 const OTHER_NODE: &str = "a node with another id has its address now";
 /// A removed controller stays registered. Whoever has its address now must not get this client's password.
@@ -45,7 +47,23 @@ pub fn observe(quorum: &Quorum) -> Result<ObservedQuorum, NoLeader> {
     Ok(observe_from(quorum, &mut quorum.describe()?, Duration::MAX))
 }
 
-/// The same with a leader that was found already. A controller that fetches has `patience` to accept a connection.
+/// Confirms a yes for stopping `id` with the leader, if its check `began` long ago. A check waits for each controller that hangs,
+/// and another one can fail meanwhile.
+pub fn confirm_stop(
+    quorum: &Quorum,
+    (seen, began): (&ObservedQuorum, Instant),
+    id: NodeId,
+) -> Result<(), String> {
+    if began.elapsed() < FRESH_FOR {
+        return Ok(());
+    }
+    let described = quorum.describe();
+    let mut described =
+        described.map_err(|why| format!("the leader was lost during this check: {why}"))?;
+    quorate_ops::changed_since(seen, &of_leader(&mut described), id).map_or(Ok(()), Err)
+}
+
+/// The same as [`observe`], with a leader that was found already. A controller that fetches has `patience` to accept a connection.
 pub fn observe_from(
     quorum: &Quorum,
     described: &mut DescribedQuorum,

@@ -1,6 +1,6 @@
 //! The checks of `quorate quorum safe-to-stop`, for the endpoint `/safe-to-stop`. They run on a thread of their own.
 
-use super::observe::observe_at;
+use super::observe::{confirm_stop, observe_at};
 use super::questions::{TIMEOUT, check_stop};
 use crate::net::voter_calls::VoterCalls;
 use quorate_base::NodeId;
@@ -69,6 +69,7 @@ fn check(
 ) -> Verdict {
     let with_new_deadline =
         || Quorum::new(voters.values().cloned().collect(), client.clone(), TIMEOUT);
+    let began = Instant::now();
     let observed = match with_new_deadline().describe() {
         Ok(mut described) => {
             observe_at(&with_new_deadline(), &mut described, voters.clone(), TIMEOUT)
@@ -86,6 +87,7 @@ fn check(
     }
     may_stop(&observed, id, false)?;
     check_stop(&observed, client, id)?;
+    confirm_stop(&with_new_deadline(), (&observed, began), id)?;
     Ok(voters_are_known(&observed, id).err().map(|why| not_asked(&why)).unwrap_or_default())
 }
 

@@ -24,7 +24,7 @@ use membership::{check_configuration, check_former_voter};
 use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, Connection, DescribedQuorum, LiveOptions, Options, Quorum};
 use quorate_config::StorageConfig;
-use quorate_inspect::{Rejoining, compare_with_quorum};
+use quorate_inspect::{NotCompared, Rejoining, compare_with_quorum};
 use quorate_ops::replacement::{ALIVE, Step, fetched_while_watched, next_step};
 use quorate_ops::{ObservedQuorum, Replica, stop_controller};
 use quorate_protocol::ErrorCode;
@@ -60,12 +60,17 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
         return Err(Failure::usage(format!("{}: {why}", file.display())));
     }
     config.combined.iter().try_for_each(crate::combined::check_places)?;
-    let local = Directories::read(&config)?;
+    let mut local = Directories::read(&config)?;
     let (quorum, mut described) = find(args, file, &config, &local)?;
     let view = of_leader(&mut described);
     outln!("{}", introduce(&view));
     check_configuration(file, &config, &view)?;
-    let preparation = prepare(args, &config, &local, &view, &quorum)?;
+    let mut preparation = prepare(args, &config, &local, &view, &quorum)?;
+    // A running controller and its leader delete old segments. A log can look wrong only because it was read before that.
+    if local.holder.is_some() && matches!(preparation, Some(Preparation::Format { .. })) {
+        local = Directories::read(&config)?;
+        preparation = prepare(args, &config, &local, &view, &quorum)?;
+    }
     let Some(preparation) = preparation else { return finished(&config, &local, &view) };
     let listeners = advertised_listeners(file, &config, view.is_static())?;
     if !view.is_static() {
@@ -238,7 +243,14 @@ fn prepare(
     let leader = view.voters.get(&view.leader_id).map(|it| it.key);
     let node = Rejoining { id, is_known, leader, leader_epoch: view.leader_epoch };
     let options = LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone());
-    match node.why_set_aside(found, || compare_with_quorum(&found.log, &options))? {
+    let deadline = Instant::now() + Duration::from_millis(quorum.left_ms().unsigned_abs().into());
+    let compare = || {
+        compare_with_quorum(&found.log, &options, deadline).map_err(|error| match error {
+            NotCompared::Refused(error) => error.into(),
+            NotCompared::NoLeader(_) => Failure::failed(error.to_string()),
+        })
+    };
+    match node.why_set_aside(found, compare)? {
         Some(why) => format(&why),
         None => Ok((!is_known).then_some(Preparation::Keep)),
     }
