@@ -229,7 +229,10 @@ fn gives_away_controllers_login(
     let is_listed =
         |user: &str| listed.split(';').any(|it| it.trim().strip_prefix("User:") == Some(user));
     let is_controller = if sasl.oauth.token_url.is_some() {
-        remedy += &format!(", or with {prefix}sasl.oauthbearer.token.endpoint.url for a file");
+        remedy += &format!(
+            ", or with {prefix}sasl.oauthbearer.client.credentials.client.id and its secret if the controller has these settings, \
+             or with {prefix}sasl.oauthbearer.token.endpoint.url for a file"
+        );
         // The issuer may be down now, and the user of a token is not known before it has arrived.
         let subject = login.token().and_then(|it| it.claim(&sasl.oauth.subject_claim));
         subject.is_some_and(|it| is_listed(it.trim()))

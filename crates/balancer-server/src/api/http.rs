@@ -277,7 +277,7 @@ fn session(headers: &HeaderMap) -> Option<quorate_operations::TaskId> {
     pairs.find_map(|(name, value)| (name == SESSION_COOKIE).then(|| parse_task(value))?)
 }
 
-fn text_response(status: StatusCode, text: String) -> Response<Full<Bytes>> {
+pub(super) fn text_response(status: StatusCode, text: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;
     let kind = HeaderValue::from_static("text/plain;charset=utf-8");

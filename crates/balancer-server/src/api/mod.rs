@@ -26,6 +26,7 @@ mod server;
 mod settings;
 mod state;
 mod text;
+mod unsent;
 mod user_tasks;
 
 pub(crate) use channel::Channel;

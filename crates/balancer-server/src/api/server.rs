@@ -4,6 +4,7 @@ use super::crowd::{Activity, Crowd};
 use super::handler::Api;
 use super::http::{serve, serve_metrics};
 use super::settings::ApiSettings;
+use super::unsent::Unsent;
 use crate::{Controls, Detections, Observations, Requests};
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
@@ -75,11 +76,23 @@ impl ApiServer {
         if let Some((host, port)) = metrics {
             let (listener, address) = bind(&host, port, "metrics").await?;
             let (api, stops) = (api.clone(), stops.clone());
-            let connections = Connections { api, tls: None, stops, serves_metrics: true };
+            let connections = Connections {
+                api,
+                tls: None,
+                stops,
+                serves_metrics: true,
+                unsent: Unsent::default(),
+            };
             server.metrics = Some(address);
             server.accepting.push(tokio::spawn(connections.accept(listener)));
         }
-        let connections = Connections { api, tls: tls.map(Arc::new), stops, serves_metrics: false };
+        let connections = Connections {
+            api,
+            tls: tls.map(Arc::new),
+            stops,
+            serves_metrics: false,
+            unsent: Unsent::default(),
+        };
         server.accepting.push(tokio::spawn(connections.accept(listener)));
         Ok(server)
     }
@@ -121,6 +134,7 @@ struct Connections {
     stops: watch::Receiver<bool>,
     /// Whether these connections are for Prometheus, not for API clients.
     serves_metrics: bool,
+    unsent: Unsent,
 }
 
 impl Connections {
@@ -173,8 +187,9 @@ impl Connections {
         from: IpAddr,
         activity: &Activity,
     ) {
-        let service = service_fn(|request| {
-            let api = self.api.clone();
+        let service = service_fn(|request: hyper::Request<_>| {
+            let (api, unsent) = (self.api.clone(), self.unsent.clone());
+            let only_reads = request.method() == hyper::Method::GET;
             let serves_metrics = self.serves_metrics;
             async move {
                 let _busy = activity.begin();
@@ -183,6 +198,9 @@ impl Connections {
                 } else {
                     serve(&api, request, from).await
                 };
+                if only_reads {
+                    response = unsent.admit(response).await;
+                }
                 if activity.is_last() {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
