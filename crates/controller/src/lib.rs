@@ -61,7 +61,7 @@ pub use event::{Action, Event};
 pub use fast_fencing::{FencingResults, fast_fencing};
 pub use heartbeats::Heartbeats;
 pub use impostor::is_from_controller;
-pub use lockout::{OwnLogin, anonymous_warning, controllers_are_denied, copy_locks_out};
+pub use lockout::{OwnLogin, anonymous_warning, controllers_are_denied, protect_from_copy};
 pub use mutation_quota::{MutationLimit, MutationQuotas};
 pub use pace::PARTITIONS_PER_STEP;
 pub use partition_health::{PartitionProblem, ProblemCounts, RequiredInSync};

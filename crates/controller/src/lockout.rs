@@ -9,7 +9,7 @@ use crate::{
     AuthorizerConfig, ControllerConfig, Operation, Principal, RaftView, RequestContext, Resource,
 };
 use quorate_metadata::{Image, ScramCredential, ScramMechanism};
-use quorate_protocol::ControllerRequest;
+use quorate_protocol::{ControllerRequest, MetadataRecord};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -153,33 +153,44 @@ pub(crate) fn credential_locks_out(
     })
 }
 
-/// Whether the copy from ZooKeeper would lock the controllers out, or give them a password that a broker may have chosen. Returns
-/// the reason, and what to do. `is_own_password` checks this node's password against a credential.
-pub fn copy_locks_out(
+/// Keeps the copy from ZooKeeper from locking the controllers out. Removes the `records` that would replace a password of theirs: a
+/// broker may have chosen the new one. The error says why the copy must wait, and what to do. `is_own_password` checks this node's
+/// password against a credential.
+pub fn protect_from_copy(
     config: &ControllerConfig,
     raft: &RaftView,
     (before, after): (&Image, &Image),
+    records: &mut Vec<MetadataRecord>,
     is_own_password: impl Fn(ScramMechanism, &ScramCredential) -> bool,
-) -> Option<String> {
+) -> Result<(), String> {
     if let Some(why) = acls_lock_out(config, raft, before, after) {
-        return Some(format!("ZooKeeper has ACLs for the cluster. {why}"));
+        return Err(format!("ZooKeeper has ACLs for the cluster. {why}"));
+    }
+    // To keep its own password without a word would lock out whoever uses the one in ZooKeeper.
+    if let Some(OwnLogin { user, scram: Some(mechanism) }) = &config.own_login
+        && let Some(copied) = after.scram.get(*mechanism, &user.name)
+        && before.scram.get(*mechanism, &user.name) != Some(copied)
+        && !is_own_password(*mechanism, copied)
+    {
+        return Err(format!(
+            "controllers log in to each other as {user}, and ZooKeeper has another {} password for that user. Set the controllers' \
+             password there, with kafka-configs.sh at a broker. Or give the controllers a user that ZooKeeper does not have",
+            mechanism.name()
+        ));
     }
     let listed = || config.authorizer.iter().flat_map(|it| &it.controllers);
-    let (mechanism, user, _) = after.scram.iter().find(|&(mechanism, user, credential)| {
-        let principal = Principal::user(user);
+    let is_kept = |user: &str, mechanism| {
         let is_theirs = credential_locks_out(config, raft, user, mechanism).is_some()
-            || principal.is_among(listed());
-        let is_own = || config.own_login.as_ref().is_some_and(|it| it.user == principal);
-        is_theirs
-            && before.scram.get(mechanism, user) != Some(credential)
-            && !(is_own() && is_own_password(mechanism, credential))
-    })?;
-    Some(format!(
-        "ZooKeeper has a {} password for {user}, who is a user of the controllers, and this controller does not log in with it. \
-         After the copy the controllers could refuse each other, and whoever has that password could act as one. Delete it with \
-         kafka-configs.sh at a broker, or give the controllers a user that ZooKeeper does not have",
-        mechanism.name()
-    ))
+            || Principal::user(user).is_among(listed());
+        is_theirs && before.scram.get(mechanism, user).is_some()
+    };
+    records.retain(|record| match record {
+        MetadataRecord::UserScramCredential(it) => {
+            !ScramMechanism::from_i8(it.mechanism).is_some_and(|kind| is_kept(&it.name, kind))
+        }
+        _ => true,
+    });
+    Ok(())
 }
 
 /// Whether this is a call between controllers that they need to elect a leader and to commit. After a power cut all of them

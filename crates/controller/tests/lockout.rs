@@ -239,12 +239,14 @@ fn copy_from_zookeeper_gets_the_checks_of_a_request() {
         let (name, stored_key) = (user.into(), key.into());
         UserScramCredentialRecord { name, mechanism, stored_key, ..Default::default() }.into()
     };
-    let refusal = |desk: &Desk, record: quorate_protocol::MetadataRecord| {
+    // Whether the record is copied.
+    let copy = |desk: &Desk, record: quorate_protocol::MetadataRecord| {
         let mut after = desk.image.clone();
         after.apply(&record).expect("it applies");
-        let (raft, images) = (Default::default(), (&desk.image, &after));
+        let (raft, images, mut records) = (Default::default(), (&desk.image, &after), vec![record]);
         let is_own = |_, it: &quorate_metadata::ScramCredential| it.stored_key[..] == b"own"[..];
-        quorate_controller::copy_locks_out(&desk.config, &raft, images, is_own).unwrap_or_default()
+        quorate_controller::protect_from_copy(&desk.config, &raft, images, &mut records, is_own)
+            .map(|()| records.len() == 1)
     };
     let acl = AccessControlEntryRecord {
         resource_type: CLUSTER,
@@ -256,16 +258,17 @@ fn copy_from_zookeeper_gets_the_checks_of_a_request() {
         permission_type: ALLOW,
         ..Default::default()
     };
-    assert!(refusal(&desk, acl.into()).contains("add User:controller to super.users"));
-    assert!(refusal(&desk, password("controller", 1, b"other")).contains("SCRAM-SHA-256 password"));
-    assert_eq!(refusal(&desk, password("controller", 1, b"own")), "");
-    assert_eq!(refusal(&desk, password("controller", 2, b"other")), "");
-    assert_eq!(refusal(&desk, password("alice", 1, b"other")), "");
-
+    assert!(copy(&desk, acl.into()).unwrap_err().contains("add User:controller to super.users"));
+    for user in ["controller", "second", "alice"] {
+        desk.image.apply(&password(user, 1, b"formatted")).expect("it applies");
+    }
     let listed = ["controller", "second"].map(Principal::user);
     desk.config.authorizer.as_mut().expect("it is guarded").controllers = listed.into();
-    assert!(refusal(&desk, password("controller", 2, b"other")).contains("could act as one"));
-    assert!(refusal(&desk, password("second", 1, b"own")).contains("password for second"));
-    desk.image.apply(&password("second", 1, b"formatted")).expect("it applies");
-    assert_eq!(refusal(&desk, password("alice", 1, b"other")), "");
+    let why = copy(&desk, password("controller", 1, b"other")).unwrap_err();
+    assert!(why.contains("another SCRAM-SHA-256 password"), "{why}");
+    assert_eq!(copy(&desk, password("controller", 1, b"own")), Ok(false));
+    assert_eq!(copy(&desk, password("second", 1, b"other")), Ok(false));
+    assert_eq!(copy(&desk, password("alice", 1, b"other")), Ok(true));
+    // The controllers may log in at the brokers with it.
+    assert_eq!(copy(&desk, password("controller", 2, b"other")), Ok(true));
 }

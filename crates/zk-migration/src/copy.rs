@@ -163,9 +163,7 @@ pub(crate) fn prepare(
         record.encode_framed(version).map_err(|why| unfit(why.to_string()))?;
         image.apply(record).map_err(|why| unfit(why.to_string()))?;
     }
-    if let Some(why) = (config.lockout)(&quorum.image, &image) {
-        return Err(why);
-    }
+    (config.lockout)(&quorum.image, &image, &mut records)?;
     let registered = brokers(zookeeper).into_iter().filter_map(|id| image.cluster.broker(id));
     Ok(ZooKeeperCopy { records, brokers: registered.map(|it| (it.id, it.epoch)).collect() })
 }

@@ -18,6 +18,7 @@ use crate::{Action, CallId, Event, PasswordCipher, QuorumState, Status, Tree, Wr
 use quorate_base::{Epoch, LogLevel, NodeId, Now, Offset, Prng, Time};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
 use quorate_metadata::{Image, Str, ZkMigration};
+use quorate_protocol::MetadataRecord;
 use quorate_zookeeper::{ClusterState, Write, path};
 use std::time::Duration;
 
@@ -46,8 +47,9 @@ pub struct DriverConfig {
     pub lockout: LockoutCheck,
 }
 
-/// Takes the metadata before and after a copy. Returns why the copy must wait, and what to do.
-pub type LockoutCheck = Box<dyn Fn(&Image, &Image) -> Option<String> + Send>;
+/// Takes the metadata before and after a copy, and its records, of which it may remove some. The error says why the copy must wait.
+pub type LockoutCheck =
+    Box<dyn Fn(&Image, &Image, &mut Vec<MetadataRecord>) -> Result<(), String> + Send>;
 
 /// The migration as a state machine: it takes events and returns actions, without a clock or socket.
 pub struct Driver {
@@ -291,11 +293,14 @@ impl Term {
     }
 
     /// The cause may be this node's network, login or `zookeeper.connect`. A leader that already instructs brokers does not
-    /// resign: its successor would need ZooKeeper before it could instruct them. Before the first claim, a broker is in control.
+    /// resign: its successor would need ZooKeeper before it could instruct them.
     fn on_unusable(&mut self, step: &mut Step<'_>) {
-        if !(self.is_copied() || self.has_claimed) || self.brokers.is_some() {
+        // Once brokers have joined, this leader or an earlier one may have taken control from them. Only ZooKeeper knows.
+        let has_brokers = self.quorum.image.cluster.brokers().next().is_some();
+        if !(self.is_copied() || has_brokers) || self.brokers.is_some() {
             return;
         }
+        self.status.behind_since.get_or_insert(step.now.time);
         let (now, me, voters) = (step.now.time, step.config.node_id, &self.quorum.voters);
         let (due, tries) = self.hand_over.get_or_insert((now + HAND_OVER_AFTER, 0));
         // Without the flag, one of Kafka's controllers would end the migration, and one of Quorate's would hand back.
@@ -378,7 +383,7 @@ impl Term {
             self.stage = Stage::Release;
             self.write(step, writes);
         } else {
-            self.status.behind_since = None;
+            (self.status.behind_since, self.hand_over) = (None, None);
         }
     }
 

@@ -459,6 +459,12 @@ fn leader_that_loses_zookeeper_before_its_copy_hands_over() {
     }
     assert!(!world.is_copied() && world.has_logged("hands over to 3001"));
     assert!(world.status().behind_since.is_some(), "the alert needs this");
+    world.elect(1);
+    for _ in 0..20 {
+        world.serve_zookeeper(1, Fate::Lost);
+        world.wait(Duration::from_secs(1));
+    }
+    assert!(world.has_logged("hands over to 3002"), "its successor does not know of the claim");
 }
 
 #[test]

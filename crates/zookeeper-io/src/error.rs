@@ -35,6 +35,8 @@ pub enum Rejection {
     NoAuth,
     #[error("it exceeds a quota")]
     QuotaExceeded,
+    #[error("its new ACL is not valid: zookeeper.set.acl=true needs a login")]
+    InvalidAcl,
     /// Holds ZooKeeper's error code.
     #[error("error {0}")]
     Other(i32),
@@ -48,6 +50,7 @@ impl Rejection {
             -103 => Rejection::BadVersion,
             -110 => Rejection::NodeExists,
             -111 => Rejection::NotEmpty,
+            -114 => Rejection::InvalidAcl,
             -125 => Rejection::QuotaExceeded,
             other => Rejection::Other(other),
         }

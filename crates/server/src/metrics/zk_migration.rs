@@ -38,7 +38,8 @@ pub(super) fn lag_records(s: &Sample) -> Values {
 
 pub(super) fn lag_seconds(s: &Sample) -> Values {
     let seconds = |it: Status| it.behind_since.map_or(0.0, |at| s.now.time.since(at).as_secs_f64());
-    maybe(is_writer(s).then(|| status(s).map_or(f64::INFINITY, seconds)))
+    let waits_for_copy = s.is_active() && status(s).is_some_and(|it| it.behind_since.is_some());
+    maybe((is_writer(s) || waits_for_copy).then(|| status(s).map_or(f64::INFINITY, seconds)))
 }
 
 pub(super) fn comparison_ms(s: &Sample) -> Values {

@@ -27,11 +27,14 @@ pub fn is_password(
         ScramMechanism::Sha256 => Hash::Sha256,
         ScramMechanism::Sha512 => Hash::Sha512,
     };
-    let iterations =
-        u32::try_from(credential.iterations).unwrap_or(0).clamp(1, MAX_ITERATIONS.unsigned_abs());
+    if !(1..=MAX_ITERATIONS).contains(&credential.iterations) {
+        return false;
+    }
+    let iterations = credential.iterations.unsigned_abs();
     let salted = hash.salted(password, &credential.salt, iterations);
-    ScramSecret::of_salted(hash, &salted, Vec::new(), iterations).stored_key
-        == credential.stored_key
+    let secret = ScramSecret::of_salted(hash, &salted, Vec::new(), iterations);
+    // The client checks the second key.
+    secret.stored_key == credential.stored_key && secret.server_key == credential.server_key
 }
 
 /// Reads credentials from the current image.
@@ -231,4 +234,21 @@ mod tests {
             assert_eq!(knows_user(), is_known, "{offset}");
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn password_must_fit_both_keys() {
+    let salted = Hash::Sha256.salted("pw", b"salt", 1);
+    let secret = ScramSecret::of_salted(Hash::Sha256, &salted, Vec::new(), 1);
+    let right = ScramCredential {
+        salt: b"salt".to_vec().into(),
+        stored_key: secret.stored_key.clone().into(),
+        server_key: secret.server_key.clone().into(),
+        iterations: 1,
+    };
+    let fits = |it: &ScramCredential| is_password(ScramMechanism::Sha256, "pw", it);
+    assert!(fits(&right));
+    assert!(!fits(&ScramCredential { server_key: right.stored_key.clone(), ..right.clone() }));
+    assert!(!fits(&ScramCredential { iterations: 0, ..right }));
 }

@@ -18,7 +18,7 @@ use crate::telemetry::Telemetry;
 use brokers::BrokerConnections;
 use quorate_base::{Epoch, LogLevel, Offset};
 use quorate_config::{ConfigError, Problem, ServerConfig, ZkMigrationConfig};
-use quorate_controller::{ControllerConfig, ReadView, copy_locks_out};
+use quorate_controller::{ControllerConfig, ReadView, protect_from_copy};
 use quorate_security::outgoing::ClientSecurity;
 use quorate_storage::LogReader;
 use quorate_zk_migration::{Action, Driver, DriverConfig, Event, LockoutCheck, QuorumState};
@@ -83,9 +83,9 @@ fn lockout_check(
 ) -> LockoutCheck {
     let jaas = server.security.outgoing.sasl.as_ref().and_then(|it| it.jaas.as_ref());
     let password = jaas.and_then(|it| it.option("password")).cloned();
-    Box::new(move |before, after| {
+    Box::new(move |before, after, records| {
         let raft = views.borrow().as_ref().map(|it| it.raft.clone()).unwrap_or_default();
-        copy_locks_out(&controller, &raft, (before, after), |mechanism, credential| {
+        protect_from_copy(&controller, &raft, (before, after), records, |mechanism, credential| {
             password
                 .as_ref()
                 .is_some_and(|it| crate::is_password(mechanism, it.reveal(), credential))

@@ -158,9 +158,11 @@ impl World {
             has_authorizer: self.has_authorizer,
             has_no_ops: true,
             cipher: Box::new(Brackets),
-            lockout: Box::new(move |before, after| {
-                (acls_lock_out && after.acls.len() > before.acls.len())
-                    .then(|| "locked out".to_owned())
+            lockout: Box::new(move |before, after, _| {
+                match acls_lock_out && after.acls.len() > before.acls.len() {
+                    true => Err("locked out".to_owned()),
+                    false => Ok(()),
+                }
             }),
         };
         Controller {
