@@ -157,7 +157,8 @@ pub(super) fn scram_to_controllers(it: &Observation<'_>, findings: &mut Findings
     if !ids.is_empty() {
         let text = format!(
             "broker(s) {} log in to the controllers by SCRAM, but the quorum knows no users before the copy. Format the \
-             controllers with --add-scram for the brokers' user",
+             controllers with --add-scram for the brokers' user. If ZooKeeper has that user, give it the same password: the copy \
+             replaces it",
             listed(&ids)
         );
         findings.add(Warning, "the controllers", text);

@@ -15,7 +15,12 @@ impl HttpState {
         // A borrow in the literal below would last until its end. A second one would then wait behind a writer that waits for it.
         let files = self.files.borrow().clone();
         let last_counted_change = telemetry.audit.last_counted_change.borrow().clone();
-        let migration = telemetry.zk_migration.borrow().unwrap_or_default();
+        let migration = *telemetry.zk_migration.borrow();
+        let is_active = view.as_ref().is_some_and(|it| it.node.status.active);
+        let has_zookeeper_brokers = || image.cluster.brokers().any(|it| it.is_migrating_zk_broker);
+        let is_unserved =
+            migration.is_none() && is_active && image.is_migrating() && has_zookeeper_brokers();
+        let migration = migration.unwrap_or_default();
         NodeReport {
             node_id: Some(self.identity.node_id),
             no_vote: view
@@ -50,7 +55,9 @@ impl HttpState {
             is_own_broker_unsettled: telemetry.supervised_broker.get().is_some()
                 && !telemetry.is_broker_settled.load(std::sync::atomic::Ordering::Relaxed),
             is_stopping: telemetry.is_stopping(),
-            migration_problem: migration.problem(now.time),
+            migration_problem: migration.problem(now.time).or_else(|| {
+                is_unserved.then(|| format!("brokers in ZooKeeper mode get no updates, because the leader lacks {}=true", quorate_config::ZK_MIGRATION_FLAG))
+            }),
             is_needed_by_zookeeper_brokers: migration.is_needed_by_brokers(now.time),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
