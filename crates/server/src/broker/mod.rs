@@ -119,11 +119,11 @@ const SYNC_OF_WORKING_DISK: Duration = Duration::from_secs(1);
 /// and may still refuse it.
 fn has_log_of_leader(view: &CoreView) -> bool {
     let (quorum, end) = (&view.node.quorum, view.node.status.log_end);
-    // A follower whose disk hangs does not fetch, so its leader's high watermark is outdated.
+    // The quorum and the broker get ahead of a disk that hangs, also of the leader's.
     let is_stuck =
         view.unsynced_since.is_some_and(|it| view.at.time.since(it) > SYNC_OF_WORKING_DISK);
     match &quorum.following {
-        Some(_) if is_stuck => false,
+        _ if is_stuck => false,
         Some(following) => following.leader_high_watermark.is_some_and(|it| it <= end),
         None => view.node.status.active,
     }
