@@ -27,6 +27,14 @@ fn yes_is_withdrawn_if_a_voter_fails_during_the_check() {
     let why =
         wait_for("the yes is withdrawn", || confirm_stop(&quorum(), (&seen, began), asked).err());
     assert!(why.contains("during this check"), "{why}");
+
+    let mut unreachable = seen.clone();
+    let frozen = unreachable.controllers.get_mut(&NodeId(all[followers[0]].id));
+    frozen.expect("it was asked").info = Err("no response".to_owned());
+    let verdict = confirm_stop(&quorum(), (&unreachable, began), asked);
+    let is_blamed =
+        verdict.is_err_and(|it| it.contains(&format!("node {} has", all[followers[0]].id)));
+    assert!(!is_blamed, "the yes did not count that voter");
 }
 
 /// `replace-controller` sets a log aside if it cannot be compared.

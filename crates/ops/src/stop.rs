@@ -179,9 +179,9 @@ pub fn changed_since(seen: &ObservedQuorum, now: &ObservedQuorum, id: NodeId) ->
     let still_counts = |it: &crate::Replica| {
         it.key.id == now.leader_id || it.is_caught_up(now.high_watermark, seen.fetch_timeout())
     };
-    let mut counted = seen.voters.values().filter(|it| it.key.id != id && seen.is_caught_up(it));
-    let lost = counted.find(|it| !now.voters.get(&it.key.id).is_some_and(still_counts))?;
-    Some(format!("node {} has fallen behind or stopped during this check; ask again", lost.key.id))
+    let mut counted = stop_controller(seen, id).caught_up.into_iter();
+    let lost = counted.find(|it| !now.voters.get(it).is_some_and(still_counts))?;
+    Some(format!("node {lost} has fallen behind or stopped during this check; ask again"))
 }
 
 /// The broker and the controller of the combined node that `id` belongs to, if `exists` is true for the other id.

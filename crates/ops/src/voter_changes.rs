@@ -58,6 +58,14 @@ pub fn leader_removes_unchecked(observed: &ObservedQuorum, key: ReplicaKey) -> b
         && observed.voters.values().any(|it| it.key == key)
 }
 
+/// Whether the leader would add this node even if it no longer fetches, as Kafka's leaders do. Then the tool has to ask [`may_add`]
+/// itself.
+pub fn leader_adds_unchecked(observed: &ObservedQuorum, id: NodeId) -> bool {
+    observed.program(observed.leader_id) != Program::Quorate
+        && !observed.is_static()
+        && !observed.voters.contains_key(&id)
+}
+
 fn must_be_dynamic(observed: &ObservedQuorum) -> Result<(), String> {
     if observed.is_static() {
         return Err("kraft.version is 0. Raise it with kafka-features, or change controller.quorum.voters on all nodes".to_owned());
@@ -114,6 +122,8 @@ mod tests {
     fn only_an_observer_that_has_caught_up_may_be_added() {
         let (mut observed, key) = observed();
         assert_eq!(may_add(&observed, key(4)), Ok(()));
+        assert!(leader_adds_unchecked(&observed, NodeId(4)));
+        assert!(!leader_adds_unchecked(&observed, NodeId(2)), "the leader refuses that itself");
         assert_refused(may_add(&observed, key(2)), "a voter already");
         let other_disk = ReplicaKey { directory_id: Some(Uuid::from_u128(8)), ..key(4) };
         assert_refused(may_add(&observed, other_disk), "no process with that directory");

@@ -12,7 +12,9 @@ use quorate_config::address::parse_listener;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
 use quorate_ops::stop_node::{enough_can_vote, voters_are_known};
-use quorate_ops::voter_changes::{has_own_id, leader_removes_unchecked, may_add, may_remove};
+use quorate_ops::voter_changes::{
+    has_own_id, leader_adds_unchecked, leader_removes_unchecked, may_add, may_remove,
+};
 use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::add_raft_voter_request::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
@@ -161,6 +163,19 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
             .map_err(|why| Failure::failed(format!("cannot add {what}: {why}")))?;
         outln!("DRY RUN of adding {what}");
         return Ok(());
+    }
+    let key = ReplicaKey { id, directory_id: Some(directory) };
+    loop {
+        let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
+        match may_add(&observed, key) {
+            Err(why) if leader_adds_unchecked(&observed, id) && quorum.is_over() => {
+                return Err(Failure::failed(format!("cannot add {what}: {why}")));
+            }
+            // A node that has just started may still catch up.
+            Err(_) if leader_adds_unchecked(&observed, id) => quorum.pause(),
+            _ => break,
+        }
+        described = quorum.describe()?;
     }
     add_voter(&mut described, &voter, quorum.timeout_ms())
         .map_err(|error| error.failure(&format!("add {what}")))?;

@@ -38,6 +38,8 @@ use std::time::{Duration, Instant};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between two looks at the quorum.
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+/// How long a comparison of the logs waits for a leader. What was read of the directory gets old meanwhile.
+const ELECTION_MAX: Duration = Duration::from_secs(5);
 
 /// What becomes of the directory.
 enum Preparation {
@@ -243,7 +245,7 @@ fn prepare(
     let leader = view.voters.get(&view.leader_id).map(|it| it.key);
     let node = Rejoining { id, is_known, leader, leader_epoch: view.leader_epoch };
     let options = LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone());
-    let deadline = Instant::now() + Duration::from_millis(quorum.left_ms().unsigned_abs().into());
+    let deadline = Instant::now() + ELECTION_MAX;
     let compare = || {
         compare_with_quorum(&found.log, &options, deadline).map_err(|error| match error {
             NotCompared::Refused(error) => error.into(),
