@@ -158,24 +158,28 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
     let mut described = several::describe_only_one(&quorum)?;
     check_addition(&quorum, &of_leader(&mut described), &voter)
         .map_err(|why| Failure { message: format!("refused, because {why}"), exit_code: 3 })?;
+    let cannot = |why: String| Failure::failed(format!("cannot add {what}: {why}"));
     if args.has("dry-run") {
-        check_as_leader(&quorum, &mut described, &voter)
-            .map_err(|why| Failure::failed(format!("cannot add {what}: {why}")))?;
+        check_as_leader(&quorum, &mut described, &voter).map_err(cannot)?;
         outln!("DRY RUN of adding {what}");
         return Ok(());
     }
-    let key = ReplicaKey { id, directory_id: Some(directory) };
-    loop {
-        let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
-        match may_add(&observed, key) {
-            Err(why) if leader_adds_unchecked(&observed, id) && quorum.is_over() => {
-                return Err(Failure::failed(format!("cannot add {what}: {why}")));
+    if check_cluster(&described, &voter).is_ok()
+        && leader_adds_unchecked(&observe_from(&quorum, &mut described, questions::TIMEOUT), id)
+    {
+        let key = ReplicaKey { id, directory_id: Some(directory) };
+        let mut is_told = false;
+        // Only what the leader sees counts: this machine need not reach the other voters. A new node may still catch up.
+        while let Err(why) = may_add(&of_leader(&mut described), key) {
+            if quorum.is_over() {
+                return Err(cannot(why));
             }
-            // A node that has just started may still catch up.
-            Err(_) if leader_adds_unchecked(&observed, id) => quorum.pause(),
-            _ => break,
+            if !std::mem::replace(&mut is_told, true) {
+                eprintln!("waiting: {why}");
+            }
+            quorum.pause();
+            described = quorum.describe()?;
         }
-        described = quorum.describe()?;
     }
     add_voter(&mut described, &voter, quorum.timeout_ms())
         .map_err(|error| error.failure(&format!("add {what}")))?;
