@@ -180,8 +180,10 @@ pub fn protect_from_copy(
     }
     let listed = || config.authorizer.iter().flat_map(|it| &it.controllers);
     let is_kept = |user: &str, mechanism| {
+        // ZooKeeper gets the kept password too. So one that only the brokers check must not be kept.
+        let is_used = logins(config, raft).any(|it| it.scram == Some(mechanism));
         let is_theirs = credential_locks_out(config, raft, user, mechanism).is_some()
-            || Principal::user(user).is_among(listed());
+            || is_used && Principal::user(user).is_among(listed());
         is_theirs && before.scram.get(mechanism, user).is_some()
     };
     records.retain(|record| match record {

@@ -271,4 +271,6 @@ fn copy_from_zookeeper_gets_the_checks_of_a_request() {
     assert_eq!(copy(&desk, password("alice", 1, b"other")), Ok(true));
     // The controllers may log in at the brokers with it.
     assert_eq!(copy(&desk, password("controller", 2, b"other")), Ok(true));
+    desk.config.own_login = Some(OwnLogin { user: Principal::user("controller"), scram: None });
+    assert_eq!(copy(&desk, password("controller", 1, b"other")), Ok(true));
 }

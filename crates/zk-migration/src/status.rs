@@ -35,9 +35,9 @@ impl Status {
     /// A sentence about what does not work.
     pub fn problem(&self, now: Time) -> Option<String> {
         let failing = self.failing_brokers;
-        let late = self
-            .late_by(now)
-            .map(|it| format!("ZooKeeper has lacked changes for {} s", it.as_secs()));
+        let late = self.late_by(now).map(|it| {
+            format!("ZooKeeper has lacked changes, or could not be used, for {} s", it.as_secs())
+        });
         late.or_else(|| {
             (failing > 0).then(|| format!("{failing} broker(s) in ZooKeeper mode get no updates"))
         })

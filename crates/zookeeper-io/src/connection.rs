@@ -35,7 +35,7 @@ pub(crate) struct Connection {
     /// False after an error, when requests and responses may be out of step.
     is_usable: bool,
     /// For each response.
-    timeout: Duration,
+    response_timeout: Duration,
     /// The server's choice.
     pub(crate) session_timeout: Duration,
 }
@@ -84,7 +84,7 @@ impl Connection {
             stream: BufReader::new(stream),
             last_id: 0,
             is_usable: false,
-            timeout,
+            response_timeout: timeout,
             session_timeout: timeout,
         };
         connection.start_session(timeout).map_err(with_hint)?;
@@ -192,7 +192,7 @@ impl Connection {
     }
 
     fn receive(&mut self) -> Result<Vec<u8>, Error> {
-        let allowed = Instant::now() + self.timeout;
+        let allowed = Instant::now() + self.response_timeout;
         let mut stream = Steady { stream: &mut self.stream, allowed };
         let mut length = [0; 4];
         stream.read_exact(&mut length).map_err(|why| broken(&self.address, &why))?;

@@ -242,9 +242,9 @@ fn password_must_fit_both_keys() {
     let salted = Hash::Sha256.salted("pw", b"salt", 1);
     let secret = ScramSecret::of_salted(Hash::Sha256, &salted, Vec::new(), 1);
     let right = ScramCredential {
-        salt: b"salt".to_vec().into(),
-        stored_key: secret.stored_key.clone().into(),
-        server_key: secret.server_key.clone().into(),
+        salt: b"salt".to_vec(),
+        stored_key: secret.stored_key,
+        server_key: secret.server_key,
         iterations: 1,
     };
     let fits = |it: &ScramCredential| is_password(ScramMechanism::Sha256, "pw", it);
