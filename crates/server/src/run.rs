@@ -15,7 +15,7 @@ use crate::driver::snapshots::{SnapshotThread, SnapshotTools};
 use crate::driver::source::{DiskSource, LogSource};
 use crate::driver::votes::VoteThread;
 use crate::http::state::{HttpState, Identity, StateSources};
-use crate::http::{self, HttpLimits, HttpTls};
+use crate::http::{self, HttpLimits, HttpTls, Pages};
 use crate::net::ConnectionContext;
 use crate::net::accept::{self, BoundListener};
 use crate::net::connection_quotas::ConnectionQuotas;
@@ -147,12 +147,18 @@ fn start_and_wait(
     }
     let mut prng = Prng::new(random::seed()?);
     let disk = DeletesLater::start(disk)?;
+    let runtimes = Runtimes::start()?;
+    // Health checks must see that the node is starting.
+    let early_http = runtimes.http.block_on(serve_http(&config));
     let dir = open_node_dir(disk, &dir_config(&config), &mut prng, wall_ms())?;
     log_recovery(&dir);
     let cluster_id = dir.meta.cluster_id.clone();
-    let runtimes = Runtimes::start()?;
     let bound = runtimes.listeners.block_on(bind_all(&config))?;
-    let http = runtimes.http.block_on(bind_http(&config))?;
+    let http = match early_http {
+        // Another process of this node may have had the port. The directory's lock has now decided which one runs.
+        Err(StartError::Listen { .. }) => runtimes.http.block_on(serve_http(&config))?,
+        other => other?,
+    };
     let advertised = advertised(&config, &bound);
     let settings = SettingsFile { path: file.to_owned(), overrides: overrides.to_vec() };
     match Server::start(&config, settings, dir, &advertised, http, &runtimes, &mut prng) {
@@ -246,16 +252,24 @@ async fn bind_all(config: &ServerConfig) -> Result<Vec<BoundListener>, StartErro
     Ok(all)
 }
 
-/// The task that opens the socket, and the certificates.
-type HttpListener = (tokio::task::JoinHandle<BoundListener>, HttpTls);
+/// What the HTTP listener serves, and its certificates.
+type HttpListener = (Pages, HttpTls);
 
-async fn bind_http(config: &ServerConfig) -> Result<Option<HttpListener>, StartError> {
+async fn serve_http(config: &ServerConfig) -> Result<Option<HttpListener>, StartError> {
     let Some(listener) = &config.http else { return Ok(None) };
     let security = config.security.listeners.get(&listener.name);
     let tls = load_tls(&listener.name, security.and_then(|it| it.tls.as_ref()))?;
     let bound = accept::bind_soon(listener.clone(), http::SOCKET_SIZES, Resolver::new(1)).await;
     let bound = bound.map_err(|why| StartError::Listen { listener: listener.clone(), why })?;
-    Ok(Some((bound, tls.map(Arc::new))))
+    let listener = (Pages::default(), tls.map(Arc::new));
+    let (pages, tls) = listener.clone();
+    tokio::spawn(async move {
+        let Ok(bound) = bound.await else { return };
+        let address = bound.address;
+        tracing::info!(%address, "health, status and metrics are served over HTTP");
+        http::serve(bound, tls, pages, HttpLimits::default()).await;
+    });
+    Ok(Some(listener))
 }
 
 /// When the newest snapshot was written, according to its file.
@@ -346,22 +360,14 @@ impl Server {
         let root = config.metadata_dir.clone();
         let metadata_dir = root.join(METADATA_DIR);
         runtimes.http.spawn(state.clone().watch_files(root, metadata_dir));
-        // The HTTP listener opens before the snapshot is loaded, because that can take long. Health checks must see
-        // that the node is starting.
         let http_tls = http.as_ref().and_then(|(_, tls)| tls.clone());
-        if let Some((bound, tls)) = http {
-            if let Some(tls) = tls.clone() {
+        if let Some((pages, tls)) = http {
+            if let Some(tls) = tls {
                 renewals::reload_regularly(move || drop(tls.current()))?;
             }
             runtimes.http.spawn(state.clone().follow_leaders());
             runtimes.http.spawn(state.clone().keep_hashing());
-            let state = state.clone();
-            runtimes.http.spawn(async move {
-                let Ok(bound) = bound.await else { return };
-                let address = bound.address;
-                tracing::info!(%address, "health, status and metrics are served over HTTP");
-                http::serve(bound, tls, state, HttpLimits::default()).await;
-            });
+            pages.show(state.clone());
         }
         let recovered = quorate_node_io::recover(&dir)?;
         if recovered.image_id.offset > 0 {

@@ -493,3 +493,18 @@ fn slow_leader_stays_while_the_quorum_needs_it() {
         committed().filter(|it| *it > before + 16)
     });
 }
+
+#[test]
+fn node_is_alive_while_it_opens_its_log() {
+    let home = tempfile::tempdir().expect("a directory");
+    let disk = HangingDisk::default();
+    disk.reads.hang(true);
+    let voter = start_on(home.path(), 1, "", |_| disk.clone()).remove(0);
+    assert_eq!(wait_for("it responds", || voter.get("/livez")).0, 200);
+    for path in ["/readyz", "/safe-to-stop", "/metrics"] {
+        let (code, why) = voter.get(path).expect("it responds");
+        assert!(code == 503 && why.starts_with("starting"), "{path}: {code} {why}");
+    }
+    disk.reads.hang(false);
+    wait_for("it leads", || voter.leader());
+}

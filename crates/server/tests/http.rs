@@ -65,7 +65,7 @@ impl TestHttp {
             .block_on(quorate_server::net::accept::bind(&listener, http::SOCKET_SIZES))
             .expect("a port");
         let address = bound.address;
-        runtime.spawn(http::serve(bound, tls, board.clone(), limits));
+        runtime.spawn(http::serve(bound, tls, http::Pages::of(board.clone()), limits));
         TestHttp { address, board, views, _published: published, runtime }
     }
 
@@ -274,7 +274,7 @@ fn connections_that_arrive_together_all_get_responses() {
     let all: Vec<TcpStream> = (0..4 * HttpLimits::default().connections).map(connect).collect();
     let (over, is_over) = tokio::sync::oneshot::channel::<()>();
     let serving = std::thread::spawn(move || {
-        runtime.spawn(http::serve(bound, None, board, HttpLimits::default()));
+        runtime.spawn(http::serve(bound, None, http::Pages::of(board), HttpLimits::default()));
         let _ = runtime.block_on(is_over);
     });
     for (number, mut stream) in all.into_iter().enumerate() {

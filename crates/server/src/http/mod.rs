@@ -6,6 +6,7 @@
 pub mod console;
 pub mod health;
 mod levels;
+mod pages;
 mod partition_problems;
 mod reassignment_ages;
 pub mod recent_events;
@@ -15,6 +16,7 @@ mod server;
 pub mod state;
 mod status;
 
+pub use pages::Pages;
 pub use request::Request;
 pub use server::{HttpLimits, HttpTls, SOCKET_SIZES, serve};
 

@@ -1,7 +1,6 @@
 //! The sockets of the HTTP listener, and their limits. hyper parses the requests and writes the responses.
 
-use super::state::HttpState;
-use super::{Answer, Request, answer};
+use super::{Answer, Pages, Request};
 use crate::net::accept::BoundListener;
 use crate::net::crowd::{Crowd, Place};
 use crate::net::logins::{Logins, first_message};
@@ -67,7 +66,7 @@ pub const SOCKET_SIZES: SocketSizes =
     SocketSizes { backlog: 64, receive_buffer: Some(102_400), send_buffer: Some(102_400) };
 
 /// Serves until its task is dropped. The caller reloads `tls`.
-pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, limits: HttpLimits) {
+pub async fn serve(bound: BoundListener, tls: HttpTls, pages: Pages, limits: HttpLimits) {
     let (crowd, logins) = (Arc::new(Crowd::default()), Arc::new(Logins::default()));
     loop {
         let (stream, from) = match bound.accept().await {
@@ -82,7 +81,7 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, li
         if crowd.count() >= limits.connections {
             crowd.make_room(|_| true, Duration::ZERO, true);
         }
-        let (state, tls, logins) = (state.clone(), tls.clone(), logins.clone());
+        let (pages, tls, logins) = (pages.clone(), tls.clone(), logins.clone());
         let address = from.ip().to_canonical();
         let who = Holder { trust: Trust::Stranger, address: network(address) };
         crowd.join(address, who.address, |place| {
@@ -91,9 +90,9 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, state: Arc<HttpState>, li
                 let _ = stream.set_nodelay(true);
                 let due = Instant::now() + limits.first_request;
                 let ended = match tls {
-                    None => converse(stream, &state, &place, limits, due).await,
+                    None => converse(stream, &pages, &place, limits, due).await,
                     Some(tls) => match shake_hands(stream, &tls, &logins, who, due).await {
-                        Ok(stream) => converse(stream, &state, &place, limits, due).await,
+                        Ok(stream) => converse(stream, &pages, &place, limits, due).await,
                         Err(error) => {
                             return tracing::debug!(%from, %error, "a TLS handshake failed");
                         }
@@ -132,7 +131,7 @@ async fn shake_hands(
 
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    state: &Arc<HttpState>,
+    pages: &Pages,
     place: &Place,
     limits: HttpLimits,
     first_due: Instant,
@@ -145,7 +144,7 @@ async fn converse(
         place.is_served(true);
         // A client may send many requests at once. Other connections get their turn between them.
         tokio::task::yield_now().await;
-        let response = respond(state, &request).await;
+        let response = respond(pages, &request).await;
         place.is_served(false);
         set_due(Some(Instant::now() + limits.next_request));
         Ok::<_, Infallible>(response)
@@ -170,10 +169,7 @@ async fn converse(
     }
 }
 
-async fn respond(
-    state: &Arc<HttpState>,
-    request: &hyper::Request<Incoming>,
-) -> Response<Full<Bytes>> {
+async fn respond(pages: &Pages, request: &hyper::Request<Incoming>) -> Response<Full<Bytes>> {
     let target = request.uri().path_and_query().map_or("/", |it| it.as_str());
     let refused = if request.method() != Method::GET {
         Some((StatusCode::METHOD_NOT_ALLOWED, "only GET is served\n"))
@@ -185,7 +181,7 @@ async fn respond(
         None
     };
     let mut response = match refused {
-        None => write(answer(state, &Request::new(target)).await),
+        None => write(pages.answer(&Request::new(target)).await),
         Some((status, why)) => {
             let mut response = write(Answer {
                 status: status.as_u16(),
