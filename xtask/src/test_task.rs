@@ -297,7 +297,8 @@ const UNIT_TESTS_AT_ONCE: usize = 2;
 const UNIT_TESTS_ALONE: [&str; 1] = ["server::handshakes"];
 
 /// Files of tests that compute for a long time, and pass however long that takes.
-const SEARCHES: [&str; 7] = [
+const SEARCHES: [&str; 8] = [
+    "fuzz::file_mistakes",
     "zk-migration::search",
     "operations::search",
     "sim::slice",

@@ -59,7 +59,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             continue;
         }
         let cluster_id = parsed.value("cluster-id").map(str::to_owned);
-        let found = inspect(&InspectOptions { directories, cluster_id, node_id, stop_at: None });
+        let found = inspect(&InspectOptions { directories, cluster_id, node_id, stop_at: None })
+            .with_trial_start();
         if parsed.has("json") {
             outln!("{}", found.to_json());
         } else {

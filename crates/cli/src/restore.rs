@@ -23,8 +23,8 @@ use quorate_shadow::restore::{
 use quorate_shadow::{Backup, ClockFault};
 use quorate_storage::{
     CommittedStore, Disk, ElectionState, FileDisk, FormatSpec, InitialVoters, METADATA_DIR,
-    MetaProperties, QuorumStateVersion, SnapshotVoters, Snapshots, VoteStore, format_around_log,
-    read_properties,
+    MetaProperties, QuorumStateVersion, SnapshotVoters, Snapshots, VoteStore, begin_restore,
+    check_no_restore, end_restore, format_around_log, read_properties,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -433,9 +433,7 @@ fn write(
     let metadata = root.join(METADATA_DIR);
     check_directories(config)?;
     // It gives the directory to the owner of its parent. This command is often run by root, the controller is not.
-    disk.create_dir_all(&metadata).map_err(|error| {
-        Failure::failed(format!("cannot create {}: {error}", metadata.display()))
-    })?;
+    begin_restore(disk.as_ref(), root)?;
     let (snapshot_voters, version, static_voters) = match &voters {
         InitialVoters::Explicit(all) => (
             SnapshotVoters::Dynamic { kraft_version: KRAFT_VERSION, voters: all.clone() },
@@ -466,6 +464,7 @@ fn write(
     };
     VoteStore::new(disk.clone(), root, &metadata).save(&state, version)?;
     CommittedStore::new(disk.clone(), root).save(restored.id)?;
+    end_restore(disk.as_ref(), root)?;
     let spec = FormatSpec {
         directories: config.log_dirs.clone(),
         initial_voters: voters,
@@ -483,6 +482,7 @@ fn check_directories(config: &StorageConfig) -> Result<(), Failure> {
             return Err(refused(format!("{} is formatted already", dir.display())));
         }
     }
+    check_no_restore(&FileDisk, &config.metadata_dir)?;
     let metadata = config.metadata_dir.join(METADATA_DIR);
     if metadata.exists() {
         return Err(refused(format!("{} is there already", metadata.display())));

@@ -436,3 +436,28 @@ fn backup_on_a_full_disk_deletes_what_it_no_longer_keeps() {
     shadow.save_end().unwrap();
     assert_eq!(shadow.tip().end(), shadow.mirror().end().unwrap());
 }
+
+#[test]
+fn killed_restore_is_not_formatted_as_a_new_quorum() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    let (from, new) = (to.display().to_string(), Node::dynamic(1));
+    let file = new.file();
+    let restore = ["restore", "--from", &from, "-c", &file, "--no-probe", "--standalone"];
+    // The system ends it at the first byte that it writes to a file.
+    let mut limited = Command::new("sh");
+    limited.args(["-c", r#"ulimit -c 0; ulimit -f 0; exec "$@""#, "sh"]);
+    let killed = limited.arg(support::binary().get_program()).args(restore).output().unwrap();
+    assert!(!killed.status.success(), "{killed:?}");
+
+    let format = ["format", "-c", &file, "-t", "cluster-A", "--standalone", "--ignore-formatted"];
+    for command in [&format[..], &["server", &file], &restore] {
+        quorate(command).assert_err(3, "has not finished writing");
+    }
+    quorate(&["fsck", &new.dir().display().to_string()]).assert_out(1, "has not finished writing");
+    fs::rename(new.dir().join(METADATA_DIR), new.dir().with_file_name("unfinished")).unwrap();
+    quorate(&restore).assert_out(0, "restored into");
+    let server = new.start();
+    wait_for("it has the restored log", || committed(&server).filter(|it| *it > 1_000_000));
+}

@@ -19,6 +19,8 @@ mod seeds;
 mod text;
 mod wire;
 
+pub use seeds::golden;
+
 use peak_alloc::PeakAlloc;
 use std::fs;
 use std::path::PathBuf;

@@ -159,6 +159,8 @@ pub enum Kind {
     StrangeFile,
     /// A file that a controller saved when another one took its name.
     SavedFile,
+    /// A controller does not start, and prints this message.
+    StartRefused { why: String },
     /// The folder in which `recover` prepares a log.
     InterruptedRecovery,
     /// A directory inside the metadata directory.

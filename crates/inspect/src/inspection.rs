@@ -10,7 +10,8 @@ use crate::vote::{self, VoteState};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey};
 use quorate_storage::{
     BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, CommittedStore, DiskSpace, FileDisk, LOCK,
-    META_PROPERTIES, METADATA_DIR, MetaProperties, RESET_MARKER, StorageError, lock_holder,
+    META_PROPERTIES, METADATA_DIR, MetaProperties, RESET_MARKER, StorageError, check_no_restore,
+    lock_holder,
 };
 use std::collections::BTreeMap;
 use std::io;
@@ -86,6 +87,8 @@ pub struct Inspection {
     pub bootstrap: Option<SnapshotState>,
     /// Metadata logs in other log directories. Normally there are none.
     pub other_logs: Vec<Inspection>,
+    /// Why a controller refuses to start here. Only [`Inspection::with_trial_start`] sets it.
+    pub start_refusal: Option<String>,
     /// All findings, in the order in which the files were read.
     pub findings: Vec<Finding>,
 }
@@ -365,9 +368,10 @@ fn read_root(
     let meta = match MetaProperties::load(&FileDisk, &path) {
         Ok(Some(meta)) => Some(meta),
         Ok(None) => {
-            let kind = match &backup_of {
-                Some(cluster_id) => Kind::Backup { cluster_id: cluster_id.clone() },
-                None => Kind::NotFormatted,
+            let kind = match (&backup_of, check_no_restore(&FileDisk, &path)) {
+                (Some(cluster_id), _) => Kind::Backup { cluster_id: cluster_id.clone() },
+                (None, Err(refusal)) => Kind::StartRefused { why: refusal.to_string() },
+                (None, Ok(())) => Kind::NotFormatted,
             };
             note(Location::of(&path), kind);
             None

@@ -18,6 +18,7 @@ mod rejoining;
 mod replaced_log;
 mod report;
 mod snapshots;
+mod trial_start;
 mod vote;
 mod voters;
 

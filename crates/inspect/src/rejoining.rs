@@ -52,6 +52,9 @@ impl Rejoining {
                 "holds a log that was recovered or restored without this quorum".into(),
             ));
         }
+        if let Some(why) = &found.start_refusal {
+            return Ok(Some(format!("is refused by a start ({why})")));
+        }
         if !self.is_known && found.log.voters.is_some() && found.vote.epoch() > self.leader_epoch {
             return Ok(Some(format!(
                 "has voted in epoch {}, which the quorum has not reached, so its controller acknowledges no records",

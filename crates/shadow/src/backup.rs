@@ -2,11 +2,10 @@
 
 use crate::backup_damage::{self, Readable};
 use crate::mirror::{check_own_snapshot, mirrored_cluster};
-use crate::read_only_disk::ReadOnlyDisk;
 use crate::{Replica, ShadowError, load_snapshot, storage_at};
 use quorate_base::{Offset, OffsetAndEpoch};
 use quorate_storage::{
-    CommittedStore, Disk, LOCK, LogReader, METADATA_DIR, Snapshots, StorageError,
+    CommittedStore, Disk, LOCK, LogReader, METADATA_DIR, ReadOnlyDisk, Snapshots, StorageError,
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -3,13 +3,12 @@
 //! A snapshot has all records before it, and the log has all records of a snapshot. So one of the two is enough.
 
 use crate::mirror::LOG;
-use crate::read_only_disk::ReadOnlyDisk;
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 use quorate_protocol::batch::Batch;
 use quorate_storage::{
-    Disk, LogReader, SnapshotReader, Snapshots, StorageError, open_log, segment_file_name,
-    segments_in,
+    Disk, LogReader, ReadOnlyDisk, SnapshotReader, Snapshots, StorageError, open_log,
+    segment_file_name, segments_in,
 };
 use std::io;
 use std::path::Path;

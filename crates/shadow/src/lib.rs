@@ -9,7 +9,6 @@ pub mod decision_check;
 mod error;
 mod follow;
 mod mirror;
-mod read_only_disk;
 mod record_key;
 mod replica;
 pub mod restore;

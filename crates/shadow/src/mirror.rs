@@ -15,7 +15,8 @@ use quorate_client::{Comparison, LiveLog, LiveOptions, Step as Fetched};
 use quorate_protocol::batch::BatchHeader;
 use quorate_storage::{
     COPY_MANIFEST, CommittedStore, Disk, DiskLock, EPOCH_CHECKPOINT, FileDisk, LOCK, LogConfig,
-    LogReader, LogWriter, METADATA_DIR, Snapshots, StorageError, open_log, remove_leftovers,
+    LogReader, LogWriter, METADATA_DIR, ReadOnlyDisk, Snapshots, StorageError, open_log,
+    remove_leftovers,
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -63,7 +64,7 @@ pub(crate) fn check_own_snapshot(
     cluster_id: &str,
     marked: OffsetAndEpoch,
 ) -> Result<(), ShadowError> {
-    let view: Arc<dyn Disk> = Arc::new(crate::read_only_disk::ReadOnlyDisk::default());
+    let view: Arc<dyn Disk> = Arc::new(ReadOnlyDisk::default());
     let is_ahead = (id.offset > marked.offset || id.epoch > marked.epoch)
         && open_log(&view, &dir.join(METADATA_DIR), LOG, Some(id), None)
             .map_or_else(|error| is_damage(&error), |it| it.1.restarted_at.is_some());

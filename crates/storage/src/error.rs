@@ -103,6 +103,16 @@ pub enum StorageError {
         /// What is missing or wrong.
         why: String,
     },
+    /// `quorate restore` was interrupted, or is still running.
+    #[error(
+        "`quorate restore` has not finished writing {}. Nothing was changed: a quorum would start here without the metadata. If that \
+         command has ended, move this folder away, and run it again",
+        dir.display()
+    )]
+    UnfinishedRestore {
+        /// The folder of the metadata log.
+        dir: PathBuf,
+    },
     /// A metadata log, but no usable `meta.properties`.
     #[error(
         "{} holds a metadata log, but {missing}, which identifies the log. Nothing was written: if the \
@@ -293,6 +303,7 @@ impl StorageError {
             | StorageError::UnexpectedMetadataLog { .. }
             | StorageError::DamagedProperties { .. }
             | StorageError::LogWithoutProperties { .. }
+            | StorageError::UnfinishedRestore { .. }
             | StorageError::CopyOfNode { .. }
             | StorageError::SavedFiles { .. }
             | StorageError::Locked { .. } => 3,

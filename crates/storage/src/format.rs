@@ -8,6 +8,7 @@ use crate::meta_properties::{MetaProperties, new_directory_id};
 use crate::node_dir::{METADATA_DIR, check_only_metadata_log};
 use crate::segment;
 use crate::snapshot::{SnapshotVoters, parse_snapshot_file_name};
+use crate::unfinished_restore::check_no_restore;
 use crate::vote::{QUORUM_STATE, VOTE, mark_replaced_disk};
 use bytes::Bytes;
 use quorate_base::{NodeId, Prng, ReplicaKey};
@@ -199,8 +200,9 @@ fn remove_state_of_deleted_log(disk: &dyn Disk, root: &Path) -> Result<(), Stora
 }
 
 /// Returns an error for a log directory with a metadata log and no `meta.properties`. That log must not be overwritten
-/// or used by another node.
+/// or used by another node. An unfinished restore counts as such a log.
 pub fn check_log_has_properties(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
+    check_no_restore(disk, root)?;
     let mut has_log = false;
     for path in log_files(disk, root)? {
         has_log |= disk.len(&path).at("look at", &path)?.is_some_and(|bytes| bytes > 0);

@@ -28,6 +28,7 @@ mod meta_properties;
 mod mutant;
 mod node_dir;
 mod own_snapshots;
+mod read_only_disk;
 mod recovery;
 mod replaced_log;
 mod retention;
@@ -36,6 +37,7 @@ mod settings;
 mod snapshot;
 mod snapshot_reader;
 mod snapshot_writer;
+mod unfinished_restore;
 mod vote;
 
 pub use after_kafka::has_kafka_run;
@@ -62,6 +64,7 @@ pub use mutant::{MUTANT, Mutant};
 pub use node_dir::{
     COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories, open_node_dir,
 };
+pub use read_only_disk::ReadOnlyDisk;
 pub use recovery::{
     LogRecovery, PARTITION_METADATA, SnapshotFit, TornTail, ensure_partition_metadata, open_log,
     remove_leftovers, segments_in, snapshot_fit,
@@ -78,6 +81,7 @@ pub use snapshot::{
 };
 pub use snapshot_reader::SnapshotReader;
 pub use snapshot_writer::{SnapshotBatches, SnapshotWriter};
+pub use unfinished_restore::{begin_restore, check_no_restore, end_restore};
 pub use vote::{
     ElectionState, QUORUM_STATE, QuorumStateVersion, VOTE, VoteStore, parse_quorum_state,
     parse_vote, quorum_state_text, saved_voters, vote_owner,

@@ -127,7 +127,7 @@ pub(super) fn check_is_controller(target: &Candidate, kept: &Inspection) -> Resu
 
 /// Inspects a directory, and keeps as much of its log as possible.
 pub(super) fn read(directory: &Path) -> Inspection {
-    let mut found = inspect(&InspectOptions::of(directory));
+    let mut found = inspect(&InspectOptions::of(directory)).with_trial_start();
     behind_damage::continue_log(&mut found);
     found
 }

@@ -58,7 +58,7 @@ impl Directories {
                 metadata.display()
             )));
         }
-        let log = has_log.then(|| inspect(&InspectOptions::of(&metadata)));
+        let log = has_log.then(|| inspect(&InspectOptions::of(&metadata)).with_trial_start());
         let holder = lock_holder(&metadata.join(LOCK)).unwrap_or_default();
         Ok(Directories { metadata, meta, log, holder })
     }

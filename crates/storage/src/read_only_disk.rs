@@ -1,7 +1,7 @@
 //! A disk that keeps all changes in memory. Opening a log truncates what a crash left incomplete. Commands that only
 //! read must not change the files.
 
-use quorate_storage::{Disk, DiskFile, DiskLock, FileDisk, StorageError, lock_holder};
+use crate::{Disk, DiskFile, DiskLock, FileDisk, StorageError, lock_holder};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Reads files, and keeps written data in memory.
 #[derive(Debug, Default)]
-pub(crate) struct ReadOnlyDisk {
+pub struct ReadOnlyDisk {
     /// Files that were opened for writing, created, or removed (`None`).
     changed: Mutex<BTreeMap<PathBuf, Option<Arc<ChangedFile>>>>,
 }
@@ -20,7 +20,7 @@ impl ReadOnlyDisk {
     }
 
     /// From now on, this file seems to be missing.
-    pub(crate) fn hide(&self, path: &Path) {
+    pub fn hide(&self, path: &Path) {
         self.changed().insert(path.to_owned(), None);
     }
 
