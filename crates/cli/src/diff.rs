@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use clap::Command;
 use quorate_client::{LiveError, LiveOptions};
 use quorate_inspect::{CompareError, Difference, ImageAt, Source, differences, load_pair};
+use quorate_ops::names::printable;
 use serde_json::json as object;
 use std::path::Path;
 use std::time::Duration;
@@ -78,10 +79,10 @@ fn print(labels: [&str; 2], names: [&str; 2], images: [&ImageAt; 2], found: &[Di
         );
     }
     for it in found {
-        outln!("{} {}", it.kind, it.key);
+        outln!("{} {}", it.kind, printable(&it.key));
         let lacks = "(not there)".to_owned();
-        outln!("  A {}", it.a.as_ref().unwrap_or(&lacks));
-        outln!("  B {}", it.b.as_ref().unwrap_or(&lacks));
+        outln!("  A {}", printable(it.a.as_ref().unwrap_or(&lacks)));
+        outln!("  B {}", printable(it.b.as_ref().unwrap_or(&lacks)));
     }
     match found.len() {
         0 => outln!("the same metadata"),

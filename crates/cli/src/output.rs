@@ -17,9 +17,9 @@ pub(crate) fn write(text: Arguments<'_>) {
     }
 }
 
-/// Prints a line to standard error. A failure cannot be reported anywhere.
-pub(crate) fn write_error(line: Arguments<'_>) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+/// Prints text to standard error. A failure cannot be reported anywhere.
+pub(crate) fn write_error(text: Arguments<'_>) {
+    let _ = io::stderr().lock().write_fmt(text);
 }
 
 /// The output error, if any. A closed pipe is not an error.
@@ -43,5 +43,10 @@ macro_rules! out {
 
 /// Takes the place of the standard macro in this crate, because that one panics too.
 macro_rules! eprintln {
+    ($($text:tt)*) => { crate::output::write_error(format_args!("{}\n", format_args!($($text)*))) };
+}
+
+/// The same without a line end.
+macro_rules! eprint {
     ($($text:tt)*) => { crate::output::write_error(format_args!($($text)*)) };
 }

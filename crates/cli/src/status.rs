@@ -48,6 +48,9 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             quorum.pause();
             continue;
         }
+        if wanted.is_some() {
+            several::check_one_cluster(&quorum, &observed.cluster_id)?;
+        }
         // An operator who waits for a node is restarting it, and needs no warning about that.
         let mut health = || wanted.is_none().then(|| examine(&quorum, &observed, &mut described));
         if args.has("json") {

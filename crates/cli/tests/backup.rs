@@ -451,7 +451,8 @@ fn killed_restore_is_not_formatted_as_a_new_quorum() {
     let killed = limited.arg(support::binary().get_program()).args(restore).output().unwrap();
     assert!(!killed.status.success(), "{killed:?}");
 
-    let format = ["format", "-c", &file, "-t", "cluster-A", "--standalone", "--ignore-formatted"];
+    let format =
+        ["storage", "format", "-c", &file, "-t", "cluster-A", "--standalone", "--ignore-formatted"];
     for command in [&format[..], &["server", &file], &restore] {
         quorate(command).assert_err(3, "has not finished writing");
     }

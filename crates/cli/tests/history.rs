@@ -2,7 +2,7 @@
 //! found once, what was denied is found, what is secret is not.
 
 use crate::support::requests::quota;
-use crate::support::running::AUTHORIZER;
+use crate::support::running::{AUTHORIZER, alone};
 use crate::support::{Node, Process, Server, active_broker, decides, quorate, three, wait_for};
 use bytes::Bytes;
 use quorate_client::{Admin, Connection, NewTopic, Options};
@@ -308,4 +308,57 @@ fn wrong_usage_is_told() {
     let empty = tempfile::tempdir().unwrap();
     let answer = quorate(&["history", &empty.path().display().to_string()]);
     assert_eq!(answer.exit_code, 2, "{answer:?}");
+}
+
+/// A stopped node that has created a topic, and whose log was then cut back to before that. Returns its directory too.
+fn with_lost_topic() -> (Node, String) {
+    let running = alone(&["metadata.max.idle.interval.ms=0"]);
+    let _broker = running.broker(11, 9092);
+    let dir = running.node.dir();
+    let segment = dir.join("__cluster_metadata-0/00000000000000000000.log");
+    let before = std::fs::read(&segment).unwrap();
+    running.create("lost", &[11]);
+    let end = quorate_inspect::history::log_end(&dir).unwrap();
+    wait_for("the mark is saved", || {
+        let text = std::fs::read_to_string(dir.join("quorate.committed")).ok()?;
+        quorate_storage::parse_committed(&text).ok().filter(|it| it.end >= end)
+    });
+    let (node, _) = running.stop();
+    std::fs::write(segment, before).unwrap();
+    (node, dir.display().to_string())
+}
+
+#[test]
+fn log_without_its_end_is_no_complete_answer() {
+    let (node, dir) = with_lost_topic();
+    quorate(&["history", &dir]).assert_err(1, "had committed records up to");
+    quorate(&["explain", "partitions", "--dir", &dir]).assert_out(0, "had committed records up to");
+    let end = || quorate_inspect::history::log_end(&node.dir());
+    let before = end().unwrap();
+    let empty = format!("{dir}/__cluster_metadata-0/{:020}.log", before.offset);
+    std::fs::write(empty, "").unwrap();
+    assert_eq!(end(), Some(before), "an empty segment hides no records");
+}
+
+#[test]
+fn audit_shows_changes_that_the_log_has_lost() {
+    let (_node, dir) = with_lost_topic();
+    let all = quorate(&["history", &dir]).out;
+    assert_eq!(all.matches("NOT IN THIS LOG").count(), 1, "{all}");
+    quorate(&["history", &dir, "--topic", "lost"]).assert_out(1, "NOT IN THIS LOG");
+}
+
+#[test]
+fn diff_prints_no_control_characters() {
+    let sides = ["a", "\u{1b}[2J\nforged"].map(|text| {
+        let running = alone(&[]);
+        let mut admin = Admin::connect(&running.address).unwrap();
+        admin.connection().send(&broker_config(text, text)).unwrap();
+        running
+    });
+    let diff = |at: usize| quorate(&["diff", &sides[at].address, &sides[1 - at].address]).out;
+    for at in [0, 1] {
+        let shown = wait_for("both have it", || Some(diff(at)).filter(|it| it.contains("forged")));
+        assert!(!shown.contains('\u{1b}') && !shown.contains("\nforged"), "{shown}");
+    }
 }

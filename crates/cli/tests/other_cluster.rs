@@ -79,3 +79,19 @@ fn advertised_address_leads_nobody_into_another_cluster() {
             .assert_err(2, "Name only controllers of one cluster");
     }
 }
+
+#[test]
+fn no_command_answers_for_one_of_two_quorums() {
+    let nodes = [1, 2].map(Node::standalone);
+    let servers = nodes.each_ref().map(Node::start);
+    let both = servers.each_ref().map(|it| it.await_active()).join(",");
+    for line in [
+        &["explain", "partitions"][..],
+        &["history"],
+        &["diff"],
+        &["status", "--wait-for", "1=quorate", "--timeout-ms", "3000"],
+    ] {
+        quorate(&[line, &["-b", &both]].concat()).assert_err(2, "several quorums");
+    }
+    quorate(&["quorum", "replication", "-b", &both]).assert_err(0, "there are 2 quorums");
+}

@@ -9,14 +9,17 @@ use quorate_metadata::{LogEvent, LogReplay};
 use quorate_storage::METADATA_DIR;
 use std::path::{Path, PathBuf};
 
-/// The end of the log in a node's directory, according to its last segment, or else its newest snapshot. `None` if no log can be read.
+/// The end of the log in a node's directory, according to its last readable batch or its newest snapshot. `None` if no log can be read.
 pub fn log_end(dir: &Path) -> Option<OffsetAndEpoch> {
     let mut findings = Vec::new();
     let dir = metadata_dir(dir);
     let sorted = auxiliary_files::sort(&dir, &files::list(&dir).ok()?, &mut findings);
-    let mut end = newest_snapshot(&sorted.snapshots);
-    let Some((_, last)) = sorted.segments.last() else { return end };
-    let mut reader = BatchReader::open(last).ok()?;
+    let end = sorted.segments.iter().rev().find_map(|(_, path)| segment_end(path));
+    end.or(newest_snapshot(&sorted.snapshots))
+}
+
+fn segment_end(path: &Path) -> Option<OffsetAndEpoch> {
+    let (mut reader, mut end) = (BatchReader::open(path).ok()?, None);
     while let Next::Batch(batch) = reader.next() {
         let (offset, epoch) = (batch.header.end_offset(), batch.header.partition_leader_epoch);
         end = Some(OffsetAndEpoch { offset, epoch });

@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use crate::history::audit::Audits;
 use crate::history::furthest;
+use crate::history::sources::lost_end;
 use quorate_base::OffsetAndEpoch;
 use quorate_client::{LiveImage, LiveOptions};
 use quorate_controller::explain::{LogPosition, PartitionHistory, Scope};
@@ -60,7 +61,8 @@ impl Source {
                 LiveImage::new(options.clone()).report(self.timeout, &mut take)?;
                 None
             }
-            None => read_directory(furthest(&self.directories)?, &mut take)?,
+            None => read_directory(furthest(&self.directories)?, &mut take)?
+                .or_else(|| lost_end(&self.directories)),
         };
         if let Some(error) = unfit {
             return Err(Failure::failed(format!("the log contradicts itself: {error}")));

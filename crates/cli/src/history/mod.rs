@@ -14,6 +14,7 @@ use crate::shadow::arguments::{Bootstrap, wall_ms};
 use audit::Audits;
 use clap::Command;
 use gather::Gathered;
+use quorate_base::{Epoch, Offset};
 use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controller_addresses};
 use quorate_config::address::parse_host_port;
 use quorate_inspect::history::{log_end, read_directory};
@@ -21,7 +22,7 @@ use quorate_metadata::{LogEvent, LogEventKind};
 use quorate_ops::history::{Entry, Filter, REQUESTED, in_order, may_hide_topics};
 use quorate_protocol::ApiKey;
 use quorate_server::audit::line;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -229,6 +230,7 @@ impl Request {
             let directory = furthest(&self.directories)?;
             damage =
                 read_directory(directory, &mut |it| history.take(&it)).map_err(Failure::from)?;
+            damage = damage.or_else(|| sources::lost_end(&self.directories));
             let offsets = history.entries.iter().filter_map(|(it, _)| Some(it.records?.0));
             if let Some(committed) = sources::committed_in(directory)
                 && let Some(first) = offsets.filter(|it| *it >= committed).min()
@@ -275,6 +277,8 @@ struct History<'a> {
     request: &'a Request,
     entries: VecDeque<(Entry, Instant)>,
     began: Option<i64>,
+    /// The last offset that was read in each epoch.
+    epoch_ends: BTreeMap<Epoch, Offset>,
     has_printed: bool,
     /// The newest lines that may be about the wanted topic without naming it, and how many there are.
     doubtful: (VecDeque<Entry>, usize),
@@ -287,6 +291,7 @@ impl<'a> History<'a> {
             request,
             entries: VecDeque::new(),
             began: None,
+            epoch_ends: BTreeMap::new(),
             has_printed: false,
             doubtful: Default::default(),
         }
@@ -304,11 +309,14 @@ impl<'a> History<'a> {
                 );
             } else {
                 // The audit logs usually reach further back than the metadata log.
-                for entry in self.audits.audit.take_before(event.first) {
+                for entry in self.audits.audit.take_before(event.first, event.epoch) {
                     self.keep(entry);
                 }
             }
-        } else if let Some(entry) = self.audits.audit.entry(event) {
+            return;
+        }
+        self.epoch_ends.insert(event.epoch, event.last);
+        if let Some(entry) = self.audits.audit.entry(event) {
             self.keep(entry);
         }
     }
@@ -353,6 +361,10 @@ impl<'a> History<'a> {
             );
         }
         self.has_printed = true;
+        // Before newer lines are read, whose records were not in the log yet.
+        for entry in self.audits.audit.take_missing(&self.epoch_ends) {
+            self.keep(entry);
+        }
         self.read_audits()?;
         if let (newest, count @ 1..) = &self.doubtful {
             let times: Vec<String> = newest.iter().map(|it| line::time(it.time_ms)).collect();

@@ -1,8 +1,10 @@
 //! Offsets and epochs are alike in all clusters. So the logs that a command combines must belong to the same one.
 
 use crate::failure::Failure;
-use quorate_base::Offset;
+use crate::quorum::several::check_addresses;
+use quorate_base::{CommittedMark, Offset};
 use quorate_client::{Options, Quorum};
+use quorate_inspect::history::log_end;
 use quorate_storage::{COMMITTED, FileDisk, MetaProperties, parse_committed};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,8 +18,25 @@ fn cluster_of(path: &Path) -> Option<String> {
 
 /// The offset below which a directory of Quorate knows that its records were committed.
 pub fn committed_in(directory: &Path) -> Option<Offset> {
-    let text = std::fs::read_to_string(directory.join(COMMITTED)).ok()?;
-    Some(parse_committed(&text).ok()?.held())
+    Some(mark_in(directory)?.held())
+}
+
+fn mark_in(directory: &Path) -> Option<CommittedMark> {
+    parse_committed(&std::fs::read_to_string(directory.join(COMMITTED)).ok()?).ok()
+}
+
+/// Says which committed records cannot be read in any of these directories, if there are some.
+pub fn lost_end(directories: &[PathBuf]) -> Option<String> {
+    // The marks first, because the nodes may be running.
+    let (committed, dir) =
+        directories.iter().filter_map(|it| Some((mark_in(it)?.end, it))).max()?;
+    let end = directories.iter().filter_map(|it| log_end(it)).max().unwrap_or_default();
+    (end < committed).then(|| {
+        format!(
+            "no log can be read beyond {end}, but {dir} had committed records up to {committed}. `quorate fsck {dir}` says more",
+            dir = dir.display()
+        )
+    })
 }
 
 /// Fails if these paths and the controllers at `addresses` say that they belong to different clusters.
@@ -27,6 +46,7 @@ pub fn check_same_cluster(
     client: &Options,
     timeout: Duration,
 ) -> Result<(), Failure> {
+    check_addresses(addresses, client)?;
     let known = paths.iter().filter_map(|it| Some((it.display().to_string(), cluster_of(it)?)));
     let mut known: Vec<(String, String)> = known.collect();
     if !known.is_empty() && !addresses.is_empty() {

@@ -3,6 +3,7 @@
 use super::leader::quorum_of;
 use super::observe::observe;
 use super::questions::{ask, ask_all};
+use super::several::check_one_cluster;
 use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_ops::hashes::{Agreement, Hashes};
@@ -13,6 +14,7 @@ use quorate_ops::report::Question;
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(parsed)?;
     let observed = observe(&quorum).map_err(|it| Failure::usage(Failure::from(it).message))?;
+    check_one_cluster(&quorum, &observed.cluster_id)?;
     let (leader, mut hashes) = (observed.leader_id, Hashes::default());
     let results = loop {
         let responses = ask_all(&observed, quorum.options(), |it| ask(it, Question::Hash));

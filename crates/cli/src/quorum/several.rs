@@ -66,11 +66,7 @@ pub fn check_one_cluster(quorum: &Quorum, cluster_id: &str) -> Result<(), Failur
     if quorum.addresses().len() < 2 {
         return Ok(());
     }
-    let options = Options {
-        connect_timeout: PATIENCE,
-        request_timeout: PATIENCE,
-        ..quorum.options().clone()
-    };
+    let options = impatient(quorum.options());
     let is_other = |address: &str| {
         Connection::connect(address, options.clone())
             .ok()
@@ -88,6 +84,19 @@ pub fn check_one_cluster(quorum: &Quorum, cluster_id: &str) -> Result<(), Failur
         printable(cluster_id),
         Vec::from_iter(others.into_keys()).join(", ")
     )))
+}
+
+/// The same before a command has found a leader. If no address responds, the command says so later.
+pub fn check_addresses(addresses: &[String], client: &Options) -> Result<(), Failure> {
+    if addresses.len() < 2 {
+        return Ok(());
+    }
+    let quorum = Quorum::new(addresses.to_vec(), impatient(client), PATIENCE);
+    quorum.cluster_id().map_or(Ok(()), |id| check_one_cluster(&quorum, &id))
+}
+
+fn impatient(client: &Options) -> Options {
+    Options { connect_timeout: PATIENCE, request_timeout: PATIENCE, ..client.clone() }
 }
 
 /// Finds the leader for a change of the voters, with the check of [`check_one_cluster`].

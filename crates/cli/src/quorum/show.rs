@@ -25,8 +25,10 @@ pub fn status(args: &Parsed) -> Result<(), Failure> {
 
 /// Prints a line for each replica.
 pub fn replication(args: &Parsed) -> Result<(), Failure> {
-    let described = quorum_of(args)?.describe()?;
+    let quorum = quorum_of(args)?;
+    let mut described = quorum.describe()?;
     out!("{}", replication_text(&described));
+    eprint!("{}", other_quorums(&quorum, &mut described));
     Ok(())
 }
 

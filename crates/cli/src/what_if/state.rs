@@ -5,7 +5,7 @@ use crate::args::Parsed;
 use crate::assumptions::NamedBrokers;
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::quorum::observe::observe;
+use crate::quorum::observe::{confirm_stop, observe};
 use crate::quorum::questions::check_stop;
 use crate::quorum::raise::{may_alter, validate};
 use crate::quorum::several::check_one_cluster;
@@ -20,7 +20,7 @@ use quorate_ops::{ObservedQuorum, stop_controller};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Timeout for requests to the quorum.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,7 +35,8 @@ pub(super) struct State {
     pub quorum: Option<ObservedQuorum>,
     is_static: bool,
     client: Options,
-    live: Option<Quorum>,
+    /// The running quorum, and when its observation began.
+    live: Option<(Quorum, Instant)>,
     pub brokers: NamedBrokers,
 }
 
@@ -58,6 +59,7 @@ impl State {
         let client = Options { connect_timeout: CONNECT_TIMEOUT, ..client };
         let brokers = NamedBrokers::of(bootstrap, &addresses, &client);
         let quorum = Quorum::new(addresses, client.clone(), TIMEOUT);
+        let began = Instant::now();
         let observed = observe(&quorum)?;
         check_one_cluster(&quorum, &observed.cluster_id)?;
         Ok(State {
@@ -66,7 +68,7 @@ impl State {
             is_static: observed.is_static(),
             quorum: Some(observed),
             client,
-            live: Some(quorum),
+            live: Some((quorum, began)),
             brokers,
         })
     }
@@ -113,7 +115,7 @@ impl State {
 
     /// Only the leader knows whether all voters have reported to it. `None` if it could not be asked.
     pub fn ask_leader(&self, upgrade: &Upgrade) -> Option<Result<(), String>> {
-        let mut described = self.live.as_ref()?.describe().ok()?;
+        let mut described = self.live.as_ref()?.0.describe().ok()?;
         let levels = upgrade.changes.iter().map(|(name, (_, level))| (name.as_str(), *level));
         may_alter(&mut described).then(|| validate(&mut described, levels))?
     }
@@ -161,10 +163,11 @@ impl State {
         let unknown = || {
             InvalidQuestion("the quorum's voters are not known; ask a running quorum".to_owned())
         };
-        let observed = self.quorum.as_ref().ok_or_else(unknown)?;
+        let (observed, (quorum, began)) =
+            self.quorum.as_ref().zip(self.live.as_ref()).ok_or_else(unknown)?;
         let mut answer = Answer::of_controller(&stop_controller(observed, id));
-        if let Err(why) = check_stop(observed, &self.client, id).and(voters_are_known(observed, id))
-        {
+        let verdict = check_stop(observed, &self.client, id).and(voters_are_known(observed, id));
+        if let Err(why) = verdict.and_then(|()| confirm_stop(quorum, (observed, *began), id)) {
             answer.fine = false;
             answer.text += &format!("BUT DO NOT STOP IT NOW: {why}\n");
             answer.json["obstacle"] = json!(why);
@@ -206,4 +209,33 @@ impl State {
             "no node has the id {id}; the brokers are {brokers:?}, the controllers {controllers:?}"
         )
     }
+}
+
+#[test]
+fn old_observation_is_confirmed_with_the_leader() {
+    let observed = ObservedQuorum {
+        cluster_id: "a".to_owned(),
+        leader_id: NodeId(1),
+        leader_epoch: 1,
+        high_watermark: None,
+        clock_ahead_ms: None,
+        finalized: Default::default(),
+        voters: Default::default(),
+        observers: Vec::new(),
+        controllers: Default::default(),
+        reports: Default::default(),
+    };
+    let gone = Quorum::new(vec!["127.0.0.1:1".to_owned()], Options::default(), Duration::ZERO);
+    let began = Instant::now().checked_sub(Duration::from_secs(10)).expect("the machine has run");
+    let state = State {
+        image: Image::empty(),
+        at: OffsetAndEpoch::default(),
+        quorum: Some(observed),
+        is_static: false,
+        client: Options::default(),
+        live: Some((gone, began)),
+        brokers: NamedBrokers::default(),
+    };
+    let answer = state.answer_for_controller(NodeId(2)).expect("a valid question");
+    assert!(!answer.fine && answer.text.contains("during this check"), "{}", answer.text);
 }

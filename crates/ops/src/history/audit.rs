@@ -1,8 +1,8 @@
 //! The lines of the controllers' audit logs, by the records that they are about.
 
-use super::entry::{Entry, REQUESTED, kind_of};
+use super::entry::{Doubt, Entry, REQUESTED, kind_of};
 use super::time::parse_utc;
-use quorate_base::{Epoch, Offset};
+use quorate_base::{Epoch, Offset, RESTORE_EPOCH_MARGIN};
 use quorate_metadata::LogEvent;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -94,7 +94,14 @@ impl Audit {
         let (records, time_ms) = ((event.first, event.last, event.epoch), event.time_ms);
         let asked =
             self.of(records, time_ms).or_else(|| self.counting(event.first, time_ms, &kinds));
-        Some(Entry { hidden: 0, time_ms, records: Some(records), asked: asked.cloned(), changes })
+        Some(Entry {
+            hidden: 0,
+            doubt: None,
+            time_ms,
+            records: Some(records),
+            asked: asked.cloned(),
+            changes,
+        })
     }
 
     /// For a change without a line of its own: the line with the fewest offsets among those that may have counted it.
@@ -110,13 +117,23 @@ impl Audit {
         around.min_by_key(|(first, last, _)| last.abs_diff(*first)).map(|(_, _, line)| line)
     }
 
-    /// Takes the lines whose records are before this offset.
-    pub fn take_before(&mut self, offset: Offset) -> Vec<Entry> {
+    /// Takes the lines whose records are before the snapshot with this offset and epoch.
+    pub fn take_before(&mut self, offset: Offset, epoch: Epoch) -> Vec<Entry> {
         let old = self.by_records.extract_if(.., |_, line| line.last.is_some_and(|it| it < offset));
-        old.map(|((epoch, first), line)| {
-            Entry::of_line(line.last.map(|last| (first, last, epoch)), line)
+        old.map(|(key, line)| {
+            let was_rebuilt = epoch.saturating_sub(key.0) >= RESTORE_EPOCH_MARGIN;
+            without_changes(key, line, was_rebuilt.then_some(Doubt::BeforeRecovery))
         })
         .collect()
+    }
+
+    /// Takes the lines whose records a log lacks. `epoch_ends` has that log's last offset in each epoch.
+    pub fn take_missing(&mut self, epoch_ends: &BTreeMap<Epoch, Offset>) -> Vec<Entry> {
+        let lacks = |(epoch, first): &(Epoch, Offset)| {
+            epoch_ends.get(epoch).is_none_or(|last| last < first)
+        };
+        let missing = self.by_records.extract_if(.., |key, _| lacks(key));
+        missing.map(|(key, line)| without_changes(key, line, Some(Doubt::NotInLog))).collect()
     }
 
     /// The lines without records that were read since the last call, by time.
@@ -125,6 +142,10 @@ impl Audit {
         others.sort_by_key(|it| it.time_ms);
         others.into_iter().map(|line| Entry::of_line(None, line)).collect()
     }
+}
+
+fn without_changes((epoch, first): (Epoch, Offset), line: Line, doubt: Option<Doubt>) -> Entry {
+    Entry { doubt, ..Entry::of_line(line.last.map(|last| (first, last, epoch)), line) }
 }
 
 #[cfg(test)]
@@ -136,6 +157,16 @@ mod tests {
             "{{\"time\":\"2026-11-22T22:38:25.123Z\",\"principal\":\"{name}\",\
              \"records\":{{\"first\":{first},\"last\":{last},\"epoch\":{epoch}}}}}\n"
         )
+    }
+
+    #[test]
+    fn lines_before_a_recovery_are_doubted() {
+        let mut audit = Audit::default();
+        for text in [line("a", 10, 12, 1), line("b", 13, 13, 20_000)] {
+            audit.add(text.as_bytes());
+        }
+        let doubts = Vec::from_iter(audit.take_before(50, 20_001).iter().map(|it| it.doubt));
+        assert_eq!(doubts, [Some(Doubt::BeforeRecovery), None]);
     }
 
     #[test]

@@ -10,6 +10,9 @@ use std::fmt::Write;
 /// The kinds of changes that a user usually requests.
 pub const REQUESTED: [&str; 5] = ["acl", "client quota", "config", "scram", "topic"];
 
+/// The requests whose lines name partitions, as `orders-7`. In all others, that is the name of a topic.
+const NAME_PARTITIONS: [&str; 2] = ["AlterPartitionReassignments", "ElectLeaders"];
+
 /// The maximum number of changes that the text output lists one by one.
 const CHANGES_TOLD: usize = 20;
 /// How much is shown of a client id, and of other names that a client has chosen.
@@ -29,6 +32,31 @@ pub struct Entry {
     pub changes: Vec<Change>,
     /// The number of changes of other topics or kinds that a filter has removed. They have the same offsets.
     pub hidden: usize,
+    /// Set if only the audit shows the change, and it may be lost.
+    pub doubt: Option<Doubt>,
+}
+
+/// Why a change in the audit may not be part of the metadata.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Doubt {
+    /// The log that was read ends before its records, or has others in their place.
+    NotInLog,
+    /// The log begins with a snapshot of a far later epoch.
+    BeforeRecovery,
+}
+
+impl Doubt {
+    /// Its name in JSON, and its text.
+    fn shown(self) -> (&'static str, &'static str) {
+        match self {
+            Doubt::NotInLog => {
+                ("notInLog", "NOT IN THIS LOG: the log is behind, or the change was lost")
+            }
+            Doubt::BeforeRecovery => {
+                ("beforeRecovery", "a later recovery or restore may have undone this")
+            }
+        }
+    }
 }
 
 /// Which entries are wanted.
@@ -74,7 +102,9 @@ impl Filter {
         }
         let (is_only_request, count) = (entry.changes.is_empty(), requested(&entry.changes));
         if let Some(topic) = &self.topic {
-            let spoken_of = is_only_request && asked.is_some_and(|it| mentions(it, topic));
+            let by_partition = text("api").is_some_and(|it| NAME_PARTITIONS.contains(&it));
+            let spoken_of =
+                is_only_request && asked.is_some_and(|it| mentions(it, topic, by_partition));
             entry.changes.retain(|it| it.topic.as_ref() == Some(topic));
             if entry.changes.is_empty() && !spoken_of {
                 return None;
@@ -84,7 +114,7 @@ impl Filter {
             entry.changes.retain(|it| self.kinds.iter().any(|kind| kind == it.kind));
             let kind = text("api")
                 .and_then(kind_of)
-                .filter(|_| is_only_request && entry.records.is_some());
+                .filter(|_| is_only_request && (self.refused || entry.records.is_some()));
             if entry.changes.is_empty() && !self.kinds.iter().any(|it| Some(it.as_str()) == kind) {
                 return None;
             }
@@ -119,32 +149,35 @@ pub fn kind_of(api: &str) -> Option<&'static str> {
     kinds.into_iter().find(|(word, _)| api.contains(word)).map(|(_, kind)| kind)
 }
 
-/// Whether a request was about a topic: by its name, as `TOPIC:name` or as `name-7`.
-fn mentions(value: &Value, topic: &str) -> bool {
+/// Whether a request was about a topic: by its name, as `TOPIC:name`, or with `by_partition` as `name-7`.
+fn mentions(value: &Value, topic: &str, by_partition: bool) -> bool {
     let is_it = |text: &str| {
         let rest = text.strip_prefix("TOPIC:").unwrap_or(text).strip_prefix(topic);
         rest.is_some_and(|rest| {
             let index = rest.strip_prefix('-').unwrap_or(rest);
             rest.is_empty()
-                || (!index.is_empty()
+                || (by_partition
+                    && !index.is_empty()
                     && index.len() < rest.len()
                     && index.bytes().all(|it| it.is_ascii_digit()))
         })
     };
     match value {
         Value::String(text) => is_it(text),
-        Value::Array(items) => items.iter().any(|it| mentions(it, topic)),
-        Value::Object(fields) => fields.iter().any(|(name, it)| is_it(name) || mentions(it, topic)),
+        Value::Array(items) => items.iter().any(|it| mentions(it, topic, by_partition)),
+        Value::Object(fields) => {
+            fields.iter().any(|(name, it)| is_it(name) || mentions(it, topic, by_partition))
+        }
         _ => false,
     }
 }
 
-/// Sorts entries by offset. Those without records come between them by their time. Clocks of controllers differ, so
+/// Sorts entries by offset. Those without records in the log come between them by their time. Clocks of controllers differ, so
 /// a later record may have an earlier time.
 pub fn in_order(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
     let mut latest = i64::MIN;
     let mut timed: Vec<(i64, Entry)> = entries
-        .map(|entry| match entry.records {
+        .map(|entry| match entry.records.filter(|_| entry.doubt != Some(Doubt::NotInLog)) {
             None => (entry.time_ms, entry),
             Some(_) => {
                 latest = latest.max(entry.time_ms);
@@ -160,7 +193,14 @@ pub fn in_order(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
 impl Entry {
     /// A request whose changes are unknown, or that has none.
     pub(super) fn of_line(records: Option<(Offset, Offset, Epoch)>, line: Line) -> Entry {
-        Entry { hidden: 0, time_ms: line.time_ms, records, asked: Some(line), changes: Vec::new() }
+        Entry {
+            hidden: 0,
+            doubt: None,
+            time_ms: line.time_ms,
+            records,
+            asked: Some(line),
+            changes: Vec::new(),
+        }
     }
 
     /// One JSON object.
@@ -178,6 +218,7 @@ impl Entry {
             |it| json!({ "kind": it.kind, "key": it.key, "before": it.before, "after": it.after }),
         );
         shown.insert("changes".to_owned(), changes.collect());
+        shown.extend(self.doubt.map(|it| ("doubt".to_owned(), json!(it.shown().0))));
         Value::Object(shown)
     }
 
@@ -200,6 +241,9 @@ impl Entry {
             }
         }
         out.push('\n');
+        if let Some(doubt) = self.doubt {
+            let _ = writeln!(out, "    {}", doubt.shown().1);
+        }
         for change in self.changes.iter().take(CHANGES_TOLD) {
             let _ = writeln!(out, "    {}", printable(&change_text(change)));
         }
@@ -368,7 +412,7 @@ mod tests {
         let asked =
             (!asked.is_null()).then(|| Line::new(5000, &asked, asked.to_string().as_bytes()));
         let records = (!changes.is_empty()).then_some((10, 11, 3));
-        Entry { hidden: 0, time_ms: 5000, records, asked, changes }
+        Entry { hidden: 0, doubt: None, time_ms: 5000, records, asked, changes }
     }
 
     fn asked() -> Value {
@@ -385,6 +429,7 @@ mod tests {
     fn records_stay_in_the_order_of_their_offsets() {
         let entry = |time_ms, offset: Option<i64>| Entry {
             hidden: 0,
+            doubt: None,
             time_ms,
             records: offset.map(|at| (at, at, 1)),
             asked: None,
@@ -429,6 +474,18 @@ mod tests {
     }
 
     #[test]
+    fn refused_requests_have_their_own_kind_and_topic() {
+        let kinds = vec!["topic".to_owned()];
+        let refused = Filter { kinds, refused: true, ..Filter::default() };
+        assert!(refused.apply(entry(asked(), &[])).is_some());
+        let orders = Filter { topic: Some("orders".to_owned()), ..Filter::default() };
+        for (api, expected) in [("DeleteTopics", false), ("ElectLeaders", true)] {
+            let line = json!({ "api": api, "results": [{ "item": "orders-2" }] });
+            assert_eq!(orders.apply(entry(line, &[])).is_some(), expected, "{api}");
+        }
+    }
+
+    #[test]
     fn texts_say_who_what_and_what_was_before() {
         let denied = entry(asked(), &[]).to_text();
         assert_eq!(
@@ -465,7 +522,7 @@ mod tests {
             ("t3", false),
             ("t-", false),
         ] {
-            assert_eq!(mentions(&json!([text]), "t"), expected, "{text}");
+            assert_eq!(mentions(&json!([text]), "t", true), expected, "{text}");
         }
     }
 
