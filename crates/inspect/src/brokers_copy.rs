@@ -1,6 +1,7 @@
 //! Whether a broker's copy of the metadata log has changes that its quorum has lost. Kafka's broker truncates its copy for any
 //! leader, and sets aside the partitions that the leader does not know.
 
+use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
 use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
 use quorate_storage::PARTITION_METADATA;
@@ -25,8 +26,8 @@ pub enum BrokersCopy {
         written_ms: Option<i64>,
         /// The first offset that the quorum lacks.
         from: Offset,
-        /// The files that hold them.
-        segments: Vec<PathBuf>,
+        /// Its newest snapshot, and the segments with later records.
+        files: Vec<PathBuf>,
     },
     /// Committed records. The text says what shows that.
     Committed(String),
@@ -43,12 +44,7 @@ impl BrokersCopy {
         }
         let own = inspect(&InspectOptions::of(controller_dir));
         if was_rebuilt_since(&own, copy.end.epoch) {
-            let snapshot = copy.snapshots.iter().max_by_key(|it| it.id.offset);
-            let from = snapshot.map_or(0, |it| it.id.offset);
-            let segments =
-                copy.segments.iter().filter(|it| it.end_offset > from).map(|it| &it.path);
-            let files = segments.chain(snapshot.map(|it| &it.path)).cloned().collect();
-            return BrokersCopy::BeforeRebuild { end: copy.end, files };
+            return BrokersCopy::BeforeRebuild { end: copy.end, files: newest_files(&copy) };
         }
         let own = own.log;
         match compare_logs(&copy, &own) {
@@ -62,6 +58,9 @@ impl BrokersCopy {
                 Some(epoch) => BrokersCopy::Committed(format!("it has another epoch {epoch}")),
                 None => judge_end(broker_dirs, &copy, from),
             },
+            _ if let Some(id) = foreign_snapshot(&copy, &own) => {
+                judge_end(broker_dirs, &copy, id.offset - 1)
+            }
             _ if copy.end.offset > own.end.offset => judge_end(broker_dirs, &copy, own.end.offset),
             _ => BrokersCopy::NothingMore,
         }
@@ -119,10 +118,13 @@ fn judge_end(dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
             return BrokersCopy::NothingMore;
         }
     }
-    let segments = copy.segments.iter().filter(|it| it.end_offset > from);
-    BrokersCopy::Changes {
-        written_ms: copy.written_ms(),
-        from,
-        segments: segments.map(|it| it.path.clone()).collect(),
-    }
+    BrokersCopy::Changes { written_ms: copy.written_ms(), from, files: newest_files(copy) }
+}
+
+/// The newest snapshot, and the segments with later records. Together they have all metadata.
+fn newest_files(log: &LogState) -> Vec<PathBuf> {
+    let snapshot = log.snapshots.iter().max_by_key(|it| it.id.offset);
+    let from = snapshot.map_or(0, |it| it.id.offset);
+    let segments = log.segments.iter().filter(|it| it.end_offset > from).map(|it| &it.path);
+    segments.chain(snapshot.map(|it| &it.path)).cloned().collect()
 }

@@ -86,6 +86,27 @@ impl Iterator for Marks<'_> {
 
 /// Compares the logs of two directories, batch by batch.
 pub fn compare_logs(a: &LogState, b: &LogState) -> Relation {
+    match compare_batches(a, b) {
+        // If a log begins here, the two may have diverged earlier, among its committed records.
+        Relation::Diverged(at) => {
+            let snapshots = [foreign_snapshot(a, b), foreign_snapshot(b, a)].into_iter().flatten();
+            Relation::Diverged(snapshots.map(|id| id.offset - 1).fold(at, Offset::min))
+        }
+        other => other,
+    }
+}
+
+/// The first snapshot of `log` whose last record has another epoch in `other`. So `other` lacks committed records of `log`.
+pub(crate) fn foreign_snapshot(log: &LogState, other: &LogState) -> Option<OffsetAndEpoch> {
+    let end = other.segments.iter().map(|it| it.end_offset).max()?;
+    let is_foreign = |id: &OffsetAndEpoch| {
+        let there = other.epochs.iter().rfind(|it| it.start_offset < id.offset);
+        other.start < id.offset && id.offset <= end && there.is_some_and(|it| it.epoch != id.epoch)
+    };
+    log.snapshots.iter().filter(|it| it.is_whole).map(|it| it.id).find(is_foreign)
+}
+
+fn compare_batches(a: &LogState, b: &LogState) -> Relation {
     let (mut of_a, mut of_b) = (Marks::of(a), Marks::of(b));
     let (mut next_a, mut next_b) = (of_a.next(), of_b.next());
     let mut relation = Relation::Incomparable;

@@ -3,6 +3,7 @@
 // Shared code.
 mod golden;
 
+mod brokers_copy;
 mod compare;
 mod copied_logs;
 mod damage;

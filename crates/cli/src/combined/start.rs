@@ -83,13 +83,13 @@ fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
             })?;
             Ok(Some(format!("{what}. It is kept in {}*. {GUIDE}", dir.join(prefix).display())))
         }
-        BrokersCopy::Changes { written_ms, from, segments } => {
+        BrokersCopy::Changes { written_ms, from, files: with_changes } => {
             let what = format!(
                 "the broker's metadata log has changes from offset {from} on that the quorum lacks"
             );
             // The same log gets the same name again.
             let prefix = format!("quorate.broker-log.{}.", written_ms.unwrap_or_else(wall_ms));
-            keep(&segments, dir, &prefix).map_err(|why| {
+            keep(&with_changes, dir, &prefix).map_err(|why| {
                 format!("{what}, and they cannot be copied to {}: {why}. {GUIDE}", dir.display())
             })?;
             Ok(Some(format!(
