@@ -43,9 +43,11 @@ pub fn others(file: &Path, config: &StorageConfig) -> Result<Vec<Peer>, Failure>
 /// The controllers that have registered. Only this shows where the voters of a static quorum were, if the operator has already
 /// edited `controller.quorum.voters`.
 pub fn registered(image: &Image) -> Vec<Peer> {
-    let peers = image.cluster.controllers().filter_map(|it| {
-        let listener = it.listeners.first()?;
-        Some(Peer { id: Some(it.id), address: host_port(&listener.host, listener.port) })
+    let peers = image.cluster.controllers().flat_map(|it| {
+        // This machine may reach only some of its listeners.
+        it.listeners
+            .iter()
+            .map(|at| Peer { id: Some(it.id), address: host_port(&at.host, at.port) })
     });
     peers.collect()
 }

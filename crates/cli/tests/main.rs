@@ -35,6 +35,7 @@ mod slow_checks;
 mod static_roll;
 mod steps;
 mod storage;
+mod two_listeners;
 mod typing_errors;
 mod undo;
 mod unwritable;

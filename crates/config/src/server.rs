@@ -54,7 +54,7 @@ pub const HTTPS: &str = "HTTPS";
 pub struct ServerConfig {
     /// `node.id`.
     pub node_id: NodeId,
-    /// The node's listeners.
+    /// The node's listeners. The one that controllers call comes first, because tools and advice take the first one.
     pub listeners: Vec<Listener>,
     /// The advertised listeners, in the same order. An empty host or port 0 is replaced once the socket is open.
     pub advertised_listeners: Vec<Listener>,
@@ -275,7 +275,8 @@ impl ServerConfig {
         reject_unsupported_settings(v);
         let node_id = read_node_id(v, properties);
         let controller_listener_names = controller_listener_names(v);
-        let listeners = read_listeners(v, &controller_listener_names);
+        let mut listeners = read_listeners(v, &controller_listener_names);
+        listeners.sort_by_key(|it| Some(&it.name) != controller_listener_names.first());
         let advertised_listeners = advertised(v, &listeners);
         let mut security = read_security(v, properties, &listeners, &controller_listener_names);
         let (log_dirs, metadata_dir) = read_dirs(v);

@@ -129,7 +129,9 @@ pub fn needs_registration(image: &Image, config: &ControllerConfig) -> bool {
     let own = &config.own_registration;
     image.cluster.controller(config.node_id).is_none_or(|known| {
         known.incarnation_id != own.incarnation_id
-            || known.listeners != own.listeners
+            // The image sorts them by name.
+            || known.listeners.len() != own.listeners.len()
+            || !own.listeners.iter().all(|it| known.listeners.contains(it))
             || known.features != own.features
     })
 }

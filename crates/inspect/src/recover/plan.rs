@@ -20,7 +20,7 @@ use std::path::PathBuf;
 pub struct EndpointChange {
     /// The voter's id.
     pub id: NodeId,
-    /// The listener's name. `None` keeps the voter's current one.
+    /// The listener's name. `None` keeps the voters' only one.
     pub name: Option<String>,
     /// Host name or address.
     pub host: String,
@@ -397,7 +397,7 @@ fn pick_voters(
             voter.key = target.key;
         }
         if let Some(change) = request.endpoints.iter().find(|it| it.id == id) {
-            let name = change.name.clone().or_else(|| listener_name(known, id));
+            let name = listener_name(known, change)?;
             let used: BTreeSet<&str> =
                 known.iter().flat_map(|it| &it.endpoints).map(|it| it.name.as_str()).collect();
             let is_used = |name: &String| used.iter().any(|it| it.eq_ignore_ascii_case(name));
@@ -431,11 +431,18 @@ fn pick_voters(
     Ok(NewVoters::Dynamic { kraft_version, voters })
 }
 
-/// The name of the voter's first listener, or of any other voter's.
-fn listener_name(known: &[Voter], id: NodeId) -> Option<String> {
-    let own = known.iter().find(|voter| voter.key.id == id).into_iter();
-    let names = own.chain(known).flat_map(|voter| &voter.endpoints);
-    names.map(|endpoint| endpoint.name.clone()).next()
+/// The listener that gets a new address. A voter set does not show which of several the controllers call.
+fn listener_name(known: &[Voter], change: &EndpointChange) -> Result<Option<String>, PlanError> {
+    let names = BTreeSet::from_iter(known.iter().flat_map(|it| &it.endpoints).map(|it| &it.name));
+    if change.name.is_none() && names.len() > 1 {
+        return Err(PlanError::Wrong(format!(
+            "the voters have the listeners {names:?}. Use --set-endpoint {}=NAME://{}, with the first name in \
+             controller.listener.names",
+            change.id,
+            quorate_client::host_port(&change.host, change.port)
+        )));
+    }
+    Ok(change.name.as_ref().or(names.first().copied()).cloned())
 }
 
 fn addresses(kept: &Inspection) -> Vec<(NodeId, String)> {
