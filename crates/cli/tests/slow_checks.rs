@@ -1,11 +1,14 @@
 //! Checks of a quorum that changes while they run.
 
+use crate::support::running::alone;
 use crate::support::three::three;
-use crate::support::{DEADLINE, wait_for};
+use crate::support::{DEADLINE, quorate, wait_for};
 use quorate_base::NodeId;
 use quorate_client::{LiveOptions, Options, Quorum};
 use quorate_inspect::{LogState, NotCompared, compare_with_quorum};
-use quorate_server::survey::observe::{confirm_stop, observe};
+use quorate_server::survey::observe::{addresses, confirm_stop, observe};
+use quorate_testkit::free_port;
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 #[test]
@@ -45,4 +48,36 @@ fn missing_leader_says_nothing_about_a_log() {
     let result = compare_with_quorum(&LogState::default(), &options, deadline);
     assert!(matches!(result, Err(NotCompared::NoLeader(_))), "{result:?}");
     assert!(Instant::now() >= deadline, "an election may end before");
+}
+
+/// A dry run makes the same checks as a removal under Kafka's leader.
+#[test]
+fn removal_is_refused_if_a_voter_fails_during_the_check() {
+    let first = alone(&[]);
+    let others = [2, 3].map(|id| first.observer(id));
+    for it in &others {
+        it.await_ready();
+        quorate(&["quorum", "add-controller", "-b", &first.address, "-c", &it.node.file()])
+            .assert_out(0, "Added");
+    }
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    silent.set_nonblocking(true).unwrap();
+    let advertised = format!("advertised.listeners=CONTROLLER://{}", silent.local_addr().unwrap());
+    let _observer = first.observer_with(4, free_port(), &[&advertised]);
+    let directory = wait_for("the observer has registered", || {
+        let quorum = Quorum::new(vec![first.address.clone()], Options::default(), DEADLINE);
+        let mut described = quorum.describe().ok()?;
+        addresses(&mut described).get(&NodeId(4))?;
+        described.quorum.observers.iter().find(|it| it.replica_id == 4)?;
+        let third = described.quorum.current_voters.iter().find(|it| it.replica_id == 3)?;
+        Some(format!("--directory-id={}", third.replica_directory_id))
+    });
+    let line =
+        ["quorum", "remove-controller", "-b", &first.address, "--id=3", &directory, "--dry-run"];
+    std::thread::scope(|scope| {
+        let command = scope.spawn(|| quorate(&line));
+        let _call = wait_for("the command waits for the observer", || silent.accept().ok());
+        others[0].server.signal("KILL");
+        command.join().unwrap().assert_err(1, "cannot remove controller 3");
+    });
 }

@@ -1,7 +1,12 @@
 //! A controller with a second listener. Its file, the image and the voter set each have their own order.
 
+use crate::support::three::three_with;
 use crate::support::{DEADLINE, Node, decides, free_ports, quorate, wait_for};
 use quorate_client::{Options, Quorum};
+use quorate_server::survey::observe::addresses;
+
+const NAMES: &str = "controller.listener.names=CONTROLLER,ADMIN";
+const PROTOCOLS: &str = "listener.security.protocol.map=CONTROLLER:PLAINTEXT,ADMIN:PLAINTEXT";
 
 /// A controller that has run for some seconds. Returns its directory too.
 fn after_a_run(names: [&str; 2]) -> (Node, String) {
@@ -9,8 +14,8 @@ fn after_a_run(names: [&str; 2]) -> (Node, String) {
     let address = |name| format!("127.0.0.1:{}", ports[usize::from(name == "ADMIN")]);
     let server = node.start_with(&[
         format!("listeners={}", names.map(|it| format!("{it}://{}", address(it))).join(",")),
-        "controller.listener.names=CONTROLLER,ADMIN".to_owned(),
-        "listener.security.protocol.map=CONTROLLER:PLAINTEXT,ADMIN:PLAINTEXT".to_owned(),
+        NAMES.to_owned(),
+        PROTOCOLS.to_owned(),
     ]);
     wait_for("it leads", || decides(&address("CONTROLLER")).then_some(()));
     let quorum = Quorum::new(vec![address("CONTROLLER")], Options::default(), DEADLINE);
@@ -45,4 +50,19 @@ fn recovery_does_not_guess_the_listener() {
     let recover = |to| quorate(&["recover", &dir, "--no-probe", "--set-endpoint", to]);
     recover("1=new:9093").assert_err(2, "--set-endpoint 1=NAME://new:9093");
     recover("1=CONTROLLER://new:9093").assert_out(0, "CONTROLLER://new:9093");
+}
+
+#[test]
+fn tools_stay_on_their_listener_in_a_static_quorum() {
+    let all = three_with(&[], &[NAMES, PROTOCOLS]);
+    let second = Vec::from_iter(free_ports(3).iter().map(|it| format!("127.0.0.1:{it}")));
+    let _servers = Vec::from_iter(all.iter().zip(&second).map(|(it, admin)| {
+        it.start_with(&[format!("listeners=CONTROLLER://{},ADMIN://{admin}", it.address)])
+    }));
+    for expected in [Vec::from_iter(all.iter().map(|it| it.address.clone())), second] {
+        wait_for("all are called on the given listener", || {
+            let quorum = Quorum::new(expected.clone(), Options::default(), DEADLINE);
+            addresses(&mut quorum.describe().ok()?).values().eq(&expected).then_some(())
+        });
+    }
 }

@@ -169,6 +169,8 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
     {
         let key = ReplicaKey { id, directory_id: Some(directory) };
         let mut is_told = false;
+        // The checks above wait for each controller that hangs.
+        described = quorum.describe()?;
         // Only what the leader sees counts: this machine need not reach the other voters. A new node may still catch up.
         while let Err(why) = may_add(&of_leader(&mut described), key) {
             if quorum.is_over() {
@@ -267,7 +269,14 @@ pub fn remove(args: &Parsed) -> Result<(), Failure> {
     let what = format!("remove controller {id} with directory id {directory_id}");
     let key = ReplicaKey { id, directory_id: Some(directory_id) };
     if args.has("dry-run") || leader_removes_unchecked(&observed, key) {
+        // The checks above wait for each controller that hangs, and a voter can fail meanwhile.
+        described = quorum.describe()?;
+        let now = ObservedQuorum {
+            controllers: observed.controllers.clone(),
+            ..of_leader(&mut described)
+        };
         may_remove(&observed, key)
+            .and_then(|()| may_remove(&now, key))
             .map_err(|why| Failure::failed(format!("cannot {what}: {why}")))?;
     }
     if args.has("dry-run") {

@@ -189,12 +189,19 @@ pub fn addresses(described: &mut DescribedQuorum) -> BTreeMap<NodeId, String> {
             found.insert(NodeId(node.broker_id), host_port(&node.host, node.port));
         }
     }
+    // DescribeCluster returns the addresses of this connection's listener, but not its name.
+    let leader = described.quorum.leader_id;
+    let of_leader =
+        described.nodes.iter().filter(|it| it.node_id == leader).flat_map(|it| &it.listeners);
+    let used =
+        of_leader.filter(|it| found.get(&NodeId(leader)) == Some(&host_port(&it.host, it.port)));
+    let used = used.map(|it| &it.name).next();
     for node in &described.nodes {
         let (id, Some(listener)) = (NodeId(node.node_id), node.listeners.first()) else { continue };
         let address = host_port(&listener.host, listener.port);
-        // If a node has several listeners, DescribeCluster returns the one with the same name as this connection's
-        // listener.
-        if node.listeners.len() == 1 || !found.contains_key(&id) {
+        // The voter set of a static quorum has only the listener that the controllers call.
+        let is_used = used.is_none_or(|it| it.eq_ignore_ascii_case(&listener.name));
+        if node.listeners.len() == 1 && is_used || !found.contains_key(&id) {
             found.insert(id, address);
         }
     }
