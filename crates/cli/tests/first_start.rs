@@ -32,3 +32,15 @@ fn list_of_one_voter_is_refused_like_standalone() {
     quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-I", alone])
         .assert_err(3, "would begin a second quorum");
 }
+
+#[test]
+fn each_controller_names_a_metadata_version_that_is_too_old() {
+    let all = crate::support::three::three_with(&["--release-version", "3.6"], &[]);
+    let _servers = Vec::from_iter(all.iter().map(|it| it.start()));
+    for it in &all {
+        wait_for("the command names the reason", || {
+            let answer = quorate(&["quorum", "status", "-b", &it.address, "--timeout-ms", "300"]);
+            answer.err.contains("needs metadata.version 3.7").then_some(())
+        });
+    }
+}

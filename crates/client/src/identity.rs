@@ -59,8 +59,13 @@ impl Connection {
     /// Whether this controller can describe its cluster. Kafka logs an ERROR if it is asked before it has read its metadata. Until
     /// then it returns no metadata.version, or (3.9) the oldest.
     pub(crate) fn has_metadata(&self) -> bool {
+        self.metadata_version().is_some_and(|it| it >= DIRECT_METADATA_VERSION)
+    }
+
+    /// The finalized level at the time of the connection, if the node has named one.
+    pub(crate) fn metadata_version(&self) -> Option<i16> {
         let mut features = self.api_versions().finalized_features.iter();
         let level = features.find(|feature| feature.name.as_str() == "metadata.version");
-        level.is_some_and(|it| it.max_version_level >= DIRECT_METADATA_VERSION)
+        level.map(|it| it.max_version_level)
     }
 }

@@ -15,6 +15,8 @@ const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 pub const CONTROLLERS: i8 = 2;
 /// 3.7-IV0, the first metadata.version at which controllers accept administrators' requests (KIP-919).
 pub(crate) const DIRECT_METADATA_VERSION: i16 = 15;
+/// 3.0-IV1. Kafka 3.9 names this level until it has read its metadata.
+const UNREAD_METADATA_VERSION: i16 = 1;
 
 /// The controllers of a cluster, and a deadline for all requests to them.
 #[derive(Clone, Debug)]
@@ -222,8 +224,13 @@ impl Quorum {
     }
 }
 
-/// Why a controller returns no metadata.version. Without a leader it does not read its log.
+/// Why a controller cannot describe its cluster. Without a leader it does not read its log.
 fn why_without_metadata(admin: &mut Admin) -> ClientError {
+    if admin.connection().metadata_version() > Some(UNREAD_METADATA_VERSION) {
+        let why = "the quorum may work, but this command needs metadata.version 3.7 or later. Raise it through a broker: \
+                   kafka-features.sh --bootstrap-server BROKER upgrade --metadata 3.7";
+        return ClientError::Unexpected(why.to_owned());
+    }
     ClientError::Unexpected(match describe_quorum(admin) {
         Ok((quorum, _)) if quorum.high_watermark < 0 => format!(
             "it leads in epoch {}, but too few voters follow it yet to commit anything",
