@@ -73,6 +73,10 @@ pub fn command() -> Command {
 /// Runs `quorate recover`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let request = request(parsed)?;
+    let file = parsed.value("config").map(Path::new);
+    let config =
+        file.and_then(|it| StorageConfig::from_properties(&read_properties(it).ok()?).ok());
+    check_listener(&request, config.as_ref())?;
     let plan = plan(&request)?;
     crate::combined::check_recovery(&request, &plan)?;
     let kept = plan.source().inspection.log.image.as_ref().map(|it| &it.image);
@@ -86,12 +90,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let probed = ask(parsed, &plan, &request)?;
     out!("{}", preview::text(&plan, &probed));
     let remedy = "Recover one voter alone, and set this user's password with kafka-configs.sh before you add others";
-    let file = parsed.value("config").map(Path::new);
     if let Some(why) = file.zip(kept).and_then(|(file, it)| lockout::find(file, it, remedy)) {
         outln!("WARNING: {why}");
     }
-    let config =
-        file.and_then(|it| StorageConfig::from_properties(&read_properties(it).ok()?).ok());
     if let Some(warning) = config
         .as_ref()
         .and_then(|it| crate::combined::newer_log_of_broker(it, plan.source().inspection.log.end))
@@ -158,6 +159,19 @@ fn request(parsed: &Parsed) -> Result<Request, Failure> {
     let (voters, attempt) = (voters.transpose()?, Attempt::at(wall_ms()));
     let stale_brokers = stale_brokers::parse(parsed)?;
     Ok(Request { directories, target, voters, endpoints, ignore_majority, stale_brokers, attempt })
+}
+
+/// A moved voter keeps only the named listener, so that must be the one that all controllers call.
+fn check_listener(request: &Request, config: Option<&StorageConfig>) -> Result<(), Failure> {
+    let called = config.and_then(|it| Some(&it.controller_listener.as_ref()?.name));
+    let mut names = called.into_iter().chain(request.endpoints.iter().flat_map(|it| &it.name));
+    let Some(first) = names.next() else { return Ok(()) };
+    names.find(|it| !it.eq_ignore_ascii_case(first)).map_or(Ok(()), |other| {
+        Err(Failure::usage(format!(
+            "--set-endpoint names the listener {other}, but other voters would call {first}. For all, use the first name in \
+             controller.listener.names"
+        )))
+    })
 }
 
 fn endpoint(text: &str) -> Result<EndpointChange, Failure> {

@@ -333,6 +333,7 @@ fn log_without_its_end_is_no_complete_answer() {
     let (node, dir) = with_lost_topic();
     quorate(&["history", &dir]).assert_err(1, "had committed records up to");
     quorate(&["explain", "partitions", "--dir", &dir]).assert_out(0, "had committed records up to");
+    quorate(&["history", &format!("{dir}/__cluster_metadata-0")]).assert_err(1, "had committed");
     let end = || quorate_inspect::history::log_end(&node.dir());
     let before = end().unwrap();
     let empty = format!("{dir}/__cluster_metadata-0/{:020}.log", before.offset);

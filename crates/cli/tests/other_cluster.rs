@@ -95,3 +95,33 @@ fn no_command_answers_for_one_of_two_quorums() {
     }
     quorate(&["quorum", "replication", "-b", &both]).assert_err(0, "there are 2 quorums");
 }
+
+#[test]
+fn replacement_tells_leaders_with_one_id_apart() {
+    let nodes = [1, 1].map(Node::standalone);
+    let servers = nodes.each_ref().map(Node::start);
+    let (both, new) = (servers.each_ref().map(|it| it.await_active()).join(","), Node::dynamic(3));
+    quorate(&[
+        "quorum",
+        "replace-controller",
+        "-c",
+        &new.file(),
+        "-b",
+        &both,
+        "--timeout-ms",
+        "2000",
+    ])
+    .assert_err(3, "more than one quorum");
+}
+
+#[test]
+fn directories_of_two_quorums_are_not_combined() {
+    let nodes = [1, 2].map(Node::standalone);
+    nodes.iter().for_each(|it| drop(it.start().await_active()));
+    let [one, other] = nodes.each_ref().map(|it| it.dir().display().to_string());
+    for line in
+        [&["history", &one, &other][..], &["explain", "partitions", "--dir", &one, "--dir", &other]]
+    {
+        quorate(line).assert_err(1, "not copies of one log");
+    }
+}

@@ -46,7 +46,11 @@ fn controller_registers_once() {
 
 #[test]
 fn recovery_does_not_guess_the_listener() {
-    let (_node, dir) = after_a_run(["ADMIN", "CONTROLLER"]);
+    let (node, dir) = after_a_run(["ADMIN", "CONTROLLER"]);
+    for other in [format!("--config={}", node.file()), "--set-endpoint=2=CONTROLLER://a:1".into()] {
+        quorate(&["recover", &dir, "--no-probe", &other, "--set-endpoint=1=ADMIN://new:9093"])
+            .assert_err(2, "would call CONTROLLER");
+    }
     let recover = |to| quorate(&["recover", &dir, "--no-probe", "--set-endpoint", to]);
     recover("1=new:9093").assert_err(2, "--set-endpoint 1=NAME://new:9093");
     recover("1=CONTROLLER://new:9093").assert_out(0, "CONTROLLER://new:9093");

@@ -17,11 +17,12 @@ use gather::Gathered;
 use quorate_base::{Epoch, Offset};
 use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controller_addresses};
 use quorate_config::address::parse_host_port;
-use quorate_inspect::history::{log_end, read_directory};
+use quorate_inspect::history::read_directory;
 use quorate_metadata::{LogEvent, LogEventKind};
 use quorate_ops::history::{Entry, Filter, REQUESTED, in_order, may_hide_topics};
 use quorate_protocol::ApiKey;
 use quorate_server::audit::line;
+pub use sources::furthest;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::PathBuf;
@@ -259,16 +260,6 @@ impl Request {
             None => Ok(()),
         }
     }
-}
-
-/// The directory with the longest log among those of these nodes.
-pub fn furthest(directories: &[PathBuf]) -> Result<&PathBuf, Failure> {
-    let ends = directories.iter().filter_map(|it| {
-        let end = log_end(it)?;
-        Some((end.epoch, end.offset, it))
-    });
-    let best = ends.max_by_key(|(epoch, offset, _)| (*epoch, *offset)).map(|(_, _, it)| it);
-    best.or(directories.first()).ok_or_else(|| Failure::usage("no directory was given"))
 }
 
 /// The entries of the metadata log and the audit logs, in order.

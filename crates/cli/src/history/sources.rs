@@ -5,7 +5,9 @@ use crate::quorum::several::check_addresses;
 use quorate_base::{CommittedMark, Offset};
 use quorate_client::{Options, Quorum};
 use quorate_inspect::history::log_end;
-use quorate_storage::{COMMITTED, FileDisk, MetaProperties, parse_committed};
+use quorate_inspect::{InspectOptions, Relation, compare_logs, inspect};
+use quorate_storage::{COMMITTED, FileDisk, METADATA_DIR, MetaProperties, parse_committed};
+use std::cell::LazyCell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,7 +24,8 @@ pub fn committed_in(directory: &Path) -> Option<Offset> {
 }
 
 fn mark_in(directory: &Path) -> Option<CommittedMark> {
-    parse_committed(&std::fs::read_to_string(directory.join(COMMITTED)).ok()?).ok()
+    let root = if directory.ends_with(METADATA_DIR) { directory.parent()? } else { directory };
+    parse_committed(&std::fs::read_to_string(root.join(COMMITTED)).ok()?).ok()
 }
 
 /// Says which committed records cannot be read in any of these directories, if there are some.
@@ -61,4 +64,33 @@ pub fn check_same_cluster(
             "{first} belongs to cluster {cluster}, but {other} to cluster {id}. Name only sources of one cluster"
         ))),
     }
+}
+
+/// The directory with the newest log among these. Fails if they belong to two quorums, and warns if it lacks records of another.
+pub fn furthest(directories: &[PathBuf]) -> Result<&PathBuf, Failure> {
+    let best = directories.iter().filter_map(|it| Some((log_end(it)?, it))).max_by_key(|it| it.0);
+    let best = best.map(|(_, it)| it).or(directories.first());
+    let best = best.ok_or_else(|| Failure::usage("no directory was given"))?;
+    let read = LazyCell::new(|| inspect(&InspectOptions::of(best)).log);
+    for other in directories.iter().filter(|it| *it != best) {
+        let found = inspect(&InspectOptions::of(other));
+        let (best, other) = (best.display(), other.display());
+        let common = match compare_logs(&read, &found.log) {
+            Relation::Different(at) => {
+                return Err(Failure::failed(format!(
+                    "{best} and {other} are not copies of one log: each has another record at {at}. One may have been formatted \
+                     alone by mistake. Look at both with `quorate fsck`, and name only directories of one quorum"
+                )));
+            }
+            Relation::Copies => continue,
+            Relation::Diverged(at) => at,
+            Relation::Incomparable => read.end.offset,
+        };
+        if found.committed_end() > common {
+            eprintln!(
+                "WARNING: only the log in {best} is read, but {other} has committed records that it lacks. Name that one alone to see them"
+            );
+        }
+    }
+    Ok(best)
 }

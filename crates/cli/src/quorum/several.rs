@@ -25,26 +25,39 @@ pub struct Found {
     pub bootstrap: Vec<String>,
 }
 
-/// The quorums of the controllers that respond. Each leader describes its own, so an election does not look like a second
-/// quorum. The ids of the voters' directories are random, so they identify a quorum. A static one has only its addresses.
+/// What tells two quorums apart. The ids of the voters' directories are random. A static quorum has only its addresses.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct QuorumKey {
+    cluster_id: String,
+    voters: BTreeSet<(i32, String)>,
+    places: BTreeSet<(String, u16)>,
+}
+
+impl QuorumKey {
+    /// The key of the quorum that a leader has described. It changes with the voters.
+    pub fn of(described: &DescribedQuorum) -> QuorumKey {
+        let DescribedQuorum { cluster_id, quorum, nodes, .. } = described;
+        let voters = quorum
+            .current_voters
+            .iter()
+            .map(|it| (it.replica_id, it.replica_directory_id.to_string()));
+        let is_static = quorum.current_voters.iter().all(|it| it.replica_directory_id.is_zero());
+        let listeners = nodes.iter().filter(|_| is_static).flat_map(|it| &it.listeners);
+        let places = BTreeSet::from_iter(listeners.map(|it| (it.host.to_string(), it.port)));
+        QuorumKey { cluster_id: cluster_id.clone(), voters: voters.collect(), places }
+    }
+}
+
+/// The quorums of the controllers that respond. Each leader describes its own, so an election does not look like a second quorum.
 pub fn find(addresses: &[String], client: &Options) -> Vec<Found> {
     let all = Quorum::new(addresses.to_vec(), client.clone(), TIMEOUT);
     let mut quorums = BTreeMap::new();
     for (address, described) in all.describe_each() {
-        let Ok(DescribedQuorum { mut leader, cluster_id, quorum, nodes, .. }) = described else {
-            continue;
-        };
-        let mut voters: Vec<_> = quorum
-            .current_voters
-            .iter()
-            .map(|it| (it.replica_id, it.replica_directory_id.to_string()))
-            .collect();
-        voters.sort();
-        let ids = voters.iter().map(|(id, _)| *id).collect();
-        let is_static = quorum.current_voters.iter().all(|it| it.replica_directory_id.is_zero());
-        let listeners = nodes.iter().filter(|_| is_static).flat_map(|it| &it.listeners);
-        let places = BTreeSet::from_iter(listeners.map(|it| (it.host.to_string(), it.port)));
-        let found = quorums.entry((cluster_id.clone(), voters, places)).or_insert_with(|| Found {
+        let Ok(described) = described else { continue };
+        let key = QuorumKey::of(&described);
+        let DescribedQuorum { mut leader, cluster_id, quorum, .. } = described;
+        let ids = key.voters.iter().map(|(id, _)| *id).collect();
+        let found = quorums.entry(key).or_insert_with(|| Found {
             cluster_id,
             leader: format!(
                 "controller {} at {} in epoch {}",

@@ -14,6 +14,7 @@ use super::change::{
 };
 use super::leader::{ANSWER_MS, WAIT_MS, quorum_at};
 use super::observe::of_leader;
+use super::several::QuorumKey;
 use crate::args::Parsed;
 use crate::failure::Failure;
 use crate::peers;
@@ -171,7 +172,7 @@ fn find(
                         .push(format!("  {address}: the quorum that {} is itself", config.node_id));
                 }
                 Ok(described) => {
-                    let key = (described.cluster_id.clone(), described.quorum.leader_id);
+                    let key = (QuorumKey::of(&described), described.quorum.leader_id);
                     found.entry(key).or_insert((address, described));
                 }
                 Err(error) => silent.push(format!("  {address}: {error}")),
@@ -194,7 +195,8 @@ fn find(
                 silent.join("\n")
             )));
         }
-        let all = found.iter().map(|((cluster, leader), (address, _))| {
+        let all = found.values().map(|(address, it)| {
+            let (cluster, leader) = (&it.cluster_id, it.quorum.leader_id);
             format!("  {address}: cluster {cluster}, led by controller {leader}")
         });
         return Err(refused(format!(
