@@ -142,6 +142,8 @@ pub struct NodeReport {
     pub migration_problem: Option<String>,
     /// Whether brokers in ZooKeeper mode depend on this leader: it cannot write to ZooKeeper, which a successor would have to do.
     pub is_needed_by_zookeeper_brokers: bool,
+    /// See [`crate::stop_node::is_last_with_migration`].
+    pub is_last_with_migration: bool,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.

@@ -4,7 +4,7 @@ use crate::health::{Reports, TimedReport};
 use crate::what_if::{TopicPartition, fence};
 use crate::{ObservedQuorum, Program};
 use quorate_base::NodeId;
-use quorate_config::combined;
+use quorate_config::{ZK_MIGRATION_FLAG, combined};
 use quorate_controller::ControllerConfig;
 use quorate_metadata::Image;
 use std::collections::BTreeMap;
@@ -69,8 +69,21 @@ pub fn migration_can_continue(reports: &Reports, id: NodeId) -> Result<(), Strin
             "controller {id} cannot write to ZooKeeper, but still updates the brokers in ZooKeeper mode. The next leader needs \
              ZooKeeper first. Repair ZooKeeper. If only this controller cannot use it, run `quorate quorum transfer-leader`"
         )),
+        Some(Ok(it)) if it.report.is_last_with_migration => Err(format!(
+            "brokers run in ZooKeeper mode, and only controller {id} could update them. First restart the other voters with \
+             {ZK_MIGRATION_FLAG}=true, or move those brokers to KRaft"
+        )),
         _ => Ok(()),
     }
+}
+
+/// Whether brokers run in ZooKeeper mode, and of several voters only `id` has the settings of the migration.
+pub fn is_last_with_migration(image: &Image, voters: &[NodeId], id: NodeId) -> bool {
+    let has_them =
+        |it: &&NodeId| image.cluster.controller(**it).is_some_and(|it| it.zk_migration_ready);
+    voters.len() > 1
+        && voters.iter().filter(has_them).eq([&id])
+        && image.cluster.brokers().any(|it| it.is_migrating_zk_broker && !it.fenced)
 }
 
 /// The broker of each combined node, by the id of its controller. If a controller sends no report, its broker is derived from the
@@ -172,7 +185,7 @@ mod tests {
     use crate::report::NodeReport;
     use quorate_base::ReplicaKey;
     use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
-    use quorate_protocol::records::RegisterBrokerRecord;
+    use quorate_protocol::records::{RegisterBrokerRecord, RegisterControllerRecord};
 
     fn with(id: i32, report: NodeReport) -> Reports {
         [(NodeId(id), Ok(TimedReport { report, ..Default::default() }))].into()
@@ -197,6 +210,37 @@ mod tests {
             [1, 2].map(|id| migration_can_continue(&reports, NodeId(id)).is_ok()),
             [true, false]
         );
+    }
+
+    #[test]
+    fn last_voter_with_the_migration_stays_for_its_brokers() {
+        let may_stop = |flags: &[bool], is_migrating_zk_broker| {
+            let mut image = Image::empty();
+            let broker = RegisterBrokerRecord {
+                broker_id: 11,
+                is_migrating_zk_broker,
+                fenced: false,
+                ..Default::default()
+            };
+            image.apply(&broker.into()).unwrap();
+            for (controller_id, &zk_migration_ready) in (1..).zip(flags) {
+                let record = RegisterControllerRecord {
+                    controller_id,
+                    zk_migration_ready,
+                    ..Default::default()
+                };
+                image.apply(&record.into()).unwrap();
+            }
+            let voters = Vec::from_iter(image.cluster.controllers().map(|it| it.id));
+            let is_last_with_migration = is_last_with_migration(&image, &voters, NodeId(1));
+            let reports = with(1, NodeReport { is_last_with_migration, ..Default::default() });
+            migration_can_continue(&reports, NodeId(1)).is_ok()
+        };
+        assert!(!may_stop(&[true, false, false], true));
+        assert!(may_stop(&[true, false, false], false), "the end of a migration");
+        for flags in [&[true, true, false][..], &[false, true, false], &[false; 3], &[true]] {
+            assert!(may_stop(flags, true), "{flags:?}");
+        }
     }
 
     #[test]

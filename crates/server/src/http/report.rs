@@ -5,6 +5,7 @@ use super::state::HttpState;
 use crate::driver::meter::CoreView;
 use quorate_base::Now;
 use quorate_ops::report::{FencingReport, NodeReport};
+use quorate_ops::stop_node::is_last_with_migration;
 
 impl HttpState {
     /// What this node knows about its own health and that of the cluster. It looks at no partition.
@@ -21,6 +22,8 @@ impl HttpState {
         let is_unserved =
             migration.is_none() && is_active && image.is_migrating() && has_zookeeper_brokers();
         let migration = migration.unwrap_or_default();
+        let voters =
+            Vec::from_iter(view.iter().flat_map(|it| &it.node.quorum.voters).map(|it| it.key.id));
         NodeReport {
             node_id: Some(self.identity.node_id),
             no_vote: view
@@ -59,6 +62,7 @@ impl HttpState {
                 is_unserved.then(|| format!("brokers in ZooKeeper mode get no updates, because the leader lacks {}=true", quorate_config::ZK_MIGRATION_FLAG))
             }),
             is_needed_by_zookeeper_brokers: migration.is_needed_by_brokers(now.time),
+            is_last_with_migration: is_last_with_migration(&image, &voters, self.identity.node_id),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
                 .iter()
