@@ -331,8 +331,11 @@ impl Server {
         let (views, views_seen) = watch::channel(None);
         let views_watched = views_seen.clone();
         let views_of_members = views_seen.clone();
-        let (published, published_seen) =
-            watch::channel(PublishedImage { image: Image::empty(), offset: 0 });
+        let (published, published_seen) = watch::channel(PublishedImage {
+            image: Image::empty(),
+            offset: 0,
+            has_caught_up: false,
+        });
         let identity = Identity {
             node_id: config.node_id,
             cluster_id: dir.meta.cluster_id.clone(),

@@ -47,8 +47,11 @@ impl TestHttp {
             .expect("a runtime");
         let telemetry = Telemetry::new(Clock::start());
         let (views, views_seen) = watch::channel(None);
-        let (published, published_seen) =
-            watch::channel(PublishedImage { image: Image::empty(), offset: 9 });
+        let (published, published_seen) = watch::channel(PublishedImage {
+            image: Image::empty(),
+            offset: 9,
+            has_caught_up: false,
+        });
         let (queue, _inbox) = core_queue();
         let identity = Identity {
             node_id: NodeId(1),

@@ -82,6 +82,8 @@ pub struct PublishedImage {
     pub image: Image,
     /// The offset after the last applied record.
     pub offset: Offset,
+    /// Whether this process has ever applied all that a leader had committed.
+    pub has_caught_up: bool,
 }
 
 /// How the core thread ended.
@@ -366,12 +368,14 @@ impl Core {
     }
 
     fn publish(&mut self, view: ReadView, applied: Offset) {
+        let has_caught_up =
+            self.node.has_caught_up() || self.tools.published.borrow().has_caught_up;
         // The leader may have changed although the metadata has not.
         if applied > self.tools.published.borrow().offset {
             self.tools.telemetry.incidents.end(Incident::NoLeader);
             let image = view.image.clone();
             let elections = image.topics.elections();
-            let new = PublishedImage { image, offset: applied };
+            let new = PublishedImage { image, offset: applied, has_caught_up };
             let old = self.tools.published.send_replace(new);
             if self.was_caught_up {
                 let new = elections.since(old.image.topics.elections());
@@ -379,6 +383,8 @@ impl Core {
                 self.tools.telemetry.elr_elections.add(new.from_eligible);
             }
             self.was_caught_up = self.node.has_caught_up();
+        } else if has_caught_up != self.tools.published.borrow().has_caught_up {
+            self.tools.published.send_modify(|it| it.has_caught_up = true);
         }
         // It holds the old image too.
         if let Some(old) = self.tools.reads.send_replace(Some(Arc::new(view)))

@@ -115,8 +115,12 @@ fn report_and_check_of_the_disk_do_not_block_each_other() {
         listeners: Vec::new(),
         has_static_voters: false,
     };
-    let published =
-        watch::channel(PublishedImage { image: quorate_metadata::Image::empty(), offset: 0 }).1;
+    let published = watch::channel(PublishedImage {
+        image: quorate_metadata::Image::empty(),
+        offset: 0,
+        has_caught_up: false,
+    })
+    .1;
     let sources = StateSources {
         views: watch::channel(None).1,
         published,

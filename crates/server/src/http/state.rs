@@ -250,7 +250,7 @@ impl HttpState {
         let signs = self.signs(last_view.as_deref(), now);
         let not_ready = self.readiness(last_view.as_deref(), now).err();
         let view = last_view.clone().filter(|_| health::is_current(&signs));
-        let PublishedImage { image, offset: applied } = self.published.borrow().clone();
+        let PublishedImage { image, offset: applied, .. } = self.published.borrow().clone();
         let (hash_offset, files) = (self.metric_hash.0.load(Relaxed), self.files.borrow().clone());
         Sample {
             node_id: self.identity.node_id,
@@ -286,7 +286,7 @@ impl HttpState {
 
     async fn hash_at_most_every(self: &Arc<HttpState>, pause: Duration) -> Option<CachedHash> {
         let mut cached = self.hash.clone().lock_owned().await;
-        let PublishedImage { image, offset } = self.published.borrow().clone();
+        let PublishedImage { image, offset, .. } = self.published.borrow().clone();
         let clock = self.telemetry.clock;
         if let Some(hashed) = *cached
             && (hashed.offset == offset || clock.time().since(hashed.at) < pause)
@@ -334,7 +334,7 @@ impl HttpState {
         let mut published = self.published.clone();
         let mut last = published.borrow_and_update().image.clone();
         while published.changed().await.is_ok() {
-            let PublishedImage { image: newer, offset } = published.borrow_and_update().clone();
+            let PublishedImage { image: newer, offset, .. } = published.borrow_and_update().clone();
             let (state, begin) = (self.clone(), self.now().time);
             // Comparing the images, and freeing the older one, can take long.
             let compared = tokio::task::spawn_blocking(move || {

@@ -283,7 +283,7 @@ mod tests {
             ..Default::default()
         };
         image.apply(&record.into()).expect("applies");
-        PublishedImage { image, offset: 41 }
+        PublishedImage { image, offset: 41, has_caught_up: false }
     }
 
     #[tokio::test]

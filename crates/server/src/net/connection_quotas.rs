@@ -178,7 +178,12 @@ mod tests {
 
     /// The limits for node 3001 with this image.
     fn limits(quotas: &ConnectionQuotas, image: &Image, address: IpAddr) -> Limits {
-        let published = watch::channel(PublishedImage { image: image.clone(), offset: 0 }).1;
+        let published = watch::channel(PublishedImage {
+            image: image.clone(),
+            offset: 0,
+            has_caught_up: false,
+        })
+        .1;
         ConnectionQuotas { configured: Some((NodeId(3001), published)), ..quotas.clone() }
             .limits(address)
     }

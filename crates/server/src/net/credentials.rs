@@ -78,8 +78,9 @@ impl LocalCredentials {
         kept.scram = image.scram.clone();
         kept.delegation_tokens = image.delegation_tokens.clone();
         let mut end = from;
-        let (mut is_bootstrapped, mut in_transaction) =
-            (from > 0 && image.features.has_metadata_version(), false);
+        let mut is_bootstrapped = from > 0 && image.features.has_metadata_version();
+        // Half of the ACLs in a transaction can deny what all of them allow.
+        let mut in_transaction = None;
         loop {
             let bytes = log.read(end.max(log.log_start()), READ_BYTES)?;
             if bytes.is_empty() {
@@ -97,12 +98,17 @@ impl LocalCredentials {
                     if let Some(value) = record.value
                         && let Ok((record, _)) = MetadataRecord::decode_framed(value)
                     {
-                        keep(&mut kept, &record);
+                        keep(in_transaction.as_mut().unwrap_or(&mut kept), &record);
                         match record {
-                            MetadataRecord::BeginTransaction(_) => in_transaction = true,
-                            MetadataRecord::AbortTransaction(_) => in_transaction = false,
-                            MetadataRecord::EndTransaction(_) => is_bootstrapped = true,
-                            _ => is_bootstrapped |= !in_transaction,
+                            MetadataRecord::BeginTransaction(_) => {
+                                in_transaction = Some(kept.clone())
+                            }
+                            MetadataRecord::AbortTransaction(_) => in_transaction = None,
+                            MetadataRecord::EndTransaction(_) => {
+                                kept = in_transaction.take().unwrap_or(kept);
+                                is_bootstrapped = true;
+                            }
+                            _ => is_bootstrapped |= in_transaction.is_none(),
                         }
                     }
                 }
@@ -136,7 +142,7 @@ fn keep(image: &mut Image, record: &MetadataRecord) {
 }
 
 impl ImageCredentials {
-    /// The credentials on disk are used until the published image contains their last offset. `token_key` is
+    /// The credentials on disk are used until the published image contains their last offset, or has caught up. `token_key` is
     /// `delegation.token.secret.key`.
     pub fn new(
         published: watch::Receiver<PublishedImage>,
@@ -149,7 +155,9 @@ impl ImageCredentials {
 
     fn image(&self) -> Image {
         let published = self.published.borrow();
-        if published.offset < self.on_disk.end || !published.image.features.has_metadata_version() {
+        // A leader may have truncated the end of the log, and an idle one never writes that much again.
+        let is_behind = published.offset < self.on_disk.end && !published.has_caught_up;
+        if is_behind || !published.image.features.has_metadata_version() {
             self.on_disk.image.clone()
         } else {
             published.image.clone()
@@ -196,13 +204,13 @@ mod tests {
     use quorate_base::{NodeId, Prng};
     use quorate_protocol::batch::{encode_control_batch, encode_data_batch};
     use quorate_protocol::control::ControlRecord;
-    use quorate_protocol::records::UserScramCredentialRecord;
-    use quorate_storage::{Disk, FormatSpec, MemDisk, NodeDirConfig, format, open_node_dir};
+    use quorate_protocol::records::{FeatureLevelRecord, UserScramCredentialRecord};
+    use quorate_storage::{
+        Disk, FormatSpec, MemDisk, NodeDir, NodeDirConfig, format, open_node_dir,
+    };
     use std::sync::Arc;
 
-    /// The first leader has crashed after its first batch, or within the transaction of the bootstrap records.
-    #[test]
-    fn formatted_users_count_until_the_log_has_the_bootstrap_records() {
+    fn empty_dir() -> NodeDir {
         let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
         format(&disk, &FormatSpec::new("c", NodeId(1), "/a"), 0, &mut Prng::new(1)).unwrap();
         let config = NodeDirConfig {
@@ -212,10 +220,47 @@ mod tests {
             cluster_id: None,
             log: Default::default(),
         };
-        let mut dir = open_node_dir(disk, &config, &mut Prng::new(1), 0).unwrap();
-        let user =
-            UserScramCredentialRecord { name: "c".into(), mechanism: 1, ..Default::default() };
-        let bootstrap = [MetadataRecord::UserScramCredential(user)];
+        open_node_dir(disk, &config, &mut Prng::new(1), 0).unwrap()
+    }
+
+    fn user() -> MetadataRecord {
+        UserScramCredentialRecord { name: "c".into(), mechanism: 1, ..Default::default() }.into()
+    }
+
+    #[test]
+    fn transaction_counts_only_when_it_has_ended() {
+        let begin = || MetadataRecord::BeginTransaction(Default::default());
+        let abort = MetadataRecord::AbortTransaction(Default::default());
+        let end = MetadataRecord::EndTransaction(Default::default());
+        let mut dir = empty_dir();
+        for (offset, record) in (0..).zip([begin(), user(), abort, begin(), user(), end]) {
+            let batch = encode_data_batch(offset, 1, 0, &[record.encode_framed(0).unwrap()]);
+            dir.log.append(&batch, 0).unwrap();
+            let read = LocalCredentials::read(&Image::empty(), 0, &dir.reader, &[]).unwrap();
+            assert_eq!(read.image.scram.get(ScramMechanism::Sha256, "c").is_some(), offset == 5);
+        }
+    }
+
+    #[test]
+    fn deleted_user_is_gone_after_a_truncation() {
+        let mut on_disk = LocalCredentials { end: 2_000, ..LocalCredentials::nothing() };
+        keep(&mut on_disk.image, &user());
+        let (name, mut image) = ("metadata.version".into(), Image::empty());
+        image
+            .apply(&FeatureLevelRecord { name, feature_level: 21, ..Default::default() }.into())
+            .unwrap();
+        let (core, published) =
+            watch::channel(PublishedImage { image, offset: 10, has_caught_up: false });
+        let credentials = ImageCredentials::new(published, on_disk, None);
+        assert!(credentials.scram(Hash::Sha256, "c").is_some());
+        core.send_modify(|it| it.has_caught_up = true);
+        assert!(credentials.scram(Hash::Sha256, "c").is_none());
+    }
+
+    /// The first leader has crashed after its first batch, or within the transaction of the bootstrap records.
+    #[test]
+    fn formatted_users_count_until_the_log_has_the_bootstrap_records() {
+        let (mut dir, bootstrap) = (empty_dir(), [user()]);
         let knows_user = || {
             let read = LocalCredentials::read(&Image::empty(), 0, &dir.reader, &bootstrap).unwrap();
             read.image.scram.get(ScramMechanism::Sha256, "c").is_some()

@@ -341,7 +341,7 @@ mod tests {
             ..Default::default()
         };
         image.apply(&record.into()).expect("applies");
-        let published = watch::channel(PublishedImage { image, offset: 0 }).1;
+        let published = watch::channel(PublishedImage { image, offset: 0, has_caught_up: false }).1;
         let everybody =
             AuthorizerConfig { allow_everyone_if_no_acl_found: true, ..Default::default() };
         let members = Members {

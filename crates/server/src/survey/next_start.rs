@@ -49,7 +49,11 @@ impl TrialStart {
         };
         wrong_certificate(&config, observed).map(of_files).map_or(Ok(()), Err)?;
         // This comes last, because it may log in at a KDC, and a trial that fails may be repeated.
-        let (_, empty) = watch::channel(PublishedImage { image: Image::empty(), offset: 0 });
+        let (_, empty) = watch::channel(PublishedImage {
+            image: Image::empty(),
+            offset: 0,
+            has_caught_up: false,
+        });
         let users: SharedCredentials =
             Arc::new(ImageCredentials::new(empty, LocalCredentials::nothing(), None));
         let security =
