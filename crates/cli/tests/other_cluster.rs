@@ -2,11 +2,13 @@
 //! quorum works, because its voters use their own list.
 
 use crate::support::requests::quota;
+use crate::support::running::{alone, start};
 use crate::support::three::{Controller, three_with};
 use crate::support::{DEADLINE, Node, decides, quorate, wait_for};
 use quorate_base::NodeId;
 use quorate_client::{Admin, LiveImage, LiveOptions, Options};
 use quorate_metadata::Image;
+use quorate_testkit::free_port;
 use std::time::Duration;
 
 fn metadata(address: &str) -> Image {
@@ -124,4 +126,32 @@ fn directories_of_two_quorums_are_not_combined() {
     {
         quorate(line).assert_err(1, "not copies of one log");
     }
+}
+
+#[test]
+fn replacement_does_not_ask_the_wrongly_formatted_node() {
+    let real = alone(&[]);
+    let wrong = start(Node::dynamic(2), &["--standalone"], free_port(), &[]);
+    wrong.await_ready();
+    let both = format!("{},{}", wrong.address, real.address);
+    let second = real.observer(2);
+    second.await_ready();
+    let third = real.observer(3);
+    third.await_ready();
+    for it in [&second, &third] {
+        quorate(&["quorum", "add-controller", "-b", &real.address, "-c", &it.node.file()])
+            .assert_out(0, "Added");
+    }
+    drop(second);
+    let line = [
+        "quorum",
+        "replace-controller",
+        "-c",
+        &wrong.node.file(),
+        "-b",
+        &both,
+        "--timeout-ms",
+        "20000",
+    ];
+    quorate(&line).assert_err(3, "Stop the controller");
 }

@@ -1,19 +1,23 @@
 //! A controller with a second listener. Its file, the image and the voter set each have their own order.
 
-use crate::support::three::three_with;
-use crate::support::{DEADLINE, Node, decides, free_ports, quorate, wait_for};
-use quorate_client::{Options, Quorum};
+use crate::support::three::{Controller, three_with};
+use crate::support::{DEADLINE, Node, Server, decides, free_ports, quorate, wait_for};
+use quorate_client::{CONTROLLERS, Options, Quorum};
+use quorate_inspect::history::{log_end, read_directory};
 use quorate_server::survey::observe::addresses;
 
 const NAMES: &str = "controller.listener.names=CONTROLLER,ADMIN";
 const PROTOCOLS: &str = "listener.security.protocol.map=CONTROLLER:PLAINTEXT,ADMIN:PLAINTEXT";
 
 /// A controller that has run for some seconds. Returns its directory too.
-fn after_a_run(names: [&str; 2]) -> (Node, String) {
+fn after_a_run() -> (Node, String) {
     let (node, ports) = (Node::standalone(1), free_ports(2));
     let address = |name| format!("127.0.0.1:{}", ports[usize::from(name == "ADMIN")]);
     let server = node.start_with(&[
-        format!("listeners={}", names.map(|it| format!("{it}://{}", address(it))).join(",")),
+        format!(
+            "listeners={}",
+            ["ADMIN", "CONTROLLER"].map(|it| format!("{it}://{}", address(it))).join(",")
+        ),
         NAMES.to_owned(),
         PROTOCOLS.to_owned(),
     ]);
@@ -30,9 +34,27 @@ fn after_a_run(names: [&str; 2]) -> (Node, String) {
     (node, dir)
 }
 
+/// A running static quorum, with the addresses of its second listeners.
+fn three() -> (Vec<Controller>, Vec<String>, Vec<Server>) {
+    let all = three_with(&[], &[NAMES, PROTOCOLS]);
+    let second = Vec::from_iter(free_ports(3).iter().map(|it| format!("127.0.0.1:{it}")));
+    let servers = Vec::from_iter(all.iter().zip(&second).map(|(it, admin)| {
+        it.start_with(&[format!("listeners=CONTROLLER://{},ADMIN://{admin}", it.address)])
+    }));
+    (all, second, servers)
+}
+
 #[test]
-fn controller_registers_once() {
-    let (_node, dir) = after_a_run(["CONTROLLER", "ADMIN"]);
+fn controllers_do_not_keep_registering() {
+    let (all, second, _servers) = three();
+    let quorum = Quorum::new(second, Options::default(), DEADLINE);
+    let first = wait_for("all have registered", || {
+        let mut described = quorum.describe().ok()?;
+        let registered = described.leader.describe_cluster(CONTROLLERS).ok()?.brokers;
+        (registered.len() == 3).then_some(described.quorum.high_watermark)
+    });
+    let dir = all[0].node.dir();
+    wait_for("more records follow", || log_end(&dir).filter(|it| it.offset > first + 14));
     let mut registrations = 0;
     let mut count = |event: quorate_metadata::LogEvent| {
         if let quorate_metadata::LogEventKind::Metadata { records, .. } = event.kind {
@@ -40,13 +62,14 @@ fn controller_registers_once() {
                 records.iter().filter(|it| it.1.name().starts_with("RegisterController")).count();
         }
     };
-    quorate_inspect::history::read_directory(dir.as_ref(), &mut count).unwrap();
-    assert_eq!(registrations, 1);
+    read_directory(&dir, &mut count).unwrap();
+    // A request whose response is late may be repeated.
+    assert!((3..=8).contains(&registrations), "{registrations}");
 }
 
 #[test]
 fn recovery_does_not_guess_the_listener() {
-    let (node, dir) = after_a_run(["ADMIN", "CONTROLLER"]);
+    let (node, dir) = after_a_run();
     for other in [format!("--config={}", node.file()), "--set-endpoint=2=CONTROLLER://a:1".into()] {
         quorate(&["recover", &dir, "--no-probe", &other, "--set-endpoint=1=ADMIN://new:9093"])
             .assert_err(2, "would call CONTROLLER");
@@ -58,11 +81,7 @@ fn recovery_does_not_guess_the_listener() {
 
 #[test]
 fn tools_stay_on_their_listener_in_a_static_quorum() {
-    let all = three_with(&[], &[NAMES, PROTOCOLS]);
-    let second = Vec::from_iter(free_ports(3).iter().map(|it| format!("127.0.0.1:{it}")));
-    let _servers = Vec::from_iter(all.iter().zip(&second).map(|(it, admin)| {
-        it.start_with(&[format!("listeners=CONTROLLER://{},ADMIN://{admin}", it.address)])
-    }));
+    let (all, second, _servers) = three();
     for expected in [Vec::from_iter(all.iter().map(|it| it.address.clone())), second] {
         wait_for("all are called on the given listener", || {
             let quorum = Quorum::new(expected.clone(), Options::default(), DEADLINE);

@@ -70,6 +70,11 @@ impl Quorum {
         Quorum { on_delay, ..self }
     }
 
+    /// The same deadline and options with other addresses.
+    pub fn with_addresses(self, addresses: Vec<String>) -> Quorum {
+        Quorum { addresses, ..self }
+    }
+
     /// The addresses passed to [`Quorum::new`].
     pub fn addresses(&self) -> &[String] {
         &self.addresses

@@ -1,10 +1,12 @@
 //! A broker's log next to that of a controller whose directory was put back from an old copy.
 
 use crate::golden::Golden;
-use quorate_base::Offset;
+use quorate_base::{Offset, OffsetAndEpoch};
+use quorate_inspect::recover::{Request, plan};
 use quorate_inspect::{BrokersCopy, InspectOptions, Relation, compare_logs, inspect};
 use quorate_protocol::batch::encode_control_batch;
 use quorate_protocol::control::ControlRecord;
+use quorate_storage::snapshot_file_name;
 use std::fs;
 use std::slice::from_ref;
 
@@ -42,4 +44,20 @@ fn snapshot_stays_protected_while_the_quorum_grows_past_it() {
         }
         assert!(!is_protected(&controller(SNAPSHOT, 500)), "this quorum has all of the snapshot");
     }
+}
+
+#[test]
+fn recovery_names_a_snapshot_that_the_kept_log_lacks() {
+    let [kept, other] = ["4.3.0/controller-1", "4.3.0/controller-2"].map(Golden::new);
+    fs::remove_file(other.dir.join(format!("{SNAPSHOT:020}.log"))).unwrap();
+    let names_loss = || {
+        let directories = vec![kept.root.clone(), other.root.clone()];
+        let found = plan(&Request { directories, ..Request::default() }).unwrap();
+        found.may_lose.iter().any(|it| it.starts_with("committed changes"))
+    };
+    assert!(!names_loss());
+    // The kept log has epoch 2 at this offset.
+    let path = |offset| other.dir.join(snapshot_file_name(OffsetAndEpoch { offset, epoch: 1 }));
+    fs::rename(path(SNAPSHOT), path(474)).unwrap();
+    assert!(names_loss());
 }

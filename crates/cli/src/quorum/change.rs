@@ -11,7 +11,7 @@ use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
-use quorate_ops::stop_node::{enough_can_vote, voters_are_known};
+use quorate_ops::stop_node::{enough_can_vote, migration_can_continue, voters_are_known};
 use quorate_ops::voter_changes::{
     has_own_id, leader_adds_unchecked, leader_removes_unchecked, may_add, may_remove,
 };
@@ -308,7 +308,8 @@ fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Resu
     let needed = majority(observed.voters.len() - 1);
     voters_are_known(observed, id)
         .map_err(|why| Failure { message: format!("refused: {why}"), exit_code: 3 })?;
-    questions::check_rest(observed, quorum.options(), id, needed).map_err(|why| Failure {
+    let rest = questions::check_rest(observed, quorum.options(), id, needed);
+    rest.and_then(|()| migration_can_continue(&observed.reports, id)).map_err(|why| Failure {
         message: format!("refused, because the quorum needs controller {id}: {why}"),
         exit_code: 3,
     })
@@ -403,4 +404,30 @@ fn key(args: &Parsed) -> Result<(NodeId, Uuid), Failure> {
         ))
     })?;
     Ok((node_id(id)?, parsed))
+}
+
+#[test]
+fn voter_that_zookeeper_brokers_need_is_not_removed() {
+    use quorate_ops::{Replica, health::TimedReport};
+    let voter = |id| {
+        let (key, now) = (ReplicaKey { id, directory_id: None }, Some(Default::default()));
+        (id, Replica { key, log_end: Some(1), since_fetch: now, since_caught_up: now })
+    };
+    let report = NodeReport { is_last_with_migration: true, ..Default::default() };
+    let observed = ObservedQuorum {
+        cluster_id: "a".to_owned(),
+        leader_id: NodeId(1),
+        leader_epoch: 1,
+        high_watermark: Some(1),
+        clock_ahead_ms: None,
+        finalized: [("kraft.version".to_owned(), 1)].into(),
+        voters: [1, 2, 3].map(NodeId).map(voter).into(),
+        observers: Vec::new(),
+        controllers: Default::default(),
+        reports: [(NodeId(2), Ok(TimedReport { report, ..Default::default() }))].into(),
+    };
+    let quorum = Quorum::new(Vec::new(), Default::default(), Default::default());
+    let refusal = |id| check_removal(&quorum, &observed, NodeId(id)).err().map(|it| it.message);
+    assert!(refusal(2).is_some_and(|it| it.contains("ZooKeeper mode")));
+    assert_eq!(refusal(3), None);
 }

@@ -40,7 +40,10 @@ pub(super) fn compare(plan: &mut Plan) {
             Relation::Incomparable if was_recovered => None,
             // Its controller has found that a leader of this quorum lacks them.
             Relation::Incomparable if it.inspection.refused_epoch.is_some() => Some(0),
-            Relation::Copies | Relation::Incomparable => Some(plan.end.offset),
+            Relation::Copies | Relation::Incomparable => {
+                let foreign = crate::copies::foreign_snapshot(&it.inspection.log, kept);
+                Some(foreign.map_or(plan.end.offset, |id| id.offset - 1))
+            }
         };
         // Nothing shows which records of a Kafka directory are committed, and a recovered quorum was elected without them.
         let committed = match mark {

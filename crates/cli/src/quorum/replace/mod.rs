@@ -164,7 +164,7 @@ fn find(
     let since = Instant::now();
     let patience = Duration::from_millis(ANSWER_MS.min(quorum.timeout_ms()).unsigned_abs().into());
     loop {
-        let (mut found, mut silent) = (BTreeMap::new(), Vec::new());
+        let (mut found, mut working, mut silent) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (address, answer) in quorum.describe_each() {
             match answer {
                 Ok(described) if is_own(&described, config.node_id, local) => {
@@ -173,6 +173,7 @@ fn find(
                 }
                 Ok(described) => {
                     let key = (QuorumKey::of(&described), described.quorum.leader_id);
+                    working.push(address.clone());
                     found.entry(key).or_insert((address, described));
                 }
                 Err(error) => silent.push(format!("  {address}: {error}")),
@@ -180,7 +181,8 @@ fn find(
         }
         if found.len() == 1 {
             let (_, (_, described)) = found.pop_first().expect("there is one");
-            return Ok((quorum, described));
+            // Later steps take the first response, which must not come from the wrong quorum.
+            return Ok((quorum.with_addresses(working), described));
         }
         if since.elapsed() < patience {
             quorum.pause();
