@@ -185,8 +185,8 @@ fn thousands_of_cluster_acls_are_checked_at_once() {
     let started = std::time::Instant::now();
     let (response, _) = desk.decide(|env, draft, _| create_acls(env, draft, &request));
     assert!(response.results.iter().all(|it| it.error_code == 0));
-    // With one check for each entry, this takes minutes.
-    assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
+    // With one check for each entry, this takes a hundred times as long: 16 s on a fast machine.
+    assert!(started.elapsed().as_secs() < 6, "{:?}", started.elapsed());
 }
 
 /// Behind NAT, or on a machine with two networks, calls come from another address than the advertised one.
