@@ -128,7 +128,7 @@ impl AsFollower<'_> {
         if self.kraft_version() == 0 {
             !state.updated_leader || state.reported != entry.listeners
         } else {
-            self.voters().get(self.config.node_id) != Some(entry)
+            !self.voters().get(self.config.node_id).is_some_and(|it| entry.is_same_as(it))
         }
     }
 

@@ -24,6 +24,13 @@ pub struct Voter {
 }
 
 impl Voter {
+    /// Whether the entries differ only in the order of their listeners. Kafka's leader writes them in its own order.
+    pub(crate) fn is_same_as(&self, other: &Voter) -> bool {
+        (self.key, self.kraft_version_range) == (other.key, other.kraft_version_range)
+            && self.listeners.len() == other.listeners.len()
+            && self.listeners.iter().all(|it| other.listeners.contains(it))
+    }
+
     /// Its endpoint for a listener name.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.listeners.iter().find(|e| e.name.eq_ignore_ascii_case(listener))

@@ -173,6 +173,19 @@ fn voter_with_correct_entry_reports_nothing() {
     assert_eq!(voter.others, vec![]);
 }
 
+#[test]
+fn order_of_listeners_is_not_reported() {
+    let mut voters = [1, 2, 3].map(voter);
+    voters[0].listeners.insert(0, second());
+    let mut voter = Following::start(Setup {
+        more_listeners: vec![second()],
+        later_voters: vec![(Some(5), VoterSet::new(voters))],
+        ..in_log(&[1, 2, 3].map(NodeId))
+    });
+    voter.pass(20_000);
+    assert_eq!(voter.others, vec![]);
+}
+
 /// The leader keeps the report in memory only, so each new leader gets one.
 #[test]
 fn static_voter_reports_once_per_leader() {
