@@ -252,11 +252,12 @@ impl Raft {
             Event::Persisted { end } => {
                 let was_held_back = self.as_leader().end_for_fetches() < self.log.end().offset;
                 self.log.set_persisted(end);
+                // First, as for a fetch: what a step commits is on a majority of the voters that it leaves.
+                self.as_leader().append_confirmed_change(&mut cx);
                 self.as_leader().advance_leader_high_watermark(&mut cx);
                 if was_held_back {
                     self.as_leader().wake_voters(&mut cx);
                 }
-                self.as_leader().append_confirmed_change(&mut cx);
             }
             Event::SnapshotWritten { id } => {
                 assert!(

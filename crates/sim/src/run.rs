@@ -105,10 +105,18 @@ fn run_with(options: &Options, trace: Trace) -> Outcome {
 fn failure(options: &Options, trace: &Trace, (message, location): (String, String)) -> Failure {
     let seed = options.seed;
     let storms = if options.storm_step.is_some() { " --storms" } else { "" };
+    let mistakes = match Options::draw(seed).mistaken(None).mistakes == options.mistakes {
+        true => " --mistakes".to_owned(),
+        false => {
+            let named =
+                crate::Mistake::ALL.iter().find(|it| Some(&it.1) == options.mistakes.first());
+            named.map(|it| format!(" --mistake {}", it.0)).unwrap_or_default()
+        }
+    };
     let report = format!(
         "seed {seed}: {message}\nat {location}\n\noptions: {options:#?}\n\nthe last transitions, with \
          the columns\n{COLUMNS}\n\n{}\n\nseed {seed}: {message}\nto see it again: cargo xtask sim \
-         --seeds 1 --start-seed {seed} --verbose{storms}",
+         --seeds 1 --start-seed {seed} --verbose{mistakes}{storms}",
         trace.lines(LINES).join("\n"),
     );
     Failure { message, location, report }
