@@ -397,9 +397,9 @@ fn pick_voters(
             voter.key = target.key;
         }
         if let Some(change) = request.endpoints.iter().find(|it| it.id == id) {
-            let name = listener_name(known, change)?;
             let used: BTreeSet<&str> =
                 known.iter().flat_map(|it| &it.endpoints).map(|it| it.name.as_str()).collect();
+            let name = listener_name(&used, change)?;
             let is_used = |name: &String| used.iter().any(|it| it.eq_ignore_ascii_case(name));
             let keeps_name = |it: &NodeId| {
                 !request.endpoints.iter().any(|other| other.id == *it && other.name == name)
@@ -432,8 +432,10 @@ fn pick_voters(
 }
 
 /// The listener that gets a new address. A voter set does not show which of several the controllers call.
-fn listener_name(known: &[Voter], change: &EndpointChange) -> Result<Option<String>, PlanError> {
-    let names = BTreeSet::from_iter(known.iter().flat_map(|it| &it.endpoints).map(|it| &it.name));
+fn listener_name(
+    names: &BTreeSet<&str>,
+    change: &EndpointChange,
+) -> Result<Option<String>, PlanError> {
     if change.name.is_none() && names.len() > 1 {
         return Err(PlanError::Wrong(format!(
             "the voters have the listeners {names:?}. Use --set-endpoint {}=NAME://{}, with the first name in \
@@ -442,7 +444,7 @@ fn listener_name(known: &[Voter], change: &EndpointChange) -> Result<Option<Stri
             quorate_client::host_port(&change.host, change.port)
         )));
     }
-    Ok(change.name.as_ref().or(names.first().copied()).cloned())
+    Ok(change.name.as_deref().or(names.first().copied()).map(str::to_owned))
 }
 
 fn addresses(kept: &Inspection) -> Vec<(NodeId, String)> {

@@ -368,8 +368,7 @@ impl Core {
     }
 
     fn publish(&mut self, view: ReadView, applied: Offset) {
-        let has_caught_up =
-            self.node.has_caught_up() || self.tools.published.borrow().has_caught_up;
+        let has_caught_up = self.node.has_caught_up();
         // The leader may have changed although the metadata has not.
         if applied > self.tools.published.borrow().offset {
             self.tools.telemetry.incidents.end(Incident::NoLeader);
@@ -382,7 +381,7 @@ impl Core {
                 self.tools.telemetry.unclean_elections.add(new.unclean);
                 self.tools.telemetry.elr_elections.add(new.from_eligible);
             }
-            self.was_caught_up = self.node.has_caught_up();
+            self.was_caught_up = has_caught_up;
         } else if has_caught_up != self.tools.published.borrow().has_caught_up {
             self.tools.published.send_modify(|it| it.has_caught_up = true);
         }
