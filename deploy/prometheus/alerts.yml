@@ -288,8 +288,9 @@ groups:
   - name: quorate-zookeeper
     rules:
       - alert: QuorateZooKeeperBehind
-        expr: 'max by (cluster) (quorate_zookeeper_lag_seconds{job="quorate"}) > 30'
-        for: 2m
+        # Leaders without ZooKeeper hand over, so a round of scrapes can miss them all.
+        expr: 'max by (cluster) (max_over_time(quorate_zookeeper_lag_seconds{job="quorate"}[2m])) > 30'
+        for: 3m
         labels: { severity: page }
         annotations:
           summary: "Changes of {{ $labels.cluster }} do not reach ZooKeeper."

@@ -837,6 +837,18 @@ tests:
             exp_annotations:
               summary: '2 brokers of main in ZooKeeper mode get no updates.'
               runbook: docs/guide/monitor.md#quoratezookeeperbrokersfailing
+  - name: leaders without ZooKeeper hand over
+    interval: 30s
+    input_series:
+      - { series: 'quorate_zookeeper_lag_seconds{cluster="main",instance="c1",job="quorate"}', values: '50 stale _ 140 stale _ 230 stale _ 320 stale' }
+    alert_rule_test:
+      - alertname: QuorateZooKeeperBehind
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', severity: 'page' }
+            exp_annotations:
+              summary: 'Changes of main do not reach ZooKeeper.'
+              runbook: docs/guide/monitor.md#quoratezookeeperbehind
   - name: the operator is healthy for an hour, and then it is not
     interval: 1m
     input_series:

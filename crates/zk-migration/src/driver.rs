@@ -28,6 +28,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_PER_READ: u32 = 4;
 /// A leader that cannot use ZooKeeper for this long lets another voter try.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(15);
+/// The longest term of such a leader, with the timeouts of its calls.
+const FAILED_TERM_MAX: Duration = Duration::from_secs(60);
 
 /// The settings of the driver.
 pub struct DriverConfig {
@@ -59,6 +61,13 @@ pub struct Driver {
     term: Option<Term>,
     /// Whether the log says that this quorum does not migrate.
     has_reported_idle: bool,
+    outage: Option<Outage>,
+}
+
+/// The last term ended without ZooKeeper. If the leadership soon comes back, the other voters have probably failed too.
+struct Outage {
+    since: Time,
+    forget_at: Time,
 }
 
 /// One epoch as the active controller of a quorum that migrates.
@@ -124,7 +133,14 @@ struct Step<'a> {
 impl Driver {
     /// Creates the driver of a node that is not active. The seed decides the ids of ACLs.
     pub fn new(config: DriverConfig, seed: u64) -> Driver {
-        Driver { config, prng: Prng::new(seed), last_call: 0, term: None, has_reported_idle: false }
+        Driver {
+            config,
+            prng: Prng::new(seed),
+            last_call: 0,
+            term: None,
+            has_reported_idle: false,
+            outage: None,
+        }
     }
 
     /// When to send [`Event::Timeout`], and the reason.
@@ -176,7 +192,7 @@ impl Driver {
                     );
                     step.out.log(LogLevel::Warn, text);
                 }
-                follow_quorum(term, *quorum, step);
+                follow_quorum(term, &mut self.outage, *quorum, step);
             }
             (_, None) | (Event::Timeout, _) => {}
             (Event::Read { call, result }, Some(term)) => {
@@ -202,18 +218,28 @@ impl Driver {
 }
 
 /// Begins and ends terms.
-fn follow_quorum(term: &mut Option<Term>, quorum: QuorumState, step: &mut Step<'_>) {
+fn follow_quorum(
+    term: &mut Option<Term>,
+    outage: &mut Option<Outage>,
+    quorum: QuorumState,
+    step: &mut Step<'_>,
+) {
     let active = quorum.active.filter(|_| quorum.image.is_migrating());
     if let Some(mut ended) = term.take_if(|it| Some(it.epoch) != active) {
         ended.leave_brokers(step);
+        let forget_at = step.now.time + FAILED_TERM_MAX * quorum.voters.len() as u32;
+        let since = ended.status.behind_since.filter(|_| ended.status.is_unusable);
+        *outage = since.map(|since| Outage { since, forget_at });
     }
     match (term.as_mut(), active) {
         (Some(term), _) => term.quorum = quorum,
         (None, None) => {}
         (None, Some(epoch)) => {
+            let behind_since =
+                outage.take().filter(|it| step.now.time < it.forget_at).map(|it| it.since);
             *term = Some(Term {
                 epoch,
-                status: Status { stored_end: quorum.offset, ..Status::default() },
+                status: Status { stored_end: quorum.offset, behind_since, ..Status::default() },
                 quorum,
                 stage: Stage::Pause(step.now.time),
                 call: None,
@@ -297,10 +323,14 @@ impl Term {
     fn on_unusable(&mut self, step: &mut Step<'_>) {
         // Once brokers have joined, this leader or an earlier one may have taken control from them. Only ZooKeeper knows.
         let has_brokers = self.quorum.image.cluster.brokers().next().is_some();
-        if !(self.is_copied() || has_brokers) || self.brokers.is_some() {
+        if !(self.is_copied() || has_brokers) {
             return;
         }
+        self.status.is_unusable = true;
         self.status.behind_since.get_or_insert(step.now.time);
+        if self.brokers.is_some() {
+            return;
+        }
         let (now, me, voters) = (step.now.time, step.config.node_id, &self.quorum.voters);
         let (due, tries) = self.hand_over.get_or_insert((now + HAND_OVER_AFTER, 0));
         // Without the flag, one of Kafka's controllers would end the migration, and one of Quorate's would hand back.
@@ -384,6 +414,7 @@ impl Term {
             self.write(step, writes);
         } else {
             (self.status.behind_since, self.hand_over) = (None, None);
+            self.status.is_unusable = false;
         }
     }
 
@@ -404,6 +435,7 @@ impl Term {
     fn on_written(&mut self, step: &mut Step<'_>, result: Result<(), WriteError>) {
         if result.is_ok() {
             self.status.last_write = Some(step.now.time);
+            self.status.is_unusable = false;
         }
         match (self.take_stage(step), result) {
             (stage, Err(error)) => {

@@ -15,6 +15,8 @@ pub struct Status {
     pub stored_end: Offset,
     /// Since when ZooKeeper may lack a committed change.
     pub behind_since: Option<Time>,
+    /// Whether the cluster needs ZooKeeper, and this leader's last attempt to use it has failed.
+    pub is_unusable: bool,
     /// How long the writes after the last complete comparison took.
     pub comparison_time: Duration,
     /// How long the writes of the last change took.
@@ -38,16 +40,16 @@ impl Status {
         let late = self.late_by(now).map(|it| {
             format!("ZooKeeper has lacked changes, or could not be used, for {} s", it.as_secs())
         });
-        late.or_else(|| {
+        let unusable = || self.is_unusable.then(|| "ZooKeeper cannot be used".to_owned());
+        late.or_else(unusable).or_else(|| {
             (failing > 0).then(|| format!("{failing} broker(s) in ZooKeeper mode get no updates"))
         })
     }
 
     /// Whether brokers get updates that another leader could probably not send, because it would need ZooKeeper first.
     pub fn is_needed_by_brokers(&self, now: Time) -> bool {
-        self.instructs_brokers
-            && self.late_by(now).is_some()
-            && self.last_write.is_none_or(|it| it + LATE < now)
+        let hangs = self.late_by(now).is_some() && self.last_write.is_none_or(|it| it + LATE < now);
+        self.instructs_brokers && (self.is_unusable || hangs)
     }
 
     fn late_by(&self, now: Time) -> Option<Duration> {

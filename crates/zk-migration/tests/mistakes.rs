@@ -122,3 +122,38 @@ fn partition_without_epochs_left_is_not_copied() {
     world.settle();
     assert!(!world.is_copied() && world.has_logged("partition orders-0 is so high"));
 }
+
+#[test]
+fn first_failed_call_is_reported() {
+    let mut world = copied();
+    move_leader(&mut world, 2);
+    world.publish(0);
+    world.serve_zookeeper(0, Fate::Lost);
+    let (status, now) = (world.status(), world.now.time);
+    assert!(status.problem(now).is_some() && status.is_needed_by_brokers(now));
+    world.settle();
+    assert_eq!(world.status().problem(world.now.time), None);
+}
+
+#[test]
+fn lag_grows_while_leaders_hand_over() {
+    let mut world = copied();
+    let elect = |world: &mut World, leader| {
+        world.elect(leader);
+        (0..3).for_each(|it| world.publish(it));
+        world.status().behind_since
+    };
+    let began = world.now.time;
+    for leader in [1, 2, 0] {
+        elect(&mut world, leader);
+        for _ in 0..16 {
+            world.serve_zookeeper(leader, Fate::Lost);
+            world.wait(Duration::from_secs(1));
+        }
+    }
+    assert_eq!(elect(&mut world, 1), Some(began));
+    world.settle();
+    world.assert_in_step();
+    world.wait(Duration::from_secs(600));
+    assert_eq!(elect(&mut world, 2), Some(world.now.time), "that outage is long over");
+}
