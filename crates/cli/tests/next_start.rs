@@ -100,3 +100,37 @@ fn second_listener_is_called_before_it_becomes_the_first() {
     let only_new = format!("controller.listener.names=NEW\nlisteners=NEW://127.0.0.1:{leader}");
     refuses(&first, &only_new, "voter 2 still calls the listener CONTROLLER");
 }
+
+#[test]
+fn connection_limits_must_let_the_voters_in() {
+    let first = alone(&[]);
+    let second = first.observer(2);
+    second.await_ready();
+    quorate(&["quorum", "-b", &first.address, "-c", &second.node.file(), "add-controller"])
+        .assert_out(0, "");
+    let limits =
+        |all, own| format!("max.connections.per.ip={all}\nmax.connections.per.ip.overrides={own}");
+    accepts(&first, &limits(0, "127.0.0.1:100"));
+    accepts(&first, &limits(100, "192.0.2.1:0"));
+    refuses(&first, &limits(100, "127.0.0.1:1"), "1 connection(s) from voter 2");
+    refuses(&first, &limits(0, "192.0.2.1:100"), "0 connection(s) from voter 2");
+}
+
+#[test]
+fn zookeeper_is_called_only_during_a_migration() {
+    let connect = format!("zookeeper.connect=127.0.0.1:{}", free_ports(1)[0]);
+    let settings = [
+        "zookeeper.metadata.migration.enable=true",
+        "inter.broker.listener.name=PLAINTEXT",
+        &connect,
+    ];
+    let lines = settings.join("\n");
+    refuses(&alone(&settings), &lines, "cannot read ZooKeeper");
+    let it = alone(&[]);
+    accepts(&it, &lines);
+    refuses(
+        &it,
+        &format!("{lines}\nzookeeper.ssl.client.enable=true"),
+        "zookeeper.ssl.truststore.location",
+    );
+}

@@ -25,6 +25,7 @@ mod zk_migration;
 pub use audit::AuditConfig;
 pub use dialect::Dialect;
 pub use fast_fencing::FastFencing;
+pub use minimums::CONNECTIONS_PER_ADDRESS_MIN;
 pub use node::AuthorizerSettings;
 pub use properties::{Properties, PropertiesError};
 pub use secret::Secret;

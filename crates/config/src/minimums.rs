@@ -5,6 +5,9 @@ use crate::server::{ControllerSettings, NetworkConfig, QuorumConfig};
 use crate::values::Values;
 use std::time::Duration;
 
+/// The lowest limit for the connections from the address of a voter.
+pub const CONNECTIONS_PER_ADDRESS_MIN: usize = 4;
+
 /// Reports each value that is too low.
 pub(crate) fn check(
     v: &mut Values<'_>,
@@ -65,6 +68,11 @@ pub(crate) fn check(
     at_least("max.connections", network.max_connections as u128, 16, why);
     // With overrides, a low limit keeps out all other addresses.
     if network.max_connections_per_ip_overrides.is_empty() {
-        at_least("max.connections.per.ip", network.max_connections_per_ip as u128, 4, why);
+        at_least(
+            "max.connections.per.ip",
+            network.max_connections_per_ip as u128,
+            CONNECTIONS_PER_ADDRESS_MIN as u128,
+            why,
+        );
     }
 }

@@ -138,6 +138,8 @@ pub struct NodeReport {
     pub is_own_broker_unsettled: bool,
     /// Whether it has received a stop signal. A combined node still fetches until its broker has ended.
     pub is_stopping: bool,
+    /// Whether its metadata says that a migration from ZooKeeper has begun, and not ended.
+    pub is_migrating: bool,
     /// What does not work in the migration from ZooKeeper that it leads.
     pub migration_problem: Option<String>,
     /// Whether brokers in ZooKeeper mode depend on this leader: it cannot write to ZooKeeper, which a successor would have to do.

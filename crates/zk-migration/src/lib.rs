@@ -21,6 +21,7 @@ mod request;
 mod status;
 mod tree;
 
+pub use control::other_cluster;
 pub use driver::{Driver, DriverConfig, LockoutCheck};
 pub use event::{Action, CallId, Event, QuorumState};
 pub use passwords::PasswordCipher;

@@ -58,6 +58,7 @@ impl HttpState {
             is_own_broker_unsettled: telemetry.supervised_broker.get().is_some()
                 && !telemetry.is_broker_settled.load(std::sync::atomic::Ordering::Relaxed),
             is_stopping: telemetry.is_stopping(),
+            is_migrating: image.is_migrating(),
             migration_problem: migration.problem(now.time).or_else(|| {
                 is_unserved.then(|| format!("brokers in ZooKeeper mode get no updates, because the leader lacks {}=true", quorate_config::ZK_MIGRATION_FLAG))
             }),

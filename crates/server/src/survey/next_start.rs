@@ -1,5 +1,5 @@
 //! Tries the settings for a voter's next start, on its machine and while it still runs: its key stores, its ports, and its calls
-//! to the other voters.
+//! to the other voters and to ZooKeeper.
 
 use super::questions::{at_once, failed_call};
 use crate::driver::core::PublishedImage;
@@ -7,16 +7,17 @@ use crate::net::credentials::{ImageCredentials, LocalCredentials};
 use crate::net::security::{Security, SharedCredentials, load_tls};
 use crate::net::voter_calls::VoterCalls;
 use crate::run::advertised_host;
+use crate::zk_migration::try_settings;
 use quorate_base::NodeId;
 use quorate_client::{Quorum, host_port};
-use quorate_config::ServerConfig;
+use quorate_config::{CONNECTIONS_PER_ADDRESS_MIN, ServerConfig};
 use quorate_metadata::Image;
 use quorate_ops::names::printable;
 use quorate_ops::{ObservedQuorum, majority, stop_controller};
 use quorate_security::tls::check_for_peers;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::net::TcpListener;
+use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -48,6 +49,10 @@ impl TrialStart {
             )
         };
         wrong_certificate(&config, observed).map(of_files).map_or(Ok(()), Err)?;
+        check_connection_limits(&config, observed)?;
+        if let Some(migration) = &config.zk_migration {
+            try_settings(migration, observed).map_err(|why| printable(&why).to_string())?;
+        }
         // This comes last, because it may log in at a KDC, and a trial that fails may be repeated.
         let (_, empty) = watch::channel(PublishedImage {
             image: Image::empty(),
@@ -133,6 +138,28 @@ fn check_ports(config: &ServerConfig, observed: &ObservedQuorum) -> Result<(), S
             && why.kind() != ErrorKind::PermissionDenied
         {
             return Err(format!("it cannot listen on {listener}: {why}"));
+        }
+    }
+    Ok(())
+}
+
+/// With overrides, a start accepts any limit, because it does not know the voters' addresses yet.
+fn check_connection_limits(config: &ServerConfig, observed: &ObservedQuorum) -> Result<(), String> {
+    let overrides = &config.network.max_connections_per_ip_overrides;
+    if overrides.is_empty() {
+        return Ok(());
+    }
+    let limit = |ip: IpAddr| *overrides.get(&ip).unwrap_or(&config.network.max_connections_per_ip);
+    for id in stop_controller(observed, config.node_id).caught_up {
+        let Some(address) = observed.controllers.get(&id).map(|it| &it.address) else { continue };
+        let highest =
+            address.to_socket_addrs().into_iter().flatten().map(|it| limit(it.ip())).max();
+        if let Some(allowed) = highest.filter(|it| *it < CONNECTIONS_PER_ADDRESS_MIN) {
+            return Err(format!(
+                "it would accept {allowed} connection(s) from voter {id} at {}. Allow at least {CONNECTIONS_PER_ADDRESS_MIN} in \
+                 max.connections.per.ip.overrides",
+                printable(address)
+            ));
         }
     }
     Ok(())
