@@ -72,7 +72,7 @@ impl LargeWork {
     async fn run_in_turn<T>(&self, shares: &Shares, client: Client, work: impl FnOnce() -> T) -> T {
         let _own = shares.take(client).await;
         let _place = self.places.acquire().await;
-        tokio::task::block_in_place(work)
+        super::blocking::in_place(work).await
     }
 }
 

@@ -126,7 +126,7 @@ impl Logins {
     /// Runs an expensive calculation when it is this client's turn. `None` if too many others are already waiting.
     pub async fn compute<T>(&self, who: Holder, work: impl FnOnce() -> T) -> Option<T> {
         let _turn = self.computing.take(who).await?;
-        Some(tokio::task::block_in_place(work))
+        Some(super::blocking::in_place(work).await)
     }
 
     /// Completes a TLS handshake. If the client's certificate was rejected, also returns its subject. `None` if too
@@ -143,10 +143,11 @@ impl Logins {
         let waker = Waker::from(progress.clone());
         loop {
             let turn = self.computing.take(who).await?;
-            let (polled, refused) = tokio::task::block_in_place(|| {
+            let (polled, refused) = super::blocking::in_place(|| {
                 let mut cx = Context::from_waker(&waker);
                 naming_refused(|| accepting.as_mut().poll(&mut cx))
-            });
+            })
+            .await;
             drop(turn);
             certificate = refused.or(certificate);
             if let Poll::Ready(done) = polled {

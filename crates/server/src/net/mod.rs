@@ -2,6 +2,7 @@
 
 pub mod accept;
 mod authentication;
+mod blocking;
 mod broker_watch;
 mod calls;
 pub mod connection;
