@@ -9,9 +9,9 @@ use crate::snapshots::{self, SnapshotState};
 use crate::vote::{self, VoteState};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey};
 use quorate_storage::{
-    BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, CommittedStore, DiskSpace, FileDisk, LOCK,
-    META_PROPERTIES, METADATA_DIR, MetaProperties, RESET_MARKER, StorageError, check_no_restore,
-    lock_holder,
+    BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, CommittedStore, CopyManifest, DiskSpace,
+    FileDisk, LOCK, META_PROPERTIES, METADATA_DIR, MetaProperties, RESET_MARKER, StorageError,
+    check_no_restore, lock_holder,
 };
 use std::collections::BTreeMap;
 use std::io;
@@ -409,9 +409,7 @@ fn read_root(
 /// The cluster of a backup. `None` if the directory is not a backup.
 fn backed_up_cluster(path: &Path) -> Option<String> {
     let text = files::read_text(&path.join(COPY_MANIFEST)).ok()?;
-    let manifest: Option<serde_json::Value> = serde_json::from_str(&text).ok();
-    let cluster_id = manifest.as_ref().and_then(|it| it["cluster_id"].as_str());
-    Some(cluster_id.unwrap_or(UNKNOWN).to_owned())
+    Some(CopyManifest::parse(&text).map_or_else(|| UNKNOWN.to_owned(), |it| it.cluster_id))
 }
 
 fn disk_full(free_bytes: u64) -> Option<Kind> {

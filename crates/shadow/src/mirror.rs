@@ -14,11 +14,10 @@ use quorate_base::{Offset, OffsetAndEpoch, Prng};
 use quorate_client::{Comparison, LiveLog, LiveOptions, Step as Fetched};
 use quorate_protocol::batch::BatchHeader;
 use quorate_storage::{
-    COPY_MANIFEST, CommittedStore, Disk, DiskLock, EPOCH_CHECKPOINT, FileDisk, LOCK, LogConfig,
-    LogReader, LogWriter, METADATA_DIR, ReadOnlyDisk, Snapshots, StorageError, open_log,
+    COPY_MANIFEST, CommittedStore, CopyManifest, Disk, DiskLock, EPOCH_CHECKPOINT, FileDisk, LOCK,
+    LogConfig, LogReader, LogWriter, METADATA_DIR, ReadOnlyDisk, Snapshots, StorageError, open_log,
     remove_leftovers,
 };
-use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -414,7 +413,7 @@ fn adopt(
 ) -> Result<(), ShadowError> {
     let refused = |why: String| ShadowError::NotAMirror { dir: dir.to_owned(), why };
     if let Some(manifest) = manifest(dir)? {
-        let (known, is_backup) = (cluster_in(&manifest, dir)?, manifest["purpose"] == BACKUP);
+        let (known, is_backup) = (manifest.cluster_id, manifest.purpose == BACKUP);
         return match known == cluster_id {
             true if is_backup && purpose != BACKUP => Err(refused(format!(
                 "it is a backup, and `quorate {purpose}` would delete its history; give another directory"
@@ -448,21 +447,22 @@ fn write_manifest(
     purpose: &str,
     now_ms: i64,
 ) -> Result<(), ShadowError> {
-    let text = json!({
-        "format": 1,
-        "cluster_id": cluster_id,
-        "purpose": purpose,
-        "created_ms": now_ms,
-    });
+    let manifest = CopyManifest { cluster_id: cluster_id.to_owned(), purpose: purpose.to_owned() };
     let path = dir.join(COPY_MANIFEST);
-    Ok(quorate_storage::replace_file(disk, &path, format!("{text:#}\n").as_bytes())?)
+    Ok(quorate_storage::replace_file(disk, &path, manifest.to_text(now_ms).as_bytes())?)
 }
 
-/// The content of `mirror.json`, if there is that file. Null if it is damaged.
-fn manifest(dir: &Path) -> Result<Option<serde_json::Value>, ShadowError> {
+/// The content of `mirror.json`, if there is that file.
+fn manifest(dir: &Path) -> Result<Option<CopyManifest>, ShadowError> {
     let path = dir.join(COPY_MANIFEST);
+    let damaged = || ShadowError::NotAMirror {
+        dir: dir.to_owned(),
+        why: format!(
+            r#"{COPY_MANIFEST} is damaged. Write {{"cluster_id":"ID","purpose":"backup"}} to it, with the id from a broker's meta.properties"#
+        ),
+    };
     match std::fs::read_to_string(&path) {
-        Ok(text) => Ok(Some(serde_json::from_str(&text).unwrap_or_default())),
+        Ok(text) => CopyManifest::parse(&text).map(Some).ok_or_else(damaged),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(storage_at(&path, source)),
     }
@@ -470,13 +470,5 @@ fn manifest(dir: &Path) -> Result<Option<serde_json::Value>, ShadowError> {
 
 /// The cluster of a copy. `None` if the directory is not a copy.
 pub fn mirrored_cluster(dir: &Path) -> Result<Option<String>, ShadowError> {
-    manifest(dir)?.map(|it| cluster_in(&it, dir)).transpose()
-}
-
-fn cluster_in(manifest: &serde_json::Value, dir: &Path) -> Result<String, ShadowError> {
-    let unreadable = || ShadowError::NotAMirror {
-        dir: dir.to_owned(),
-        why: format!("{COPY_MANIFEST} names no cluster_id"),
-    };
-    manifest["cluster_id"].as_str().map(str::to_owned).ok_or_else(unreadable)
+    Ok(manifest(dir)?.map(|it| it.cluster_id))
 }
