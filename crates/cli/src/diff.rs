@@ -55,6 +55,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     let addresses: Vec<String> =
         sources.iter().filter(|it| !Path::new(it).exists()).cloned().collect();
+    if let Some(list) = addresses.iter().find(|it| it.contains(',') && !it.contains('/')) {
+        return Err(Failure::usage(format!(
+            "{list}: a source has one address. Name any running controller of that quorum"
+        )));
+    }
     let client = client_options(parsed, &addresses, LiveOptions::client())?;
     let (a_source, b_source) = (Source::parse(a, &client)?, Source::parse(b, &client)?);
     let (of_a, of_b) = load_pair(&a_source, &b_source, at, timeout)?;

@@ -97,3 +97,8 @@ fn request_for_a_thread_dump_stops_no_controller() {
     server.signal("TERM");
     assert_eq!(server.end().0, Some(0));
 }
+
+#[test]
+fn diff_does_not_take_a_list_for_a_host() {
+    quorate(&["diff", "127.0.0.1:1,127.0.0.1:2", "."]).assert_err(2, "a source has one address");
+}
