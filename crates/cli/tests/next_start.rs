@@ -125,9 +125,9 @@ fn zookeeper_is_called_only_during_a_migration() {
         &connect,
     ];
     let lines = settings.join("\n");
-    refuses(&alone(&settings), &lines, "cannot read ZooKeeper");
-    let it = alone(&[]);
-    accepts(&it, &lines);
+    accepts(&alone(&[]), &lines);
+    let it = alone(&settings);
+    refuses(&it, &lines, "cannot read ZooKeeper");
     refuses(
         &it,
         &format!("{lines}\nzookeeper.ssl.client.enable=true"),
