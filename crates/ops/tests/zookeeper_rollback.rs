@@ -252,3 +252,22 @@ fn broker_stays_the_controller_if_its_epoch_is_high_enough() {
     state.migration = None;
     assert_eq!(rollback_writes(&state), []);
 }
+
+/// The quorum runs in the first three steps.
+#[test]
+fn outage_of_zookeeper_needs_a_new_comparison() {
+    for (before_step, expected) in [(1, true), (2, false), (3, false), (4, true)] {
+        let (mut rollback, mut world) = (Rollback::new(false), world(DUAL_WRITE));
+        for second in 0..5 {
+            if second == 3 {
+                stop_controllers(&mut world);
+            }
+            if second == before_step {
+                rollback.on_outage();
+            }
+            let (_, text) = step(&mut rollback, second, &world);
+            assert_eq!(text.contains("stop all"), second < 3 && second != before_step, "{text}");
+        }
+        assert_eq!(writes(&mut rollback, 5, &world), expected, "{before_step}");
+    }
+}

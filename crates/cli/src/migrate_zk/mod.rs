@@ -5,6 +5,7 @@ mod compare;
 mod control;
 mod observe;
 mod observed_cluster;
+mod outages;
 mod rollback;
 mod watch;
 mod znodes;

@@ -2,6 +2,7 @@
 
 use super::check::NOT_YET;
 use super::observed_cluster::ObservedCluster;
+use super::outages::Outages;
 use super::watch::Screen;
 use crate::args::Parsed;
 use crate::failure::Failure;
@@ -22,7 +23,11 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let mut cluster = ObservedCluster::read(args, Some(&mut known))?;
     let id = cluster.observation().zookeeper.cluster_id.clone().unwrap_or_default();
     outln!("cluster {id} at {}: rollback to ZooKeeper", cluster.zookeeper.connect);
+    let mut outages = Outages::watch(cluster.zookeeper.clone());
     loop {
+        if outages.take(Instant::now()) {
+            rollback.on_outage();
+        }
         let observation = cluster.observation();
         let (findings, step) = rollback.step(started.elapsed(), &observation);
         screen.findings(&findings);

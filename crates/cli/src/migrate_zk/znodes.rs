@@ -14,6 +14,7 @@ const TOPIC_CREATION: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// How to reach a cluster's znodes. Each use has its own session, so none expires between two uses.
+#[derive(Clone)]
 pub struct ZooKeeper {
     /// Has the form of `zookeeper.connect`.
     pub connect: String,

@@ -47,6 +47,8 @@ pub struct Rollback {
     accepts_loss: bool,
     /// The last comparison, if it found no lasting difference.
     compared: Option<Compared>,
+    /// Whether ZooKeeper has failed since the last step.
+    had_outage: bool,
     /// Since when the znodes have these versions.
     unchanged: Option<(Duration, BTreeMap<&'static str, i32>)>,
 }
@@ -68,6 +70,15 @@ impl Rollback {
         Rollback { accepts_loss, ..Rollback::default() }
     }
 
+    /// ZooKeeper did not respond for a while. A quorum keeps committing then, so neither the last comparison nor the next one counts.
+    pub fn on_outage(&mut self) {
+        self.had_outage = true;
+        let has_seen_all_stopped = self.unchanged.is_some();
+        if !has_seen_all_stopped {
+            self.compared = None;
+        }
+    }
+
     /// Decides from an observation that was complete at `now`, the time since any fixed moment.
     pub fn step(&mut self, now: Duration, it: &Observation<'_>) -> (Findings, RollbackStep) {
         let mut findings = Findings::default();
@@ -85,6 +96,7 @@ impl Rollback {
             ),
             _ => self.without_quorum(now, it, writes, &mut findings),
         };
+        self.had_outage = false;
         let is_ready = Verdict::from(&findings) == Verdict::Ready;
         (findings, if is_ready { step } else { RollbackStep::Wait })
     }
@@ -172,8 +184,10 @@ impl Rollback {
         if is_abandoned && !self.accepts_loss {
             gates::zookeeper_that_does_not_follow(it, findings);
         }
-        let is_complete =
-            in_kraft_mode.is_empty() && !findings.refuses() && !it.comparison.is_behind;
+        let is_complete = in_kraft_mode.is_empty()
+            && !findings.refuses()
+            && !it.comparison.is_behind
+            && !self.had_outage;
         let awaited = it.comparison.awaited;
         self.compared = is_complete.then_some(Compared { at: now, has_copy, epoch, awaited });
         if !in_kraft_mode.is_empty() {
@@ -185,6 +199,13 @@ impl Rollback {
             ));
         }
         brokers_that_are_away(it, findings, self.accepts_loss);
+        if self.had_outage && !self.accepts_loss {
+            findings.add(
+                Wait,
+                "ZooKeeper",
+                "it has just failed to respond. Do not stop the controllers yet",
+            );
+        }
         // Without followers the leader commits nothing more, and still writes the rest to ZooKeeper.
         RollbackStep::Operator(format!(
             "stop all controllers, the leader ({leader}) last, and keep this command running"
