@@ -4,6 +4,7 @@
 use quorate_base::{NodeId, OffsetAndEpoch, ReplicaKey};
 use quorate_config::Properties;
 use quorate_metadata::Image;
+use quorate_ops::report::{NodeReport, Reports, TimedReport};
 use quorate_ops::zookeeper::{
     BrokerReports, BrokerSettings, Comparison, ControlFault, KraftQuorum, Observation, Phase,
     Verdict, check,
@@ -40,6 +41,7 @@ pub struct World {
     pub responding: Option<Vec<String>>,
     file: Option<Properties>,
     pub comparison: Comparison,
+    of_controllers: Reports,
     /// The voter that does not fetch.
     behind: Option<i32>,
     leader_age: Option<Duration>,
@@ -80,6 +82,7 @@ impl World {
             reports: BrokerReports { cluster_id: Some("c".to_owned()), ..BrokerReports::default() },
             responding: None,
             comparison: Comparison::default(),
+            of_controllers: Reports::new(),
             behind: None,
             leader_age: None,
             program: Program::Kafka,
@@ -166,7 +169,7 @@ impl World {
             finalized: BTreeMap::new(),
             voters: [3000, 3001].map(|id| (NodeId(id), voter(id))).into(),
             observers: Vec::new(),
-            reports: Default::default(),
+            reports: self.of_controllers.clone(),
             controllers: [(NodeId(3000), Controller { address: "c:9093".to_owned(), info })].into(),
         };
         let quorum = match &self.image {
@@ -589,4 +592,12 @@ fn value_that_only_kafka_3_accepts_is_named() {
     world.reports(&[]);
     world.program = Program::Quorate;
     world.reports(&[("WARNING topics", "segment.bytes of t")]);
+}
+
+#[test]
+fn next_step_waits_while_the_leader_cannot_update_brokers() {
+    let mut world = World::migrating(DUAL_WRITE);
+    let report = NodeReport { migration_problem: Some("no updates".into()), ..Default::default() };
+    world.of_controllers.insert(NodeId(3000), Ok(TimedReport { report, ..Default::default() }));
+    world.reports(&[("WAIT controller 3000", "no updates")]);
 }

@@ -103,6 +103,18 @@ pub(super) fn brokers_that_are_not_back(it: &Observation<'_>, findings: &mut Fin
     }
 }
 
+/// A broker without updates would not hear that it takes over the partitions of the next one that restarts.
+pub(super) fn leader_that_reports_a_problem(it: &Observation<'_>, findings: &mut Findings) {
+    let KraftQuorum::Running { observed, .. } = &it.quorum else { return };
+    let Some(Ok(leader)) = observed.reports.get(&observed.leader_id) else { return };
+    if let Some(why) = &leader.report.migration_problem
+        && !it.brokers_in_zookeeper_mode().is_empty()
+    {
+        let text = format!("{why}. Its log says why. Restart no broker meanwhile");
+        findings.add(Wait, &format!("controller {}", observed.leader_id), text);
+    }
+}
+
 /// After the copy, a broker that is only in ZooKeeper hears of no topic.
 pub(super) fn brokers_without_controller(it: &Observation<'_>, findings: &mut Findings) {
     let is_copied =

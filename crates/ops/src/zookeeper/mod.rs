@@ -241,6 +241,7 @@ const RULES: [(Phase, Rule); 42] = [
     (Phase::WaitingForBrokers, gates::leader_that_is_new),
     (Phase::DualWrite, gates::brokers_that_are_not_back), // R5, R20
     (Phase::DualWrite, gates::zookeeper_that_does_not_follow),
+    (Phase::DualWrite, gates::leader_that_reports_a_problem),
     (Phase::DualWrite, gates::end_that_is_too_early), // R5
 ];
 
