@@ -1,15 +1,22 @@
 //! `safe-to-stop --config` tries the file for a voter's next start.
 
-use crate::support::running::{Running, alone, start};
+use crate::support::running::{AUTHORIZER, Running, alone, start};
 use crate::support::{Answer, Node, free_ports, quorate, wait_until};
 use std::net::TcpListener;
+
+const PLAIN: &str = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="c" password="p""#;
 
 /// The answer for the node's own file with these lines.
 fn ask(it: &Running, lines: &str) -> Answer {
     let (file, client) = (it.node.file() + ".next", it.node.file() + ".client");
     let text = std::fs::read_to_string(it.node.file()).unwrap();
     std::fs::write(&file, format!("{text}\n{lines}")).unwrap();
-    std::fs::write(&client, "security.protocol=PLAINTEXT").unwrap();
+    let login = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{PLAIN};");
+    std::fs::write(
+        &client,
+        if text.contains(PLAIN) { &login } else { "security.protocol=PLAINTEXT" },
+    )
+    .unwrap();
     let line = ["quorum", "-b", &it.address, "--command-config", &client, "safe-to-stop"];
     quorate(&[&line[..], &["1", "--accept-outage", "-c", &file]].concat())
 }
@@ -132,5 +139,29 @@ fn zookeeper_is_called_only_during_a_migration() {
         &it,
         &format!("{lines}\nzookeeper.ssl.client.enable=true"),
         "zookeeper.ssl.truststore.location",
+    );
+}
+
+#[test]
+fn listener_must_accept_the_login_of_the_voters() {
+    let jaas = |password| format!(r#"listener.name.controller.plain.{PLAIN} user_c="{password}";"#);
+    let settings = [
+        "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.controller.protocol=PLAIN\nsuper.users=User:c",
+        AUTHORIZER,
+        &jaas("p"),
+    ];
+    let ports = free_ports(2);
+    let voters = format!("1@127.0.0.1:{},2@127.0.0.1:{}", ports[0], ports[1]);
+    let [first, _second] = [(1, ports[0]), (2, ports[1])]
+        .map(|(id, port)| start(Node::voter(id, &voters), &[], port, &settings));
+    accepts(&first, "");
+    accepts(&first, "super.users=User:other\nallow.everyone.if.no.acl.found=true");
+    refuses(&first, &jaas("typo"), "cannot log in there");
+    refuses(&first, "super.users=User:other", "who is not in super.users");
+    refuses(
+        &first,
+        "quorate.controller.principals=User:other",
+        "is not in quorate.controller.principals",
     );
 }

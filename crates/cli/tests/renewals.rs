@@ -140,3 +140,19 @@ fn acl_cannot_deny_the_certificate_of_the_leader() {
         "{response:?}"
     );
 }
+
+#[test]
+fn deleted_store_of_a_migration_prevents_a_restart() {
+    let authority = Authority::new();
+    let store = authority.path("trust.pem");
+    let it = alone(&[
+        "zookeeper.metadata.migration.enable=true\nzookeeper.connect=127.0.0.1:1",
+        "inter.broker.listener.name=PLAINTEXT\nzookeeper.ssl.client.enable=true",
+        &format!("zookeeper.ssl.truststore.location={}", store.display()),
+    ]);
+    let ask = || quorate(&["quorum", "-b", &it.address, "safe-to-stop", "1", "--accept-outage"]);
+    wait_for("the answer is yes", || (ask().exit_code == 0).then_some(()));
+    std::fs::remove_file(store).unwrap();
+    wait_for("the answer is no", || Some(ask()).filter(|it| it.exit_code == 3))
+        .assert_out(3, "trust.pem");
+}

@@ -1,6 +1,7 @@
 //! Quorate as the quorum of a migration from ZooKeeper, with a real ZooKeeper and brokers of Kafka 3.9.
 
 use quorate_client::{Admin, NewTopic};
+use quorate_interop::balancer::quorate;
 use quorate_interop::{
     CHROOT, Controller, DEADLINE, TestResult, VerifiableClients, ZooKeeperCluster,
     ZooKeeperMigration, ensure, wait_for,
@@ -36,6 +37,7 @@ fn quorate_controls_zookeeper_brokers_until_the_migration_ends() -> TestResult<(
     clients.await_more(20)?;
 
     create_shrink_and_delete(&mut it)?;
+    next_start_needs_the_right_zookeeper(&mut it)?;
 
     let leader = it.leader()?;
     it.controller(leader).kill();
@@ -60,6 +62,21 @@ fn quorate_controls_zookeeper_brokers_until_the_migration_ends() -> TestResult<(
     clients.await_more(20)?;
     clients.finish()?;
     it.cluster.discard();
+    Ok(())
+}
+
+fn next_start_needs_the_right_zookeeper(it: &mut ZooKeeperMigration) -> TestResult<()> {
+    for (chroot, expected) in [("", "ZooKeeper has no Kafka cluster"), (CHROOT, "yes: ")] {
+        let connect = it.cluster.connect(chroot);
+        let node = it.controller(3001);
+        node.set_property("zookeeper.connect", &connect)?;
+        let (address, file) = (node.address(), node.properties().display().to_string());
+        wait_for(expected, DEADLINE, || {
+            let answer = quorate(&["quorum", "-b", &address, "safe-to-stop", "3001", "-c", &file]);
+            ensure!(format!("{answer:?}").contains(expected), "{answer:?}");
+            Ok(())
+        })?;
+    }
     Ok(())
 }
 

@@ -17,6 +17,18 @@ pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
     failing.map_or(Ok(()), |(other, why)| Err(format!("controller {other} says: {why}")))
 }
 
+/// The settings for the next start of `id` were tried, and work. Drops the failures that then no longer forbid its restart.
+pub fn drop_repaired(reports: &mut Reports, id: NodeId, leader: NodeId) {
+    let Some(Ok(TimedReport { report: own, .. })) = reports.get_mut(&id) else { return };
+    if own.is_only_login_unusable {
+        own.unusable_file = None;
+    }
+    // After a shared secret has changed, all fail until they restart. A follower's restart needs no election.
+    if own.not_renewed.is_some() && id != leader {
+        reports.values_mut().flatten().for_each(|it| it.report.not_renewed = None);
+    }
+}
+
 /// A sentence about a controller that cannot write. It may look healthy until it is needed.
 pub(crate) fn cannot_vote(id: NodeId, report: &TimedReport) -> Option<String> {
     let why = report.report.unwritable.as_ref()?;
@@ -200,6 +212,36 @@ mod tests {
             Err("controller 2 says: it hangs".into())
         );
         assert_eq!(others_can_log_in(&reports, NodeId(2)), Ok(()));
+    }
+
+    #[test]
+    fn some_restart_repairs_any_set_of_failing_logins() {
+        for failing in 1..8 {
+            let fails = |id: i32| failing & (1 << id) != 0;
+            let report = |id| {
+                with(
+                    id,
+                    NodeReport { not_renewed: fails(id).then(String::new), ..Default::default() },
+                )
+            };
+            let may_restart = |id| {
+                let mut reports: Reports = (0..3).flat_map(report).collect();
+                drop_repaired(&mut reports, NodeId(id), NodeId(0));
+                others_can_log_in(&reports, NodeId(id)).is_ok()
+            };
+            assert_eq!([0, 1, 2].map(may_restart), [failing == 1, fails(1), fails(2)]);
+        }
+    }
+
+    #[test]
+    fn new_settings_do_not_repair_metadata_files() {
+        for is_only_login_unusable in [false, true] {
+            let unusable_file = Some(String::new());
+            let mut reports =
+                with(1, NodeReport { unusable_file, is_only_login_unusable, ..Default::default() });
+            drop_repaired(&mut reports, NodeId(1), NodeId(1));
+            assert_eq!(can_return(&reports, NodeId(1)).is_ok(), is_only_login_unusable);
+        }
     }
 
     #[test]

@@ -4,3 +4,4 @@ mod undo;
 mod what_if;
 mod zookeeper;
 mod zookeeper_rollback;
+mod zookeeper_world;

@@ -1,6 +1,6 @@
 //! The decisions of `quorate migrate-zk watch --rollback`.
 
-use crate::zookeeper::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, World};
+use crate::zookeeper_world::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, World};
 use quorate_base::NodeId;
 use quorate_ops::zookeeper::{Comparison, Rollback, RollbackStep, reason_to_wait, rollback_writes};
 use quorate_zookeeper::{

@@ -104,15 +104,24 @@ impl Risks {
 
     /// The user of the controllers and the explanation, if this node's authorizer denies that user.
     pub(crate) fn denied(&self, image: &Image) -> Option<(Principal, String)> {
+        let (authorizer, user) = (self.authorizer.as_ref()?, self.current_user()?);
+        controllers_are_denied(authorizer, &user, image).map(|why| (user, why))
+    }
+
+    /// This node's user, if its own `quorate.controller.principals` lacks it.
+    pub(crate) fn unlisted_user(&self) -> Option<Principal> {
         let authorizer = self.authorizer.as_ref()?;
+        self.current_user().filter(|it| !authorizer.may_be_controller(it))
+    }
+
+    fn current_user(&self) -> Option<Principal> {
         let of_token = || {
             let subject = self.login.token()?.claim(&self.subject_claim)?;
             Some(Principal::user(quorate_config::trimmed(&subject)))
         };
         let of_certificate =
             || self.certificate_user.as_ref()?(&self.login.tls.as_ref()?.subject()?);
-        let user = of_certificate().or_else(|| self.user.clone()).or_else(of_token)?;
-        controllers_are_denied(authorizer, &user, image).map(|why| (user, why))
+        of_certificate().or_else(|| self.user.clone()).or_else(of_token)
     }
 
     /// Kafka switches to the stores of a dynamic setting. A client that was removed in that way could log in here.
@@ -155,8 +164,9 @@ impl Risks {
         let listeners = view.node.quorum.voters.iter().flat_map(|it| &it.listeners);
         let why = listeners.filter_map(|it| self.login.renewal_failure(&it.host)).min()?;
         Some(format!(
-            "this controller cannot renew its ticket or token: {why}. Once it has expired, new connections to other controllers fail, \
-             and so does the next election. Repair that before you restart a controller"
+            "this controller cannot renew its ticket or token: {why}. Once it has expired, its calls to other controllers fail, \
+             and the quorum can lose its leader. Repair that before you restart a controller. If the repair is a new setting, \
+             begin with the followers, and ask `quorate quorum safe-to-stop ID --config FILE` on their machines"
         ))
     }
 

@@ -10,7 +10,7 @@ use quorate_client::{LiveImage, Quorum};
 use quorate_config::{ServerConfig, StorageConfig};
 use quorate_controller::ControllerConfig;
 use quorate_ops::stop_node::{
-    brokers_min_insync_replicas, may_stop_broker, own_brokers, voters_are_known,
+    brokers_min_insync_replicas, drop_repaired, may_stop_broker, own_brokers, voters_are_known,
 };
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
 use quorate_server::survey::next_start::TrialStart;
@@ -32,14 +32,16 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     let mut live = LiveImage::new(quorum.observer());
     loop {
         let began = Instant::now();
-        let observed = observe(&quorum)?;
+        let mut observed = observe(&quorum)?;
         several::check_one_cluster(&quorum, &observed.cluster_id)?;
         let verdict = next_configs
             .iter()
             .try_for_each(|it| it.check(&observed, id))
             .and_then(|()| may_stop(&observed, id, args.has("accept-outage")))
             .and_then(|text| {
-                next_configs.iter().try_for_each(|it| it.try_out(&quorum, &observed, id))?;
+                next_configs
+                    .iter()
+                    .try_for_each(|it| it.try_out(&quorum, &mut observed, &mut live, id))?;
                 Ok(text
                     + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?
                     + &doubts)
@@ -122,11 +124,12 @@ impl NextStart {
         }
     }
 
-    /// The same for what only the node's own machine shows.
+    /// The same for what only the node's own machine shows. If all works, `observed` loses the failures that the restart repairs.
     fn try_out(
         &self,
         quorum: &Quorum,
-        observed: &ObservedQuorum,
+        observed: &mut ObservedQuorum,
+        live: &mut LiveImage,
         id: NodeId,
     ) -> Result<(), String> {
         let is_here = self.meta.iter().flatten().any(|it| it.node_id == id)
@@ -140,10 +143,15 @@ impl NextStart {
                 TrialStart::open(config.clone(), observed).map(|it| self.trial.get_or_init(|| it))
             }
         };
-        let tried = trial.and_then(|it| it.call_voters(quorum, observed));
+        let tried = trial.and_then(|it| {
+            it.call_voters(quorum, observed)?;
+            it.accept_voters(observed, live)
+        });
         tried.map_err(|why| {
             format!("with {}, node {id} would not work as a voter: {why}", self.file)
-        })
+        })?;
+        drop_repaired(&mut observed.reports, id, observed.leader_id);
+        Ok(())
     }
 
     /// A sentence to append if the file may not be the one for the node's next start. It may only say how to connect, or come from

@@ -199,7 +199,7 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 42] = [
+const RULES: [(Phase, Rule); 43] = [
     (Phase::Finished, access_rules::brokers_of_other_cluster),
     (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),

@@ -22,6 +22,10 @@ impl HttpState {
         let is_unserved =
             migration.is_none() && is_active && image.is_migrating() && has_zookeeper_brokers();
         let migration = migration.unwrap_or_default();
+        let of_metadata = telemetry.missing_file.borrow().clone().or(files.damaged_vote);
+        let of_migration =
+            telemetry.unusable_migration_file.borrow().clone().filter(|_| image.is_migrating());
+        let of_login = telemetry.certificates.unusable_file.borrow().clone().or(of_migration);
         let voters =
             Vec::from_iter(view.iter().flat_map(|it| &it.node.quorum.voters).map(|it| it.key.id));
         NodeReport {
@@ -65,10 +69,8 @@ impl HttpState {
             is_needed_by_zookeeper_brokers: migration.is_needed_by_brokers(now.time),
             is_last_with_migration: is_last_with_migration(&image, &voters, self.identity.node_id),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
-            unusable_file: [&telemetry.missing_file, &telemetry.certificates.unusable_file]
-                .iter()
-                .find_map(|it| it.borrow().clone())
-                .or(files.damaged_vote),
+            is_only_login_unusable: of_login.is_some() && of_metadata.is_none() && telemetry.certificates.unusable_stores() == 0,
+            unusable_file: of_metadata.or(of_login),
             unwritable: self.unwritable(view.as_deref(), now),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),

@@ -17,6 +17,7 @@ mod large;
 pub mod logins;
 pub mod members;
 pub mod memory;
+pub(crate) mod own_login;
 pub mod peer;
 mod pipelines;
 pub mod questions;

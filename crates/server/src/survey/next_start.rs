@@ -4,12 +4,14 @@
 use super::questions::{at_once, failed_call};
 use crate::driver::core::PublishedImage;
 use crate::net::credentials::{ImageCredentials, LocalCredentials};
+use crate::net::own_login::try_own_login;
 use crate::net::security::{Security, SharedCredentials, load_tls};
 use crate::net::voter_calls::VoterCalls;
+use crate::risks::Risks;
 use crate::run::advertised_host;
 use crate::zk_migration::try_settings;
 use quorate_base::NodeId;
-use quorate_client::{Quorum, host_port};
+use quorate_client::{LiveImage, Quorum, host_port};
 use quorate_config::{CONNECTIONS_PER_ADDRESS_MIN, ServerConfig};
 use quorate_metadata::Image;
 use quorate_ops::names::printable;
@@ -29,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub struct TrialStart {
     config: ServerConfig,
     calls: VoterCalls,
+    security: Security,
 }
 
 impl TrialStart {
@@ -63,8 +66,30 @@ impl TrialStart {
             Arc::new(ImageCredentials::new(empty, LocalCredentials::nothing(), None));
         let security =
             Security::load(&config.security, &users).map_err(|why| of_files(why.to_string()))?;
-        let calls = VoterCalls::new(&config, &observed.cluster_id, security.outgoing);
-        Ok(TrialStart { config, calls })
+        let calls = VoterCalls::new(&config, &observed.cluster_id, security.outgoing.clone());
+        Ok(TrialStart { config, calls, security })
+    }
+
+    /// Fails if the node would not let in a voter with the same settings. `live` is read only if the node's user needs an ACL.
+    pub fn accept_voters(
+        &self,
+        observed: &ObservedQuorum,
+        live: &mut LiveImage,
+    ) -> Result<(), String> {
+        self.security.unusable_login().map_or(Ok(()), Err)?;
+        let Some((listener, host)) = called_at(&self.config, observed) else { return Ok(()) };
+        try_own_login(&self.security, listener, &host).map_err(|why| {
+            format!("voters with the same login cannot log in there (if theirs differs, leave out --config): {}", printable(&why))
+        })?;
+        let risks = Risks::of(&self.config, self.security.outgoing.clone());
+        if let Some(user) = risks.unlisted_user() {
+            return Err(format!("its own user, {user}, is not in quorate.controller.principals"));
+        }
+        // The user of this command may lack the permission to read the log.
+        if risks.denied(&Image::empty()).is_none() || live.catch_up(TIMEOUT).is_err() {
+            return Ok(());
+        }
+        risks.denied(live.image()).map_or(Ok(()), |(_, why)| Err(why))
     }
 
     /// Fails if the node would lose a working voter, or cannot call the new voters that the next election needs.
@@ -165,20 +190,26 @@ fn check_connection_limits(config: &ServerConfig, observed: &ObservedQuorum) -> 
     Ok(())
 }
 
-/// Why other voters with the same stores could not call this node.
-fn wrong_certificate(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
+/// The listener and the host at which the other voters call this node. `None` if there are none.
+fn called_at<'a>(config: &'a ServerConfig, observed: &ObservedQuorum) -> Option<(&'a str, String)> {
     let listed = if observed.is_static() { &config.static_voters[..] } else { &[] };
     if observed.voters.len().max(listed.len()) < 2 {
         return None;
     }
     let name = config.controller_listener_names.first()?;
-    let tls = config.security.listeners.get(name)?.tls.as_ref()?;
     let advertised =
         config.advertised_listeners.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
     let host = match listed.iter().find(|it| it.id == config.node_id) {
         Some(own) => own.host.clone(),
         None => advertised_host(advertised),
     };
+    Some((name, host))
+}
+
+/// Why other voters with the same stores could not call this node.
+fn wrong_certificate(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
+    let (name, host) = called_at(config, observed)?;
+    let tls = config.security.listeners.get(name)?.tls.as_ref()?;
     if let Err(why) = load_tls(name, Some(tls)) {
         return Some(why.to_string());
     }

@@ -84,6 +84,8 @@ pub struct Telemetry {
     pub snapshot_writes: DiskJobs,
     /// Why the next start would lack a file of the metadata directory.
     pub missing_file: tokio::sync::watch::Sender<Option<String>>,
+    /// Why it could not read the stores or the JAAS file of a migration from ZooKeeper.
+    pub unusable_migration_file: tokio::sync::watch::Sender<Option<String>>,
     /// Why the committed offset or a vote cannot be saved.
     pub unwritable: tokio::sync::watch::Sender<Option<String>>,
     /// Since when the committed offset is being saved, or the directories are being checked.
@@ -130,6 +132,7 @@ impl Telemetry {
             has_read_failed: AtomicBool::new(false),
             snapshot_writes: DiskJobs::default(),
             missing_file: tokio::sync::watch::Sender::default(),
+            unusable_migration_file: tokio::sync::watch::Sender::default(),
             unwritable: tokio::sync::watch::Sender::default(),
             saving_since: tokio::sync::watch::Sender::default(),
             queues: Queues::default(),

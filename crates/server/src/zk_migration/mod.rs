@@ -13,6 +13,7 @@ use crate::driver::clock::Clock;
 use crate::driver::core::exit;
 use crate::driver::queue::CoreQueue;
 use crate::random;
+use crate::renewals::reload_regularly;
 use crate::run::StartError;
 use crate::telemetry::Telemetry;
 use brokers::BrokerConnections;
@@ -58,6 +59,7 @@ pub(crate) fn start(
 ) -> Result<(), StartError> {
     let wrong = |why: String| ConfigError::Problems(vec![Problem(why)]);
     let (security, access) = load_logins(config).map_err(wrong)?;
+    watch_files(config.clone(), node.telemetry.clone())?;
     let settings = DriverConfig {
         node_id: controller.node_id,
         cluster_id: controller.cluster_id.to_string(),
@@ -85,6 +87,15 @@ fn load_logins(config: &ZkMigrationConfig) -> Result<(ClientSecurity, Access), S
     let security = ClientSecurity::load(&config.broker_security)
         .map_err(|why| format!("listener {} of the brokers: {why}", config.broker_listener))?;
     Ok((security, Access::read(&config.properties, None)?))
+}
+
+/// Reports files that the next start could not read.
+fn watch_files(mut config: ZkMigrationConfig, telemetry: Arc<Telemetry>) -> io::Result<()> {
+    // Loading a login would call its issuer.
+    config.broker_security.sasl = None;
+    reload_regularly(move || {
+        telemetry.unusable_migration_file.send_replace(load_logins(&config).err());
+    })
 }
 
 /// Fails if a controller could not start with these settings, or could not lead the migration. A follower never calls ZooKeeper, so
