@@ -123,24 +123,24 @@ pub(super) fn read_principals(v: &mut Values<'_>, setting: &str) -> Vec<(String,
     principals
 }
 
-/// With a list that lacks this node's own user, the controllers would refuse each other.
+/// With a list that lacks this node's own user, or with a delegation token that has expired, the controllers would refuse each other.
 pub(super) fn check_own_user(
     v: &mut Values<'_>,
     authorizer: Option<&AuthorizerSettings>,
     outgoing: &OutgoingSettings,
 ) {
-    let Some(controllers) = authorizer.map(|it| &it.controllers).filter(|it| !it.is_empty()) else {
-        return;
-    };
+    let controllers = authorizer.map_or(&[][..], |it| &it.controllers);
     let jaas = outgoing.sasl.as_ref().and_then(|it| it.jaas.as_ref());
     let Some(user) = jaas.and_then(|it| it.option("username")) else { return };
     let user = user.reveal();
     let by_token = jaas.and_then(|it| it.option("tokenauth"));
     if by_token.is_some_and(|it| it.reveal().eq_ignore_ascii_case("true")) {
-        let why = "a login with a delegation token never counts as a controller's, because brokers can derive each token. Give \
+        let why = "controllers cannot use a delegation token: the quorum would stop when it expires, and brokers can derive it. Give \
                    this controller a password, and remove tokenauth from sasl.jaas.config";
-        v.wrong_named("quorate.controller.principals", why);
-    } else if !controllers.iter().any(|(kind, name)| kind == "User" && name == user) {
+        v.wrong_named("sasl.mechanism.controller.protocol", why);
+    } else if !controllers.is_empty()
+        && !controllers.iter().any(|(kind, name)| kind == "User" && name == user)
+    {
         let why = format!(
             "expected User:{user} in the list: this controller logs in to the others as {user}, and they would refuse it"
         );

@@ -406,3 +406,14 @@ fn limit_that_no_login_fits_into_is_rejected() {
         with(512).expect("it is enough");
     }
 }
+
+#[test]
+fn controllers_cannot_use_a_delegation_token() {
+    let lines = "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
+                 sasl.mechanism.controller.protocol=SCRAM-SHA-256\nlistener.name.controller.scram-sha-256.\
+                 sasl.jaas.config=M required username=\"id\" password=\"c\"";
+    assert!(load_with(&format!("{lines};")).is_ok());
+    assert!(
+        load_with(&format!("{lines} tokenauth=true;")).unwrap_err().contains("remove tokenauth")
+    );
+}
