@@ -159,9 +159,5 @@ fn listener_must_accept_the_login_of_the_voters() {
     accepts(&first, "super.users=User:other\nallow.everyone.if.no.acl.found=true");
     refuses(&first, &jaas("typo"), "cannot log in there");
     refuses(&first, "super.users=User:other", "who is not in super.users");
-    refuses(
-        &first,
-        "quorate.controller.principals=User:other",
-        "is not in quorate.controller.principals",
-    );
+    refuses(&first, "quorate.controller.principals=User:other", "expected User:c in the list");
 }

@@ -65,6 +65,9 @@ fn hanging_kdc_stops_neither_logins_nor_elections() -> TestResult<()> {
     let mut kdc = Kdc::start()?;
     let mut quorum = secured(&kdc, &[OURS; 3])?.start()?;
     quorum.await_caught_up(&[3001, 3002, 3003])?;
+    let file = quorum.controller(3001).properties().display().to_string();
+    let ask = ["quorum", "-b", &quorum.bootstrap(), "safe-to-stop", "3001", "-c", &file];
+    wait_for("the next start accepts its own ticket", DEADLINE, || quorum.quorate(&ask)?.ok())?;
     let ticket = ticket(&kdc.settings("alice", "alice"))?;
     kdc.process.signal(Signal::STOP)?;
     let killed = elects_another_leader(&mut quorum)?;

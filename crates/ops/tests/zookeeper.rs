@@ -393,5 +393,5 @@ fn next_step_waits_while_the_leader_cannot_update_brokers() {
     let mut world = World::migrating(DUAL_WRITE);
     let report = NodeReport { migration_problem: Some("no updates".into()), ..Default::default() };
     world.of_controllers.insert(NodeId(3000), Ok(TimedReport { report, ..Default::default() }));
-    world.reports(&[("WAIT controller 3000", "no updates")]);
+    world.reports(&[("WAIT controller 3000", "no updates"), ("WARNING the quorum", "Keep")]);
 }
