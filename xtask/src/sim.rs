@@ -6,7 +6,7 @@ use std::process::Command;
 /// The first seed of CI, which takes about two minutes on two cores. It never changes, so that a new failure comes from
 /// the tested change.
 const CI_START_SEED: u64 = 1_000_000;
-/// Half as many run again with an operator who makes mistakes, and a tenth with storms of brokers.
+/// Half as many run again with an operator who makes mistakes, and a tenth each with storms of brokers and with two listeners.
 const CI_SEEDS: u64 = 1_000;
 const QUICK_SEEDS: u64 = 200;
 
@@ -41,7 +41,9 @@ pub fn ci(size: Size) -> Result<(), String> {
     let mut simulator = Command::new(&program);
     simulator.args(["--seeds", &seeds.to_string(), "--start-seed", &start]);
     run(simulator)?;
-    for (kind, seeds) in [("--mistakes", seeds / 2), ("--storms", seeds / 10)] {
+    for (kind, seeds) in
+        [("--mistakes", seeds / 2), ("--storms", seeds / 10), ("--listeners", seeds / 10)]
+    {
         let mut simulator = Command::new(&program);
         simulator.args([kind, "--seeds", &seeds.to_string(), "--start-seed", &start]);
         run(simulator)?;

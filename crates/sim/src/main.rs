@@ -13,7 +13,7 @@ static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
 
 const USAGE: &str = "\
 usage: quorate-sim [--seeds N] [--start-seed S] [--threads N] [--verbose] [--keep-going]
-                   [--mutant NAME] [--mistakes | --mistake NAME] [--storms]
+                   [--mutant NAME] [--mistakes | --mistake NAME] [--storms] [--listeners]
 
 Runs N seeds (default 100) from S (default 0) on that many threads (default 2). Stops at the first
 failing seed, unless told to keep going, and prints what reproduces it.
@@ -21,6 +21,7 @@ failing seed, unless told to keep going, and prints what reproduces it.
   --mutant NAME  with this bug put in
   --mistakes     an operator makes a mistake in every run
   --mistake NAME this one
+  --listeners    restarts add and remove a second controller listener
   --storms       many brokers fail at once, and decisions about them take many steps";
 
 struct Args {
@@ -30,6 +31,7 @@ struct Args {
     verbose: bool,
     keep_going: bool,
     storms: bool,
+    listeners: bool,
     mutant: Option<Mutant>,
     /// An operator makes mistakes in every run: the given one, or a random one.
     mistakes: Option<Option<Mistake>>,
@@ -43,6 +45,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         verbose: false,
         keep_going: false,
         storms: false,
+        listeners: false,
         mutant: None,
         mistakes: None,
     };
@@ -57,6 +60,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--verbose" => args.verbose = true,
             "--keep-going" => args.keep_going = true,
             "--storms" => args.storms = true,
+            "--listeners" => args.listeners = true,
             "--mutant" => {
                 let name = value()?;
                 let all = Mutant::all();
@@ -97,6 +101,7 @@ fn main() -> ExitCode {
         if let Some(mistake) = args.mistakes {
             options = options.mistaken(mistake);
         }
+        options.has_second_listener = args.listeners;
         if args.storms {
             options = options.stormy();
         }

@@ -97,6 +97,8 @@ pub struct Options {
     pub elr_with_min_insync: Option<i32>,
     /// Many brokers fail at once, and the controller looks at this many partitions in one step.
     pub storm_step: Option<usize>,
+    /// Most processes have a second controller listener.
+    pub has_second_listener: bool,
 }
 
 impl Options {
@@ -154,6 +156,7 @@ impl Options {
             metadata_level,
             elr_with_min_insync: elr.filter(|_| metadata_level.is_none()),
             storm_step: None,
+            has_second_listener: false,
         }
     }
 

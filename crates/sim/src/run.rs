@@ -105,6 +105,7 @@ fn run_with(options: &Options, trace: Trace) -> Outcome {
 fn failure(options: &Options, trace: &Trace, (message, location): (String, String)) -> Failure {
     let seed = options.seed;
     let storms = if options.storm_step.is_some() { " --storms" } else { "" };
+    let listeners = if options.has_second_listener { " --listeners" } else { "" };
     let mistakes = match Options::draw(seed).mistaken(None).mistakes == options.mistakes {
         true => " --mistakes".to_owned(),
         false => {
@@ -116,7 +117,7 @@ fn failure(options: &Options, trace: &Trace, (message, location): (String, Strin
     let report = format!(
         "seed {seed}: {message}\nat {location}\n\noptions: {options:#?}\n\nthe last transitions, with \
          the columns\n{COLUMNS}\n\n{}\n\nseed {seed}: {message}\nto see it again: cargo xtask sim \
-         --seeds 1 --start-seed {seed} --verbose{mistakes}{storms}",
+         --seeds 1 --start-seed {seed} --verbose{mistakes}{storms}{listeners}",
         trace.lines(LINES).join("\n"),
     );
     Failure { message, location, report }

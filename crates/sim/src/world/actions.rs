@@ -193,6 +193,7 @@ impl World {
         timeout: Duration,
     ) {
         claims_only_synced(&self.hosts[&id], request);
+        self.check_listeners(id, to.port, request);
         let callee = self.machine_at(&to.host);
         match callee.filter(|host| self.hosts.contains_key(host)) {
             Some(callee) => self.call(id, rpc, callee, request, timeout),

@@ -44,9 +44,9 @@ impl World {
     pub(super) fn format_host(&mut self, id: NodeId) {
         let is_voter = id <= NodeId(self.options.voter_count);
         let initial_voters = match self.options.voters {
-            Voters::Dynamic if is_voter => {
-                InitialVoters::Explicit(self.options.voter_ids().map(voter).collect())
-            }
+            Voters::Dynamic if is_voter => InitialVoters::Explicit(
+                self.options.voter_ids().map(|it| self.with_second_listener(voter(it))).collect(),
+            ),
             _ => InitialVoters::None,
         };
         self.add_host(id, Setup::right(id), initial_voters);
@@ -428,8 +428,7 @@ impl World {
         let options = &self.options;
         let setup = &self.hosts[&id].setup;
         let mut config = quorate_raft::Config::new(setup.node_id, directory_id, CLUSTER);
-        let name = "CONTROLLER".to_owned();
-        config.listeners = vec![Endpoint { name, host: self.advertised_host(id), port: PORT }];
+        config.listeners = self.listeners(id, seed);
         let all: Vec<NodeId> = options.voter_ids().collect();
         let servers = setup.servers.as_ref().unwrap_or(&all).iter();
         let servers = servers.map(|id| (self.current_host(*id), PORT));
@@ -477,17 +476,18 @@ impl World {
             .collect();
         let mut registered = supported.clone();
         registered.insert(Str::from(KRAFT_VERSION.0), KRAFT_VERSION.1);
+        let listener = |it: Endpoint| Listener {
+            name: Str::from(it.name),
+            host: Str::from(it.host),
+            port: it.port,
+            security_protocol: 0,
+        };
         ControllerConfig {
             node_id: self.hosts[&id].setup.node_id,
             cluster_id: Str::from(CLUSTER),
             own_registration: OwnRegistration {
                 incarnation_id: Uuid::random(&mut Prng::new(!seed)),
-                listeners: vec![Listener {
-                    name: Str::from("CONTROLLER"),
-                    host: Str::from(self.advertised_host(id).as_str()),
-                    port: PORT,
-                    security_protocol: 0,
-                }],
+                listeners: self.listeners(id, seed).into_iter().map(listener).collect(),
                 features: registered,
             },
             supported_features: supported,

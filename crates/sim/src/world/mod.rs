@@ -4,6 +4,7 @@ mod actions;
 mod boot;
 mod disk_jobs;
 mod host;
+mod listeners;
 mod network;
 
 pub use boot::{ROOT, voter};
