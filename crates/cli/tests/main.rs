@@ -22,6 +22,7 @@ mod hostile_requests;
 mod http;
 mod migrate;
 mod next_start;
+mod old_connections;
 mod other_cluster;
 mod output;
 mod quorum;

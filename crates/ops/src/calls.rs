@@ -17,7 +17,7 @@ pub fn electors(observed: &ObservedQuorum) -> Vec<NodeId> {
 pub fn problems(failed: &FailedCalls) -> impl Iterator<Item = String> {
     failed.iter().map(|((from, to), why)| {
         format!(
-            "Controller {from} cannot call controller {to}, which it needs in an election: {why}. Check the address in its \
+            "Controller {from} cannot call controller {to}, which it needs in an election or after a restart: {why}. Check the address in its \
              configuration, the network, its login and its permissions"
         )
     })
@@ -34,6 +34,43 @@ pub fn can_elect(electors: &[NodeId], majority: usize, failed: &FailedCalls) -> 
         }
         _ => Ok(()),
     }
+}
+
+/// Fails unless `successor` and a majority of the `voters` can call each other: it asks for their votes, and then they fetch.
+pub fn can_lead(
+    successor: NodeId,
+    voters: &[NodeId],
+    majority: usize,
+    failed: &FailedCalls,
+) -> Result<(), String> {
+    let works = |it: &&NodeId| {
+        !failed.contains_key(&(successor, **it)) && !failed.contains_key(&(**it, successor))
+    };
+    let why = problems(failed).next().filter(|_| voters.iter().filter(works).count() < majority);
+    why.map_or(Ok(()), Err)
+}
+
+/// Fails if none of several followers can open a new connection to the leader. `failed` has only those calls. The failure of
+/// one follower does not count, because its restart may be the repair.
+pub fn can_rejoin(electors: &[NodeId], failed: &FailedCalls) -> Result<(), String> {
+    match problems(failed).next() {
+        Some(why) if failed.len() >= electors.len().max(2) => Err(format!(
+            "no follower can open a new connection to the leader, so this one would not come back. {why}. If its next file repairs \
+             that, ask `quorate quorum safe-to-stop ID --config FILE` on its machine"
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn successor_needs_calls_in_both_directions() {
+    let ids @ [one, two, three] = [1, 2, 3].map(NodeId);
+    let works = |pairs: &[_]| {
+        can_lead(one, &ids, 2, &pairs.iter().map(|it| (*it, String::new())).collect()).is_ok()
+    };
+    assert!(works(&[(one, two), (two, one)]));
+    assert!(!works(&[(one, two), (three, one)]));
 }
 
 #[cfg(test)]

@@ -42,6 +42,11 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
                 next_configs
                     .iter()
                     .try_for_each(|it| it.try_out(&quorum, &mut observed, &mut live, id))?;
+                voters_are_known(&observed, id)?;
+                match next_configs.iter().any(|it| it.trial.get().is_some()) {
+                    true => questions::check_stop_after_trial(&observed, quorum.options(), id)?,
+                    false => questions::check_stop(&observed, quorum.options(), id)?,
+                }
                 Ok(text
                     + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?
                     + &doubts)
@@ -216,7 +221,7 @@ fn refused_directories(config: &StorageConfig) -> Option<String> {
     }
 }
 
-/// Judges what the controllers report. Returns a sentence to append, or why the answer is no. Only a combined node needs the metadata.
+/// Judges the stop of a combined node's broker. Returns a sentence to append, or why the answer is no.
 fn beyond_vote(
     quorum: &Quorum,
     observed: &ObservedQuorum,
@@ -224,8 +229,6 @@ fn beyond_vote(
     id: NodeId,
     accept_outage: bool,
 ) -> Result<String, String> {
-    voters_are_known(observed, id)?;
-    questions::check_stop(observed, quorum.options(), id)?;
     let brokers = own_brokers(observed, &observed.reports);
     let Some(&broker) = brokers.get(&id) else { return Ok(String::new()) };
     let time =

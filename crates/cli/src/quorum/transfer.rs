@@ -8,7 +8,7 @@ use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::{ClientError, DescribedQuorum, Quorum};
-use quorate_ops::calls::electors;
+use quorate_ops::calls::{can_lead, electors};
 use quorate_ops::majority;
 use quorate_ops::stop_node::enough_can_vote;
 use quorate_protocol::messages::{TransferLeadershipRequest, TransferLeadershipResponse};
@@ -106,7 +106,7 @@ fn ask_leader(
     Ok(None)
 }
 
-/// A transfer is an election. The new leader and a majority must be able to save their votes.
+/// A transfer is an election. The new leader and a majority must be able to save their votes, and to call each other.
 fn check_election(
     quorum: &Quorum,
     described: &mut DescribedQuorum,
@@ -114,9 +114,19 @@ fn check_election(
 ) -> Result<(), Failure> {
     let observed = observe_from(quorum, described, questions::TIMEOUT);
     let voters = [electors(&observed), vec![observed.leader_id]].concat();
+    let check_calls = || {
+        // The leader itself waits for a successor that is behind.
+        if !voters.contains(&to) {
+            return Ok(());
+        }
+        let mut failed = questions::failed_between(&observed, quorum.options(), &[to], &voters);
+        failed.extend(questions::failed_between(&observed, quorum.options(), &voters, &[to]));
+        can_lead(to, &voters, majority(observed.voters.len()), &failed)
+    };
     (observed.missing_vote(to).map_or(Ok(()), Err))
         .and_then(|()| enough_can_vote(&observed.reports, &[to], 1))
         .and_then(|()| enough_can_vote(&observed.reports, &voters, majority(observed.voters.len())))
+        .and_then(|()| check_calls())
         .map_err(|why| Failure {
             message: format!("refused, because the election would fail: {why}"),
             exit_code: 3,

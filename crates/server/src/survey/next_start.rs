@@ -106,9 +106,15 @@ impl TrialStart {
         });
         let reached = 1 + failures.values().filter(|it| it.is_none()).count();
         let needs_new = observed.leader_id == id && reached < majority(addresses.len());
-        // The restart that repairs one node must not wait for the repair of another.
+        // The restart that repairs one node must not wait for the repair of another. But it needs the leader.
         let fails_today = |voter| failed_call(observed, quorum.options(), id, voter);
-        let matters = |it: NodeId| if is_new(&it) { needs_new } else { fails_today(it).is_none() };
+        let matters = |it: NodeId| {
+            if is_new(&it) {
+                needs_new
+            } else {
+                it == observed.leader_id || fails_today(it).is_none()
+            }
+        };
         match failures.into_iter().find(|(voter, why)| why.is_some() && matters(*voter)) {
             Some((voter, Some(why))) => {
                 Err(format!("it cannot call voter {voter}: {}", printable(&why)))

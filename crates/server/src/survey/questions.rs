@@ -3,7 +3,7 @@
 use crate::driver::clock::wall_ms;
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};
-use quorate_ops::calls::{FailedCalls, can_elect, electors};
+use quorate_ops::calls::{FailedCalls, can_elect, can_rejoin, electors};
 use quorate_ops::health::TimedReport;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NoReport, NodeReport, Question, field, tagged};
@@ -54,10 +54,20 @@ pub(super) fn failed_call(
     ask::<Option<String>>(&mut connection, Question::Call { voter }).ok()?
 }
 
-/// Lets the followers that have caught up call each other.
+/// Lets the followers that have caught up call each other, and the leader.
 pub fn failed_calls(observed: &ObservedQuorum, client: &Options) -> FailedCalls {
     let electors = electors(observed);
-    let pairs = electors.iter().flat_map(|from| electors.iter().map(move |to| (*from, *to)));
+    failed_between(observed, client, &electors, &[&electors[..], &[observed.leader_id]].concat())
+}
+
+/// Lets each of the `callers` open a new connection to each of the `called`.
+pub fn failed_between(
+    observed: &ObservedQuorum,
+    client: &Options,
+    callers: &[NodeId],
+    called: &[NodeId],
+) -> FailedCalls {
+    let pairs = callers.iter().flat_map(|from| called.iter().map(move |to| (*from, *to)));
     let failure = |(from, voter)| failed_call(observed, client, from, voter);
     let all = at_once(pairs.filter(|(from, to)| from != to), |pair| (pair, failure(pair)));
     all.into_iter().filter_map(|(pair, why)| Some((pair, printable(&why?)))).collect()
@@ -65,6 +75,20 @@ pub fn failed_calls(observed: &ObservedQuorum, client: &Options) -> FailedCalls 
 
 /// Fails if the controllers report a reason not to stop this voter.
 pub fn check_stop(observed: &ObservedQuorum, client: &Options, id: NodeId) -> Result<(), String> {
+    check_stop_after_trial(observed, client, id)?;
+    let electors = electors(observed);
+    if !electors.contains(&id) {
+        return Ok(());
+    }
+    can_rejoin(&electors, &failed_between(observed, client, &electors, &[observed.leader_id]))
+}
+
+/// The same if a call to the leader has worked with the settings for the voter's next start.
+pub fn check_stop_after_trial(
+    observed: &ObservedQuorum,
+    client: &Options,
+    id: NodeId,
+) -> Result<(), String> {
     if !observed.voters.contains_key(&id) {
         return Ok(());
     }
@@ -85,7 +109,8 @@ pub fn check_rest(
     if id != observed.leader_id {
         return Ok(());
     }
-    can_elect(&electors(observed), needed, &failed_calls(observed, client))
+    let electors = electors(observed);
+    can_elect(&electors, needed, &failed_between(observed, client, &electors, &electors))
 }
 
 /// Asks the voters, and the other controllers that run, all at the same time.
