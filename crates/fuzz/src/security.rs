@@ -172,5 +172,5 @@ pub fn key_set(input: &[u8]) {
 /// Reads a certificate in DER format.
 pub fn certificate(input: &[u8]) {
     let _ = dn::subject_of(input);
-    let _ = dn::not_after_seconds(input);
+    let _ = quorate_security::expiry::expires_seconds(&[input], &[input]);
 }

@@ -22,28 +22,6 @@ pub fn subject_of(certificate_der: &[u8]) -> Option<String> {
     Some(rfc2253(certificate.subject()))
 }
 
-/// When a certificate expires, in seconds since the Unix epoch.
-pub fn not_after_seconds(certificate_der: &[u8]) -> Option<i64> {
-    let (_, certificate) = X509Certificate::from_der(certificate_der).ok()?;
-    Some(certificate.validity().not_after.timestamp())
-}
-
-/// When a chain expires, in seconds since the Unix epoch: the earliest expiry of its certificates and its trusted
-/// authority. Among authorities with the same name, the renewed one counts.
-pub fn chain_expires_seconds<C: AsRef<[u8]>>(chain: &[C], trusted: &[C]) -> Option<i64> {
-    let (own, issuers) = chain.split_first()?;
-    let (_, top) = X509Certificate::from_der(chain.last()?.as_ref()).ok()?;
-    let issuer = Some(rfc2253(top.issuer()));
-    let expires = |it: &C| not_after_seconds(it.as_ref());
-    let authority =
-        trusted.iter().filter(|it| subject_of(it.as_ref()) == issuer).filter_map(expires).max();
-    let renewed = |link: &C| {
-        let is_same = |it: &&C| subject_of(it.as_ref()) == subject_of(link.as_ref());
-        issuers.iter().chain(trusted).filter(is_same).filter_map(expires).max()
-    };
-    issuers.iter().filter_map(renewed).chain(expires(own)).chain(authority).min()
-}
-
 /// The most specific part comes first, as RFC 2253 requires.
 fn rfc2253(name: &X509Name<'_>) -> String {
     let parts: Vec<String> = name
@@ -112,22 +90,6 @@ mod tests {
 
     /// As printed by `X500Principal.getName()` of Java 21.
     #[test]
-    fn chain_expires_with_its_first_link() {
-        // All have the same name, so each passes for the issuer of the others.
-        let until = |year| {
-            let mut params = rcgen::CertificateParams::default();
-            params.not_after = rcgen::date_time_ymd(year, 1, 1);
-            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().to_vec()
-        };
-        let [early, middle, late] = [2030, 2040, 2050].map(until);
-        assert_eq!(chain_expires_seconds(&[&middle, &early], &[]), not_after_seconds(&early));
-        assert_eq!(chain_expires_seconds(&[&middle], &[&early]), not_after_seconds(&early));
-        assert_eq!(chain_expires_seconds(&[&middle], &[&early, &late]), not_after_seconds(&middle));
-        // A former copy of the authority was left in the file.
-        assert_eq!(chain_expires_seconds(&[&middle, &early], &[&late]), not_after_seconds(&middle));
-    }
-
-    #[test]
     fn text_is_escaped_as_in_java() {
         for (text, expected) in [
             ("a#b=c", "a\\#b\\=c"),
@@ -155,7 +117,6 @@ mod tests {
         let certificate = params.self_signed(&key).unwrap();
         let subject = subject_of(certificate.der()).unwrap();
         assert_eq!(subject, "1.2.840.113549.1.9.1=#0c03614062,CN=\\ broker 1,O=Ex\\, Inc,C=CH");
-        assert!(not_after_seconds(certificate.der()).unwrap() > 0);
         assert_eq!(subject_of(b"no certificate"), None);
     }
 }

@@ -6,6 +6,7 @@
 
 mod chains;
 pub mod dn;
+pub mod expiry;
 mod files;
 mod hang;
 mod issuer;

@@ -157,7 +157,7 @@ pub fn check_for_peers(settings: &TlsSettings, host: &str) -> Result<(), TlsErro
 /// When this chain of a key store expires, in seconds since the Unix epoch. Reads the trust store, if there is a usable one.
 pub fn expires_seconds(chain: &[CertificateDer<'static>], settings: &TlsSettings) -> Option<i64> {
     let trusted = settings.trust.as_ref().and_then(|it| load_trust(it).ok());
-    dn::chain_expires_seconds(chain, &trusted.unwrap_or_default())
+    crate::expiry::expires_seconds(chain, &trusted.unwrap_or_default())
 }
 
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
