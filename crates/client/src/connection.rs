@@ -72,7 +72,13 @@ impl Connection {
         )
     }
 
-    fn connect_at(
+    /// The address to which its name was resolved.
+    pub fn resolved(&self) -> SocketAddr {
+        self.at
+    }
+
+    /// Like [`Connection::connect`], without a lookup. A certificate must still have the name in `address`.
+    pub fn connect_at(
         address: &str,
         at: SocketAddr,
         options: Options,

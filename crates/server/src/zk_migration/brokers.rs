@@ -7,6 +7,7 @@ use quorate_protocol::ApiKey;
 use quorate_security::outgoing::ClientSecurity;
 use quorate_zk_migration::{BrokerRequest, BrokerResponse, CallId, Event};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -84,11 +85,11 @@ impl BrokerConnections {
 }
 
 fn serve(broker: NodeId, inbox: &mpsc::Receiver<Call>, options: &Options, results: &Results) {
-    let mut open = None;
+    let (mut open, mut known) = (None, None);
     loop {
         match inbox.recv_timeout(IDLE_MAX) {
             Ok((call, address, request)) => {
-                let result = exchange(&mut open, &address, options, &request);
+                let result = exchange(&mut open, &mut known, &address, options, &request);
                 let _ = results.send(Event::Responded { call, broker, result });
             }
             Err(RecvTimeoutError::Timeout) => open = None,
@@ -97,8 +98,26 @@ fn serve(broker: NodeId, inbox: &mpsc::Receiver<Call>, options: &Options, result
     }
 }
 
+/// The epoch of a broker's process, and where it has accepted a request.
+type KnownAddress = Option<(i64, SocketAddr)>;
+
+/// Needs no name server for a process that has responded before. After the broker's restart, its old address may belong to
+/// another broker, which would obey a request with the new epoch.
+fn connect(
+    known: KnownAddress,
+    epoch: i64,
+    address: &str,
+    options: &Options,
+) -> Result<Connection, ClientError> {
+    let same_process = known.filter(|(known, _)| *known == epoch);
+    let again =
+        same_process.and_then(|(_, at)| Connection::connect_at(address, at, options.clone()).ok());
+    again.map_or_else(|| Connection::connect(address, options.clone()), Ok)
+}
+
 fn exchange(
     open: &mut Option<Connection>,
+    known: &mut KnownAddress,
     address: &str,
     options: &Options,
     request: &BrokerRequest,
@@ -106,7 +125,8 @@ fn exchange(
     let frame = request.encode().map_err(|why| format!("it cannot be encoded: {why}"))?;
     let mut connection = match open.take().filter(|it| it.address() == address) {
         Some(connection) => connection,
-        None => Connection::connect(address, options.clone()).map_err(|why| why.to_string())?,
+        None => connect(*known, request.broker_epoch, address, options)
+            .map_err(|why| why.to_string())?,
     };
     // The client does not know these requests. It uses the key only in the text of a timeout.
     let response = connection.exchange(ApiKey::Metadata, &frame).map_err(|why| match why {
@@ -118,6 +138,7 @@ fn exchange(
     let response = request.decode_response(response);
     let response =
         response.map_err(|why| format!("the response of {address} is invalid: {why}"))?;
+    *known = (response.error_code == 0).then(|| (request.broker_epoch, connection.resolved()));
     *open = Some(connection);
     Ok(response)
 }
@@ -145,4 +166,17 @@ fn broker_that_comes_and_goes_holds_few_threads() {
         panic!("each call has its own thread")
     };
     assert!(why.contains("earlier connections"), "{why}");
+}
+
+#[cfg(test)]
+#[test]
+fn known_address_counts_only_for_the_same_process() {
+    for (epoch, is_called) in [(5, true), (6, false)] {
+        let broker = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let options = Options { request_timeout: Duration::from_millis(100), ..Options::default() };
+        let known = Some((5, broker.local_addr().unwrap()));
+        assert!(connect(known, epoch, "broker.invalid:1", &options).is_err());
+        broker.set_nonblocking(true).unwrap();
+        assert_eq!(broker.accept().is_ok(), is_called);
+    }
 }
