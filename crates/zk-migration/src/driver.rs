@@ -148,8 +148,13 @@ impl Driver {
         let term = self.term.as_ref()?;
         let survey = match term.stage {
             Stage::Pause(end) => Some((end, "look at ZooKeeper again")),
-            Stage::Mirror(_) if term.call.is_none() => {
-                term.refused.next_timeout().map(|at| (at, "try a refused znode again"))
+            Stage::Mirror(ref it) if term.call.is_none() => {
+                let refused =
+                    term.refused.next_timeout().map(|at| (at, "try a refused znode again"));
+                refused
+                    .into_iter()
+                    .chain(it.mirror.next_timeout().map(|at| (at, "write tokens")))
+                    .min()
             }
             _ => None,
         };
@@ -542,10 +547,12 @@ impl Term {
             if it.is_complete && self.refused.try_again(step.now.time) {
                 return self.read(step, Stage::Survey);
             }
-            if it.target.as_ref().is_some_and(|(_, end, _)| end == offset) {
+            let is_due = it.mirror.next_timeout().is_some_and(|at| at <= step.now.time);
+            if !is_due && it.target.as_ref().is_some_and(|(_, end, _)| end == offset) {
                 return;
             }
             let context = mirror::Context {
+                now: step.now.time,
                 controller_epoch: it.claim.controller_epoch,
                 cipher: &*step.config.cipher,
                 refused: &self.refused.paths,

@@ -19,6 +19,7 @@ mod problem;
 mod refusals;
 mod request;
 mod status;
+mod token_pace;
 mod tree;
 
 pub use control::other_cluster;

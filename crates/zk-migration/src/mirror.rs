@@ -1,10 +1,12 @@
 //! Plans the writes that make ZooKeeper hold the metadata of an image.
 
 use crate::passwords::is_password;
+use crate::token_pace::TokenPace;
 use crate::tree::{
     CONFIG_CHANGES, LITERAL_ACL_CHANGES, PREFIXED_ACL_CHANGES, TOKEN_CHANGES, below, size_bytes,
 };
 use crate::{PasswordCipher, Tree};
+use quorate_base::Time;
 use quorate_metadata::Image;
 use quorate_zookeeper::{Entry, Write, Znode, config_data, path};
 use serde_json::{Map, Value, json};
@@ -31,10 +33,12 @@ pub(crate) struct Mirror {
     repeats: Vec<(String, Range<i32>)>,
     /// The paths of the changes that were left out, because ZooKeeper would refuse them.
     left_out: BTreeSet<String>,
+    tokens: TokenPace,
 }
 
 /// What a plan needs in addition to the image.
 pub(crate) struct Context<'a> {
+    pub(crate) now: Time,
     pub(crate) controller_epoch: i32,
     pub(crate) cipher: &'a dyn PasswordCipher,
     /// The znodes on which ZooKeeper has refused an operation.
@@ -119,6 +123,7 @@ impl Mirror {
             groups: VecDeque::new(),
             repeats: Vec::new(),
             left_out: BTreeSet::new(),
+            tokens: TokenPace::default(),
         }
     }
 
@@ -135,6 +140,11 @@ impl Mirror {
         let is_notified =
             |path: &&str| Kind::of(path).is_some_and(|it| it.notification(path).is_some());
         writes.map(Write::path).filter(is_notified)
+    }
+
+    /// When the next plan is needed, even without a change.
+    pub(crate) fn next_timeout(&self) -> Option<Time> {
+        (!self.tokens.postponed.is_empty()).then(|| self.tokens.opens_at())
     }
 
     /// True while planned writes remain.
@@ -171,7 +181,12 @@ impl Mirror {
         let before = self.planned.replace(image.clone());
         let mut entries: BTreeMap<String, Option<Entry>> = BTreeMap::new();
         let mut skipped = Vec::new();
-        if before.is_none() {
+        let tokens_wait = context.now < self.tokens.opens_at();
+        if !tokens_wait {
+            entries.append(&mut self.tokens.postponed);
+        }
+        let is_first = before.is_none();
+        if is_first {
             let stored = self.tree.keys().filter(|it| Kind::of(it).is_some());
             entries.extend(stored.map(|path| (path.clone(), None)));
             // After a rollback, ZooKeeper's controller would delete these topics, although the quorum has not.
@@ -193,6 +208,16 @@ impl Mirror {
         for (path, entry) in entries {
             let Some(kind) = Kind::of(&path) else { continue };
             let data = entry.as_ref().and_then(|it| it.data(image, context.controller_epoch));
+            if matches!(kind, Kind::Token(_)) && !is_first {
+                if data.is_none() && !self.tree.contains_key(&path) {
+                    self.tokens.postponed.remove(&path);
+                } else if tokens_wait {
+                    self.tokens.postponed.insert(path, entry);
+                    continue;
+                } else {
+                    self.tokens.count_write(context.now);
+                }
+            }
             let version = match &entry {
                 Some(Entry::Partition(topic, index)) => partition_epoch(image, topic, *index),
                 _ => 0,

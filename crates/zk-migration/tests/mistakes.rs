@@ -5,6 +5,7 @@ use crate::world::changes::{config, topic};
 use crate::world::zookeeper::BEFORE;
 use crate::world::{BROKERS, Fate, World};
 use quorate_base::NodeId;
+use quorate_protocol::records::DelegationTokenRecord;
 use quorate_zookeeper::path;
 use std::time::Duration;
 
@@ -156,4 +157,32 @@ fn lag_grows_while_leaders_hand_over() {
     world.assert_in_step();
     world.wait(Duration::from_secs(600));
     assert_eq!(elect(&mut world, 2), Some(world.now.time), "that outage is long over");
+}
+
+#[test]
+fn flood_of_renewals_leaves_few_notifications() {
+    let mut world = copied();
+    let write = |world: &mut World| {
+        world.publish(0);
+        while world.serve_zookeeper(0, Fate::Done) {}
+    };
+    for expiration_timestamp in 0..40 {
+        let token = |id| DelegationTokenRecord {
+            token_id: format!("t{id}").into(),
+            owner: "User:eve".into(),
+            requester: "User:eve".into(),
+            expiration_timestamp,
+            ..Default::default()
+        };
+        world.commit((0..500).map(|id| token(id).into()).collect());
+        write(&mut world);
+    }
+    let writes = world.zookeeper.tree["/delegation_token/tokens/t0"].version + 1;
+    assert_eq!(writes, 11, "the burst, and one round more");
+    world.commit(vec![config(2, "orders", "retention.ms", Some("4711"))]);
+    write(&mut world);
+    assert!(world.zookeeper.text("/config/topics/orders").contains("4711"));
+    world.wait(Duration::from_secs(15));
+    write(&mut world);
+    world.assert_same_metadata();
 }
