@@ -102,3 +102,11 @@ fn request_for_a_thread_dump_stops_no_controller() {
 fn diff_does_not_take_a_list_for_a_host() {
     quorate(&["diff", "127.0.0.1:1,127.0.0.1:2", "."]).assert_err(2, "a source has one address");
 }
+
+#[test]
+fn file_for_zookeepers_tls_must_enable_it() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = ["migrate-zk", "check", "--zookeeper", "127.0.0.1:1", "--bootstrap", "127.0.0.1:1"];
+    quorate(&[&line[..], &["--zk-tls-config-file", file.path().to_str().unwrap()]].concat())
+        .assert_err(2, "has no effect");
+}

@@ -395,3 +395,20 @@ fn next_step_waits_while_the_leader_cannot_update_brokers() {
     world.of_controllers.insert(NodeId(3000), Ok(TimedReport { report, ..Default::default() }));
     world.reports(&[("WAIT controller 3000", "no updates"), ("WARNING the quorum", "Keep")]);
 }
+
+#[test]
+fn broker_must_keep_an_authorizer_in_kraft_mode() {
+    let mut world = World::migrating(DUAL_WRITE);
+    world.restart_brokers_in_kraft_mode();
+    [1, 2].into_iter().for_each(|id| world.set(id, "process.roles", "broker", None));
+    world.set(1, "authorizer.class.name", "A", None);
+    world.file = Properties::parse(b"authorizer.class.name=A", "c.properties").ok();
+    let found = |world: &World| {
+        Vec::from_iter(
+            world.check(Severity::Refusal).0.into_iter().filter(|it| it.contains("ignores")),
+        )
+    };
+    assert!(found(&world).is_empty(), "there are no ACLs");
+    world.apply(AccessControlEntryRecord::default().into());
+    assert!(matches!(&found(&world)[..], [only] if only.starts_with("REFUSED broker 2")));
+}

@@ -47,7 +47,9 @@ pub fn brokers(
     timeout: Duration,
 ) -> Result<(Settings, BrokerReports), Failure> {
     let bootstrap = Bootstrap::from_args(args)?.addresses;
-    let options = client_options(args, &bootstrap, options())?;
+    let mut options = client_options(args, &bootstrap, options())?;
+    options.connect_timeout = options.connect_timeout.min(timeout);
+    options.request_timeout = timeout;
     let mut brokers = Brokers::connect(bootstrap.clone(), options.clone())?;
     let asked = ask_each(&Quorum::new(bootstrap, options, timeout), brokers.addresses().clone());
     let topics = rollback.is_none().then(Vec::new);

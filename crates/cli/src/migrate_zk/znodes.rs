@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 /// How long a controller may take to finish a new topic.
 const TOPIC_CREATION: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
+const TLS: &str = "zookeeper.ssl.client.enable";
 
 /// How to reach a cluster's znodes. Each use has its own session, so none expires between two uses.
 #[derive(Clone)]
@@ -31,6 +32,12 @@ impl ZooKeeper {
     ) -> Result<ZooKeeper, Failure> {
         let own = args.value("zk-tls-config-file").map(|file| read_properties(Path::new(file)));
         let settings = own.transpose()?.or(controller_file.cloned()).unwrap_or_default();
+        if args.has("zk-tls-config-file") && settings.get(TLS).is_none() {
+            return Err(Failure::usage(format!(
+                "--zk-tls-config-file has no effect, because {} lacks {TLS}=true",
+                settings.file()
+            )));
+        }
         let access = Access::read(&settings, args.value("zk-jaas-file").map(Path::new));
         let connect = args.value("zookeeper").unwrap_or_default().to_owned();
         Ok(ZooKeeper { connect, access: access.map_err(Failure::usage)?, timeout })

@@ -59,6 +59,23 @@ pub(super) fn missing_authorizer(it: &Observation<'_>, findings: &mut Findings) 
     }
 }
 
+/// The authorizer for ZooKeeper does not work in KRaft mode, and it is easy to delete its line instead of replacing it.
+pub(super) fn broker_without_authorizer(it: &Observation<'_>, findings: &mut Findings) {
+    let has_acls = it.image().is_some_and(|it| !it.acls.is_empty());
+    if !has_acls || of_controllers(it, AUTHORIZER).iter().all(|(_, class)| class.is_none()) {
+        return;
+    }
+    let in_kraft_mode =
+        it.settings().filter(|(_, it)| value(it, "process.roles").contains("broker"));
+    for (id, _) in in_kraft_mode.filter(|(_, it)| value(it, AUTHORIZER).is_empty()) {
+        let text = format!(
+            "it ignores the cluster's ACLs, so everybody can read and write there. Set \
+             {AUTHORIZER}=org.apache.kafka.metadata.authorizer.StandardAuthorizer, and restart it"
+        );
+        findings.add(Refusal, &format!("broker {id}"), text);
+    }
+}
+
 pub(super) fn other_defaults(it: &Observation<'_>, findings: &mut Findings) {
     let in_zookeeper_mode =
         || it.settings().filter(|(id, _)| it.zookeeper.brokers.contains_key(id));

@@ -199,7 +199,7 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 43] = [
+const RULES: [(Phase, Rule); 44] = [
     (Phase::Finished, access_rules::brokers_of_other_cluster),
     (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),
@@ -229,6 +229,7 @@ const RULES: [(Phase, Rule); 43] = [
     (Phase::WaitingForBrokers, broker_rules::log_directories),         // R16
     (Phase::DualWrite, broker_rules::java_classes_and_old_formats),    // R22, R23
     (Phase::DualWrite, controller_rules::missing_authorizer),
+    (Phase::Finished, controller_rules::broker_without_authorizer),
     (Phase::DualWrite, controller_rules::other_defaults),
     (Phase::DualWrite, controller_rules::other_zookeeper),
     (Phase::DualWrite, controller_rules::topic_settings_of_kafka_3),
