@@ -50,7 +50,7 @@ pub enum JwtError {
     #[error("it has expired")]
     Expired,
     /// It is not valid yet.
-    #[error("it is not valid yet")]
+    #[error("it is not valid yet: compare the clocks of its issuer and of the controller")]
     Early,
     /// A claim has another value than expected.
     #[error("its {0} is not the expected one")]
@@ -97,10 +97,10 @@ pub(crate) fn verify(
     if now >= expires + skew {
         return Err(JwtError::Expired);
     }
-    for begins in [seconds("nbf")?, seconds("iat")?].into_iter().flatten() {
-        if now < begins - skew {
-            return Err(JwtError::Early);
-        }
+    // As in Kafka, any time counts here. The issuer's clock may be ahead.
+    seconds("iat")?;
+    if seconds("nbf")?.is_some_and(|begins| now < begins - skew) {
+        return Err(JwtError::Early);
     }
     if let Some(issuer) = &rules.issuer
         && claims.get("iss").and_then(Value::as_str) != Some(issuer)
@@ -244,6 +244,14 @@ mod tests {
         };
         assert!(!accepts(claims(), false) && accepts(claims(), true));
         assert!(accepts(json!({"sub": "alice", "exp": 1_000_100, "iss": "us"}), false));
+    }
+
+    #[test]
+    fn issuers_clock_may_be_ahead() {
+        let (issuer, mut claims) = (Issuer::new(), claims());
+        claims["iat"] = json!(1_000_090);
+        let token = issuer.token(json!({"alg": "ES256"}), claims);
+        assert!(verify(&token, &issuer.keys(), &rules(), NOW_MS).is_ok());
     }
 
     #[test]
