@@ -455,3 +455,16 @@ fn split_leaves_java_classes_to_the_broker() {
     says(split(), 0, "write the values of ssl.key.password");
     says(quorate(&["server", &node.path("controller.properties")]), 2, "config.providers");
 }
+
+#[test]
+fn safe_to_stop_needs_all_directories_of_the_next_start() {
+    let node = Combined::formatted();
+    let _server = node.start();
+    node.await_broker(0);
+    for (dirs, missing) in [("~/more,~/data", "more-controller"), ("~/data,~/more,~/new", "new")] {
+        node.configure(&format!("log.dirs={dirs}"));
+        let line =
+            ["quorum", "safe-to-stop", "10001", "-b", &node.address, "-c", &node.path("node")];
+        says(quorate(&line), 3, &format!("{missing} is not formatted"));
+    }
+}

@@ -6,6 +6,7 @@ use quorate_config::combined::CombinedNode;
 use quorate_inspect::BrokersCopy;
 use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
 use quorate_server::driver::clock::wall_ms;
+use quorate_storage::{FileDisk, MetaProperties};
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
@@ -51,7 +52,15 @@ pub fn check_next_start(node: &CombinedNode) -> Result<(), String> {
     if node.command.is_absolute() && matches!(node.command.try_exists(), Ok(false)) {
         return Err(no_program(node));
     }
-    check_if_new(node).map_err(|it| it.message)
+    check_if_new(node).map_err(|it| it.message)?;
+    let mut all = node.broker_dirs.iter().chain([&node.controller_dir]);
+    match all.find(|it| matches!(MetaProperties::load(&FileDisk, it), Ok(None))) {
+        None => Ok(()),
+        Some(dir) => Err(format!(
+            "{} is not formatted. Check log.dirs and their order. If you will format a new disk before the start, ask without --config",
+            dir.display()
+        )),
+    }
 }
 
 fn no_program(node: &CombinedNode) -> String {

@@ -193,19 +193,18 @@ impl NextStart {
 
 /// Why a server would refuse the log directories. Only the node's own machine shows that.
 fn refused_directories(config: &StorageConfig) -> Option<String> {
-    let is_own = |dir: &PathBuf| {
-        MetaProperties::load(&FileDisk, dir)
-            .ok()
-            .flatten()
-            .is_some_and(|it| it.node_id == config.node_id)
-    };
-    if !config.log_dirs.iter().any(is_own) {
-        return None;
-    }
-    if let Some(why) =
-        config.combined.as_ref().and_then(|it| crate::combined::check_next_start(it).err())
+    let owner = |dir: &PathBuf| Some(MetaProperties::load(&FileDisk, dir).ok()??.node_id);
+    let is_own = |dir: &PathBuf| owner(dir) == Some(config.node_id);
+    // The default for the controller's directory changes with the first of log.dirs.
+    if let Some(node) = &config.combined
+        && (is_own(&node.controller_dir)
+            || node.broker_dirs.iter().any(|it| owner(it) == Some(node.broker_id)))
+        && let Err(why) = crate::combined::check_next_start(node)
     {
         return Some(why);
+    }
+    if !config.log_dirs.iter().any(is_own) {
+        return None;
     }
     let directories = NodeDirConfig {
         root: config.metadata_dir.clone(),
