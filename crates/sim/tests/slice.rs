@@ -30,10 +30,11 @@ fn seeds_that_once_failed_are_clean() {
     }
 }
 
-/// A sync that commits and changes the voters, two leaders with one id, and a voter that died before it had saved the end of its recovery.
+/// A sync that commits and changes the voters, two leaders with one id, a voter that died before it had saved the end of its recovery,
+/// and a copied vote.
 #[test]
 fn seeds_with_mistakes_that_once_failed_are_clean() {
-    for seed in [112_973, 113_965, 117_467] {
+    for seed in [112_973, 113_965, 117_467, 147_113] {
         let outcome = run(&Options::draw(seed).mistaken(None), false);
         assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
     }

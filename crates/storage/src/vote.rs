@@ -130,7 +130,14 @@ impl VoteStore {
             // Quorate always writes both. So this log was copied from elsewhere: it may be old, or that of another node.
             (Some(kafka), None) => {
                 let recovering = kafka.is_by_quorate && !mutated!(TrustsCopiedLog);
-                Some(ElectionState { recovering, ..kafka.state })
+                // That node's candidate must not get this node's vote too. A vote for itself prevents any other.
+                let own = self
+                    .node_id
+                    .filter(|_| recovering)
+                    .map(|id| ReplicaKey { id, directory_id: None });
+                let voted =
+                    kafka.state.voted.map(|it| own.filter(|own| own.id != it.id).unwrap_or(it));
+                Some(ElectionState { recovering, voted, ..kafka.state })
             }
             (None, own) => own,
         })

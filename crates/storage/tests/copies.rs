@@ -54,3 +54,15 @@ fn copy_with_another_nodes_committed_mark_has_to_catch_up() {
     drop(dir);
     assert!(!open(&disk, 3).unwrap().election.recovering);
 }
+
+#[test]
+fn copied_vote_is_not_given_again() {
+    let disk = load_fixture("4.3.0/controller-1");
+    let voted = Some(quorate_base::ReplicaKey { id: NodeId(5), directory_id: None });
+    let state = ElectionState { epoch: 1000, voted, ..ElectionState::default() };
+    open(&disk, 1).unwrap().votes.save(&state, QuorumStateVersion::V1).unwrap();
+    disk.remove(Path::new("/quorate.vote")).unwrap();
+    for _ in ["first start", "restart"] {
+        assert_eq!(open(&disk, 1).unwrap().election.voted.map(|it| it.id), Some(NodeId(1)));
+    }
+}
