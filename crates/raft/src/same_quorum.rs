@@ -288,7 +288,8 @@ impl AsFollower<'_> {
             *self.request_voters_at_mut() = cx.now.time + ASK_AGAIN;
         }
         let before = self.known_directories.clone();
-        if self.mark.voters.is_empty() && !self.has_records_to_lose() {
+        let is_other = self.match_quorum(partition) == QuorumMatch::Other;
+        if (is_other || self.mark.voters.is_empty()) && !self.has_records_to_lose() {
             // An empty log belongs to no quorum yet. An earlier leader may have been that of another one.
             *self.known_directories_mut() = KnownVoters::default();
         }

@@ -49,3 +49,10 @@ fn mistakes_of_an_operator_lose_nothing() {
         }
     }
 }
+
+/// An observer saves the voters of its quorum, dies, and then gets its first snapshot from another quorum.
+#[test]
+fn empty_log_does_not_know_two_quorums_as_its_own() {
+    let outcome = run(&Options::draw(142_533).mistaken(None), false);
+    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+}
