@@ -178,8 +178,10 @@ impl AsFollower<'_> {
     /// The log is empty again because the leader never had these records. That does not count as a loss.
     pub(crate) fn note_emptied_log(&mut self, cx: &mut Cx) {
         if self.log.end().offset == 0 && self.mark.end.offset == 0 && !self.mark.voters.is_empty() {
-            *self.mark_mut() = CommittedMark::default();
-            cx.push(Action::SaveCommitted(self.mark.clone()));
+            // The next mark needs this. Otherwise a start would take the log's last epoch for that of a recovery.
+            let last_recovery = self.mark.last_recovery;
+            *self.mark_mut() = CommittedMark { last_recovery, ..CommittedMark::default() };
+            cx.push(Action::SaveCommitted(CommittedMark::default()));
         }
     }
 }

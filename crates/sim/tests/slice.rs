@@ -56,3 +56,10 @@ fn empty_log_does_not_know_two_quorums_as_its_own() {
     let outcome = run(&Options::draw(142_533).mistaken(None), false);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
 }
+
+/// A voter truncates its whole log, and restarts after a mistake has raised the epoch.
+#[test]
+fn emptied_log_does_not_invent_a_recovery() {
+    let outcome = run(&Options::draw(155_944).mistaken(None), false);
+    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+}
