@@ -461,10 +461,23 @@ fn safe_to_stop_needs_all_directories_of_the_next_start() {
     let node = Combined::formatted();
     let _server = node.start();
     node.await_broker(0);
-    for (dirs, missing) in [("~/more,~/data", "more-controller"), ("~/data,~/more,~/new", "new")] {
+    for (dir, id) in [("copy", "node.id=1"), ("other", "node.id=5")] {
+        fs::create_dir(node.path(dir)).unwrap();
+        fs::write(
+            node.path(dir) + "/meta.properties",
+            node.read("more/meta.properties").replace("node.id=1", id),
+        )
+        .unwrap();
+    }
+    for (dirs, why) in [
+        ("~/more,~/data", "more-controller is not formatted"),
+        ("~/data,~/more,~/new", "new is not formatted"),
+        ("~/data,~/more,~/copy", "is a copy"),
+        ("~/data,~/other", "belongs to node 5"),
+    ] {
         node.configure(&format!("log.dirs={dirs}"));
         let line =
             ["quorum", "safe-to-stop", "10001", "-b", &node.address, "-c", &node.path("node")];
-        says(quorate(&line), 3, &format!("{missing} is not formatted"));
+        says(quorate(&line), 3, why);
     }
 }

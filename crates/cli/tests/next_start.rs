@@ -135,6 +135,7 @@ fn zookeeper_is_called_only_during_a_migration() {
     accepts(&alone(&[]), &lines);
     let it = alone(&settings);
     refuses(&it, &lines, "cannot read ZooKeeper");
+    refuses(&it, "zookeeper.set.acl=true", "needs a login");
     refuses(
         &it,
         &format!("{lines}\nzookeeper.ssl.client.enable=true"),
@@ -160,4 +161,13 @@ fn listener_must_accept_the_login_of_the_voters() {
     refuses(&first, &jaas("typo"), "cannot log in there");
     refuses(&first, "super.users=User:other", "who is not in super.users");
     refuses(&first, "quorate.controller.principals=User:other", "expected User:c in the list");
+}
+
+#[test]
+fn authorizer_is_not_dropped_by_mistake() {
+    refuses(
+        &alone(&[AUTHORIZER, "super.users=User:ANONYMOUS"]),
+        "authorizer.class.name=",
+        "every user could",
+    );
 }

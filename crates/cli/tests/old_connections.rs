@@ -95,3 +95,13 @@ fn leadership_stays_while_the_successor_takes_no_new_connections() {
     wait_until("it is refused", || it.ask(&line), |it| it.err.contains("cannot call controller"))
         .assert_err(3, "the election would fail");
 }
+
+#[test]
+fn next_file_must_map_the_certificate_to_a_user() {
+    let it = Pinned::start();
+    let file = it.voters[0].node.file();
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, text + "\nssl.principal.mapping.rules=RULE:^CN=admin$/admin/").unwrap();
+    let ask = || it.ask(&["quorum", "safe-to-stop", "1", "-c", &file]);
+    wait_until("no", ask, |it| it.out.contains("no rule for its own certificate"));
+}

@@ -66,10 +66,19 @@ fn quorate_controls_zookeeper_brokers_until_the_migration_ends() -> TestResult<(
 }
 
 fn next_start_needs_the_right_zookeeper(it: &mut ZooKeeperMigration) -> TestResult<()> {
-    for (chroot, expected) in [("", "ZooKeeper has no Kafka cluster"), (CHROOT, "yes: ")] {
+    for (chroot, listener, expected) in [
+        ("", "PLAINTEXT", "no Kafka cluster"),
+        (CHROOT, "OTHER", "has no listener OTHER"),
+        (CHROOT, "PLAINTEXT", "yes: "),
+    ] {
         let connect = it.cluster.connect(chroot);
         let node = it.controller(3001);
         node.set_property("zookeeper.connect", &connect)?;
+        node.set_property("inter.broker.listener.name", listener)?;
+        node.set_property(
+            "listener.security.protocol.map",
+            &format!("CONTROLLER:PLAINTEXT,{listener}:PLAINTEXT"),
+        )?;
         let (address, file) = (node.address(), node.properties().display().to_string());
         wait_for(expected, DEADLINE, || {
             let answer = quorate(&["quorum", "-b", &address, "safe-to-stop", "3001", "-c", &file]);

@@ -99,6 +99,11 @@ impl KeySource {
         self.keys.current().map_err(|why| format!("there are no keys from {url} yet: {why}"))
     }
 
+    /// Waits at most this long until the first fetch has ended. [`KeySource::failure`] then says whether it has failed.
+    pub fn await_first(&self, patience: Duration) {
+        let _ = self.keys.wait(patience);
+    }
+
     /// Why the last attempt to get the keys failed, if it did. The previous ones are still used.
     pub fn failure(&self) -> Option<String> {
         let url = &self.url;

@@ -85,20 +85,20 @@ pub(crate) fn forbidden(
 ) -> Option<Forbidden> {
     let own = |why| Forbidden { why, may_work_elsewhere: !has_claimed };
     let of_all = |why| Forbidden { why, may_work_elsewhere: false };
-    other_cluster(&config.cluster_id, zookeeper)
+    other_cluster(config, zookeeper)
         .map(|why| Forbidden { why, may_work_elsewhere: true })
         .or_else(|| without_migration(quorum, zookeeper).map(own))
         .or_else(|| conflict(config, quorum, term, found).map(of_all))
         .or_else(|| beyond_comparison(quorum, zookeeper).filter(|_| !has_claimed).map(own))
 }
 
-/// Why ZooKeeper is not that of this cluster. `zookeeper` needs only `/cluster/id`.
-pub fn other_cluster(cluster_id: &str, zookeeper: &ClusterState) -> Option<String> {
+fn other_cluster(config: &DriverConfig, zookeeper: &ClusterState) -> Option<String> {
     match &zookeeper.cluster_id {
-        Some(id) if id == cluster_id => None,
+        Some(id) if *id == config.cluster_id => None,
         Some(id) => Some(format!(
-            "ZooKeeper has cluster {id}, but this quorum was formatted for {cluster_id}. Correct zookeeper.connect, or format the \
-             controllers with the id of the cluster"
+            "ZooKeeper has cluster {id}, but this quorum was formatted for {}. Correct zookeeper.connect, or format the \
+             controllers with the id of the cluster",
+            config.cluster_id
         )),
         None => {
             let text = "ZooKeeper has no Kafka cluster at zookeeper.connect. Copy the setting from a broker, with its chroot";

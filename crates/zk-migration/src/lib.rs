@@ -22,7 +22,6 @@ mod status;
 mod token_pace;
 mod tree;
 
-pub use control::other_cluster;
 pub use driver::{Driver, DriverConfig, LockoutCheck};
 pub use event::{Action, CallId, Event, QuorumState};
 pub use passwords::PasswordCipher;

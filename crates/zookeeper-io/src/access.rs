@@ -24,6 +24,11 @@ pub struct Access {
 }
 
 impl Access {
+    /// Whether `zookeeper.set.acl` is set without a password or TLS. No znode can be created then.
+    pub fn lacks_owner_for_znodes(&self) -> bool {
+        self.protects_znodes && self.login.is_none() && self.security.tls.is_none()
+    }
+
     /// Reads `zookeeper.ssl.*` and `zookeeper.set.acl`, the stores that they name, and the section `Client` of the JAAS file.
     /// Without `jaas_file`, that is the file which `KAFKA_OPTS` names, as for Kafka's programs.
     pub fn read(properties: &Properties, jaas_file: Option<&Path>) -> Result<Access, String> {

@@ -10,6 +10,7 @@ use quorate_storage::{FileDisk, MetaProperties};
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -49,18 +50,42 @@ pub fn check_start(node: &CombinedNode) -> Result<BrokerCheck, Failure> {
 
 /// Fails if a half of this machine's node would not start again. The node may have another user and `PATH` than the caller.
 pub fn check_next_start(node: &CombinedNode) -> Result<(), String> {
-    if node.command.is_absolute() && matches!(node.command.try_exists(), Ok(false)) {
+    let runs_for_nobody = match node.command.metadata() {
+        Ok(it) => !it.is_file() || it.mode() & 0o111 == 0,
+        Err(why) => why.kind() == io::ErrorKind::NotFound,
+    };
+    if node.command.is_absolute() && runs_for_nobody {
         return Err(no_program(node));
     }
     check_if_new(node).map_err(|it| it.message)?;
-    let mut all = node.broker_dirs.iter().chain([&node.controller_dir]);
-    match all.find(|it| matches!(MetaProperties::load(&FileDisk, it), Ok(None))) {
-        None => Ok(()),
-        Some(dir) => Err(format!(
-            "{} is not formatted. Check log.dirs and their order. If you will format a new disk before the start, ask without --config",
-            dir.display()
-        )),
+    let of_broker = node.broker_dirs.iter().map(|it| (it, node.broker_id));
+    let mut others: Vec<MetaProperties> = Vec::new();
+    for (dir, owner) in [(&node.controller_dir, node.controller_id)].into_iter().chain(of_broker) {
+        let Ok(meta) = MetaProperties::load(&FileDisk, dir) else { continue };
+        let why = match meta {
+            None => {
+                "is not formatted (if you will format it before the start, ask without --config)"
+                    .to_owned()
+            }
+            Some(meta)
+                if meta.node_id != owner
+                    || others.iter().any(|it| it.cluster_id != meta.cluster_id) =>
+            {
+                format!("belongs to node {} of cluster {}", meta.node_id, meta.cluster_id)
+            }
+            Some(MetaProperties { directory_id: id @ Some(_), .. })
+                if others.iter().any(|it| it.directory_id == id) =>
+            {
+                "is a copy of another of its directories".to_owned()
+            }
+            Some(meta) => {
+                others.push(meta);
+                continue;
+            }
+        };
+        return Err(format!("{} {why}. Check log.dirs and their order", dir.display()));
     }
+    Ok(())
 }
 
 fn no_program(node: &CombinedNode) -> String {

@@ -3,6 +3,7 @@
 mod check;
 mod compare;
 mod control;
+pub mod next_start;
 mod observe;
 mod observed_cluster;
 mod outages;

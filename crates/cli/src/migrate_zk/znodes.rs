@@ -19,8 +19,9 @@ const TLS: &str = "zookeeper.ssl.client.enable";
 pub struct ZooKeeper {
     /// Has the form of `zookeeper.connect`.
     pub connect: String,
-    access: Access,
-    timeout: Duration,
+    pub access: Access,
+    /// For the session, and for each response.
+    pub timeout: Duration,
 }
 
 impl ZooKeeper {

@@ -5,10 +5,12 @@ use super::observe::{confirm_stop, observe};
 use super::{questions, several, word_id};
 use crate::args::Parsed;
 use crate::failure::Failure;
+use crate::migrate_zk::next_start::try_settings;
 use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum};
 use quorate_config::{ServerConfig, StorageConfig};
 use quorate_controller::ControllerConfig;
+use quorate_ops::names::printable;
 use quorate_ops::stop_node::{
     brokers_min_insync_replicas, drop_repaired, may_stop_broker, own_brokers, voters_are_known,
 };
@@ -106,6 +108,15 @@ impl NextStart {
         if let Some(why) = self.server.iter().find_map(|it| missing_listener(it, observed)) {
             return Err(format!("with {file}, node {id} would not work as a voter: {why}"));
         }
+        let authorizer = observed.info(id).and_then(|it| it.setting("authorizer.class.name"));
+        if authorizer.is_some_and(|it| !it.is_empty())
+            && self.server.iter().any(|it| it.authorizer.is_none())
+        {
+            return Err(format!(
+                "{file} lacks the authorizer.class.name of the running node {id}, so every user could change everything. If you \
+                 want that, leave out --config"
+            ));
+        }
         let is_other = |it: &&MetaProperties| {
             let is_other_disk =
                 voter.key.directory_id.is_some_and(|known| Some(known) != it.directory_id);
@@ -150,7 +161,12 @@ impl NextStart {
         };
         let tried = trial.and_then(|it| {
             it.call_voters(quorum, observed)?;
-            it.accept_voters(observed, live)
+            it.accept_voters(observed, live)?;
+            config
+                .zk_migration
+                .iter()
+                .try_for_each(|it| try_settings(it, observed))
+                .map_err(|why| printable(&why))
         });
         tried.map_err(|why| {
             format!("with {}, node {id} would not work as a voter: {why}", self.file)

@@ -1,5 +1,5 @@
 //! Tries the settings for a voter's next start, on its machine and while it still runs: its key stores, its ports, and its calls
-//! to the other voters and to ZooKeeper.
+//! to the other voters.
 
 use super::questions::{at_once, failed_call};
 use crate::driver::core::PublishedImage;
@@ -7,9 +7,9 @@ use crate::net::credentials::{ImageCredentials, LocalCredentials};
 use crate::net::own_login::try_own_login;
 use crate::net::security::{Security, SharedCredentials, load_tls};
 use crate::net::voter_calls::VoterCalls;
-use crate::risks::Risks;
+use crate::risks::{Risks, certificate_user};
 use crate::run::advertised_host;
-use crate::zk_migration::try_settings;
+use crate::zk_migration::load_logins;
 use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum, host_port};
 use quorate_config::{CONNECTIONS_PER_ADDRESS_MIN, ServerConfig};
@@ -54,7 +54,7 @@ impl TrialStart {
         wrong_certificate(&config, observed).map(of_files).map_or(Ok(()), Err)?;
         check_connection_limits(&config, observed)?;
         if let Some(migration) = &config.zk_migration {
-            try_settings(migration, observed).map_err(|why| printable(&why).to_string())?;
+            load_logins(migration).map_err(of_files)?;
         }
         // This comes last, because it may log in at a KDC, and a trial that fails may be repeated.
         let (_, empty) = watch::channel(PublishedImage {
@@ -76,11 +76,23 @@ impl TrialStart {
         observed: &ObservedQuorum,
         live: &mut LiveImage,
     ) -> Result<(), String> {
+        for name in &self.config.controller_listener_names {
+            let gate = self.security.gate(name);
+            gate.sasl.iter().flat_map(|it| &it.keys).for_each(|it| it.await_first(TIMEOUT));
+        }
         self.security.unusable_login().map_or(Ok(()), Err)?;
         let Some((listener, host)) = called_at(&self.config, observed) else { return Ok(()) };
         try_own_login(&self.security, listener, &host).map_err(|why| {
             format!("voters with the same login cannot log in there (if theirs differs, leave out --config): {}", printable(&why))
         })?;
+        let subject = self.security.outgoing.tls.as_ref().and_then(|it| it.subject());
+        if let Some((subject, user_of)) = subject.zip(certificate_user(&self.config))
+            && user_of(&subject).is_none()
+        {
+            return Err(format!(
+                "ssl.principal.mapping.rules has no rule for its own certificate, {subject}"
+            ));
+        }
         let risks = Risks::of(&self.config, self.security.outgoing.clone());
         if let Some(user) = risks.unlisted_user() {
             return Err(format!("its own user, {user}, is not in quorate.controller.principals"));

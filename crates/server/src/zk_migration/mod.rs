@@ -20,23 +20,15 @@ use brokers::BrokerConnections;
 use quorate_base::{Epoch, LogLevel, Offset};
 use quorate_config::{ConfigError, Problem, ServerConfig, ZkMigrationConfig};
 use quorate_controller::{ControllerConfig, ReadView, protect_from_copy};
-use quorate_ops::ObservedQuorum;
 use quorate_security::outgoing::ClientSecurity;
 use quorate_storage::LogReader;
-use quorate_zk_migration::{
-    Action, Driver, DriverConfig, Event, LockoutCheck, Part, QuorumState, other_cluster, to_znodes,
-};
-use quorate_zookeeper::{ClusterState, path};
+use quorate_zk_migration::{Action, Driver, DriverConfig, Event, LockoutCheck, QuorumState};
 use quorate_zookeeper_io::Access;
 use session::Session;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-
-/// How long [`try_settings`] waits for each response of ZooKeeper.
-const TRIAL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Results for the driver. It has one call to ZooKeeper and one to each broker at a time, so the queue is short.
 type Results = mpsc::UnboundedSender<Event>;
@@ -83,7 +75,7 @@ pub(crate) fn start(
 }
 
 /// Reads the files for the connections to brokers and to ZooKeeper.
-fn load_logins(config: &ZkMigrationConfig) -> Result<(ClientSecurity, Access), String> {
+pub(crate) fn load_logins(config: &ZkMigrationConfig) -> Result<(ClientSecurity, Access), String> {
     let security = ClientSecurity::load(&config.broker_security)
         .map_err(|why| format!("listener {} of the brokers: {why}", config.broker_listener))?;
     Ok((security, Access::read(&config.properties, None)?))
@@ -96,22 +88,6 @@ fn watch_files(mut config: ZkMigrationConfig, telemetry: Arc<Telemetry>) -> io::
     reload_regularly(move || {
         telemetry.unusable_migration_file.send_replace(load_logins(&config).err());
     })
-}
-
-/// Fails if a controller could not start with these settings, or could not lead the migration. A follower never calls ZooKeeper, so
-/// a rolling restart would give wrong settings to all voters.
-pub(crate) fn try_settings(
-    config: &ZkMigrationConfig,
-    observed: &ObservedQuorum,
-) -> Result<(), String> {
-    let (_, access) = load_logins(config)?;
-    if !observed.reports.values().flatten().any(|it| it.report.is_migrating) {
-        return Ok(());
-    }
-    let tree =
-        session::read_once(&config.connect, access, TRIAL_TIMEOUT, &[Part::Node(path::CLUSTER_ID)]);
-    let tree = tree.map_err(|why| format!("it cannot read ZooKeeper: {why}. Check zookeeper.connect, and give this command the server's KAFKA_OPTS"))?;
-    other_cluster(&observed.cluster_id, &ClusterState::new(&to_znodes(&tree))).map_or(Ok(()), Err)
 }
 
 /// The checks that a request for the same ACLs and passwords would get.

@@ -42,16 +42,6 @@ impl Session {
     }
 }
 
-/// Reads in a session of its own, on this thread.
-pub(super) fn read_once(
-    address: &str,
-    access: Access,
-    timeout: Duration,
-    parts: &[Part],
-) -> Result<Tree, String> {
-    Connection { address: address.to_owned(), access, timeout, open: None }.read(parts)
-}
-
 struct Connection {
     address: String,
     access: Access,
