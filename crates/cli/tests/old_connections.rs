@@ -1,6 +1,6 @@
 //! A quorum that works only through the connections that are already open.
 
-use crate::support::running::{Running, start};
+use crate::support::running::{Running, spawn, start};
 use crate::support::{Answer, Node, free_ports, quorate, wait_for, wait_until};
 use tempfile::TempDir;
 
@@ -104,4 +104,31 @@ fn next_file_must_map_the_certificate_to_a_user() {
     std::fs::write(&file, text + "\nssl.principal.mapping.rules=RULE:^CN=admin$/admin/").unwrap();
     let ask = || it.ask(&["quorum", "safe-to-stop", "1", "-c", &file]);
     wait_until("no", ask, |it| it.out.contains("no rule for its own certificate"));
+}
+
+#[test]
+fn follower_stays_while_only_the_leader_cannot_call_it() {
+    let it = Pinned::start();
+    let (leader, follower) = it.leader_and_follower();
+    it.trust(follower, &[0, follower, 6 - leader - follower]);
+    let ask = || it.ask(&["quorum", "safe-to-stop", &follower.to_string()]);
+    wait_until("no", ask, |it| it.out.contains("would not count it"));
+    it.ask(&["status"])
+        .assert_out(0, &format!("Controller {leader} cannot call controller {follower}"));
+}
+
+#[test]
+fn voter_that_the_leader_has_lost_helps_to_elect_its_successor() {
+    let mut it = Pinned::start();
+    let (leader, follower) = it.leader_and_follower();
+    let successor = 6 - leader - follower;
+    it.trust(leader, &[0, leader]);
+    wait_until("no new connections", || it.ask(&["status"]), |it| it.out.contains("cannot call"));
+    let lost = it.voters.remove(follower - 1);
+    let address = lost.address.clone();
+    let _restarted = spawn(lost.stop().0, address);
+    let ask = || it.ask(&["quorum", "safe-to-stop", &successor.to_string()]);
+    wait_until("the leader misses it", ask, |it| it.exit_code == 3 && !it.out.contains("call"));
+    let ask = || it.ask(&["quorum", "transfer-leader", &successor.to_string(), "--dry-run"]);
+    wait_until("the transfer is allowed", ask, |it| it.exit_code == 0);
 }

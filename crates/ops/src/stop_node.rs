@@ -74,13 +74,22 @@ pub fn can_return(reports: &Reports, id: NodeId) -> Result<(), String> {
     })
 }
 
-/// Fails if the brokers in ZooKeeper mode would get no more updates without this controller.
-pub fn migration_can_continue(reports: &Reports, id: NodeId) -> Result<(), String> {
+/// Fails if this leader updates brokers in ZooKeeper mode, and a successor could probably not begin with that.
+pub fn successor_can_update_brokers(reports: &Reports, id: NodeId) -> Result<(), String> {
     match reports.get(&id) {
         Some(Ok(it)) if it.report.is_needed_by_zookeeper_brokers => Err(format!(
             "controller {id} cannot write to ZooKeeper, but still updates the brokers in ZooKeeper mode. The next leader needs \
-             ZooKeeper first. Repair ZooKeeper. If only this controller cannot use it, run `quorate quorum transfer-leader`"
+             ZooKeeper first. Repair ZooKeeper. If only this controller cannot use it, run `quorate quorum transfer-leader ID \
+             --accept-outage`"
         )),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the brokers in ZooKeeper mode would get no more updates without this controller.
+pub fn migration_can_continue(reports: &Reports, id: NodeId) -> Result<(), String> {
+    successor_can_update_brokers(reports, id)?;
+    match reports.get(&id) {
         Some(Ok(it)) if it.report.is_last_with_migration => Err(format!(
             "brokers run in ZooKeeper mode, and only controller {id} could update them. First restart the other voters with \
              {ZK_MIGRATION_FLAG}=true, or move those brokers to KRaft"

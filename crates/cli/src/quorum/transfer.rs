@@ -9,8 +9,8 @@ use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::{ClientError, DescribedQuorum, Quorum};
 use quorate_ops::calls::{can_lead, electors};
-use quorate_ops::majority;
-use quorate_ops::stop_node::enough_can_vote;
+use quorate_ops::stop_node::{enough_can_vote, successor_can_update_brokers};
+use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::{TransferLeadershipRequest, TransferLeadershipResponse};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 use std::collections::BTreeSet;
@@ -29,7 +29,12 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
         outln!("Controller {to} leads already, in epoch {}", described.quorum.leader_epoch);
         return Ok(());
     }
-    check_election(&quorum, &mut described, to)?;
+    let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
+    check_election(&quorum, &observed, to)?;
+    if !args.has("accept-outage") {
+        successor_can_update_brokers(&observed.reports, first)
+            .map_err(|why| Failure { message: format!("refused: {why}"), exit_code: 3 })?;
+    }
     if args.has("dry-run") {
         outln!("DRY RUN of transferring leadership from controller {first} to {to}");
         return Ok(());
@@ -107,20 +112,21 @@ fn ask_leader(
 }
 
 /// A transfer is an election. The new leader and a majority must be able to save their votes, and to call each other.
-fn check_election(
-    quorum: &Quorum,
-    described: &mut DescribedQuorum,
-    to: NodeId,
-) -> Result<(), Failure> {
-    let observed = observe_from(quorum, described, questions::TIMEOUT);
-    let voters = [electors(&observed), vec![observed.leader_id]].concat();
+fn check_election(quorum: &Quorum, observed: &ObservedQuorum, to: NodeId) -> Result<(), Failure> {
+    let voters = [electors(observed), vec![observed.leader_id]].concat();
     let check_calls = || {
         // The leader itself waits for a successor that is behind.
         if !voters.contains(&to) {
             return Ok(());
         }
-        let mut failed = questions::failed_between(&observed, quorum.options(), &[to], &voters);
-        failed.extend(questions::failed_between(&observed, quorum.options(), &voters, &[to]));
+        // A voter that this leader cannot call still votes.
+        let may_vote = |id: &NodeId| {
+            voters.contains(id)
+                || observed.info(*id).is_some() && observed.missing_vote(*id).is_none()
+        };
+        let voters = Vec::from_iter(observed.voters.keys().copied().filter(may_vote));
+        let mut failed = questions::failed_between(observed, quorum.options(), &[to], &voters);
+        failed.extend(questions::failed_between(observed, quorum.options(), &voters, &[to]));
         can_lead(to, &voters, majority(observed.voters.len()), &failed)
     };
     (observed.missing_vote(to).map_or(Ok(()), Err))

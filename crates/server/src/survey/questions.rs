@@ -54,10 +54,10 @@ pub(super) fn failed_call(
     ask::<Option<String>>(&mut connection, Question::Call { voter }).ok()?
 }
 
-/// Lets the followers that have caught up call each other, and the leader.
+/// Lets the leader and the followers that have caught up call each other.
 pub fn failed_calls(observed: &ObservedQuorum, client: &Options) -> FailedCalls {
-    let electors = electors(observed);
-    failed_between(observed, client, &electors, &[&electors[..], &[observed.leader_id]].concat())
+    let all = [electors(observed), vec![observed.leader_id]].concat();
+    failed_between(observed, client, &all, &all)
 }
 
 /// Lets each of the `callers` open a new connection to each of the `called`.
@@ -95,7 +95,30 @@ pub fn check_stop_after_trial(
     others_can_log_in(&observed.reports, id)?;
     check_rest(observed, client, id, majority(observed.voters.len()))?;
     migration_can_continue(&observed.reports, id)?;
-    can_return(&observed.reports, id)
+    can_return(&observed.reports, id)?;
+    check_leaders_call(observed, client, id)
+}
+
+/// A restarted follower counts only after the leader has called it. If nobody can call it, its restart may be the repair.
+fn check_leaders_call(
+    observed: &ObservedQuorum,
+    client: &Options,
+    id: NodeId,
+) -> Result<(), String> {
+    let (leader, mut others) = (observed.leader_id, electors(observed));
+    if !others.contains(&id) {
+        return Ok(());
+    }
+    let Some(why) = failed_call(observed, client, leader, id) else { return Ok(()) };
+    others.retain(|it| *it != id && observed.reports.get(it).is_some_and(Result::is_ok));
+    if failed_between(observed, client, &others, &[id]).len() == others.len() {
+        return Ok(());
+    }
+    Err(format!(
+        "leader {leader} cannot call controller {id}, and would not count it after a restart: {}. Repair that, or run \
+         `quorate quorum transfer-leader`",
+        printable(&why)
+    ))
 }
 
 /// Fails if the voters other than `id` look like `needed` working ones, but report that they are not.
