@@ -108,23 +108,27 @@ fn each_mechanism_lets_in_who_knows_the_password() {
 
 #[test]
 fn a_delegation_token_lets_in_whom_it_was_made_for() {
-    let by_token = |hmac: &str| {
-        let password = "password=\"aG1hYw==\" tokenauth=\"true\"";
-        scram(256, "pw")
-            .replace("username=\"node\"", "username=\"token-1\"")
-            .replace("password=\"pw\"", &password.replace("aG1hYw==", hmac))
+    // A controller's own file may not name a token.
+    let by_token = |id: &str, hmac: &str| {
+        let text = format!(
+            "controller.listener.names=CONTROLLER\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n{}",
+            scram(256, hmac)
+                .replace("username=\"node\"", &format!("username=\"{id}\" tokenauth=\"true\""))
+        );
+        let file = quorate_config::Properties::parse(text.as_bytes(), "client").unwrap();
+        let settings = quorate_config::security::SecurityConfig::outgoing_of(&file).unwrap();
+        let mut client = Security::none();
+        client.outgoing =
+            quorate_security::outgoing::ClientSecurity::load(&settings).unwrap().into();
+        client
     };
     let listener = security("SASL_PLAINTEXT", &scram(256, "pw")).unwrap();
     let context = TestEdge::start_guarded(limits(), listener);
-    let wrong = security("SASL_PLAINTEXT", &by_token("aG1hYg==")).unwrap();
-    assert_eq!(vote(&context, "localhost", &wrong).unwrap_err(), RpcFailure::Authentication);
-    let expired = security("SASL_PLAINTEXT", &by_token("aG1hYw==").replace("token-1", "expired"));
-    assert_eq!(
-        vote(&context, "localhost", &expired.unwrap()).unwrap_err(),
-        RpcFailure::Authentication
-    );
+    for wrong in [by_token("token-1", "aG1hYg=="), by_token("expired", "aG1hYw==")] {
+        assert_eq!(vote(&context, "localhost", &wrong).unwrap_err(), RpcFailure::Authentication);
+    }
     // The token's HMAC is "hmac". The client gets the principal of the token's owner.
-    let right = security("SASL_PLAINTEXT", &by_token("aG1hYw==")).unwrap();
+    let right = by_token("token-1", "aG1hYw==");
     vote(&context, "localhost", &right).unwrap();
     assert_eq!(context.principals(), ["User:alice"]);
 }
