@@ -7,14 +7,21 @@ use tempfile::TempDir;
 /// Three voters and an administrator (0), each with a certificate that it has signed itself.
 struct Pinned {
     voters: Vec<Running>,
+    /// The address of the first leader.
+    bootstrap: String,
     certificates: Vec<String>,
     dir: TempDir,
+}
+
+fn directory(id: usize) -> String {
+    quorate_base::Uuid::from_u128((id as u128) << 100).to_string()
 }
 
 impl Pinned {
     fn start() -> Pinned {
         let mut it = Pinned {
             voters: Vec::new(),
+            bootstrap: String::new(),
             certificates: Vec::new(),
             dir: tempfile::tempdir().unwrap(),
         };
@@ -29,15 +36,24 @@ impl Pinned {
         (0..4).for_each(|id| it.trust(id, &[0, 1, 2, 3]));
         std::fs::write(it.path("client", 0), it.stores(0) + "\nsecurity.protocol=SSL").unwrap();
         let ports = free_ports(3);
-        let list = [1, 2, 3].map(|id| format!("{id}@127.0.0.1:{}", ports[id - 1])).join(",");
+        let list = [1, 2, 3]
+            .map(|id| format!("{id}@127.0.0.1:{}:{}", ports[id - 1], directory(id)))
+            .join(",");
         for id in 1..4 {
             let settings = [
                 "listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required",
                 &it.stores(id),
             ];
-            it.voters.push(start(Node::voter(id as i32, &list), &[], ports[id - 1], &settings));
+            it.voters.push(start(
+                Node::dynamic(id as i32),
+                &["--initial-controllers", &list],
+                ports[id - 1],
+                &settings,
+            ));
         }
         it.voters.iter().for_each(Running::await_ready);
+        it.bootstrap = it.voters[0].address.clone();
+        it.bootstrap = it.voters[it.leader_and_follower().0 - 1].address.clone();
         it
     }
 
@@ -59,8 +75,7 @@ impl Pinned {
 
     fn ask(&self, line: &[&str]) -> Answer {
         quorate(
-            &[line, &["-b", &self.voters[0].address, "--command-config", &self.path("client", 0)]]
-                .concat(),
+            &[line, &["-b", &self.bootstrap, "--command-config", &self.path("client", 0)]].concat(),
         )
     }
 
@@ -131,4 +146,24 @@ fn voter_that_the_leader_has_lost_helps_to_elect_its_successor() {
     wait_until("the leader misses it", ask, |it| it.exit_code == 3 && !it.out.contains("call"));
     let ask = || it.ask(&["quorum", "transfer-leader", &successor.to_string(), "--dry-run"]);
     wait_until("the transfer is allowed", ask, |it| it.exit_code == 0);
+}
+
+#[test]
+fn no_command_causes_an_election_that_needs_an_unreachable_voter() {
+    let it = Pinned::start();
+    let (leader, follower) = it.leader_and_follower();
+    let (from, to, directory) = (leader.to_string(), follower.to_string(), directory(leader));
+    let lines = [
+        &["quorum", "safe-to-stop", &from][..],
+        &["what-if", "--stop", &from],
+        &["quorum", "transfer-leader", &to, "--dry-run"],
+        &["quorum", "remove-controller", "--id", &from, "--directory-id", &directory, "--dry-run"],
+    ];
+    for line in lines {
+        wait_until("it is allowed", || it.ask(line), |it| it.exit_code == 0);
+    }
+    it.trust(follower, &[follower]);
+    for line in lines {
+        wait_until("it is refused", || it.ask(line), |it| it.exit_code != 0);
+    }
 }

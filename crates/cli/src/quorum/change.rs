@@ -9,6 +9,7 @@ use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, DescribedQuorum, Quorum, host_port};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_listener;
+use quorate_ops::calls::electors;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
 use quorate_ops::stop_node::{enough_can_vote, migration_can_continue, voters_are_known};
@@ -309,10 +310,30 @@ fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Resu
     voters_are_known(observed, id)
         .map_err(|why| Failure { message: format!("refused: {why}"), exit_code: 3 })?;
     let rest = questions::check_rest(observed, quorum.options(), id, needed);
+    let rest = rest.and_then(|()| rest_takes_connections(observed, id, needed));
     rest.and_then(|()| migration_can_continue(&observed.reports, id)).map_err(|why| Failure {
         message: format!("refused, because the quorum needs controller {id}: {why}"),
         exit_code: 3,
     })
+}
+
+/// The leader counts a voter that fetches over an old connection. But its own removal causes an election, which needs new ones.
+fn rest_takes_connections(
+    observed: &ObservedQuorum,
+    id: NodeId,
+    needed: usize,
+) -> Result<(), String> {
+    if id != observed.leader_id || electors(observed).len() >= needed {
+        return Ok(());
+    }
+    let mut counted =
+        observed.voters.iter().filter(|(other, it)| **other != id && observed.is_caught_up(it));
+    match counted.find_map(|(other, _)| Some((other, observed.unreachable_reason(*other)?))) {
+        Some((other, (address, why))) => Err(format!(
+            "the next election needs voter {other}, which takes no new connection at {address} ({why})"
+        )),
+        None => Ok(()),
+    }
 }
 
 /// The controller of a properties file, with the directory id that its format gave it.

@@ -115,9 +115,9 @@ fn ask_leader(
 fn check_election(quorum: &Quorum, observed: &ObservedQuorum, to: NodeId) -> Result<(), Failure> {
     let voters = [electors(observed), vec![observed.leader_id]].concat();
     let check_calls = || {
-        // The leader itself waits for a successor that is behind.
-        if !voters.contains(&to) {
-            return Ok(());
+        // It could win over its old connections, and then no broker or tool would reach the leader.
+        if let Some((address, why)) = observed.unreachable_reason(to) {
+            return Err(format!("controller {to} takes no new connection at {address} ({why})"));
         }
         // A voter that this leader cannot call still votes.
         let may_vote = |id: &NodeId| {

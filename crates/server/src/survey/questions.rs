@@ -75,12 +75,11 @@ pub fn failed_between(
 
 /// Fails if the controllers report a reason not to stop this voter.
 pub fn check_stop(observed: &ObservedQuorum, client: &Options, id: NodeId) -> Result<(), String> {
-    check_stop_after_trial(observed, client, id)?;
     let electors = electors(observed);
-    if !electors.contains(&id) {
-        return Ok(());
+    if electors.contains(&id) {
+        can_rejoin(&electors, &failed_between(observed, client, &electors, &[observed.leader_id]))?;
     }
-    can_rejoin(&electors, &failed_between(observed, client, &electors, &[observed.leader_id]))
+    check_stop_after_trial(observed, client, id)
 }
 
 /// The same if a call to the leader has worked with the settings for the voter's next start.
