@@ -224,6 +224,14 @@ impl Raft {
 }
 
 impl AsFollower<'_> {
+    /// This comes before any event. If this process was frozen, the messages that waited for it may be very old.
+    pub(crate) fn note_timeout(&mut self, now: Time) {
+        let is_fetching = self.installing.is_none();
+        if let Some(state) = self.state_mut() {
+            state.has_timed_out |= is_fetching && state.fetch_deadline <= now;
+        }
+    }
+
     pub(crate) fn poll_follower(&mut self, cx: &mut Cx) {
         self.poll_resignation(cx);
         self.report_uncounted(cx);
@@ -289,6 +297,9 @@ impl AsFollower<'_> {
                 self.send(cx, to, Purpose::FetchSnapshot, request);
             }
             None => {
+                if self.state_mut().is_some_and(|it| std::mem::take(&mut it.has_timed_out)) {
+                    self.was_out_of_reach(to.node);
+                }
                 if self.compare_logs(cx, &to) || self.request_voters(cx, &to) {
                     return;
                 }

@@ -239,6 +239,7 @@ impl Raft {
         for node in self.peers.expire(now.time) {
             self.as_follower().was_out_of_reach(Some(node));
         }
+        self.as_follower().note_timeout(now.time);
         match event {
             Event::Request { token, listener, api_version, client_host: _, request } => {
                 self.handle_request(&mut cx, token, listener, api_version, request);

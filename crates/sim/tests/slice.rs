@@ -63,3 +63,10 @@ fn emptied_log_does_not_invent_a_recovery() {
     let outcome = run(&Options::draw(155_944).mistaken(None), false);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
 }
+
+/// While a follower is frozen, its leader gets a new disk, and leads a quorum of its own in the same epoch.
+#[test]
+fn frozen_follower_compares_logs_again() {
+    let outcome = run(&Options::draw(166_451).mistaken(None), false);
+    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+}
