@@ -66,6 +66,7 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     // The quorum's problems come first, because nothing else can be repaired without the quorum.
     health.problems.extend(of_quorum.into_iter().map(line));
     health.check_voters(observed, &known);
+    health.problems.extend(crate::stop_node::election_keeps_migration(observed).err());
     health.compare_voter_lists(observed);
     let ready = || known.values().find(|it| it.report.not_ready.is_none());
     match known.get(&observed.leader_id).or_else(ready) {

@@ -146,6 +146,8 @@ pub struct NodeReport {
     pub is_needed_by_zookeeper_brokers: bool,
     /// See [`crate::stop_node::is_last_with_migration`].
     pub is_last_with_migration: bool,
+    /// See [`crate::stop_node::voters_without_migration`].
+    pub voters_without_migration: Vec<NodeId>,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.

@@ -98,6 +98,27 @@ pub fn migration_can_continue(reports: &Reports, id: NodeId) -> Result<(), Strin
     }
 }
 
+/// Fails if one of Kafka's voters would end the migration too early if it won an election. Quorate's hand over instead.
+pub fn election_keeps_migration(observed: &ObservedQuorum) -> Result<(), String> {
+    let reports = observed.reports.values().flatten();
+    let mut without = reports.flat_map(|it| &it.report.voters_without_migration);
+    without.find(|it| observed.program(**it) == Program::Kafka).map_or(Ok(()), |id| {
+        Err(format!(
+            "brokers run in ZooKeeper mode, and Kafka's controller {id} would end their migration for good if it were elected. Restart it \
+             with {ZK_MIGRATION_FLAG}=true"
+        ))
+    })
+}
+
+/// The voters that have registered without the settings of the migration, while a broker needs those.
+pub fn voters_without_migration(image: &Image, voters: &[NodeId]) -> Vec<NodeId> {
+    let is_needed =
+        image.is_migrating() && image.cluster.brokers().any(|it| it.is_migrating_zk_broker);
+    let lacks =
+        |id: &NodeId| image.cluster.controller(*id).is_some_and(|it| !it.zk_migration_ready);
+    voters.iter().copied().filter(|it| is_needed && lacks(it)).collect()
+}
+
 /// Whether brokers run in ZooKeeper mode, and of several voters only `id` has the settings of the migration.
 pub fn is_last_with_migration(image: &Image, voters: &[NodeId], id: NodeId) -> bool {
     let has_them =
@@ -291,6 +312,24 @@ mod tests {
         assert!(may_stop(&[true, false, false], false), "the end of a migration");
         for flags in [&[true, true, false][..], &[false, true, false], &[false; 3], &[true]] {
             assert!(may_stop(flags, true), "{flags:?}");
+        }
+    }
+
+    #[test]
+    fn kafkas_voter_without_the_migration_must_not_be_elected() {
+        for program in [Program::Kafka, Program::Quorate] {
+            let mut observed = quorum(&[]);
+            let (supported, settings) = Default::default();
+            let info = Ok(crate::ControllerInfo { program, supported, settings });
+            observed
+                .controllers
+                .insert(NodeId(2), crate::Controller { address: String::new(), info });
+            assert_eq!(election_keeps_migration(&observed), Ok(()));
+            observed.reports = with(
+                1,
+                NodeReport { voters_without_migration: vec![NodeId(2)], ..Default::default() },
+            );
+            assert_eq!(election_keeps_migration(&observed).is_ok(), program == Program::Quorate);
         }
     }
 

@@ -9,7 +9,9 @@ use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::{ClientError, DescribedQuorum, Quorum};
 use quorate_ops::calls::{can_lead, electors};
-use quorate_ops::stop_node::{enough_can_vote, successor_can_update_brokers};
+use quorate_ops::stop_node::{
+    election_keeps_migration, enough_can_vote, successor_can_update_brokers,
+};
 use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::{TransferLeadershipRequest, TransferLeadershipResponse};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
@@ -31,9 +33,10 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
     }
     let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
     check_election(&quorum, &observed, to)?;
+    let refusal = |why| Failure { message: format!("refused: {why}"), exit_code: 3 };
+    election_keeps_migration(&observed).map_err(refusal)?;
     if !args.has("accept-outage") {
-        successor_can_update_brokers(&observed.reports, first)
-            .map_err(|why| Failure { message: format!("refused: {why}"), exit_code: 3 })?;
+        successor_can_update_brokers(&observed.reports, first).map_err(refusal)?;
     }
     if args.has("dry-run") {
         outln!("DRY RUN of transferring leadership from controller {first} to {to}");

@@ -5,7 +5,7 @@ use super::state::HttpState;
 use crate::driver::meter::CoreView;
 use quorate_base::Now;
 use quorate_ops::report::{FencingReport, NodeReport};
-use quorate_ops::stop_node::is_last_with_migration;
+use quorate_ops::stop_node::{is_last_with_migration, voters_without_migration};
 
 impl HttpState {
     /// What this node knows about its own health and that of the cluster. It looks at no partition.
@@ -68,6 +68,7 @@ impl HttpState {
             }),
             is_needed_by_zookeeper_brokers: migration.is_needed_by_brokers(now.time),
             is_last_with_migration: is_last_with_migration(&image, &voters, self.identity.node_id),
+            voters_without_migration: voters_without_migration(&image, &voters),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             is_only_login_unusable: of_login.is_some() && of_metadata.is_none() && telemetry.certificates.unusable_stores() == 0,
             unusable_file: of_metadata.or(of_login),

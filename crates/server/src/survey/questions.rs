@@ -8,7 +8,8 @@ use quorate_ops::health::TimedReport;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NoReport, NodeReport, Question, field, tagged};
 use quorate_ops::stop_node::{
-    can_return, enough_can_vote, migration_can_continue, others_can_log_in,
+    can_return, election_keeps_migration, enough_can_vote, migration_can_continue,
+    others_can_log_in,
 };
 use quorate_ops::{Controller, ObservedQuorum, majority, stop_controller};
 use quorate_protocol::messages::DescribeConfigsRequest;
@@ -131,6 +132,7 @@ pub fn check_rest(
     if id != observed.leader_id {
         return Ok(());
     }
+    election_keeps_migration(observed)?;
     let electors = electors(observed);
     can_elect(&electors, needed, &failed_between(observed, client, &electors, &electors))
 }
