@@ -108,7 +108,8 @@ fn leadership_stays_while_the_successor_takes_no_new_connections() {
     wait_until("it would work", || it.ask(&line), |it| it.exit_code == 0);
     it.trust(follower, &[0, follower]);
     wait_until("it is refused", || it.ask(&line), |it| it.err.contains("cannot call controller"))
-        .assert_err(3, "the election would fail");
+        .assert_err(3, "the election may fail");
+    it.ask(&[&line[..], &["--accept-outage"]].concat()).assert_out(0, "DRY RUN");
 }
 
 #[test]

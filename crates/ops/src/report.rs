@@ -152,8 +152,6 @@ pub struct NodeReport {
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.
     pub unusable_file: Option<String>,
-    /// Whether that concerns only SASL or a migration, so that other settings can repair it. The node itself tries its listeners' next stores.
-    pub is_only_login_unusable: bool,
     /// Why it cannot write in its log directory: that fails, or hangs.
     pub unwritable: Option<String>,
     /// The newest refused logins and registrations, each with its time in milliseconds since 1970.

@@ -17,12 +17,10 @@ pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
     failing.map_or(Ok(()), |(other, why)| Err(format!("controller {other} says: {why}")))
 }
 
-/// The settings for the next start of `id` were tried, and work. Drops the failures that then no longer forbid its restart.
+/// The settings for the next start of `id` were tried, and work. Drops the failures that then no longer forbid its restart. Its
+/// unusable files still count: the trial may have another user or environment than the server.
 pub fn drop_repaired(reports: &mut Reports, id: NodeId, leader: NodeId) {
-    let Some(Ok(TimedReport { report: own, .. })) = reports.get_mut(&id) else { return };
-    if own.is_only_login_unusable {
-        own.unusable_file = None;
-    }
+    let Some(Ok(TimedReport { report: own, .. })) = reports.get(&id) else { return };
     // After a shared secret has changed, all fail until they restart. A follower's restart needs no election.
     if own.not_renewed.is_some() && id != leader {
         reports.values_mut().flatten().for_each(|it| it.report.not_renewed = None);
@@ -260,17 +258,6 @@ mod tests {
                 others_can_log_in(&reports, NodeId(id)).is_ok()
             };
             assert_eq!([0, 1, 2].map(may_restart), [failing == 1, fails(1), fails(2)]);
-        }
-    }
-
-    #[test]
-    fn new_settings_do_not_repair_metadata_files() {
-        for is_only_login_unusable in [false, true] {
-            let unusable_file = Some(String::new());
-            let mut reports =
-                with(1, NodeReport { unusable_file, is_only_login_unusable, ..Default::default() });
-            drop_repaired(&mut reports, NodeId(1), NodeId(1));
-            assert_eq!(can_return(&reports, NodeId(1)).is_ok(), is_only_login_unusable);
         }
     }
 

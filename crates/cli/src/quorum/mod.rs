@@ -103,7 +103,7 @@ pub fn command() -> Command {
                     "Makes another voter the leader as soon as it has caught up. The present leader must be Quorate; the new one \
                      may be Kafka's.",
                 )
-                .args([one("node.id of the new leader"), flag("accept-outage", "During a migration, transfer although this leader cannot use ZooKeeper"), dry_run()]),
+                .args([one("node.id of the new leader"), flag("accept-outage", "Transfer even if calls between the voters fail, or ZooKeeper does"), dry_run()]),
         ])
         .after_help(
             "Exit codes: 0 done or yes, 1 failed or refused, 2 wrong usage or configuration, 3 no, or refused to protect data",

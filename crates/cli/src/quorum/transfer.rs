@@ -32,10 +32,13 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
         return Ok(());
     }
     let observed = observe_from(&quorum, &mut described, questions::TIMEOUT);
-    check_election(&quorum, &observed, to)?;
+    check_election(&observed, to)?;
     let refusal = |why| Failure { message: format!("refused: {why}"), exit_code: 3 };
     election_keeps_migration(&observed).map_err(refusal)?;
     if !args.has("accept-outage") {
+        check_calls(&quorum, &observed, to).map_err(|why| {
+            refusal(format!("the election may fail: {why}. To risk that, add --accept-outage"))
+        })?;
         successor_can_update_brokers(&observed.reports, first).map_err(refusal)?;
     }
     if args.has("dry-run") {
@@ -114,32 +117,34 @@ fn ask_leader(
     Ok(None)
 }
 
-/// A transfer is an election. The new leader and a majority must be able to save their votes, and to call each other.
-fn check_election(quorum: &Quorum, observed: &ObservedQuorum, to: NodeId) -> Result<(), Failure> {
+/// A transfer is an election. The new leader and a majority must be able to save their votes.
+fn check_election(observed: &ObservedQuorum, to: NodeId) -> Result<(), Failure> {
     let voters = [electors(observed), vec![observed.leader_id]].concat();
-    let check_calls = || {
-        // It could win over its old connections, and then no broker or tool would reach the leader.
-        if let Some((address, why)) = observed.unreachable_reason(to) {
-            return Err(format!("controller {to} takes no new connection at {address} ({why})"));
-        }
-        // A voter that this leader cannot call still votes.
-        let may_vote = |id: &NodeId| {
-            voters.contains(id)
-                || observed.info(*id).is_some() && observed.missing_vote(*id).is_none()
-        };
-        let voters = Vec::from_iter(observed.voters.keys().copied().filter(may_vote));
-        let mut failed = questions::failed_between(observed, quorum.options(), &[to], &voters);
-        failed.extend(questions::failed_between(observed, quorum.options(), &voters, &[to]));
-        can_lead(to, &voters, majority(observed.voters.len()), &failed)
-    };
     (observed.missing_vote(to).map_or(Ok(()), Err))
         .and_then(|()| enough_can_vote(&observed.reports, &[to], 1))
         .and_then(|()| enough_can_vote(&observed.reports, &voters, majority(observed.voters.len())))
-        .and_then(|()| check_calls())
         .map_err(|why| Failure {
             message: format!("refused, because the election would fail: {why}"),
             exit_code: 3,
         })
+}
+
+/// They must also be able to call each other. An election can work without that, over old connections or remembered addresses.
+fn check_calls(quorum: &Quorum, observed: &ObservedQuorum, to: NodeId) -> Result<(), String> {
+    // It could win over its old connections, and then no broker or tool would reach the leader.
+    if let Some((address, why)) = observed.unreachable_reason(to) {
+        return Err(format!("controller {to} takes no new connection at {address} ({why})"));
+    }
+    // A voter that this leader cannot call still votes.
+    let may_vote = |id: &NodeId| {
+        electors(observed).contains(id)
+            || *id == observed.leader_id
+            || observed.info(*id).is_some() && observed.missing_vote(*id).is_none()
+    };
+    let voters = Vec::from_iter(observed.voters.keys().copied().filter(may_vote));
+    let mut failed = questions::failed_between(observed, quorum.options(), &[to], &voters);
+    failed.extend(questions::failed_between(observed, quorum.options(), &voters, &[to]));
+    can_lead(to, &voters, majority(observed.voters.len()), &failed)
 }
 
 /// The leader closed the connection: it does not know the request, or it has just died. Returns the epoch if the wanted

@@ -70,7 +70,6 @@ impl HttpState {
             is_last_with_migration: is_last_with_migration(&image, &voters, self.identity.node_id),
             voters_without_migration: voters_without_migration(&image, &voters),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
-            is_only_login_unusable: of_login.is_some() && of_metadata.is_none() && telemetry.certificates.unusable_stores() == 0,
             unusable_file: of_metadata.or(of_login),
             unwritable: self.unwritable(view.as_deref(), now),
             refusals: telemetry.audit.refusals(),
