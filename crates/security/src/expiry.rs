@@ -22,7 +22,7 @@ fn trusted_until(chain: &[X509Certificate<'_>], trusted: &[X509Certificate<'_>])
             let issuers = trusted
                 .iter()
                 .map(|it| (it, Some(end(it))))
-                .chain(chain.iter().zip(ends.iter().copied()));
+                .chain(chain.iter().zip(ends.iter().copied()).filter(|(it, _)| it.is_ca()));
             let best =
                 issuers.filter_map(|(it, until)| until.filter(|_| has_signed(it, link))).max();
             ends[at] = best.map(|it| it.min(end(link)));
@@ -49,11 +49,14 @@ fn end(certificate: &X509Certificate<'_>) -> i64 {
 #[cfg(test)]
 #[test]
 fn chain_expires_with_its_best_path() {
-    use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
+    use rcgen::{
+        BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd,
+    };
     let [former, root, issuing, namesake, node] = ["former", "root", "issuing", "issuing", "node"]
         .map(|name| {
             let mut params = CertificateParams::default();
             params.distinguished_name.push(DnType::CommonName, name);
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             (params, KeyPair::generate().unwrap())
         });
     let signed = |(params, key): &(CertificateParams, KeyPair), by: &(_, KeyPair), year| {
@@ -65,12 +68,16 @@ fn chain_expires_with_its_best_path() {
     let (old_root, new_root) = (signed(&root, &root, 2030), signed(&root, &root, 2060));
     let (former_root, cross) = (signed(&former, &former, 2020), signed(&root, &former, 2060));
     let (renewed, other_key) = (signed(&issuing, &root, 2060), signed(&namesake, &root, 2060));
+    let mut demoted = issuing;
+    demoted.0.is_ca = IsCa::NoCa;
+    let no_authority = signed(&demoted, &root, 2060);
     for (case, chain, trusted, year) in [
         ("nothing trusted", vec![&leaf, &link], vec![], 2040),
         ("root ends first", vec![&leaf, &link], vec![&old_root], 2030),
         ("renewed root", vec![&leaf, &link], vec![&old_root, &new_root], 2040),
         ("old root in the chain", vec![&leaf, &link, &old_root], vec![&new_root], 2040),
         ("cross-signed", vec![&leaf, &link, &cross], vec![&former_root, &new_root], 2040),
+        ("link that may not issue", vec![&leaf, &link, &no_authority], vec![&new_root], 2040),
         ("renewed link", vec![&leaf, &link], vec![&new_root, &renewed], 2050),
         ("same name, other key", vec![&leaf, &link], vec![&new_root, &other_key], 2040),
     ] {
