@@ -217,7 +217,8 @@ impl Raft {
             RoleState::Candidate(_) | RoleState::Resigned(_) => pre && up_to_date,
             _ if pre => up_to_date,
             _ => match self.voted {
-                Some(voted) => same_replica(voted, candidate),
+                // Kafka does not compare the logs again. But the first request may have been forged.
+                Some(voted) => same_replica(voted, candidate) && up_to_date,
                 None => self.epoch_leader.is_none() && up_to_date,
             },
         }

@@ -70,3 +70,10 @@ fn frozen_follower_compares_logs_again() {
     let outcome = run(&Options::draw(166_451).mistaken(None), false);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
 }
+
+/// A forged request gets a vote for a voter that is behind. That voter then asks for it in the same epoch.
+#[test]
+fn repeated_vote_needs_a_complete_log() {
+    let outcome = run(&Options::draw(175_437).mistaken(None), false);
+    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+}
