@@ -339,7 +339,12 @@ impl World {
             let is_known = |it: &ReplicaKey| it.id == leader.0 || leader.1.voters.contains(it);
             self.told_to_replace.contains(id) && !mark.voters.iter().any(is_known)
         };
-        let Some(id) = self.options.voter_ids().find(is_stranger) else { return false };
+        // An empty observer may have saved the voters of another quorum, and died before its first snapshot.
+        let is_empty = |id: &NodeId| {
+            self.hosts[id].process.as_ref().is_some_and(|it| it.node.status().log_end == 0)
+        };
+        let mut all = self.options.voter_ids().chain(self.options.node_ids().filter(is_empty));
+        let Some(id) = all.find(is_stranger) else { return false };
         self.take_down(id, "quorate quorum replace-controller");
         self.hosts.get_mut(&id).expect("it exists").is_mistaken = false;
         self.replace_disk(id);

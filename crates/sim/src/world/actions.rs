@@ -114,7 +114,13 @@ impl World {
             Action::RoleChanged { .. } | Action::Explain { .. } | Action::Resume { .. } => {}
             Action::Log { level, message } => {
                 self.told_to_recover |= self.healed && message.contains("`quorate recover`");
-                if self.healed && message.contains("names no voter with a metadata directory") {
+                let is_misled_observer = id.0 > self.options.voter_count
+                    && self.options.mistakes.contains(&crate::Mistake::MeetsOtherQuorum)
+                    && message.contains("copies nothing from it");
+                if self.healed
+                    && (is_misled_observer
+                        || message.contains("names no voter with a metadata directory"))
+                {
                     self.told_to_replace.insert(id);
                 }
                 if !matches!(
