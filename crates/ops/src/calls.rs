@@ -23,11 +23,9 @@ pub fn problems(failed: &FailedCalls) -> impl Iterator<Item = String> {
     })
 }
 
-/// Fails unless a majority of the electors can ask a majority for votes. Any one of them may have the longest log.
+/// Fails unless a majority of the electors can lead. Any one of them may have the longest log.
 pub fn can_elect(electors: &[NodeId], majority: usize, failed: &FailedCalls) -> Result<(), String> {
-    let reaches_majority = |from: &&NodeId| {
-        electors.iter().filter(|to| !failed.contains_key(&(**from, **to))).count() >= majority
-    };
+    let reaches_majority = |from: &&NodeId| can_lead(**from, electors, majority, failed).is_ok();
     match problems(failed).next() {
         Some(why) if electors.iter().filter(reaches_majority).count() < majority => {
             Err(format!("the other voters may be unable to elect a leader. {why}"))
@@ -83,4 +81,12 @@ fn one_voter_without_calls_stops_three_voters_but_not_five() {
     assert!(can_elect(&ids[..2], 2, &failed(&ids[1..2])).is_err());
     assert!(can_elect(&ids, 3, &failed(&ids[1..])).is_ok());
     assert!(can_elect(&ids[..3], 3, &failed(&ids[1..2])).is_err());
+}
+
+#[cfg(test)]
+#[test]
+fn ring_of_failed_calls_leaves_no_successor() {
+    let ids = [1, 2, 3, 4].map(NodeId);
+    let failed = (0..4).map(|at| ((ids[at], ids[(at + 1) % 4]), String::new())).collect();
+    assert!(can_elect(&ids, 3, &failed).is_err());
 }
