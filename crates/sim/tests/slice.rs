@@ -30,13 +30,18 @@ fn seeds_that_once_failed_are_clean() {
     }
 }
 
+#[track_caller]
+fn assert_passes_with_mistakes(seed: u64) {
+    let outcome = run(&Options::draw(seed).mistaken(None), false);
+    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+}
+
 /// A sync that commits and changes the voters, two leaders with one id, a voter that died before it had saved the end of its recovery,
 /// and a copied vote.
 #[test]
 fn seeds_with_mistakes_that_once_failed_are_clean() {
     for seed in [112_973, 113_965, 117_467, 147_113] {
-        let outcome = run(&Options::draw(seed).mistaken(None), false);
-        assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+        assert_passes_with_mistakes(seed);
     }
 }
 
@@ -53,27 +58,23 @@ fn mistakes_of_an_operator_lose_nothing() {
 /// An observer saves the voters of its quorum, dies, and then gets its first snapshot from another quorum.
 #[test]
 fn empty_log_does_not_know_two_quorums_as_its_own() {
-    let outcome = run(&Options::draw(142_533).mistaken(None), false);
-    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+    assert_passes_with_mistakes(142_533);
 }
 
 /// A voter truncates its whole log, and restarts after a mistake has raised the epoch.
 #[test]
 fn emptied_log_does_not_invent_a_recovery() {
-    let outcome = run(&Options::draw(155_944).mistaken(None), false);
-    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+    assert_passes_with_mistakes(155_944);
 }
 
 /// While a follower is frozen, its leader gets a new disk, and leads a quorum of its own in the same epoch.
 #[test]
 fn frozen_follower_compares_logs_again() {
-    let outcome = run(&Options::draw(166_451).mistaken(None), false);
-    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+    assert_passes_with_mistakes(166_451);
 }
 
 /// A forged request gets a vote for a voter that is behind. That voter then asks for it in the same epoch.
 #[test]
 fn repeated_vote_needs_a_complete_log() {
-    let outcome = run(&Options::draw(175_437).mistaken(None), false);
-    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+    assert_passes_with_mistakes(175_437);
 }

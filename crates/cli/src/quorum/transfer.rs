@@ -135,9 +135,10 @@ fn check_calls(quorum: &Quorum, observed: &ObservedQuorum, to: NodeId) -> Result
     if let Some((address, why)) = observed.unreachable_reason(to) {
         return Err(format!("controller {to} takes no new connection at {address} ({why})"));
     }
+    let electors = electors(observed);
     // A voter that this leader cannot call still votes.
     let may_vote = |id: &NodeId| {
-        electors(observed).contains(id)
+        electors.contains(id)
             || *id == observed.leader_id
             || observed.info(*id).is_some() && observed.missing_vote(*id).is_none()
     };
