@@ -3,7 +3,7 @@
 
 use crate::handler::AsFollower;
 use crate::peers::{Outstanding, Purpose};
-use crate::raft::Cx;
+use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::same_quorum::{describe_request, described_partition};
 use crate::{PeerAddress, PeerRequest, PeerResponse, RpcFailure, Voter};
@@ -14,6 +14,21 @@ use quorate_protocol::messages::{
     update_raft_voter_request,
 };
 use std::time::Duration;
+
+impl Raft {
+    /// Remembers whether this process has been a voter.
+    pub(crate) fn note_own_vote(&mut self) {
+        self.committed_at_start = self.committed_at_start.or(match &self.role {
+            RoleState::Follower(state) => state.leader_high_watermark,
+            RoleState::Leader(_) => self.high_watermark,
+            _ => None,
+        });
+        let current =
+            self.high_watermark.filter(|hw| self.committed_at_start.is_some_and(|it| *hw >= it));
+        self.was_voter |=
+            current.is_some_and(|hw| self.history.at(hw).contains(self.config.local_key()));
+    }
+}
 
 impl AsFollower<'_> {
     /// Sends the request that is due to the leader, if any. True if one was sent.
@@ -99,8 +114,10 @@ impl AsFollower<'_> {
         }
     }
 
+    /// A follower's own high watermark ends with its log, also if the leader's is far ahead.
     fn is_caught_up(&self) -> bool {
-        self.high_watermark == Some(self.log.end().offset)
+        let RoleState::Follower(state) = &self.role else { return false };
+        state.leader_high_watermark == Some(self.log.end().offset) && self.recovery_due.is_none()
     }
 
     /// Reports this voter's entry if the leader lacks it. True if it did.

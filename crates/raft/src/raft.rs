@@ -62,6 +62,8 @@ pub struct Raft {
     pub(crate) shut_down: bool,
     /// This replica has been a voter since the process started, so auto-join does not add it again.
     pub(crate) was_voter: bool,
+    /// The first high watermark of a leader that this process has seen. The voters before it are those of an earlier time.
+    pub(crate) committed_at_start: Option<Offset>,
     /// Endpoints and version ranges that voters reported at kraft.version 0 (UpdateRaftVoter).
     pub(crate) reported_voters: BTreeMap<NodeId, Voter>,
     /// The directories that were confirmed at the addresses of a static quorum's voters, and the voters that send no
@@ -186,6 +188,7 @@ impl Raft {
             shutdown_deadline: None,
             shut_down: false,
             was_voter: false,
+            committed_at_start: None,
             reported_voters: BTreeMap::new(),
             proven: BTreeMap::new(),
             without_directory: BTreeSet::new(),
@@ -378,8 +381,7 @@ impl Raft {
             // Its log has just made it a voter. From now on its acknowledgements count, so its epoch is saved.
             self.persist(cx);
         }
-        let committed = self.high_watermark.map(|hw| self.history.at(hw));
-        self.was_voter |= committed.is_some_and(|set| set.contains(self.config.local_key()));
+        self.note_own_vote();
         self.note_alone_since();
         self.poll_static_lists(cx);
         self.as_leader().respond_to_overdue_fetches(cx);

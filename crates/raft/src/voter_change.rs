@@ -279,8 +279,11 @@ impl AsLeader<'_> {
                 return self.log.persisted() >= change.committed;
             }
             let observer = state.observers.get(key);
+            // A new disk votes only after it has caught up. An earlier time may come from a snapshot, which it does not count.
+            let caught_up = observer.and_then(|it| it.last_caught_up);
             if !state.voters.contains_key(&key.id)
-                && observer.is_none_or(|it| it.last_caught_up.is_none())
+                && caught_up
+                    .is_none_or(|at| change.ack_when_committed && at.time < change.requested_at)
             {
                 return false;
             }

@@ -453,3 +453,17 @@ fn voter_listeners_are_limited() {
     let voters = world.raft(leader).voters();
     assert_eq!(voters.get(NodeId(follower)).map(|it| it.listeners.len()), Some(16));
 }
+
+#[test]
+fn removed_voter_with_an_old_snapshot_joins_after_a_restart() {
+    let (mut world, leader) = settled(Kind::Dynamic, &[1, 2, 3].map(NodeId));
+    let removed = NodeId(leader.0 % 3 + 1);
+    world.snapshot(removed);
+    world.remove_voter(leader, removed);
+    world.run(Duration::from_secs(5));
+    assert_eq!(world.raft(leader).voters().len(), 2);
+    world.crash(removed);
+    world.nodes.get_mut(&removed).unwrap().config.auto_join = true;
+    world.start(removed);
+    assert!(world.run_until(Duration::from_secs(60), |it| it.raft(removed).is_voter()));
+}

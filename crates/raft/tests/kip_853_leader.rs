@@ -129,6 +129,19 @@ fn new_majority_commits_added_voter() {
     assert_eq!(metrics(&leader), (3, 0, Some(false)));
 }
 
+#[test]
+fn new_voter_must_catch_up_after_the_request() {
+    let mut leader = committed(&[1, 2].map(NodeId));
+    let end = leader.raft.log_end().offset;
+    leader.fetched(4, end);
+    leader.append(1);
+    leader.timeout();
+    add_4(&mut leader, end);
+    assert_eq!(leader.raft.voters().len(), 2);
+    leader.fetched(4, end + 1);
+    assert_eq!(leader.raft.voters().len(), 3);
+}
+
 /// Kafka ends such a change at once.
 #[test]
 fn lagging_new_voter_has_until_request_timeout() {

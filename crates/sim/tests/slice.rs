@@ -37,10 +37,10 @@ fn assert_passes_with_mistakes(seed: u64) {
 }
 
 /// A sync that commits and changes the voters, two leaders with one id, a voter that died before it had saved the end of its recovery,
-/// and a copied vote.
+/// a copied vote, a new voter that was far behind, and a later leader's list.
 #[test]
 fn seeds_with_mistakes_that_once_failed_are_clean() {
-    for seed in [112_973, 113_965, 117_467, 147_113] {
+    for seed in [112_973, 113_965, 117_467, 147_113, 190_752, 211_225] {
         assert_passes_with_mistakes(seed);
     }
 }

@@ -125,8 +125,13 @@ impl World {
             && let Some(list) = self.operator.leaders_lists.get(&epoch)
         {
             let others = raft.view().other_lists;
-            let expected = Vec::from_iter((*list != own).then(|| list.clone()));
-            assert_eq!(others, expected, "VOTER LISTS: c{id} has {own:?}, and its leader {list:?}");
+            // An observer saves the list that comes with a snapshot, but not the epoch of the leader that has sent it.
+            let last = if raft.leader().is_some() { epoch } else { i32::MAX };
+            let mut possible = self.operator.leaders_lists.range(epoch..=last);
+            assert!(
+                possible.any(|(_, it)| others.iter().eq((*it != own).then_some(it))),
+                "VOTER LISTS: c{id} has {own:?} and {others:?}, and its leader {list:?}"
+            );
         }
     }
 
