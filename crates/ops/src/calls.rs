@@ -26,8 +26,17 @@ pub fn problems(failed: &FailedCalls) -> impl Iterator<Item = String> {
 /// Fails unless a majority of the electors can lead. Any one of them may have the longest log.
 pub fn can_elect(electors: &[NodeId], majority: usize, failed: &FailedCalls) -> Result<(), String> {
     let reaches_majority = |from: &&NodeId| can_lead(**from, electors, majority, failed).is_ok();
+    let calls = |from: &NodeId, to: &NodeId| !failed.contains_key(&(*from, *to));
+    // It wins, but too few can fetch. It would let the others go first only if nobody could call it.
+    let wastes_terms = |id: &NodeId| {
+        !reaches_majority(&id)
+            && electors.iter().filter(|to| calls(id, to)).count() >= majority
+            && electors.iter().any(|from| from != id && calls(from, id))
+    };
+    let may_fail = electors.iter().filter(reaches_majority).count() < majority
+        || electors.iter().any(wastes_terms);
     match problems(failed).next() {
-        Some(why) if electors.iter().filter(reaches_majority).count() < majority => {
+        Some(why) if may_fail => {
             Err(format!("the other voters may be unable to elect a leader. {why}"))
         }
         _ => Ok(()),

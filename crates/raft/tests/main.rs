@@ -49,5 +49,6 @@ mod static_lists;
 mod transcripts;
 mod uncounted;
 mod unsynced;
+mod verdicts;
 mod voter_set;
 mod wrong_hints;

@@ -69,6 +69,8 @@ pub struct World {
     rpc_timeouts: BTreeMap<(NodeId, u64, RpcId), Time>,
     /// Pairs (from, to) that lose every message.
     pub cut: BTreeSet<(NodeId, NodeId)>,
+    /// Calls (from, to) that fail. Calls in the other direction still get their responses.
+    pub failing_calls: BTreeMap<(NodeId, NodeId), RpcFailure>,
     /// Chance in 1000 that a message is lost.
     pub loss: u64,
     pub max_delay_us: u64,
@@ -120,6 +122,7 @@ impl World {
             passes: BTreeMap::new(),
             rpc_timeouts: BTreeMap::new(),
             cut: BTreeSet::new(),
+            failing_calls: BTreeMap::new(),
             loss: 0,
             max_delay_us: 1000,
             max_sync_us: 2000,
@@ -438,6 +441,11 @@ impl World {
             && let Some(response) = self.instead_of_update.take()
         {
             return self.deliver(from, life, rpc, Ok(response));
+        }
+        match self.failing_calls.get(&(from, target)) {
+            Some(RpcFailure::Timeout) => return,
+            Some(failure) => return self.deliver(from, life, rpc, Err(failure.clone())),
+            None => {}
         }
         if self.cut.contains(&(from, target)) || self.prng.below(1000) < self.loss {
             return;
