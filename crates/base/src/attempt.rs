@@ -15,6 +15,8 @@ const EPOCH_LIMIT_PER_SECOND: i64 = 2;
 const CLOCK_DIFFERENCE_MS: i64 = 60_000;
 /// Brokers allocate producer ids in blocks of 1,000.
 const PRODUCER_IDS_PER_SECOND: i64 = 1_000_000;
+/// The margin for a number that a recent attempt has set, in seconds. It covers the elections right after a start.
+const RECENT_MARGIN: i64 = 30;
 
 /// The highest epoch that a voter accepts from a peer. Any process that reaches the port can name any epoch, and a voter
 /// has to follow a higher one.
@@ -75,6 +77,25 @@ impl Attempt {
     pub fn producer_id(self) -> i64 {
         i64::from(self.leader_epoch()) * PRODUCER_IDS_PER_SECOND
     }
+
+    /// The new leader or partition epoch of a partition. `margin` is what may have been used after `highest`.
+    pub fn raise_leader_epoch(self, highest: Epoch, margin: Epoch) -> Epoch {
+        Epoch::try_from(self.raise(highest.into(), margin.into(), 1)).unwrap_or(Epoch::MAX)
+    }
+
+    /// The same for the next producer id.
+    pub fn raise_producer_id(self, next: i64, margin: i64) -> i64 {
+        self.raise(next, margin, PRODUCER_IDS_PER_SECOND)
+    }
+
+    /// With the whole margin, the number of a recent attempt would be hours ahead of the clock, and a later attempt from older files
+    /// would stay below it. So that margin is only for a clock that seems wrong.
+    fn raise(self, highest: i64, margin: i64, per_second: i64) -> i64 {
+        let (by_clock, small) =
+            (i64::from(self.leader_epoch()) * per_second, RECENT_MARGIN * per_second);
+        let trusts_clock = by_clock > 2 * margin && highest < by_clock + 10 * small;
+        highest.saturating_add(if trusts_clock { small } else { margin }).max(by_clock)
+    }
 }
 
 #[cfg(test)]
@@ -90,6 +111,21 @@ mod tests {
         assert!(first < second, "{first} {second}");
         let again = Attempt::at(NOW + 2_000).epoch(second, 10_000).expect("there are many");
         assert_eq!(again, second + 10_000);
+    }
+
+    #[test]
+    fn repeated_attempts_do_not_outrun_the_next_one() {
+        let raise = |(epoch, id), second: i64| {
+            let attempt = Attempt::at(NOW + second * 1000);
+            (
+                attempt.raise_leader_epoch(epoch, 10_000),
+                attempt.raise_producer_id(id, 1_000_000_000),
+            )
+        };
+        let (repeated, restored) = ([0, 5, 10].into_iter().fold((7, 7), raise), raise((7, 7), 90));
+        assert!(repeated.0 < restored.0 && repeated.1 < restored.1, "{repeated:?} {restored:?}");
+        assert_eq!(raise(repeated, -3600).0, repeated.0 + 10_000, "the clock was set back");
+        assert_eq!(Attempt::at(0).raise_leader_epoch(7, 10_000), 10_007);
     }
 
     #[test]

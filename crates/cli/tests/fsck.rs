@@ -176,3 +176,13 @@ fn observer_that_has_caught_up_is_clean() {
     let answer = quorate(&["fsck", &node.dir().display().to_string()]);
     assert_eq!(answer.exit_code, 0, "{answer:?}");
 }
+
+#[test]
+fn manifest_that_is_no_text_is_damaged() {
+    let backup = tempfile::tempdir().unwrap();
+    let check = |content: &[u8]| {
+        std::fs::write(backup.path().join(quorate_storage::COPY_MANIFEST), content).unwrap();
+        quorate(&["fsck", &backup.path().display().to_string()]).out
+    };
+    assert!(check(b"\xff").contains(quorate_storage::COPY_MANIFEST));
+}

@@ -408,7 +408,10 @@ fn read_root(
 
 /// The cluster of a backup. `None` if the directory is not a backup.
 fn backed_up_cluster(path: &Path) -> Option<String> {
-    let text = files::read_text(&path.join(COPY_MANIFEST)).ok()?;
+    let text = match files::read_text(&path.join(COPY_MANIFEST)) {
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => String::new(),
+        read => read.ok()?,
+    };
     Some(CopyManifest::parse(&text).map_or_else(|| UNKNOWN.to_owned(), |it| it.cluster_id))
 }
 

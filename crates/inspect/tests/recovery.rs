@@ -498,7 +498,7 @@ fn mistaken_recovery_is_undone_by_the_voters_that_refused_it() {
     // Brokers may have followed the mistaken quorum, so its numbers must not be used again.
     let raised = [&mistaken, &found].map(|it| it.raise().expect("something may be lost"));
     assert!(mistaken.epoch < found.epoch, "{} {}", mistaken.epoch, found.epoch);
-    assert!(raised[0].lowest_epoch < raised[1].lowest_epoch);
+    assert!(raised[0].attempt.leader_epoch() < raised[1].attempt.leader_epoch());
     assert!(raised[0].next_producer_id < raised[1].next_producer_id);
     assert!(found.refusals.is_empty(), "{:?}", found.refusals);
     assert_eq!(found.new_voters.ids(), [2, 3].map(NodeId));

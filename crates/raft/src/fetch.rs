@@ -8,7 +8,7 @@ use crate::responses::{TOPIC, respond};
 use crate::uncounted::{lacks_pass, voter_without_pass};
 use crate::voter_set::known_directory;
 use crate::{Action, LogRead, RequestId};
-use quorate_base::{NodeId, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
+use quorate_base::{NodeId, Offset, OffsetAndEpoch, RESTORE_OFFSET_MARGIN, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::fetch_request::FetchPartition;
 use quorate_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -23,6 +23,8 @@ use std::time::Duration;
 const MAX_BYTES: i32 = 8 * 1024 * 1024;
 /// No fetch is parked for longer than this, whatever the request allows.
 const MAX_WAIT: Duration = Duration::from_secs(30);
+/// A deposed leader resigns before the others have held this many elections.
+const MISSED_ELECTIONS_MAX: i32 = 100;
 
 /// A fetch that waits for new records or a new high watermark.
 #[derive(Clone, Debug)]
@@ -158,6 +160,7 @@ impl AsLeader<'_> {
         }
         let mut decision = self.decide_fetch(&requested);
         if let Some(replica) = requested.replica {
+            self.report_other_attempt(cx, replica, &requested);
             match decision {
                 Decision::Snapshot(_) if self.has_run_through_recovery(replica, &requested) => {
                     self.ask_for_restart(cx, replica.id);
@@ -214,6 +217,22 @@ impl AsLeader<'_> {
             && self.has_forgotten_recovery_since(requested.last_epoch)
     }
 
+    /// A broker that has followed another attempt to recover or restore this quorum waits for ever, and does not say why.
+    fn report_other_attempt(&mut self, cx: &mut Cx, replica: ReplicaKey, requested: &FetchParams) {
+        let (offset, epoch) = (requested.offset, requested.last_epoch);
+        let is_far_ahead = epoch > self.epoch.saturating_add(MISSED_ELECTIONS_MAX)
+            || offset > self.log.end().offset.saturating_add(RESTORE_OFFSET_MARGIN / 2);
+        if is_far_ahead && self.is_leader() && !self.voters().contains(replica) {
+            let why = format!(
+                "node {} cannot follow this quorum: its log ends at offset {offset} in epoch {epoch}, far after this one. It has \
+                 probably followed another recovery or restore. If this quorum is the right one, stop that node, move its \
+                 __cluster_metadata-0 away, and start it",
+                replica.id
+            );
+            self.warn_once_a_minute(cx, replica.id, why);
+        }
+    }
+
     fn ask_for_restart(&mut self, cx: &mut Cx, id: NodeId) {
         let why = format!(
             "node {id} seems to have been running since before this quorum was recovered or restored. It gets no metadata, because \
@@ -227,6 +246,13 @@ impl AsLeader<'_> {
             return Decision::Refuse(error);
         }
         match self.log.validate_offset_and_epoch(requested.offset, requested.last_epoch) {
+            // A backup must not skip records. Kafka's rule sends a snapshot for each epoch before the oldest snapshot.
+            FetchPosition::Snapshot(_)
+                if requested.replica.is_none()
+                    && self.log.continues(requested.offset, requested.last_epoch) =>
+            {
+                Decision::Records
+            }
             FetchPosition::Snapshot(id) => Decision::Snapshot(id),
             FetchPosition::Diverging(at) => Decision::Diverging(at),
             FetchPosition::Valid if requested.offset < self.end_for_fetches() => Decision::Records,

@@ -463,6 +463,7 @@ fn manifest(dir: &Path) -> Result<Option<CopyManifest>, ShadowError> {
     };
     match std::fs::read_to_string(&path) {
         Ok(text) => CopyManifest::parse(&text).map(Some).ok_or_else(damaged),
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => Err(damaged()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(storage_at(&path, source)),
     }

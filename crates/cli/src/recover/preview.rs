@@ -144,7 +144,9 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
             out,
             "  after it, because brokers may know more than the kept log: leader and partition epochs of {} \
              partitions raised to {} or more, producer ids from {} on",
-            raise.partitions, raise.lowest_epoch, raise.next_producer_id
+            raise.partitions,
+            raise.attempt.leader_epoch(),
+            raise.next_producer_id
         )?;
         write_stale(out, plan)?;
     }
@@ -253,8 +255,9 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
     if !plan.may_lose.is_empty() {
         writeln!(
             out,
-            "  A broker that knew more than this log stops or waits with a message about truncation: stop it, \
-             remove its __cluster_metadata-0, start it; it reads the metadata again."
+            "  A broker that knew more than this log stays fenced, or stops with a message about truncation: stop it, \
+             remove its __cluster_metadata-0, start it; it reads the metadata again.\n  If this undoes a restore or a recovery, brokers \
+             may have renamed the directories of topics to *-stray. Rename them back first, or those topics return empty."
         )?;
     }
     Ok(())
@@ -295,7 +298,9 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
         ));
     }
     steps.push(format!("{start} `quorate quorum --bootstrap {list} status` shows the quorum."));
-    steps.push("Restart the brokers.".to_owned());
+    steps.push(
+        "Restart the brokers. If you run `quorate backup`, give it a new directory.".to_owned(),
+    );
     if !removed.is_empty() {
         steps.push(format!(
             "For node {}: `quorate quorum replace-controller --config FILE` on its machine.",

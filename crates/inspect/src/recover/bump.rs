@@ -22,8 +22,8 @@ pub const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
 pub struct CounterBumps {
     /// The number of partitions with higher leader and partition epochs.
     pub partitions: usize,
-    /// No epoch is lower afterwards. Each is also raised by [`LEADER_EPOCH_MARGIN`] at least.
-    pub lowest_epoch: i32,
+    /// Decides the new epochs.
+    pub attempt: Attempt,
     /// The next producer id to allocate.
     pub next_producer_id: i64,
 }
@@ -33,8 +33,8 @@ impl CounterBumps {
         let next = image.producer_ids.next_producer_id().unwrap_or(0);
         CounterBumps {
             partitions: image.topics.partition_count(),
-            lowest_epoch: attempt.leader_epoch(),
-            next_producer_id: next.saturating_add(PRODUCER_ID_MARGIN).max(attempt.producer_id()),
+            attempt,
+            next_producer_id: attempt.raise_producer_id(next, PRODUCER_ID_MARGIN),
         }
     }
 }
@@ -67,7 +67,7 @@ pub(super) fn raise(
         for (index, partition) in image.topics.partitions(topic.id) {
             let mut state = partition.to_state();
             state.remove_stale(stale_brokers);
-            let raised = Partition::new(raised(state, bumps.lowest_epoch));
+            let raised = Partition::new(raised(state, bumps.attempt));
             let raised = raised.expect("replicas and directories are as they were");
             push(raised.to_record(topic.id, index, version));
         }
@@ -84,9 +84,9 @@ pub(super) fn raise(
     (values, after)
 }
 
-fn raised(mut state: PartitionState, lowest: i32) -> PartitionState {
+fn raised(mut state: PartitionState, attempt: Attempt) -> PartitionState {
     for epoch in [&mut state.leader_epoch, &mut state.partition_epoch] {
-        *epoch = epoch.saturating_add(LEADER_EPOCH_MARGIN).max(lowest);
+        *epoch = attempt.raise_leader_epoch(*epoch, LEADER_EPOCH_MARGIN);
     }
     state
 }

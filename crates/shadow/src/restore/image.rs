@@ -43,8 +43,8 @@ pub(super) fn build(
     corrections.credentials.iter().for_each(|it| apply(&mut image, it.clone()));
     // Brokers may have received their first ids after the end of the backup.
     let next = now.producer_ids.next_producer_id().max(then.producer_ids.next_producer_id());
-    let next = next.unwrap_or(0).saturating_add(margins.producer_ids);
-    let next_producer_id = next.max(margins.attempt.producer_id());
+    let next_producer_id =
+        margins.attempt.raise_producer_id(next.unwrap_or(0), margins.producer_ids);
     let ids = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, ..Default::default() };
     apply(&mut image, ProducerIdsRecord { next_producer_id, ..ids });
     let partitions_without_copy = stop_partitions(&mut image, now, margins, corrections);
@@ -121,8 +121,7 @@ fn stop_partitions(
             let min_isr = min_isr.min(state.replicas.len().saturating_sub(state.adding.len()));
             fence_all(&mut state, before.features.elr_enabled().then_some(min_isr));
             let raised = |one: i32, other: i32| {
-                let above = one.max(other).saturating_add(margins.leader_epochs);
-                above.max(margins.attempt.leader_epoch())
+                margins.attempt.raise_leader_epoch(one.max(other), margins.leader_epochs)
             };
             state.leader_epoch = raised(state.leader_epoch, old.leader_epoch());
             state.partition_epoch = raised(state.partition_epoch, old.partition_epoch());
