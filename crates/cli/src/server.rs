@@ -7,11 +7,9 @@ use clap::Command;
 use quorate_config::combined::split;
 use quorate_config::{Properties, ServerConfig, StorageConfig, ZK_MIGRATION_FLAG};
 use quorate_inspect::{InspectOptions, inspect};
-use quorate_security::outgoing::ClientSecurity;
 use quorate_server::logging;
 use quorate_server::run::read_settings;
 use quorate_storage::{LOCK, METADATA_DIR, lock_holder};
-use quorate_zookeeper_io::Access;
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
@@ -107,11 +105,7 @@ fn flag_off() -> String {
 fn without_leftover_flag(properties: &Properties) -> Option<Properties> {
     properties.get(ZK_MIGRATION_FLAG).filter(|it| it.value.trim().eq_ignore_ascii_case("true"))?;
     let migration = ServerConfig::from_properties(properties).ok().and_then(|it| it.zk_migration);
-    let is_usable = migration.is_some_and(|it| {
-        Access::read(&it.properties, None).is_ok()
-            && ClientSecurity::load(&it.broker_security).is_ok()
-    });
-    if is_usable {
+    if migration.is_some_and(|it| quorate_server::load_logins(&it).is_ok()) {
         return None;
     }
     let mut without = properties.clone();

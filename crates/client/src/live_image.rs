@@ -140,7 +140,8 @@ impl LiveImage {
             };
             after_step(self);
             let at = self.applied().offset;
-            target = target.or_else(|| self.log.high_watermark());
+            // Without a leader, the high watermark is that of an earlier call.
+            target = target.or_else(|| self.log.high_watermark().filter(|_| attempts.is_none()));
             if target.is_some_and(|target| at >= target) {
                 return Ok(());
             }

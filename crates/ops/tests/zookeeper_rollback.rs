@@ -271,3 +271,14 @@ fn outage_of_zookeeper_needs_a_new_comparison() {
         assert_eq!(writes(&mut rollback, 5, &world), expected, "{before_step}");
     }
 }
+
+#[test]
+fn change_after_the_last_comparison_must_reach_zookeeper() {
+    for (offset, expected) in [(0, true), (i64::MAX, false)] {
+        let (mut rollback, mut world) = (Rollback::new(false), world(DUAL_WRITE));
+        step(&mut rollback, 0, &world);
+        rollback.on_change(offset);
+        stop_controllers(&mut world);
+        assert_eq!(writes(&mut rollback, 1, &world), expected);
+    }
+}

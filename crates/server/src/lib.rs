@@ -27,4 +27,4 @@ mod zk_migration;
 
 pub use net::credentials::is_password;
 pub use node_config::own_login;
-pub use zk_migration::is_secret_of;
+pub use zk_migration::{is_secret_of, load_logins};

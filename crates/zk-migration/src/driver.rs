@@ -118,6 +118,8 @@ struct Mirroring {
     mirror: Mirror,
     /// The image of the current plan, the end of its records, and when it was made.
     target: Option<(Image, Offset, Time)>,
+    /// The end of the last plan that has postponed nothing. A rollback trusts `/migration`, so it names no later offset.
+    complete_end: Offset,
     /// Whether ZooKeeper has caught up with an image at least once since it was read.
     is_complete: bool,
 }
@@ -535,7 +537,7 @@ impl Term {
 
     fn begin_mirror(&mut self, claim: Claim, tree: Tree) {
         let mirror = Mirror::new(tree);
-        let it = Mirroring { claim, mirror, target: None, is_complete: false };
+        let it = Mirroring { claim, mirror, target: None, complete_end: 0, is_complete: false };
         self.stage = Stage::Mirror(Box::new(it));
     }
 
@@ -570,12 +572,19 @@ impl Term {
                 step.out.log(LogLevel::Info, text);
             }
             it.target = Some((image.clone(), *offset, step.now.time));
+            if it.mirror.next_timeout().is_none() {
+                it.complete_end = *offset;
+            }
         }
         let mut writes = it.claim.checks();
         writes.extend(it.mirror.take_writes());
-        if let (false, Some((_, end, _))) = (it.mirror.has_writes(), &it.target) {
+        if !it.mirror.has_writes() {
             let start = self.quorum.start_of(self.epoch);
-            writes.push(it.claim.progress(step.config.node_id, (self.epoch, start), *end));
+            writes.push(it.claim.progress(
+                step.config.node_id,
+                (self.epoch, start),
+                it.complete_end,
+            ));
         }
         self.write(step, writes);
     }

@@ -179,10 +179,13 @@ fn flood_of_renewals_leaves_few_notifications() {
     }
     let writes = world.zookeeper.tree["/delegation_token/tokens/t0"].version + 1;
     assert_eq!(writes, 11, "the burst, and one round more");
+    let progress = world.zookeeper.text("/migration");
     world.commit(vec![config(2, "orders", "retention.ms", Some("4711"))]);
     write(&mut world);
     assert!(world.zookeeper.text("/config/topics/orders").contains("4711"));
+    assert_eq!(world.zookeeper.text("/migration"), progress, "tokens still wait");
     world.wait(Duration::from_secs(15));
     write(&mut world);
+    assert_ne!(world.zookeeper.text("/migration"), progress);
     world.assert_same_metadata();
 }

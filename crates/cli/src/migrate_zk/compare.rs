@@ -29,7 +29,7 @@ pub fn compare(
 ) -> Result<Comparison, Failure> {
     let mut comparison = Comparison::new(differences_now(znodes, live.image())?, last_offset(live));
     let (started, first_offset) = (Instant::now(), last_offset(live));
-    let mut grown = started;
+    let (mut grown, first_image) = (started, live.image().clone());
     loop {
         let has_reached = matches!(
             ClusterState::new(znodes).migration,
@@ -49,6 +49,10 @@ pub fn compare(
         }
         if !is_equal {
             comparison.add(&differences_now(znodes, live.image())?, last_offset(live));
+            // Any user can renew a token so often that it differs at each look. ZooKeeper must still reach the awaited offset.
+            for token in first_image.diff(live.image()).delegation_tokens() {
+                comparison.differences.remove(&format!("delegation token {}", token.key));
+            }
         }
         if let Err(failure) = read {
             return comparison.interrupted().ok_or(failure);

@@ -1,5 +1,6 @@
 //! `quorate migrate-zk`: helps to migrate a cluster from ZooKeeper to KRaft. The controllers may be Kafka's.
 
+mod changes;
 mod check;
 mod compare;
 mod control;

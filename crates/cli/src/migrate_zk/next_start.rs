@@ -24,7 +24,7 @@ pub fn try_settings(config: &ZkMigrationConfig, observed: &ObservedQuorum) -> Re
     }
     let zookeeper =
         ZooKeeper { connect: config.connect.clone(), access, timeout: config.session_timeout };
-    let (znodes, rights) = zookeeper.read().map_err(|it| it.message)?;
+    let (znodes, rights) = zookeeper.read_brokers().map_err(|it| it.message)?;
     let state = ClusterState::new(&znodes);
     if state.cluster_id.as_ref() != Some(&observed.cluster_id) {
         return Err(format!(

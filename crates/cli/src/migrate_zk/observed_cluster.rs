@@ -7,6 +7,7 @@ use super::znodes::ZooKeeper;
 use crate::args::Parsed;
 use crate::failure::Failure;
 use crate::quorum::leader::{ANSWER_MS, timeout_of};
+use quorate_client::LiveImage;
 use quorate_config::Properties;
 use quorate_metadata::ZkMigration;
 use quorate_ops::zookeeper::{BrokerReports, Comparison, KraftQuorum, Observation};
@@ -102,6 +103,14 @@ impl ObservedCluster {
                 Ok(cluster) => return cluster,
                 Err(failure) => failed(failure),
             }
+        }
+    }
+
+    /// The log of a running quorum, as far as it was read.
+    pub fn into_log(self) -> Option<LiveImage> {
+        match self.quorum {
+            SeenQuorum::Running { live, .. } => Some(*live),
+            _ => None,
         }
     }
 

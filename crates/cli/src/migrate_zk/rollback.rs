@@ -1,5 +1,6 @@
 //! `quorate migrate-zk watch --rollback`: guides the operator through a rollback to ZooKeeper, and changes the znodes.
 
+use super::changes::Changes;
 use super::check::NOT_YET;
 use super::observed_cluster::ObservedCluster;
 use super::outages::Outages;
@@ -24,6 +25,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let id = cluster.observation().zookeeper.cluster_id.clone().unwrap_or_default();
     outln!("cluster {id} at {}: rollback to ZooKeeper", cluster.zookeeper.connect);
     let mut outages = Outages::watch(cluster.zookeeper.clone());
+    let mut changes: Option<Changes> = None;
     loop {
         if outages.take(Instant::now()) {
             rollback.on_outage();
@@ -52,6 +54,13 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             RollbackStep::Wait => screen.wait(&findings),
             RollbackStep::Operator(step) => screen.proceed(&step),
             RollbackStep::Write(writes) => screen.line(write(&cluster, &writes)?),
+        }
+        // Before ZooKeeper is read, so that a change on its way does not look lost.
+        if let Some(offset) = changes.as_ref().and_then(Changes::take) {
+            rollback.on_change(offset);
+        }
+        if changes.as_ref().is_none_or(Changes::has_ended) {
+            changes = cluster.into_log().map(Changes::follow);
         }
         let failed = |why| screen.cannot_look(&why);
         cluster = ObservedCluster::read_again(args, Some(&mut known), PAUSE, failed);

@@ -4,7 +4,7 @@ use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_config::Properties;
 use quorate_storage::read_properties;
-use quorate_zookeeper::{ClusterState, Found, Rights, Znodes};
+use quorate_zookeeper::{ClusterState, Found, Read, Rights, Znodes, path};
 use quorate_zookeeper_io::{Access, Error, Session};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -51,9 +51,30 @@ impl ZooKeeper {
 
     /// Reads the cluster's znodes, and who may change them.
     pub fn read(&self) -> Result<(Znodes, Rights), Failure> {
+        self.read_with(read_finished)
+    }
+
+    /// The same for only the cluster id and the running brokers.
+    pub fn read_brokers(&self) -> Result<(Znodes, Rights), Failure> {
+        self.read_with(|session| {
+            let mut znodes = Znodes::default();
+            let first =
+                [Read::Data(path::CLUSTER_ID.into()), Read::Children(path::BROKER_IDS.into())];
+            session.read(&first, &mut znodes)?;
+            let mut brokers = znodes.next_reads();
+            brokers.retain(|it| matches!(it, Read::Data(it) if it.starts_with(path::BROKER_IDS)));
+            session.read(&brokers, &mut znodes)?;
+            Ok(znodes)
+        })
+    }
+
+    fn read_with(
+        &self,
+        part: fn(&mut Session) -> Result<Znodes, Error>,
+    ) -> Result<(Znodes, Rights), Failure> {
         let read = || {
             let mut session = self.open()?;
-            Ok((read_finished(&mut session)?, rights(session)?))
+            Ok((part(&mut session)?, rights(session)?))
         };
         let (znodes, rights) = read().map_err(|why| self.failure(why))?;
         if !znodes.has_cluster() {

@@ -47,6 +47,8 @@ pub struct Rollback {
     accepts_loss: bool,
     /// The last comparison, if it found no lasting difference.
     compared: Option<Compared>,
+    /// The offset of the last committed change that ZooKeeper must get.
+    last_change: Option<Offset>,
     /// Whether ZooKeeper has failed since the last step.
     had_outage: bool,
     /// Since when the znodes have these versions.
@@ -77,6 +79,11 @@ impl Rollback {
         if !has_seen_all_stopped {
             self.compared = None;
         }
+    }
+
+    /// The quorum has committed a change at this offset that belongs in ZooKeeper.
+    pub fn on_change(&mut self, offset: Offset) {
+        self.last_change = Some(offset);
     }
 
     /// Decides from an observation that was complete at `now`, the time since any fixed moment.
@@ -320,6 +327,9 @@ impl Rollback {
             }
             (Some(it), _) if it.awaited > progress.map(|it| it.offset) => {
                 "it differed from the quorum when this command last saw both"
+            }
+            (_, Some(progress)) if self.last_change > Some(progress.offset) => {
+                "the leader has stopped before it wrote its last change"
             }
             (Some(it), Some(progress)) if claimed_in > it.epoch.max(progress.epoch) => {
                 "a later leader of the quorum has stopped before it wrote its changes"

@@ -75,7 +75,7 @@ pub(crate) fn start(
 }
 
 /// Reads the files for the connections to brokers and to ZooKeeper.
-pub(crate) fn load_logins(config: &ZkMigrationConfig) -> Result<(ClientSecurity, Access), String> {
+pub fn load_logins(config: &ZkMigrationConfig) -> Result<(ClientSecurity, Access), String> {
     let security = ClientSecurity::load(&config.broker_security)
         .map_err(|why| format!("listener {} of the brokers: {why}", config.broker_listener))?;
     Ok((security, Access::read(&config.properties, None)?))
