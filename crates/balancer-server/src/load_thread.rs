@@ -190,15 +190,10 @@ fn measure(
     if keeps_own_topics {
         adapt_min_in_sync(cluster, &min_in_sync);
     }
-    let (mut out_of_sync, mut below_min_isr) = (Vec::new(), Vec::new());
-    let mut moving = Vec::new();
+    let (mut moving, mut below_min_isr) = (Vec::new(), Vec::new());
     let topics = cluster.state().topics.iter();
     let partitions = topics.flat_map(|(name, it)| it.partitions.iter().map(move |it| (name, it)));
     for (number, (topic, partition)) in (0..).zip(partitions) {
-        let mut lagging = partition.target();
-        lagging.retain(|it| !partition.isr.contains(it));
-        lagging.sort_unstable();
-        out_of_sync.extend(lagging.into_iter().map(|broker| (number, broker)));
         if partition.is_moving() {
             moving.push(number);
         }
@@ -212,7 +207,7 @@ fn measure(
         observed_ms: wall_ms(),
         measured: confidence.partitions,
         controller: cluster.state().controller,
-        out_of_sync,
+        out_of_sync: cluster.state().out_of_sync(),
         moving,
         below_min_isr,
         forecast_errors: None,

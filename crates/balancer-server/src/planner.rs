@@ -99,6 +99,7 @@ fn plan_without(
     exclusions.cordoned_disks = input.state.cordoned_disks();
     exclusions.cordoned_disks.retain(|(id, _)| !input.restrictions.own_cordons.contains(id));
     exclusions.restarting.clone_from(&restarting);
+    exclusions.out_of_sync = input.state.out_of_sync();
     // Other goals are ignored here, because they have already determined the kind of request.
     let goals = parameters.goals.iter().filter_map(|it| Goal::named(it)).collect();
     let settings = PlanSettings { goals, ..input.settings.plans.clone() };
@@ -122,6 +123,13 @@ fn plan_without(
     report.summary.notes.extend(resized.complete(&input.state, &mut moves));
     report.summary.notes.extend(plan.contradictions(&cluster, &settings));
     report.summary.notes.extend(gone_disks);
+    report.summary.notes.extend(refilled_disks(&input.restrictions, &moves));
+    if matches!(request, Request::DemoteBrokers(_)) && parameters.excluded_topics.is_some() {
+        report.summary.notes.push(
+            "The self-healing for demoted brokers also moves the leaders of the excluded topics, unless \
+             topics.excluded.from.partition.movement names them.".to_owned(),
+        );
+    }
     if !restarting.is_empty() {
         let loads = report.before.iter_mut().chain(&mut report.after);
         loads.filter(|it| restarting.contains(&it.broker)).for_each(|it| it.is_alive = false);
@@ -205,6 +213,19 @@ fn without_gone_disks(input: &PlanInput, request: &Request) -> (Request, Option<
         Request::RemoveDisks(rest)
     };
     (request, Some(note))
+}
+
+/// A note for each emptied log directory that gets replicas. Nothing shows whether its disk was replaced since.
+fn refilled_disks(restrictions: &Restrictions, moves: &[PartitionMove]) -> Vec<String> {
+    let is_filled = |(id, path): &&(NodeId, String)| {
+        moves.iter().any(|it| it.directories.get(id) == Some(path))
+    };
+    let note = |(id, path): &(NodeId, String)| {
+        format!(
+            "An earlier task has emptied {path} of broker {id}, and this plan fills it again. To keep it empty, take it out of log.dirs, or cordon it."
+        )
+    };
+    restrictions.emptied_disks.iter().filter(is_filled).map(note).collect()
 }
 
 /// Replaces replicas with wrong data. Where no other broker has room, the broker itself makes its copy again.

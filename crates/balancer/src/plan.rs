@@ -77,9 +77,8 @@ pub fn plan(
             between_disks(cluster, request, exclusions, settings, scope)
         }
         Request::ChangeReplication(changes) => {
-            let holders = scope.roles.iter().filter(|role| role.holds).count();
             let unwanted = [&exclusions.restarting[..], &exclusions.cordoned].concat();
-            let wanted = with_replication(cluster, changes, holders, &unwanted)?;
+            let wanted = with_replication(cluster, changes, &scope, &unwanted)?;
             let scope = Scope::new(&wanted, request, exclusions)?;
             between_brokers(cluster, &wanted, request, exclusions, settings, scope)
         }
@@ -299,7 +298,8 @@ fn preferred_leaders(
         }
         let first = cluster.placement.slots(partition).start;
         let is_homeless = scope.homeless.binary_search(&crate::number::index_u32(first)).is_ok();
-        if scope.roles[usize::from(replicas.replicas[0])].leads && !is_homeless {
+        let lags = scope.out_of_sync.contains(&(partition, replicas.replicas[0]));
+        if scope.roles[usize::from(replicas.replicas[0])].leads && !is_homeless && !lags {
             placement.leaders[partition as usize] = 0;
         } else {
             left.push(Left { partition, reason: Reason::NoOtherLeader });
@@ -338,6 +338,14 @@ fn between_disks(
             };
             if let Some((dead, _)) = task.emptied.iter().find(is_dead) {
                 return Err(Refusal::DeadBroker(cluster.brokers[usize::from(*dead)].id));
+            }
+            let place = |slot: &u32| {
+                (cluster.placement.brokers[*slot as usize], cluster.placement.disk(*slot))
+            };
+            let failed: BTreeSet<_> = scope.homeless.iter().map(place).collect();
+            if let Some((broker, disk)) = task.emptied.iter().find(|it| failed.contains(it)) {
+                let path = cluster.disks_of(*broker)[*disk].path.clone();
+                return Err(Refusal::DeadDisk(cluster.brokers[usize::from(*broker)].id, path));
             }
         }
         Request::RelieveDisk(id, path) => task.only_from = Some(find_disk(*id, path)?),

@@ -44,12 +44,24 @@ pub enum Refusal {
     /// Topics that are not in the cluster.
     #[error("the cluster has no topic {}", .0.join(", "))]
     UnknownTopics(Vec<String>),
+    /// All topics of the request are excluded.
+    #[error(
+        "{} cannot change, because the request or topics.excluded.from.partition.movement excludes it",
+        .0.join(", ")
+    )]
+    ExcludedTopics(Vec<String>),
     /// A log directory that a broker does not have.
     #[error("broker {0} has no log directory {1}")]
     UnknownDisk(NodeId, String),
     /// A broker that should get replicas is offline.
     #[error("broker {0} is dead or has no working disk: start it first")]
     DeadBroker(NodeId),
+    /// A log directory that should be emptied cannot be read.
+    #[error(
+        "{1} of broker {0} has failed, so nothing can be copied from it. Fix the offline replicas (--fix-offline), and keep the disk \
+         until that is done: it may have the last copy of a partition"
+    )]
+    DeadDisk(NodeId, String),
     /// There are more replicas than remaining brokers.
     #[error(
         "{topic} needs {replicas} brokers for its replicas, and {brokers} would be left{}",

@@ -4,20 +4,29 @@ use crate::figures::{Figure, Usage};
 use crate::model::{Broker, BrokerIndex, BrokerState, Cluster, Placement};
 use crate::number::{broker_index, index_u32};
 use crate::refusal::Refusal;
+use crate::request::Scope;
 use quorate_base::NodeId;
 use std::collections::BTreeMap;
 
 /// The same cluster with another number of replicas. New replicas are on an additional broker at the end, which is
 /// offline. So the search treats them like all replicas that must move. Surplus replicas are removed: first those
-/// that are offline or on `unwanted` brokers, then those that share a rack, then those on the fullest disks.
+/// that are offline or on `unwanted` brokers, then those that are not in sync, then those that share a rack, then those
+/// on the fullest disks. Excluded topics keep their replicas.
 pub(crate) fn with_replication(
     cluster: &Cluster,
     changes: &[(String, u8)],
-    holders: usize,
+    scope: &Scope,
     unwanted: &[NodeId],
 ) -> Result<Cluster, Refusal> {
     let mut wanted: BTreeMap<&str, u8> =
         changes.iter().map(|(topic, replicas)| (topic.as_str(), *replicas)).collect();
+    let fixed = cluster.topics.iter().zip(&scope.fixed_topics).filter(|(_, is_fixed)| **is_fixed);
+    let excluded = fixed.filter_map(|(topic, _)| wanted.remove_entry(topic.name.as_str()));
+    let excluded: Vec<String> = excluded.map(|(name, _)| name.to_owned()).collect();
+    if wanted.is_empty() && !excluded.is_empty() {
+        return Err(Refusal::ExcludedTopics(excluded));
+    }
+    let holders = scope.roles.iter().filter(|role| role.holds).count();
     for (topic, replicas) in &wanted {
         if *replicas == 0 || usize::from(*replicas) > holders {
             return Err(Refusal::TooFewBrokers {
@@ -39,8 +48,9 @@ pub(crate) fn with_replication(
             let mut kept: Vec<usize> = slots.clone().collect();
             let leader = slots.start + cluster.placement.partition(partition).leader;
             if let Some(replicas) = replicas.map(usize::from) {
+                let lags = |broker| scope.out_of_sync.contains(&(partition, broker));
                 while kept.len() > replicas {
-                    kept.remove(least_useful(cluster, &usage, &kept, leader, unwanted));
+                    kept.remove(least_useful(cluster, &usage, &kept, leader, unwanted, lags));
                 }
             }
             let leader = kept.iter().position(|slot| *slot == leader).unwrap_or(0);
@@ -80,6 +90,7 @@ fn least_useful(
     slots: &[usize],
     leader: usize,
     unwanted: &[NodeId],
+    lags: impl Fn(BrokerIndex) -> bool,
 ) -> usize {
     let broker = |slot: usize| cluster.placement.brokers[slot];
     let rack = |slot: usize| cluster.rack(broker(slot));
@@ -103,6 +114,7 @@ fn least_useful(
         let by_rack = shares_rack(*a).cmp(&shares_rack(*b));
         is_offline(*a)
             .cmp(&is_offline(*b))
+            .then(lags(broker(slots[*a])).cmp(&lags(broker(slots[*b]))))
             .then(by_rack)
             .then(fill(broker(slots[*a])).total_cmp(&fill(broker(slots[*b]))))
     };

@@ -6,6 +6,7 @@ use crate::refusal::Refusal;
 use crate::search::Role;
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The purpose of a plan.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -76,6 +77,8 @@ pub struct Exclusions {
     pub cordoned: Vec<NodeId>,
     /// Log directories that get no replicas.
     pub cordoned_disks: Vec<(NodeId, String)>,
+    /// Replicas that are not in sync: the index of the partition, and the broker. They cannot lead now.
+    pub out_of_sync: Vec<(u32, NodeId)>,
     /// The maximum data that the plan moves, in MB. The most useful moves come first.
     pub data_max_mb: Option<f64>,
 }
@@ -88,6 +91,8 @@ pub(crate) struct Scope {
     pub homeless: Vec<u32>,
     /// For each topic, whether it is excluded. Empty if none is.
     pub fixed_topics: Vec<bool>,
+    /// See [`Exclusions::out_of_sync`].
+    pub out_of_sync: BTreeSet<(u32, BrokerIndex)>,
 }
 
 impl Scope {
@@ -189,7 +194,10 @@ impl Scope {
             homeless.sort_unstable();
             homeless.dedup();
         }
-        Ok(Scope { roles, homeless, fixed_topics })
+        let lagging = exclusions.out_of_sync.iter();
+        let out_of_sync =
+            lagging.filter_map(|(at, id)| Some((*at, cluster.broker(*id)?))).collect();
+        Ok(Scope { roles, homeless, fixed_topics, out_of_sync })
     }
 
     /// Partitions that must change also leave these cordoned brokers. `wanted` is the cluster with the required number of
@@ -243,12 +251,11 @@ fn topics(cluster: &Cluster, names: &[String]) -> Result<Vec<bool>, Refusal> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let named: std::collections::BTreeSet<&str> = names.iter().map(String::as_str).collect();
+    let named: BTreeSet<&str> = names.iter().map(String::as_str).collect();
     let fixed: Vec<bool> =
         cluster.topics.iter().map(|it| named.contains(it.name.as_str())).collect();
     if fixed.iter().filter(|it| **it).count() < named.len() {
-        let known: std::collections::BTreeSet<&str> =
-            cluster.topics.iter().map(|it| it.name.as_str()).collect();
+        let known: BTreeSet<&str> = cluster.topics.iter().map(|it| it.name.as_str()).collect();
         let unknown = named.difference(&known).map(|it| (*it).to_owned()).collect();
         return Err(Refusal::UnknownTopics(unknown));
     }

@@ -205,3 +205,11 @@ fn demoted_broker_must_not_lead() {
     let both = Facts { demoted: &[NodeId(2), NodeId(3)], ..facts(&cluster) };
     assert_eq!(found_with(&both, &Rules::default()), [Problem::DemotedBroker(NodeId(3))]);
 }
+
+#[test]
+fn internal_topic_may_have_more_replicas() {
+    let mut small = healthy();
+    small.add("__transaction_state", load(1.0), &[0, 1, 2]);
+    let rules = Rules { replication: Some(2), ..Rules::default() };
+    assert_eq!(found_with(&facts(&small.build()), &rules), []);
+}

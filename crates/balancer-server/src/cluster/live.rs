@@ -104,6 +104,7 @@ impl LiveCluster {
         exclusions.restarting = keeping_replicas(&self.state, request, &restarting);
         (exclusions.cordoned, exclusions.cordoned_disks) =
             (self.state.cordoned(), self.state.cordoned_disks());
+        exclusions.out_of_sync = self.state.out_of_sync();
         let mut state = self.state.clone();
         assume_running(&mut state, &exclusions.restarting);
         let model = to_model(&state, &self.meter, &self.capacities)?;

@@ -115,6 +115,17 @@ impl ClusterState {
             .collect()
     }
 
+    /// The replicas that are not in sync: the partition's index in the model, and the broker. Sorted.
+    pub fn out_of_sync(&self) -> Vec<(u32, NodeId)> {
+        let mut all = Vec::new();
+        for (number, it) in (0..).zip(self.topics.values().flat_map(|it| &it.partitions)) {
+            let lagging = it.target().into_iter().filter(|id| !it.isr.contains(id));
+            all.extend(lagging.map(|id| (number, id)));
+        }
+        all.sort_unstable();
+        all
+    }
+
     /// Whether a broker has replicas, or will get some.
     pub fn has_replicas(&self, broker: NodeId) -> bool {
         let mut partitions = self.topics.values().flat_map(|it| &it.partitions);

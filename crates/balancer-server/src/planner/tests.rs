@@ -445,3 +445,64 @@ fn arrival_is_left_out_with_the_move_that_makes_room() {
     let notes = plan.report.summary.notes.join("\n");
     assert!(notes.contains("have no room until then: grows-0"), "{notes}");
 }
+
+#[test]
+fn replica_that_is_not_in_sync_gets_no_leader_and_leaves_first() {
+    for (in_sync, lagging) in [(2, 3), (3, 2)] {
+        let plan = |replicas: [i32; 3], request| {
+            let (mut input, replicas) = (input(), NodeId::list(&replicas));
+            let (leader, isr) = (Some(NodeId(1)), NodeId::list(&[1, in_sync]));
+            input.state.topics.remove(TOPIC);
+            input.state.topics.get_mut("a").unwrap().partitions =
+                vec![PartitionInfo { replicas, leader, isr, ..Default::default() }; 12];
+            make_plan(input, &parameters(request)).unwrap().moves
+        };
+        for request in [Request::DemoteBrokers(vec![NodeId(1)]), Request::Rebalance] {
+            let moves = plan([1, 2, 3], request);
+            assert!(!moves.is_empty() && moves.iter().all(|it| it.to[0].0 != lagging), "{moves:?}");
+        }
+        assert_eq!(plan([lagging, 1, in_sync], Request::PreferredLeaders), []);
+        let moves = plan([1, 2, 3], Request::ChangeReplication(vec![("a".to_owned(), 2)]));
+        assert!(moves.iter().all(|it| it.to.contains(&NodeId(in_sync))), "{moves:?}");
+    }
+}
+
+#[test]
+fn excluded_topic_keeps_its_replicas() {
+    let plan = |topics: &[&str]| {
+        let request =
+            Request::ChangeReplication(topics.iter().map(|it| (it.to_string(), 1)).collect());
+        make_plan(
+            input(),
+            &Parameters { excluded_topics: Some(TOPIC.to_owned()), ..parameters(request) },
+        )
+    };
+    let moves = plan(&["a", TOPIC]).unwrap().moves;
+    assert!(!moves.is_empty() && moves.iter().all(|it| it.partition.topic == "a"), "{moves:?}");
+    assert!(matches!(plan(&[TOPIC]), Err(Refused::Impossible { why }) if why.contains("excludes")));
+}
+
+#[test]
+fn plan_says_that_it_fills_an_emptied_disk() {
+    let mut input = input();
+    let disk =
+        |path: &str| DiskInfo { path: path.to_owned(), is_alive: true, ..Default::default() };
+    let used = DiskInfo { replicas: [("a".to_owned(), [(0, 1)].into())].into(), ..disk("/a") };
+    input.state.brokers.get_mut(&NodeId(1)).unwrap().disks = Some(vec![used, disk("/b")]);
+    input.restrictions.emptied_disks = vec![(NodeId(1), "/b".to_owned())];
+    let plan =
+        make_plan(input, &parameters(Request::RemoveDisks(vec![(NodeId(1), "/a".to_owned())])));
+    assert!(plan.unwrap().report.summary.notes.join(" ").contains("fills it again"));
+}
+
+#[test]
+fn failed_disk_cannot_be_emptied() {
+    let mut input = input();
+    let disk =
+        |path: &str, is_alive| DiskInfo { path: path.to_owned(), is_alive, ..Default::default() };
+    input.state.brokers.get_mut(&NodeId(1)).unwrap().disks =
+        Some(vec![disk("/a", true), disk("/b", false)]);
+    let plan =
+        make_plan(input, &parameters(Request::RemoveDisks(vec![(NodeId(1), "/b".to_owned())])));
+    assert!(matches!(plan, Err(Refused::Impossible { why }) if why.contains("--fix-offline")));
+}

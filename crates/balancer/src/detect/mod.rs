@@ -287,7 +287,9 @@ fn replication(cluster: &Cluster, wanted: Option<u8>, findings: &mut Vec<Finding
         let Some(usual) = most.and_then(|(replicas, _)| u8::try_from(*replicas).ok()) else {
             continue;
         };
-        let factor = wanted.unwrap_or(usual);
+        // Internal topics have their own settings, and may stop working with fewer replicas.
+        let least = if topic.name.starts_with("__") { usual } else { 0 };
+        let factor = wanted.unwrap_or(usual).max(least);
         let others = counts.iter().filter(|(replicas, _)| **replicas != usize::from(factor));
         let wrong: u32 = others.map(|(_, count)| count).sum();
         if wrong > 0 && usize::from(factor) <= alive {

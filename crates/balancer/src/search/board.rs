@@ -319,7 +319,7 @@ impl<'a> Board<'a> {
         let from = self.broker(slot);
         self.may_be_on(partition, from, to)
             && self.can_take(to, load)
-            && (self.problem.roles[usize::from(to)].leads || !self.leads(partition, slot))
+            && (self.problem.may_lead(partition, to) || !self.leads(partition, slot))
             && self.has_topic_room(partition, to)
     }
 

@@ -106,7 +106,7 @@ impl Board<'_> {
                 continue;
             }
             let load = self.leadership(partition);
-            let mut best: Option<(f32, u8)> = None;
+            let mut best: Option<((bool, f32), u8)> = None;
             for replica in 0..self.replicas(partition).len() {
                 let to = self.replicas(partition)[replica];
                 if !self.problem.roles[usize::from(to)].leads || !self.can_take(to, &load) {
@@ -115,7 +115,9 @@ impl Board<'_> {
                 let after = plus(&self.figures[usize::from(to)], &load);
                 let rise = self.penalty_with(to, &after) - self.penalties[usize::from(to)];
                 let sent = after[Figure::NetworkOut as usize] + after[Figure::Leaders as usize];
-                let value = -PRICE * rise - sent;
+                // The operation would wait for a replica that is not in sync.
+                let is_in_sync = !self.problem.out_of_sync.contains(&(partition, to));
+                let value = (is_in_sync, -PRICE * rise - sent);
                 if best.is_none_or(|(best, _)| value > best) {
                     let replica =
                         u8::try_from(replica).expect("a partition has at most 200 replicas");

@@ -7,6 +7,7 @@ use crate::limits::Limits;
 use crate::model::{BrokerIndex, Cluster};
 use crate::request::Scope;
 use crate::settings::Settings;
+use std::collections::BTreeSet;
 
 /// Tolerance for rounding errors between the 32-bit sums of the search and the exact ones.
 const ROUNDING: f64 = 0.0002;
@@ -37,6 +38,8 @@ pub(crate) struct Problem<'a> {
     pub receivers: Vec<BrokerIndex>,
     /// For each topic, whether its replicas cannot move. Empty if all can.
     fixed_topics: &'a [bool],
+    /// The replicas that cannot lead now, by partition and broker.
+    pub out_of_sync: &'a BTreeSet<(u32, BrokerIndex)>,
     /// 1 divided by the average broker's figure.
     pub unit: Units,
     /// The minimum data that each broker should have, even without a goal for it.
@@ -107,6 +110,7 @@ impl<'a> Problem<'a> {
             homeless: &scope.homeless,
             receivers,
             fixed_topics: &scope.fixed_topics,
+            out_of_sync: &scope.out_of_sync,
             unit,
             disk_low,
             low,
@@ -155,6 +159,12 @@ impl<'a> Problem<'a> {
                 let partition = self.cluster.placement.partition_of(slot);
                 !self.fixed_topics[self.cluster.topic_of(partition)]
             })
+    }
+
+    /// Whether this broker may become the leader of a partition.
+    #[inline]
+    pub(crate) fn may_lead(&self, partition: u32, broker: BrokerIndex) -> bool {
+        self.roles[usize::from(broker)].leads && !self.out_of_sync.contains(&(partition, broker))
     }
 
     /// Whether a partition's topic is excluded.

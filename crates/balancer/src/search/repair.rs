@@ -146,7 +146,12 @@ impl Board<'_> {
         self.evaluations -= 1;
         let replicas = self.replicas(partition);
         let (from, to) = (replicas[current], replicas[replica]);
-        if !self.problem.roles[usize::from(to)].leads {
+        // A replica that has moved may still return.
+        let home = || self.problem.cluster.placement.partition(partition).replicas[replica];
+        let lagging = self.problem.out_of_sync;
+        if !self.problem.may_lead(partition, to)
+            || !lagging.is_empty() && lagging.contains(&(partition, home()))
+        {
             return;
         }
         let load = self.leadership(partition);
