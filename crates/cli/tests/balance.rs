@@ -189,3 +189,37 @@ fn child_is_tied_to_its_parent_before_it_reads_a_file() {
     support::quorate_with(former, &["balancer", "/absent"])
         .assert_err(1, "parent process 0 has ended");
 }
+
+#[test]
+fn option_without_a_clear_meaning_is_refused() {
+    let run = |option| quorate(&["balance", "run", option, "--url", "127.0.0.1:1"]);
+    run("--max-data=nan").assert_err(2, "expected a size");
+    run("--max-data=-1").assert_err(2, "expected a size");
+    run("--replication=a=2,a=1").assert_err(2, "names a twice");
+}
+
+#[test]
+fn run_prints_the_notes_of_a_remote_plan() {
+    use std::io::{BufRead, BufReader, Write};
+    let summary = |note| serde_json::json!({"summary": {"notes": [note]}});
+    let (mut body, ended) = (summary("a-0 stays."), summary("The plan was adapted."));
+    body["userTasks"] =
+        serde_json::json!([{"Status": "Completed", "originalResponse": ended.to_string()}]);
+    let balancer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = balancer.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut client in balancer.incoming().flatten() {
+            BufReader::new(&client).lines().find(|it| it.as_ref().unwrap().is_empty());
+            let body = body.to_string();
+            write!(
+                client,
+                "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
+            std::io::copy(&mut client, &mut std::io::sink()).ok();
+        }
+    });
+    quorate(&["balance", "run", "--url", &url])
+        .assert_out(0, "a-0 stays.\nThe plan was adapted.\ncompleted");
+}

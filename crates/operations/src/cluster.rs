@@ -48,7 +48,8 @@ impl ConfigKey {
     pub fn may_be_changed(&self) -> bool {
         match self {
             ConfigKey::Broker(_, name) => {
-                [LEADER_RATE, FOLLOWER_RATE, CORDONED_DIRECTORIES].contains(&name.as_str())
+                [LEADER_RATE, FOLLOWER_RATE, DISK_RATE, CORDONED_DIRECTORIES]
+                    .contains(&name.as_str())
             }
             ConfigKey::Topic(_, name) => {
                 [LEADER_REPLICAS, FOLLOWER_REPLICAS].contains(&name.as_str())
@@ -61,6 +62,8 @@ impl ConfigKey {
 pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
 /// Of a broker: bytes per second that its throttled replicas receive.
 pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+/// Of a broker: bytes per second that it copies between its log directories.
+pub const DISK_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The broker setting that lists the log directories that get no new replicas. Kafka has it since 4.3.
 pub const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
 /// Of a topic: replicas that are throttled when they send.

@@ -6,6 +6,7 @@ use crate::ending::fail;
 use crate::record::{KafkaRequest, Operation};
 use crate::run::{Goals, REQUESTS_MAX};
 use crate::task::{Phase, TaskId};
+use crate::throttles::set_throttles;
 use crate::view::View;
 use quorate_base::NodeId;
 use std::collections::BTreeMap;
@@ -46,7 +47,17 @@ pub(crate) fn between_directories(
             waiting.push((broker, request));
         }
     }
-    let is_done = is_known && busy.is_empty() && waiting.is_empty();
+    if is_known && busy.is_empty() && waiting.is_empty() {
+        return false;
+    }
+    operation.activity = Phase::DiskMoves;
+    if let Err(reason) = set_throttles(view, id, goals, decision) {
+        fail(operation, reason);
+        return true;
+    }
+    if !decision.owner.next.is_empty() {
+        return true;
+    }
     for (broker, request) in waiting {
         let count = busy.entry(broker).or_default();
         if *count < limit && decision.owner.next.len() < REQUESTS_MAX {
@@ -54,10 +65,7 @@ pub(crate) fn between_directories(
             decision.owner.next.push(request);
         }
     }
-    if !is_done {
-        operation.activity = Phase::DiskMoves;
-    }
-    !is_done
+    true
 }
 
 /// Assigns another directory to each replica in a removed directory. That includes replicas that arrived after the plan,

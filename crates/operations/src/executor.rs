@@ -455,6 +455,7 @@ impl Executor {
         }
         cx.actions.push(Action::Send(requests.clone()));
         cx.actions.push(Action::StopTimer);
+        cx.actions.extend(crate::news::cancellations(&requests));
         self.stage = Stage::Send(requests);
     }
 

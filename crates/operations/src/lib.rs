@@ -66,7 +66,7 @@ mod view;
 mod waiting;
 
 pub use cluster::{
-    CORDONED_DIRECTORIES, ConfigKey, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE,
+    CORDONED_DIRECTORIES, ConfigKey, DISK_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE,
     LEADER_REPLICAS, ObservedBroker, ObservedCluster, ObservedPartition, TopicPartition,
 };
 pub use cordon::own_cordons;

@@ -4,7 +4,7 @@ use crate::contents::Contents;
 use crate::decide::AS_PLANNED;
 use crate::ending::names;
 use crate::event::{Action, Level};
-use crate::record::{Operation, OperationPhase};
+use crate::record::{KafkaRequest, Operation, OperationPhase};
 use crate::task::TaskId;
 
 /// The first words of the note that a task gets if it differs from its plan.
@@ -53,4 +53,16 @@ pub(crate) fn log_line(contents: &Contents, id: TaskId, new: &Operation) -> Opti
         _ => return None,
     };
     Some(Action::Log(level, format!("Task {id} {news}")))
+}
+
+/// The line for the reassignments that these requests cancel. An administrator may have repeated one of them by hand.
+pub(crate) fn cancellations(requests: &[KafkaRequest]) -> Option<Action> {
+    let cancelled = Vec::from_iter(requests.iter().filter_map(|it| match it {
+        KafkaRequest::CancelMove(partition) => Some(partition),
+        _ => None,
+    }));
+    (!cancelled.is_empty()).then(|| {
+        let text = format!("The balancer cancels the reassignment of {}: one of its tasks had requested that target, and no longer wants it.", names(&cancelled));
+        Action::Log(Level::Info, text)
+    })
 }

@@ -1,7 +1,8 @@
 //! Which configuration entries limit the speed of an operation.
 
 use crate::cluster::{
-    ConfigKey, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, TopicPartition,
+    ConfigKey, DISK_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS,
+    TopicPartition,
 };
 use crate::contents::Contents;
 use crate::cordon::cordons_to_observe;
@@ -191,5 +192,8 @@ fn wanted_throttles(
             (ConfigKey::Topic(topic.to_owned(), name.to_owned()), list.join(","))
         })
     });
-    of_broker.chain(of_topic).collect()
+    let copying = goals.values().flat_map(Goal::directories);
+    let of_disks =
+        copying.map(|(id, _)| (ConfigKey::Broker(*id, DISK_RATE.to_owned()), rate.to_string()));
+    of_broker.chain(of_topic).chain(of_disks).collect()
 }

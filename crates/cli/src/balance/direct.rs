@@ -159,9 +159,15 @@ impl Direct {
             return Ok(());
         };
         outln!("task {id} is being stopped");
+        let mut ends_by = Some(Instant::now() + BEGIN_TIME);
         loop {
             match self.tasks(vec![id])?.pop().map(|task| task.status) {
                 Some(TaskStatus::Planning | TaskStatus::Executing) => {
+                    if ends_by.take_if(|it| *it < Instant::now()).is_some() {
+                        eprintln!(
+                            "its moves may still run. Only a running balancer cancels them: `quorate balancer FILE` starts one, and it finds this request"
+                        );
+                    }
                     std::thread::sleep(POLL_INTERVAL);
                 }
                 Some(TaskStatus::Failed { reason }) => {

@@ -6,6 +6,7 @@ use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_balancer::Request;
 use quorate_base::NodeId;
+use quorate_operations::ADAPTED;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -103,6 +104,7 @@ impl Remote {
         outln!("task {task}");
         let load = |name: &str| shares(&response.body[name]);
         out!("{}", comparison(&load("loadBeforeOptimization"), &load("loadAfterOptimization")));
+        notes(&response.body["summary"]).for_each(|it| outln!("{it}"));
         if parsed.has("no-wait") {
             return Ok(());
         }
@@ -113,6 +115,7 @@ impl Remote {
                 Some("Active" | "InExecution") => {}
                 Some("Completed") => {
                     progress.end();
+                    self.print_adaptations(&task);
                     outln!("completed");
                     return Ok(());
                 }
@@ -133,6 +136,15 @@ impl Remote {
     fn task(&self, id: &str) -> Result<Value, Failure> {
         let path = format!("user_tasks?json=true&user_task_ids={id}");
         Ok(self.send(false, &path)?.body["userTasks"][0].take())
+    }
+
+    /// Prints where a completed task differs from its plan. It is completed even if that cannot be read.
+    fn print_adaptations(&self, id: &str) {
+        let path = format!("user_tasks?json=true&fetch_completed_task=true&user_task_ids={id}");
+        let body = self.send(false, &path).map(|it| it.body).unwrap_or_default();
+        let plan = body["userTasks"][0]["originalResponse"].as_str().unwrap_or_default();
+        let plan: Value = serde_json::from_str(plan).unwrap_or_default();
+        notes(&plan["summary"]).filter(|it| it.starts_with(ADAPTED)).for_each(|it| outln!("{it}"));
     }
 
     /// Prints what the balancer does, and its tasks.
@@ -168,6 +180,11 @@ impl Remote {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+/// The notes of a plan. Cruise Control has none.
+fn notes(summary: &Value) -> impl Iterator<Item = &str> {
+    summary["notes"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// One line for each problem that the balancer has detected.

@@ -48,7 +48,11 @@ impl Wanted {
             exclusions.topics = topics.split(',').map(str::to_owned).collect();
         }
         if let Some(gb) = parsed.value("max-data") {
-            exclusions.data_max_mb = Some(number::<f64>("max-data", gb)? * 1024.0);
+            let mb = number::<f64>("max-data", gb)? * 1024.0;
+            if !(0.0..f64::INFINITY).contains(&mb) {
+                return Err(Failure::usage(format!("--max-data {gb}: expected a size in GB")));
+            }
+            exclusions.data_max_mb = Some(mb);
         }
         let throttle = parsed.value("throttle").map(throttle).transpose()?;
         let request = request(parsed)?;
@@ -110,10 +114,14 @@ fn request(parsed: &Parsed) -> Result<Request, Failure> {
             Request::RemoveDisks(disks.collect::<Result<_, Failure>>()?)
         }
         "replication" => {
+            let mut named = std::collections::BTreeSet::new();
             let topics = value.split(',').map(|it| -> Result<(String, u8), Failure> {
                 let (topic, replicas) = it.rsplit_once('=').ok_or_else(|| {
                     Failure::usage(format!("--replication {it}: expected TOPIC=N"))
                 })?;
+                if !named.insert(topic) {
+                    return Err(Failure::usage(format!("--replication names {topic} twice")));
+                }
                 Ok((topic.to_owned(), number(name, replicas)?))
             });
             Request::ChangeReplication(topics.collect::<Result<_, Failure>>()?)

@@ -373,3 +373,37 @@ fn log_has_the_beginning_the_end_and_what_an_operation_waits_for() {
     assert!(waits.contains(awaited), "{waits}");
     assert!(ends.starts_with("is completed"), "{ends}");
 }
+
+#[test]
+fn throttle_limits_moves_between_disks() {
+    let mut driver = cluster_to_drain();
+    let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+    driver.plan = vec![(partition(0), state.replicas.clone())];
+    driver.directories = [(NodeId(3), "/b".to_owned())].into();
+    state.directories.insert(NodeId(3), "/a".to_owned());
+    driver.holds_moves = true;
+    let mut run = call(Request::BalanceDisks);
+    run.parameters.limits.throttle_bytes_per_second = Some(1000);
+    let task = driver.task(ClientRequest::Run(run));
+    driver.pass(MINUTE);
+    let key = ConfigKey::Broker(NodeId(3), DISK_RATE.to_owned());
+    assert_eq!(driver.cluster.configs, [(key, "1000".to_owned())].into());
+    for state in driver.cluster.partitions.values_mut() {
+        state.directories.append(&mut state.next_directories);
+    }
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task.id).status, TaskStatus::Completed);
+    assert!(driver.cluster.configs.is_empty());
+}
+
+#[test]
+fn log_names_cancelled_reassignments() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    driver.task(throttled_removal());
+    driver.pass(MINUTE);
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE);
+    let line = format!("cancels the reassignment of {}", partition(0));
+    assert!(driver.lines.iter().any(|it| it.contains(&line)), "{:?}", driver.lines);
+}
