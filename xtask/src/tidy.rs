@@ -47,6 +47,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
+/// Further dependencies of tests. Those of `raft` compare the rules for stopping a voter with real elections.
+const TESTS_MAY_USE: &[(&str, &str)] = &[("raft", "ops")];
+
 /// Crates that make decisions. They must not use clocks, files, sockets, threads, async code, or maps without a fixed
 /// order.
 const PURE: &[&str] = &[
@@ -174,6 +177,7 @@ fn check_edges(package: &Value, breaches: &mut Vec<String>) {
         let for_tests = dependency["kind"].as_str() == Some("dev");
         if ours
             && !allowed.contains(other)
+            && !(for_tests && TESTS_MAY_USE.contains(&(name.as_str(), other)))
             && !(for_tests && [name.as_str(), "testkit"].contains(&other))
         {
             breaches.push(format!(

@@ -426,10 +426,8 @@ fn auto_join_waits_for_the_committed_records() {
     let mut observer = joining(&[voter(2), voter(3)]);
     for _ in 0..20 {
         observer.replica.ms += 400;
-        let ahead = fetch_response::PartitionData {
-            high_watermark: 1000,
-            ..from(observer.leader.into(), 5)
-        };
+        let ahead =
+            fetch_response::PartitionData { high_watermark: 1000, ..from(observer.leader, 5) };
         let actions = observer.replica.respond_to_fetch(observer.fetch.take().unwrap(), ahead);
         observer.take(&actions);
         assert_eq!(observer.others, []);

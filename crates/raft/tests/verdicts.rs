@@ -31,7 +31,7 @@ impl Case {
         let pairs = followers.iter().flat_map(|from| followers.iter().map(|to| (*from, *to)));
         let failure = if prng.chance(1, 2) { RpcFailure::Refused } else { RpcFailure::Timeout };
         let pairs = pairs.filter(|(from, to)| from != to && prng.chance(1, 5));
-        world.failing_calls = pairs.map(|it| (it, failure.clone())).collect();
+        world.failing_calls = pairs.map(|it| (it, failure)).collect();
         let failed = world.failing_calls.keys().map(|it| (*it, String::new())).collect();
         // Only some followers get these records in time.
         for _ in 0..prng.below(3) {

@@ -444,7 +444,7 @@ impl World {
         }
         match self.failing_calls.get(&(from, target)) {
             Some(RpcFailure::Timeout) => return,
-            Some(failure) => return self.deliver(from, life, rpc, Err(failure.clone())),
+            Some(failure) => return self.deliver(from, life, rpc, Err(*failure)),
             None => {}
         }
         if self.cut.contains(&(from, target)) || self.prng.below(1000) < self.loss {
