@@ -5,6 +5,7 @@ mod preview;
 use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
+use crate::shadow::arguments::election_rules;
 use crate::{lockout, peers, running_brokers, stale_brokers, wall_clock};
 use clap::Command;
 use quorate_base::{Attempt, NodeId};
@@ -17,6 +18,7 @@ use quorate_inspect::recover::{
 };
 use quorate_server::audit::file::file_time;
 use quorate_server::driver::clock::wall_ms;
+use quorate_shadow::restore::unclean_topics;
 use quorate_storage::read_properties;
 use std::path::{Path, PathBuf};
 
@@ -89,6 +91,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     let probed = ask(parsed, &plan, &request)?;
     out!("{}", preview::text(&plan, &probed));
+    if let Some(image) = kept.filter(|_| !plan.stale_brokers.is_empty()) {
+        let rules =
+            parsed.value("config").and_then(|it| election_rules(it).ok()).unwrap_or_default();
+        out!("{}", stale_brokers::unclean(&unclean_topics(image, &rules)));
+    }
     let remedy = "Recover one voter alone, and set this user's password with kafka-configs.sh before you add others";
     if let Some(why) = file.zip(kept).and_then(|(file, it)| lockout::find(file, it, remedy)) {
         outln!("WARNING: {why}");

@@ -47,3 +47,16 @@ pub fn without_copy(partitions: &[String]) -> String {
         if partitions.len() > NAMED { ", ..." } else { "" }
     )
 }
+
+/// A line about the topics that any broker may lead. Empty if there are none.
+pub fn unclean(topics: &[String]) -> String {
+    if topics.is_empty() {
+        return String::new();
+    }
+    format!(
+        "WARNING: these topics allow unclean elections. The first broker that starts leads them, even one in --stale-brokers, and \
+         the others DELETE RECORDS that it lacks. To prevent that, start the controllers, and set \
+         unclean.leader.election.enable=false with kafka-configs.sh --bootstrap-controller before you start a broker: {}\n",
+        topics.join(", ")
+    )
+}

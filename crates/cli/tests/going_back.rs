@@ -147,3 +147,19 @@ fn copy_with_edited_node_id_is_replaced() {
         wait_for("it finds the quorum", || Some(quorate(&replace)).filter(|it| it.exit_code == 0));
     says(answer, 0, "is the directory of node 2");
 }
+
+#[test]
+fn recovery_protects_unclean_topics_from_a_stale_broker() {
+    let old =
+        running::alone(&["broker.session.timeout.ms=600000\nunclean.leader.election.enable=true"]);
+    let _brokers = [old.broker(11, 1), old.broker(12, 1)];
+    old.create("t", &[11, 12]);
+    let (node, _) = old.stop();
+    let (file, dir) = (node.file(), node.dir().display().to_string());
+    let recover = ["recover", &dir, "--ignore-majority", "--accept-loss", "--execute"];
+    quorate(&[&recover[..], &["--config", &file, "--stale-brokers", "12"]].concat())
+        .assert_out(0, "allow unclean elections");
+    let log = quorate_inspect::inspect(&quorate_inspect::InspectOptions::of(node.dir())).log;
+    let fenced = Vec::from_iter(log.image.unwrap().image.cluster.brokers().map(|it| it.fenced));
+    assert_eq!(fenced, [false, true]);
+}

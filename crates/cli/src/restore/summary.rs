@@ -105,14 +105,7 @@ fn warnings(it: &Consequences) -> String {
             it.running_brokers
         );
     }
-    if !it.unclean_topics.is_empty() {
-        out += &format!(
-            "WARNING: these topics allow unclean elections. The first broker that starts leads them, even one in --stale-brokers, and \
-             the others DELETE RECORDS that it lacks. To prevent that, start the controllers, and set \
-             unclean.leader.election.enable=false with kafka-configs.sh --bootstrap-controller before you start a broker: {}\n",
-            it.unclean_topics.join(", ")
-        );
-    }
+    out += &crate::stale_brokers::unclean(&it.unclean_topics);
     if !it.deleting_settings.is_empty() {
         // All are shown: each one may cost records.
         out += &format!(

@@ -10,7 +10,9 @@ use quorate_base::{Attempt, NodeId};
 use quorate_metadata::{Image, Partition, PartitionState};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::features::record_version;
-use quorate_protocol::records::{AbortTransactionRecord, ProducerIdsRecord};
+use quorate_protocol::records::{
+    AbortTransactionRecord, BrokerRegistrationChangeRecord, ProducerIdsRecord,
+};
 
 /// The margin for leader and partition epochs. Each election and each ISR change uses one.
 pub const LEADER_EPOCH_MARGIN: i32 = 10_000;
@@ -63,14 +65,29 @@ pub(super) fn raise(
         after.apply(&record).expect("it is about what is in the image");
         values.push(encode(&record));
     };
+    let mut unused = stale_brokers.to_vec();
     for topic in image.topics.iter_by_name() {
         for (index, partition) in image.topics.partitions(topic.id) {
             let mut state = partition.to_state();
             state.remove_stale(stale_brokers);
+            unused.retain(|it| !state.isr.contains(it));
             let raised = Partition::new(raised(state, bumps.attempt));
             let raised = raised.expect("replicas and directories are as they were");
             push(raised.to_record(topic.id, index, version));
         }
+    }
+    // Otherwise an unclean election could choose such a broker before any broker has started.
+    for broker in unused.into_iter().filter_map(|id| image.cluster.broker(id)) {
+        let (broker_id, broker_epoch) = (broker.id.0, broker.epoch);
+        push(
+            BrokerRegistrationChangeRecord {
+                broker_id,
+                broker_epoch,
+                fenced: 1,
+                ..Default::default()
+            }
+            .into(),
+        );
     }
     push(
         ProducerIdsRecord {
