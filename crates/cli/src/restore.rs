@@ -133,6 +133,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             unclean_topics(&restored.image, &election_rules(file)?);
     }
     out!("{}", summary::text(&restored));
+    if restored.backup_end.epoch > attempt.leader_epoch() {
+        outln!(
+            "\nWARNING: the backup's epoch is ahead of the clock, as after repeated recoveries. So each restore of it gets the same epoch. If \
+             brokers have followed an earlier one, stop them, and move their __cluster_metadata-0 away. Otherwise they keep its metadata."
+        );
+    }
     if let Some(fault) = &restored.clock_fault {
         outln!("\n{}", clock_warning(fault, restored.target.offset));
     }

@@ -239,9 +239,11 @@ fn snapshot_id(
 ) -> Option<OffsetAndEpoch> {
     // A backup never reaches back beyond a restore, so offsets do not double with each one.
     let since_target = backup_end.offset - target.offset;
+    // Soon after another attempt, the margin is ahead of the clock. The epoch must still rise with the time, and with the backup's.
+    let growth = margins.attempt.leader_epoch().saturating_sub(backup_end.epoch).max(0) / 2;
     Some(OffsetAndEpoch {
         offset: backup_end.offset + margins.offsets + since_target + corrections.number(),
-        epoch: margins.attempt.epoch(backup_end.epoch, margins.epochs)?,
+        epoch: margins.attempt.epoch(backup_end.epoch, margins.epochs + growth)?,
     })
 }
 

@@ -282,3 +282,13 @@ fn topics_with_unclean_elections_are_named() {
         assert_eq!(restored(&cluster(), &unclean, &[3]).consequences.unclean_topics, [""; 0]);
     }
 }
+
+#[test]
+fn restores_soon_after_a_recovery_have_rising_epochs() {
+    let end = OffsetAndEpoch { offset: 16, epoch: Attempt::from_number(ATTEMPT).leader_epoch() };
+    let epochs = (0..3000).step_by(2).map(|seconds| {
+        let margins = CounterMargins::of(Attempt::from_number(ATTEMPT + seconds));
+        snapshot_id(end, end, margins, &Corrections::default()).unwrap().epoch
+    });
+    assert!(epochs.is_sorted_by(|earlier, later| earlier < later));
+}
