@@ -154,12 +154,16 @@ fn recovery_protects_unclean_topics_from_a_stale_broker() {
         running::alone(&["broker.session.timeout.ms=600000\nunclean.leader.election.enable=true"]);
     let _brokers = [old.broker(11, 1), old.broker(12, 1)];
     old.create("t", &[11, 12]);
+    old.create("alone", &[12]);
     let (node, _) = old.stop();
     let (file, dir) = (node.file(), node.dir().display().to_string());
     let recover = ["recover", &dir, "--ignore-majority", "--accept-loss", "--execute"];
     quorate(&[&recover[..], &["--config", &file, "--stale-brokers", "12"]].concat())
         .assert_out(0, "allow unclean elections");
     let log = quorate_inspect::inspect(&quorate_inspect::InspectOptions::of(node.dir())).log;
-    let fenced = Vec::from_iter(log.image.unwrap().image.cluster.brokers().map(|it| it.fenced));
+    let image = log.image.unwrap().image;
+    let alone = image.topics.by_name("alone").and_then(|it| image.topics.partition(it.id, 0));
+    assert_eq!(alone.unwrap().leader(), None);
+    let fenced = Vec::from_iter(image.cluster.brokers().map(|it| it.fenced));
     assert_eq!(fenced, [false, true]);
 }

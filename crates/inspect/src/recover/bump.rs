@@ -65,19 +65,21 @@ pub(super) fn raise(
         after.apply(&record).expect("it is about what is in the image");
         values.push(encode(&record));
     };
-    let mut unused = stale_brokers.to_vec();
     for topic in image.topics.iter_by_name() {
         for (index, partition) in image.topics.partitions(topic.id) {
             let mut state = partition.to_state();
             state.remove_stale(stale_brokers);
-            unused.retain(|it| !state.isr.contains(it));
+            // It has no good copy, so it waits for its last leader.
+            if let Some(last) = state.leader.take_if(|it| stale_brokers.contains(it)) {
+                state.isr = vec![last];
+            }
             let raised = Partition::new(raised(state, bumps.attempt));
             let raised = raised.expect("replicas and directories are as they were");
             push(raised.to_record(topic.id, index, version));
         }
     }
-    // Otherwise an unclean election could choose such a broker before any broker has started.
-    for broker in unused.into_iter().filter_map(|id| image.cluster.broker(id)) {
+    // Otherwise an unclean election could choose a stale broker before any broker has started.
+    for broker in stale_brokers.iter().filter_map(|id| image.cluster.broker(*id)) {
         let (broker_id, broker_epoch) = (broker.id.0, broker.epoch);
         push(
             BrokerRegistrationChangeRecord {
