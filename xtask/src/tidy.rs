@@ -175,11 +175,9 @@ fn check_edges(package: &Value, breaches: &mut Vec<String>) {
         let ours = LAYERS.iter().any(|(known, _)| *known == other);
         // Tests may also use the shared test code, and the crate itself with its test features.
         let for_tests = dependency["kind"].as_str() == Some("dev");
-        if ours
-            && !allowed.contains(other)
-            && !(for_tests && TESTS_MAY_USE.contains(&(name.as_str(), other)))
-            && !(for_tests && [name.as_str(), "testkit"].contains(&other))
-        {
+        let tests_may = [name.as_str(), "testkit"].contains(&other)
+            || TESTS_MAY_USE.contains(&(name.as_str(), other));
+        if ours && !allowed.contains(other) && !(for_tests && tests_may) {
             breaches.push(format!(
                 "crate {name}: must not depend on {other}; it may only depend on {allowed:?}"
             ));

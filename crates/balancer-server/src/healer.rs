@@ -42,7 +42,8 @@ pub struct Healer {
     operations: Channel,
     detections: watch::Sender<Vec<Detected>>,
     watch: Watch,
-    tasks: Vec<(Kind, TaskId)>,
+    /// The last repair of each kind, and when it was requested.
+    tasks: Vec<(Kind, TaskId, Time)>,
     /// Whether no operation ran when the last observation was checked.
     was_free: bool,
     start: Instant,
@@ -128,13 +129,14 @@ impl Healer {
         match self.request_repair(self.call(kind, &request)).await {
             Ok(ClientResponse::Task(task)) => {
                 tracing::info!("Task {} repairs {}.", task.id, kind.name());
-                self.tasks.retain(|(of, _)| *of != kind);
-                self.tasks.push((kind, task.id));
+                self.tasks.retain(|(of, ..)| *of != kind);
+                self.tasks.push((kind, task.id, now));
             }
             // The repair will be requested again when no other operation is running.
             Ok(_) | Err(Refused::OtherOperation(_) | Refused::Unavailable { .. }) => return,
             Err(refused) => {
                 tracing::warn!("{} cannot be repaired: {refused:?}", kind.name());
+                self.tasks.retain(|(of, ..)| *of != kind);
             }
         }
         self.watch.note_requested(now, kind, request);
@@ -185,10 +187,11 @@ impl Healer {
         let detected = self.watch.known().iter().map(|it| {
             let kind = it.finding.problem.kind();
             let age = i64::try_from(now.since(it.since).as_millis()).unwrap_or(i64::MAX);
+            let repair = self.tasks.iter().find(|(of, _, at)| *of == kind && it.since <= *at);
             Detected {
                 finding: it.finding.clone(),
                 since_ms: wall_ms.saturating_sub(age),
-                task: self.tasks.iter().find(|(of, _)| *of == kind).map(|(_, task)| *task),
+                task: repair.map(|(_, task, _)| *task),
             }
         });
         self.detections.send_replace(detected.collect());
@@ -234,6 +237,21 @@ mod tests {
                 other => panic!("{other:?}"),
             },
         }
+    }
+
+    #[test]
+    fn task_does_not_repair_a_later_problem() {
+        let (requests, controls) =
+            (tokio::sync::mpsc::channel(1).0, watch::channel(Controls::default()).1);
+        let (mut healer, detections) =
+            Healer::new(&Settings::new(Vec::new(), Options::default()), requests, controls);
+        let dead =
+            |id| Finding { problem: Problem::DeadBroker(NodeId(id)), details: String::new() };
+        healer.watch.update(Time::ZERO, vec![dead(1)]);
+        healer.tasks.push((Kind::DeadBroker, TaskId(Default::default()), Time::ZERO));
+        healer.watch.update(Time::ZERO + MINUTE, vec![dead(1), dead(2)]);
+        healer.publish(Time::ZERO + MINUTE);
+        assert!(detections.borrow().iter().map(|it| it.task.is_some()).eq([true, false]));
     }
 
     #[tokio::test]

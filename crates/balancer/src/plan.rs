@@ -155,6 +155,10 @@ fn between_brokers(
     let refused = keep_cordoned(cluster, &placement, &cordoned).into_iter();
     let mut left: BTreeMap<u32, Reason> = refused.map(|it| (it, Reason::Cordoned)).collect();
     left.extend(stay.iter().map(|it| (wanted.placement.partition_of(*it), Reason::NoPlace)));
+    if asked.is_some() {
+        let leaderless = scope.without_leader(cluster).filter(|it| !is_asked(*it));
+        left.extend(leaderless.map(|it| (it, Reason::NoLeader)));
+    }
     placement.take_back(left.keys().copied(), &cluster.placement);
     let (real_limits, usage) = match std::ptr::eq(cluster, wanted) {
         true => (limits, usage),
@@ -339,17 +343,21 @@ fn between_disks(
             if let Some((dead, _)) = task.emptied.iter().find(is_dead) {
                 return Err(Refusal::DeadBroker(cluster.brokers[usize::from(*dead)].id));
             }
-            let place = |slot: &u32| {
-                (cluster.placement.brokers[*slot as usize], cluster.placement.disk(*slot))
-            };
-            let failed: BTreeSet<_> = scope.homeless.iter().map(place).collect();
-            if let Some((broker, disk)) = task.emptied.iter().find(|it| failed.contains(it)) {
-                let path = cluster.disks_of(*broker)[*disk].path.clone();
-                return Err(Refusal::DeadDisk(cluster.brokers[usize::from(*broker)].id, path));
-            }
         }
         Request::RelieveDisk(id, path) => task.only_from = Some(find_disk(*id, path)?),
         _ => {}
+    }
+    for (broker, disk) in task.emptied.iter().chain(&task.only_from) {
+        let disk = &cluster.disks_of(*broker)[*disk];
+        // Kafka does not say which of a broker's failed disks has a replica.
+        let mut offline =
+            scope.homeless.iter().map(|slot| cluster.placement.brokers[*slot as usize]);
+        if !disk.is_alive && offline.any(|it| it == *broker) {
+            return Err(Refusal::DeadDisk(
+                cluster.brokers[usize::from(*broker)].id,
+                disk.path.clone(),
+            ));
+        }
     }
     let holds = scope.holds();
     let usage = Usage::of(cluster, &cluster.placement);

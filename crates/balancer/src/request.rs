@@ -230,6 +230,19 @@ impl Scope {
         self.homeless.dedup();
     }
 
+    /// The partitions from which nothing can be copied. The last replica may stay in the ISR while it is offline.
+    pub(crate) fn without_leader(&self, cluster: &Cluster) -> impl Iterator<Item = u32> {
+        (0..index_u32(cluster.partitions())).filter(move |partition| {
+            cluster.placement.slots(*partition).all(|slot| {
+                let broker = cluster.placement.brokers[slot];
+                let disk = cluster.disks_of(broker).get(cluster.placement.disk(index_u32(slot)));
+                cluster.brokers[usize::from(broker)].state != BrokerState::Alive
+                    || disk.is_some_and(|it| !it.is_alive)
+                    || self.out_of_sync.contains(&(*partition, broker))
+            })
+        })
+    }
+
     /// For each broker, whether it may hold replicas after the plan.
     pub(crate) fn holds(&self) -> Vec<bool> {
         self.roles.iter().map(|role| role.holds).collect()

@@ -501,8 +501,25 @@ fn failed_disk_cannot_be_emptied() {
     let disk =
         |path: &str, is_alive| DiskInfo { path: path.to_owned(), is_alive, ..Default::default() };
     input.state.brokers.get_mut(&NodeId(1)).unwrap().disks =
-        Some(vec![disk("/a", true), disk("/b", false)]);
-    let plan =
-        make_plan(input, &parameters(Request::RemoveDisks(vec![(NodeId(1), "/b".to_owned())])));
-    assert!(matches!(plan, Err(Refused::Impossible { why }) if why.contains("--fix-offline")));
+        Some(vec![disk("/a", true), disk("/b", false), disk("/c", false)]);
+    let remove = |path: &str| Request::RemoveDisks(vec![(NodeId(1), path.to_owned())]);
+    for request in [remove("/b"), remove("/c"), Request::RelieveDisk(NodeId(1), "/b".to_owned())] {
+        let plan = make_plan(input.clone(), &parameters(request));
+        assert!(matches!(plan, Err(Refused::Impossible { why }) if why.contains("--fix-offline")));
+    }
+}
+
+#[test]
+fn replication_factor_does_not_depend_on_a_topic_without_a_leader() {
+    let mut input = input();
+    input.state.brokers.insert(NodeId(5), BrokerInfo::default());
+    let lost =
+        PartitionInfo { replicas: vec![NodeId(5)], isr: vec![NodeId(5)], ..Default::default() };
+    input
+        .state
+        .topics
+        .insert("lost".to_owned(), TopicInfo { partitions: vec![lost], ..Default::default() });
+    let request = Request::ChangeReplication(vec![("a".to_owned(), 1)]);
+    let moves = make_plan(input, &parameters(request)).unwrap().moves;
+    assert!(!moves.is_empty() && moves.iter().all(|it| it.partition.topic == "a"), "{moves:?}");
 }

@@ -242,7 +242,15 @@ fn disks(cluster: &Cluster, usage: &Usage, settings: &Settings, findings: &mut V
         {
             let path = || disk.path.clone();
             if !disk.is_alive && *replicas > 0 {
-                let details = format!("{replicas} replicas are offline");
+                let others = cluster
+                    .disks_of(index)
+                    .iter()
+                    .filter(|it| !it.is_alive && it.path != disk.path);
+                let others =
+                    String::from_iter(others.map(|it| {
+                        format!("; {} has failed too, and may have some of them", it.path)
+                    }));
+                let details = format!("{replicas} replicas are offline{others}");
                 findings.push(Finding { problem: Problem::DeadDisk(id, path()), details });
             }
             let share = used_mb / disk.capacity_mb;
